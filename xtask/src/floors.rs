@@ -10,9 +10,13 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, Package};
 
 use crate::process::root;
 
+/// The simulated world, which the tests of every room above `base` may use.
+const WORLD: &str = "roundsman-world";
+
 /// Each package of ours, and which of ours it may import.
-const ARROWS: [(&str, &[&str]); 16] = [
+const ARROWS: [(&str, &[&str]); 17] = [
     ("roundsman-base", &[]),
+    (WORLD, &["roundsman-base"]),
     ("roundsman-membership", &["roundsman-base"]),
     ("roundsman-store", &["roundsman-base"]),
     ("roundsman-ownership", &["roundsman-base"]),
@@ -32,6 +36,7 @@ const ARROWS: [(&str, &[&str]); 16] = [
             "roundsman-health",
             "roundsman-membership",
             "roundsman-store",
+            WORLD,
             "roundsman-base",
             "rebalanser",
             "rebalanser-registry",
@@ -43,6 +48,7 @@ const ARROWS: [(&str, &[&str]); 16] = [
             "roundsman-agent",
             "roundsman-sim",
             "roundsman-health",
+            WORLD,
             "roundsman-base",
         ],
     ),
@@ -62,6 +68,7 @@ const ARROWS: [(&str, &[&str]); 16] = [
             "roundsman-ownership",
             "rebalanser",
             "rebalanser-registry",
+            WORLD,
             "roundsman-base",
         ],
     ),
@@ -81,6 +88,7 @@ const ARROWS: [(&str, &[&str]); 16] = [
             "roundsman-health",
             "roundsman-membership",
             "roundsman-store",
+            WORLD,
             "roundsman-base",
         ],
     ),
@@ -92,7 +100,8 @@ const ARROWS: [(&str, &[&str]); 16] = [
 ];
 
 /// Pure rooms: nothing from outside but these, and a `clippy.toml` that bans the rest.
-const CORES: [&str; 5] = [
+const CORES: [&str; 6] = [
+    WORLD,
     "roundsman-base",
     "roundsman-membership",
     "roundsman-store",
@@ -102,8 +111,9 @@ const CORES: [&str; 5] = [
 const CORES_MAY_USE: [&str; 1] = ["thiserror"];
 
 /// Folders whose `clippy.toml` must be the same: clippy takes the nearest and merges nothing.
-const PURE_FOLDERS: [&str; 6] = [
+const PURE_FOLDERS: [&str; 7] = [
     "crates/base",
+    "crates/world",
     "crates/membership",
     "crates/store",
     "crates/ownership",
@@ -160,7 +170,10 @@ impl Import {
         };
         if self.ours {
             let allowed = arrows_of(from).unwrap_or_default();
-            return (!allowed.contains(&to.as_str())).then(|| {
+            let is_tested_in_world = to == WORLD
+                && self.kind == DependencyKind::Development
+                && allowed.contains(&"roundsman-base");
+            return (!allowed.contains(&to.as_str()) && !is_tested_in_world).then(|| {
                 let may = if allowed.is_empty() {
                     "none of ours".to_owned()
                 } else {

@@ -6,10 +6,10 @@
 
 use base::Duration;
 use clap::Parser;
-use sim::cluster::Link;
 use sim::membership::reports::{
     Spans, crash_known_to_all, description_spread, heals_after, idle, joined_by_all, stalls,
 };
+use world::Link;
 
 /// Figures of membership in virtual time.
 #[derive(Debug, Parser)]

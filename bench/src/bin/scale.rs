@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use base::Time;
 use clap::{Parser, ValueEnum};
-use sim::cluster::Host;
 use sim::fleet::scale::{Crowd, Size, Traffic};
+use world::Host;
 
 /// Memory, idle traffic and whole runs of large fleets.
 #[derive(Debug, Parser)]

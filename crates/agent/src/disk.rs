@@ -24,8 +24,8 @@ use health::{Batch, Write};
 use redb::{ReadableDatabase, ReadableTableMetadata};
 use tokio::sync::oneshot;
 
+use self::file::RECORDS;
 pub use self::file::{OpenError, Store, open};
-use self::file::{RECORDS, bytes_of};
 pub use self::restore::{RestoreError, Restored, restore};
 pub use self::snapshot::{Snapshot, at_rest};
 
@@ -101,8 +101,8 @@ impl Disk {
         waiting.last = batch;
         for write in writes {
             match write {
-                Write::Set(key, value) => waiting.writes.insert(bytes_of(&key), Some(value)),
-                Write::Remove(key) => waiting.writes.insert(bytes_of(&key), None),
+                Write::Set(key, value) => waiting.writes.insert(key.to_bytes(), Some(value)),
+                Write::Remove(key) => waiting.writes.insert(key.to_bytes(), None),
             };
         }
         self.inbox.arrived.notify_one();

@@ -4,6 +4,10 @@
 //! emitted only once [`Input::Persisted`] has said that the write is down: views, events and
 //! answers never run ahead of the disk.
 
+mod disk;
+
+pub use disk::{Key, Record, Write};
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -208,44 +212,6 @@ pub struct Probed {
 /// Counts batches of writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Batch(pub u64);
-
-/// Where on disk a record lies.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Key {
-    /// The node's origin and last sequence number.
-    Origin,
-    /// A verdict in the making: a target's counters with its status, on a node alone. In releases before
-    /// this one all statuses of such a node lay here.
-    Status(Arc<str>),
-    /// A definition made through the API, in releases before this one and on a node alone.
-    Definition(Arc<str>),
-    /// The node's id, and the members that it knew.
-    Members,
-    /// A record of the replicated store.
-    Store(Vec<u8>),
-    /// An event that readers were told, by its place in a ring.
-    Event(u64),
-    /// What a node alone kept of alerts in releases before this one.
-    Alert(Vec<u8>),
-}
-
-/// One record on disk.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
-    /// Where.
-    pub key: Key,
-    /// What.
-    pub value: Vec<u8>,
-}
-
-/// One change on disk.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Write {
-    /// Put, over what is there.
-    Set(Key, Vec<u8>),
-    /// Take away, if it is there.
-    Remove(Key),
-}
 
 /// A target changed its state.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,17 +4,19 @@
 //! The memories are the product's own. Who owns what is a plain draw here, and a dead owner is replaced
 //! after half a minute: membership has simulations of its own. Start reading at [`Year::run`].
 
+mod keeper;
 mod pages;
 mod truth;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use base::{Duration, Rng, Slot, Time, Wall};
+use base::{Duration, Rng, Slot, Wall, Way};
 use health::history::{
     History, Input, Message, Note, Output, Past, Question, Ring, Seen, Sum, Terms,
 };
+use world::{Host, Link, Node as _, World};
 
+use keeper::{BEGIN, Keeper, host, node_name, wall};
 use pages::Sheets;
 use truth::Truth;
 
@@ -24,16 +26,11 @@ const TARGETS: usize = 3;
 const MINUTE: i64 = 60_000;
 /// How long nobody has what a dead node owned.
 const UNOWNED: i64 = 30_000;
-/// 2026-01-01, in the middle of a week of ours.
-const BEGIN: i64 = 1_767_225_600_000;
 
-/// One node.
+/// What outlives a node's process.
 #[derive(Debug)]
 struct Node {
-    name: Arc<str>,
     sheets: Sheets,
-    /// None while it is dead.
-    history: Option<History>,
     /// When it comes back.
     back_at: i64,
 }
@@ -52,9 +49,8 @@ pub struct Told {
 }
 
 /// A year of a few targets on five nodes.
-#[derive(Debug)]
 pub struct Year {
-    now: i64,
+    world: World<Keeper>,
     rng: Rng,
     nodes: Vec<Node>,
     truths: Vec<Truth>,
@@ -62,7 +58,6 @@ pub struct Year {
     draws: [[u64; NODES]; TARGETS],
     /// Who owns each target, and since when that is in force.
     owners: Vec<(usize, i64)>,
-    mail: VecDeque<(usize, usize, Vec<u8>)>,
     told: Option<(Vec<Past>, Vec<Arc<str>>)>,
 }
 
@@ -70,24 +65,25 @@ impl Year {
     /// A year, drawn from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        let names = (1..=NODES).map(|n| Arc::from(format!("n{n}")));
-        let nodes = names.map(|name| Node {
-            name,
+        // One message in a hundred is lost.
+        let mut world = World::scripted(seed, Link::lossy(10));
+        for node in 0..NODES {
+            world.host_at(host(node).address(0));
+        }
+        let nodes = (0..NODES).map(|_| Node {
             sheets: Sheets::default(),
-            history: None,
             back_at: BEGIN,
         });
         let mut rng = Rng::new(seed);
         let truths = (0..TARGETS).map(|_| Truth::draw(BEGIN, &mut rng)).collect();
         let draws = std::array::from_fn(|_| std::array::from_fn(|_| rng.word()));
         let mut year = Self {
-            now: BEGIN,
+            world,
             draws,
             truths,
             rng,
             nodes: nodes.collect(),
             owners: vec![(usize::MAX, 0); TARGETS],
-            mail: VecDeque::new(),
             told: None,
         };
         (0..NODES).for_each(|node| year.start(node));
@@ -97,17 +93,21 @@ impl Year {
     /// Lets so many days pass, kills an owner, and asks another node of every window.
     pub fn run(mut self, days: i64) -> Vec<Told> {
         let end = BEGIN + days * 86_400_000;
-        while self.now < end {
-            self.now += MINUTE;
+        while self.now() < end {
+            self.pass(Duration::from_mins(1));
             self.trouble();
             self.check();
-            self.deliver();
+            for node in 0..NODES {
+                self.give(node, Input::Tick);
+            }
         }
+        // What is asked is what the keepers hold, not whether a question gets through.
+        self.world.network.default = Link::distant(0);
         let victim = self.order(0)[0];
-        self.nodes[victim].history = None;
+        self.world.kill(host(victim));
         self.nodes[victim].back_at = i64::MAX;
         let reader = (victim + 1) % NODES;
-        if self.nodes[reader].history.is_none() {
+        if !self.runs(reader) {
             self.start(reader);
         }
         let days = [1, 7, 30, 90, 365].map(|days| Duration::from_hours(days * 24));
@@ -118,27 +118,33 @@ impl Year {
     }
 
     fn start(&mut self, node: usize) {
-        let seed = self.rng.word();
-        let node = &mut self.nodes[node];
-        let pages = Box::new(node.sheets.clone());
-        let mut history = History::new(pages, Wall(self.now), seed);
-        let time = Time((self.now - BEGIN).unsigned_abs() * 1_000);
+        let pages = Box::new(self.nodes[node].sheets.clone());
+        let history = History::new(pages, Wall(self.now()), self.rng.word());
+        self.world.start(host(node), Keeper(history));
         let terms = (0..TARGETS).map(|target| Note::Terms(slot(target), terms(target)));
-        history.handle(time, Wall(self.now), Input::Notes(terms.collect()));
-        node.history = Some(history);
+        self.give(node, Input::Notes(terms.collect()));
+    }
+
+    fn runs(&self, node: usize) -> bool {
+        self.world.is_running(host(node))
+    }
+
+    /// The wall clock of all nodes, in milliseconds.
+    const fn now(&self) -> i64 {
+        wall(self.world.now()).0
     }
 
     /// Nodes die and come back; at most two are away at once.
     fn trouble(&mut self) {
         for node in 0..NODES {
-            let is_dead = self.nodes[node].history.is_none();
-            if is_dead && self.now >= self.nodes[node].back_at {
+            let is_dead = !self.runs(node);
+            if is_dead && self.now() >= self.nodes[node].back_at {
                 if self.rng.chance(5) {
                     self.nodes[node].sheets = Sheets::default();
                 }
                 self.start(node);
             }
-            let away = self.nodes.iter().filter(|n| n.history.is_none()).count();
+            let away = NODES - self.world.nodes().count();
             // About every ten days.
             if is_dead || away >= 2 || self.rng.below(14_400) > 0 {
                 continue;
@@ -149,16 +155,16 @@ impl Year {
                 self.give(node, Input::Notes(left));
                 self.give(node, Input::Stop);
             }
-            self.nodes[node].history = None;
+            self.world.kill(host(node));
             let most = if self.rng.chance(30) { 4_320 } else { 10 };
             let minutes = 1 + self.rng.below(most);
-            self.nodes[node].back_at = self.now + minutes.cast_signed() * MINUTE;
+            self.nodes[node].back_at = self.now() + minutes.cast_signed() * MINUTE;
         }
     }
 
     /// The living nodes for a target, best first.
     fn order(&self, target: usize) -> Vec<usize> {
-        let living = (0..NODES).filter(|node| self.nodes[*node].history.is_some());
+        let living = (0..NODES).filter(|node| self.runs(*node));
         let mut order: Vec<usize> = living.collect();
         order.sort_unstable_by_key(|node| self.draws[target][*node]);
         order
@@ -170,17 +176,18 @@ impl Year {
             let owner = self.order(target)[0];
             if self.owners[target].0 != owner {
                 let former = self.owners[target].0;
-                if self.nodes.get(former).is_some_and(|n| n.history.is_some()) {
+                if former < NODES {
                     self.give(former, Input::Notes(vec![Note::Left(slot(target))]));
                 }
-                self.owners[target] = (owner, self.now + UNOWNED);
-                self.truths[target].takeovers.push(self.now);
+                self.owners[target] = (owner, self.now() + UNOWNED);
+                let now = self.now();
+                self.truths[target].takeovers.push(now);
             }
-            if self.owners[target].1 > self.now {
+            if self.owners[target].1 > self.now() {
                 continue;
             }
             let truth = &self.truths[target];
-            let (at, state) = (Wall(self.now), truth.state_at(self.now));
+            let (at, state) = (Wall(self.now()), truth.state_at(self.now()));
             let took = Duration::from_millis(20 + self.rng.below(10));
             let seen = Seen {
                 at,
@@ -188,7 +195,7 @@ impl Year {
                 passed: (state == health::State::Up).then_some(took),
                 counts: true,
             };
-            let turns = truth.turns(self.now - MINUTE, self.now);
+            let turns = truth.turns(self.now() - MINUTE, self.now());
             let turns = turns.map(|(at, to)| Note::Turned(name(target), Wall(at), to));
             let notes = turns.chain([Note::Seen(slot(target), seen)]).collect();
             self.give(owner, Input::Notes(notes));
@@ -196,21 +203,15 @@ impl Year {
     }
 
     fn give(&mut self, node: usize, input: Input) {
-        let time = Time((self.now - BEGIN).unsigned_abs() * 1_000);
-        let Some(history) = &mut self.nodes[node].history else {
-            return;
-        };
-        history.handle(time, Wall(self.now), input);
-        let mut outputs = Vec::new();
-        while let Some(output) = history.poll() {
-            outputs.push(output);
-        }
-        for output in outputs {
-            self.carry_out(node, output);
+        for output in self
+            .world
+            .act(host(node), |keeper, now| keeper.call(now, input))
+        {
+            self.carry_out(host(node), output);
         }
     }
 
-    fn carry_out(&mut self, from: usize, output: Output) {
+    fn carry_out(&mut self, from: Host, output: Output) {
         match output {
             Output::Share(records) => {
                 for (slot, record) in records {
@@ -225,51 +226,44 @@ impl Year {
                 }
             }
             Output::Say(node, message) => {
-                let to = self.nodes.iter().position(|n| n.name == node);
-                self.mail
-                    .push_back((from, to.expect("a node"), message.encode()));
+                let to = node.parse().expect("nodes are named by their addresses");
+                self.world.send(from, to, Way::Datagram, message.encode());
             }
             Output::Told(_, pasts, silent) => self.told = Some((pasts, silent)),
         }
     }
 
     /// Owner and standbys, all but the sender.
-    fn tell_keepers(&mut self, from: usize, slot: Slot, message: &[u8]) {
+    fn tell_keepers(&mut self, from: Host, slot: Slot, message: &[u8]) {
         let keepers = self.order(slot.index()).into_iter().take(3);
-        for to in keepers.filter(|to| *to != from).collect::<Vec<_>>() {
-            self.mail.push_back((from, to, message.to_vec()));
+        for to in keepers.map(host).filter(|to| *to != from) {
+            self.world
+                .send(from, to.address(0), Way::Datagram, message.to_vec());
         }
     }
 
-    /// One message in a hundred is lost.
-    fn deliver(&mut self) {
-        for node in 0..NODES {
-            self.give(node, Input::Tick);
-        }
-        while let Some((from, to, message)) = self.mail.pop_front() {
-            if !self.rng.chance(1) {
-                let from = Arc::clone(&self.nodes[from].name);
-                self.give(to, Input::Heard(from, message));
+    fn pass(&mut self, span: Duration) {
+        let end = self.world.now() + span;
+        while let Some(step) = self.world.step_until(end) {
+            for output in step.words {
+                self.carry_out(step.host.expect("a node said it"), output);
             }
         }
     }
 
     fn ask(&mut self, reader: usize, target: usize, over: Duration) -> Told {
-        let now = Wall(self.now);
+        let now = Wall(self.now());
         let (ring, from) = Ring::for_the_last(over, now);
         let keepers = self.order(target).into_iter().take(3);
         let others = keepers.filter(|node| *node != reader);
-        let others = others.map(|node| Arc::clone(&self.nodes[node].name));
+        let others = others.map(|node| node_name(host(node)));
         let question = Question {
             number: 1,
             targets: vec![(name(target), others.collect())],
             slices: vec![(ring, from, ring.period_at(now))],
         };
         self.give(reader, Input::Ask(question));
-        while let Some((from, to, message)) = self.mail.pop_front() {
-            let from = Arc::clone(&self.nodes[from].name);
-            self.give(to, Input::Heard(from, message));
-        }
+        self.pass(Duration::ZERO);
         let (pasts, silent) = self.told.take().expect("all that live have answered");
         assert_eq!(silent, Vec::<Arc<str>>::new());
         let sum = Sum::of(pasts[0].values().copied());
@@ -278,7 +272,7 @@ impl Year {
         Told {
             over,
             told: (sum.up_ms / 1_000, sum.down_ms / 1_000),
-            true_of: truth.between(begin, self.now),
+            true_of: truth.between(begin, self.now()),
             takeovers: truth.takeovers.iter().filter(|at| **at >= begin).count() as u64,
         }
     }

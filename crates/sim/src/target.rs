@@ -1,7 +1,23 @@
 //! Virtual servers: how each answers at each moment.
 
 use base::{Duration, Rng, Time};
-use health::{Finding, Phase, Reason};
+use health::{Definition, Finding, Http, Phase, Probe, Reason, Rule};
+
+/// The default target of the simulator.
+pub(crate) fn definition(name: &str, interval_ms: u64, timeout_ms: u64) -> Definition {
+    Definition {
+        name: name.into(),
+        probe: Probe::Http(Box::new(Http::get("http://sim/"))),
+        interval: Duration::from_millis(interval_ms),
+        timeout: Duration::from_millis(timeout_ms),
+        rule: Rule::default(),
+        confirm: 0,
+        paused: false,
+        labels: Box::default(),
+        group: None,
+        alerting: None,
+    }
+}
 
 /// How a server behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,17 +8,8 @@ use sim::fleet::telling::{Telling, Told};
 /// How many seeds of each kind the landing tests take.
 const LANDING: u64 = 40;
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a campaign asks for more seeds than a landing"
-)]
-fn seeds() -> u64 {
-    std::env::var("ROUNDSMAN_SEEDS")
-        .map_or(LANDING, |n| n.parse().expect("ROUNDSMAN_SEEDS is a number"))
-}
-
 fn is_told(kind: Kind) {
-    for seed in 0..seeds() {
+    for seed in world::seeds(LANDING) {
         let broken = Telling::draw(kind, seed).run();
         assert_eq!(broken, None, "{kind:?}, seed {seed}");
     }

@@ -48,17 +48,8 @@ const BROKEN_ONCE: [(Kind, u64); 32] = [
     (Kind::Cuts, 710_065),
 ];
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a campaign asks for more seeds than a landing"
-)]
-fn seeds() -> u64 {
-    std::env::var("ROUNDSMAN_SEEDS")
-        .map_or(LANDING, |n| n.parse().expect("ROUNDSMAN_SEEDS is a number"))
-}
-
 fn promises_hold(kind: Kind) {
-    (0..seeds()).for_each(|seed| promises_hold_on(kind, seed));
+    world::seeds(LANDING).for_each(|seed| promises_hold_on(kind, seed));
 }
 
 fn promises_hold_on(kind: Kind, seed: u64) {
@@ -137,7 +128,7 @@ fn every_promise_holds_on_courses_made_by_hand() {
         provoked::blind_nodes,
     ];
     for (at, course) in made.iter().enumerate() {
-        for seed in 0..seeds() / 4 {
+        for seed in world::fewer_seeds(LANDING, 4) {
             assert_eq!(
                 run(&course(seed), 0).broken,
                 None,
@@ -166,7 +157,7 @@ const PAIRS: u64 = 10_000;
 #[test]
 fn whoever_shows_a_token_elsewhere_is_never_given_an_older_answer() {
     let (mut pairs, mut in_vain, mut seed) = (0, 0, 0);
-    while pairs < PAIRS || seed < seeds() / 4 {
+    while pairs < PAIRS || seed < world::fewer_seeds(LANDING, 4).count() as u64 {
         let course = Course::draw(Kind::Reads, seed);
         let report = run(&course, 0);
         assert_eq!(report.broken, None, "seed {seed}");

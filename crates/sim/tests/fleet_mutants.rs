@@ -2,8 +2,8 @@
 
 use base::{Duration, Time};
 use health::Defect;
-use sim::cluster::{Fault, Link};
 use sim::fleet::{Course, Kind, Promise, Wrong, first_wrong, provoked, run, tell};
+use world::{Fault, Link};
 
 /// How many seeds a planted defect may survive.
 const SEEDS: u64 = 60;

@@ -1,33 +1,13 @@
 //! Every promise of rebalanser holds for every seed; `ROUNDSMAN_SEEDS` raises their number, and `ROUNDSMAN_FIRST_SEED` lets
 //! a run of hours be made in parts.
 
-use std::ops::Range;
-
 use sim::groups::{Broken, Course, least, run};
-
-/// How many courses a landing takes; a campaign asks for more.
-fn seeds() -> Range<u64> {
-    let first = asked("ROUNDSMAN_FIRST_SEED").unwrap_or(0);
-    first..first + asked("ROUNDSMAN_SEEDS").unwrap_or(20_000)
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a campaign asks for more seeds than a landing"
-)]
-fn asked(variable: &str) -> Option<u64> {
-    let text = std::env::var(variable).ok()?;
-    match text.parse() {
-        Ok(number) => Some(number),
-        Err(_) => panic!("{variable} is {text:?}; it takes a number"),
-    }
-}
 
 /// Runs every second seed, so that two tests share the work.
 fn promises_hold(part: u64) {
     let (mut starts, mut courses) = (0, 0);
     let mut failed = Vec::new();
-    for seed in seeds().filter(|seed| seed % 2 == part) {
+    for seed in world::seeds(20_000).filter(|seed| seed % 2 == part) {
         let report = run(&Course::draw(seed), 0);
         courses += 1;
         starts += report.starts;

@@ -4,8 +4,8 @@
 
 use base::{Duration, Time};
 use rebalanser::protocol::Defect;
-use sim::cluster::{DiskAfter, Fault, Host, Link};
 use sim::groups::{Course, Deed, Kind, Promise, run};
+use world::{DiskAfter, Fault, Host, Link};
 
 /// How many seeds a planted defect may survive.
 const SEEDS: u64 = 2_000;

@@ -9,19 +9,9 @@ const LOST: u64 = 300 + 30 + 60;
 /// Spans are rounded in every period: down to whole units up, up time to whole units down.
 const ROUNDED: u64 = 60;
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a campaign asks for more seeds than a landing"
-)]
-fn seeds() -> u64 {
-    std::env::var("ROUNDSMAN_SEEDS")
-        .map_or(1, |n| n.parse().expect("ROUNDSMAN_SEEDS is a number"))
-        .min(200)
-}
-
 #[test]
 fn after_a_year_of_takeovers_any_node_tells_every_window_and_nothing_is_counted_twice() {
-    for seed in 0..seeds() {
+    for seed in world::seeds(1).take(200) {
         for told in Year::new(seed).run(366) {
             judge(seed, &told);
         }

@@ -2,24 +2,19 @@
 //!
 //! That each promise bites is shown in `membership_mutants.rs`.
 
+use std::ops::Range;
+
 use base::Duration;
-use sim::cluster::Link;
 use sim::membership::reports::{heals_after, joined_by_all, stalls};
 use sim::membership::{Storm, least, run};
+use world::Link;
 
 /// How many worlds a landing takes; a campaign asks for more.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a campaign asks for more seeds than a landing"
-)]
-fn seeds() -> u64 {
-    std::env::var("ROUNDSMAN_SEEDS")
-        .map_or(2_000, |n| n.parse().expect("ROUNDSMAN_SEEDS is a number"))
-}
+const LANDING: u64 = 2_000;
 
-fn promises_hold(seeds: u64, draw: impl Fn(u64) -> Storm) {
-    let mut whole = 0;
-    for seed in 0..seeds {
+fn promises_hold(seeds: Range<u64>, draw: impl Fn(u64) -> Storm) {
+    let (mut whole, all) = (0, seeds.end - seeds.start);
+    for seed in seeds {
         let storm = draw(seed);
         let course = run(&storm, None, 0);
         whole += u64::from(course.had_to_be_whole);
@@ -38,18 +33,18 @@ fn promises_hold(seeds: u64, draw: impl Fn(u64) -> Storm) {
             again.trace
         );
     }
-    let enough = whole * 10 >= seeds * 9;
-    assert!(enough, "{whole} of {seeds} storms were long enough over");
+    let enough = whole * 10 >= all * 9;
+    assert!(enough, "{whole} of {all} storms were long enough over");
 }
 
 #[test]
 fn every_promise_holds_whatever_goes_wrong() {
-    promises_hold(seeds(), Storm::draw);
+    promises_hold(world::seeds(LANDING), Storm::draw);
 }
 
 #[test]
 fn nobody_that_can_be_reached_is_called_dead_in_the_rain() {
-    promises_hold(seeds() / 2, Storm::rainy);
+    promises_hold(world::fewer_seeds(LANDING, 2), Storm::rainy);
 }
 
 #[test]
@@ -62,8 +57,8 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 /// Fifty nodes boot at once, told of one of them only.
-fn fifty_find_each_other(seeds: u64) {
-    for seed in 0..seeds {
+fn fifty_find_each_other(seeds: Range<u64>) {
+    for seed in seeds {
         let took = joined_by_all(seed, 50, Link::lan());
         assert!(took <= Duration::from_secs(2), "seed {seed}: {took:?}");
     }
@@ -71,13 +66,13 @@ fn fifty_find_each_other(seeds: u64) {
 
 #[test]
 fn fifty_that_join_at_once_find_each_other_within_two_seconds() {
-    fifty_find_each_other(seeds() / 50);
+    fifty_find_each_other(world::fewer_seeds(LANDING, 50));
 }
 
 #[test]
 #[ignore = "a thousand seeds are for the campaign"]
 fn fifty_that_join_at_once_find_each_other_in_every_one_of_a_thousand_seeds() {
-    fifty_find_each_other(1_000);
+    fifty_find_each_other(0..1_000);
 }
 
 /// A hundred nodes at a tenth of loss, of which one stands still for 5 s every minute.

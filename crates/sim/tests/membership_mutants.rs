@@ -2,8 +2,8 @@
 
 use ::membership::Defect;
 use base::{Duration, Time};
-use sim::cluster::{DiskAfter, Fault, Host, Link};
 use sim::membership::{EdgeDefect, Promise, Storm, Trouble, run};
+use world::{DiskAfter, Fault, Host, Link};
 
 /// The seeds that a planted defect may take to be caught.
 const SEEDS: u64 = 60;

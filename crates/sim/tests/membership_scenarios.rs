@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use ::membership::{Member, Meta, State};
 use base::{Duration, NodeId, Time};
-use sim::cluster::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 use sim::membership::{Call, Peer, Word};
+use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -131,7 +131,7 @@ fn a_new_description_and_a_new_address_reach_everybody() {
 fn the_newcomer_of_two_that_bear_one_name_is_refused() {
     for seed in 0..30 {
         let plan = Plan::calm(seed, 4, MINUTE);
-        let make = |boot: sim::cluster::Boot| {
+        let make = |boot: world::Boot| {
             let name = if boot.host == Host(3) { 1 } else { boot.host.0 };
             Peer::named(&boot, format!("n{name}").into(), None)
         };

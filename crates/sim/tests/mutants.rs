@@ -1,6 +1,6 @@
 //! Every planted defect is caught by the promise that it breaks: the promises bite.
 
-use sim::{EdgeDefect, Plan, Promise, run};
+use sim::lone::{EdgeDefect, Plan, Promise, run};
 
 /// The seeds that a planted defect may take to be caught.
 const SEEDS: u64 = 1_000;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use base::{Duration, Time};
 use health::{Definition, Http, Probe, Rule};
-use sim::{Fault, Mood, Plan, Report, Server, run};
+use sim::lone::{Fault, Plan, Report, run};
+use sim::{Mood, Server};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -158,7 +159,7 @@ fn a_hundred_crashes_lose_nothing_that_was_shown() {
     let mut rng = base::Rng::new(42);
     for i in 0..100 {
         let moment = Time(2_000_000 * (i + 1) + rng.below(1_900_000));
-        plan.faults.push((moment, Fault::Crash(rng.word())));
+        plan.faults.push((moment, Fault::Crash));
         let put = if i % 3 == 2 {
             Fault::Delete(rng.word())
         } else {

@@ -2,20 +2,11 @@
 //!
 //! That each promise bites is shown in `mutants.rs`.
 
-use sim::{Plan, run, shrink};
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a campaign asks for more seeds than a landing"
-)]
-fn seeds() -> u64 {
-    std::env::var("ROUNDSMAN_SEEDS")
-        .map_or(2_000, |n| n.parse().expect("ROUNDSMAN_SEEDS is a number"))
-}
+use sim::lone::{Plan, run, shrink};
 
 /// Runs every `of`-th seed, so that several tests share the work.
 fn promises_hold(part: u64, of: u64) {
-    for seed in (0..seeds()).filter(|seed| seed % of == part) {
+    for seed in world::seeds(2_000).filter(|seed| seed % of == part) {
         let plan = Plan::draw(seed);
         let Some(broken) = run(&plan, None, 0).broken else {
             continue;

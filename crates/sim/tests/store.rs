@@ -3,6 +3,8 @@
 //! Each kind of course is run on its share of the seeds. That each promise bites is shown in
 //! `store_mutants.rs`.
 
+use std::ops::Range;
+
 use sim::store::{Course, Kind, cut_down, run};
 
 /// How many seeds of each kind the landing tests take: 21,000 in all.
@@ -10,18 +12,9 @@ const LANDING: u64 = 3_000;
 /// How many the campaign takes, unless told.
 const CAMPAIGN: u64 = 1_000_000;
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a campaign asks for more seeds than a landing"
-)]
-fn seeds(default: u64) -> u64 {
-    std::env::var("ROUNDSMAN_SEEDS")
-        .map_or(default, |n| n.parse().expect("ROUNDSMAN_SEEDS is a number"))
-}
-
-/// Runs the share of `kind`: seeds `from` to `until`, each a course of its own.
-fn promises_hold(kind: Kind, from: u64, until: u64) {
-    for seed in from..until {
+/// Runs a course of `kind` for each seed.
+fn promises_hold(kind: Kind, seeds: Range<u64>) {
+    for seed in seeds {
         let course = Course::draw(kind, seed);
         let Some(broken) = run(&course, |_| {}, 0).broken else {
             continue;
@@ -44,7 +37,7 @@ fn promises_hold(kind: Kind, from: u64, until: u64) {
 
 fn share(kinds: &[Kind]) {
     for &kind in kinds {
-        promises_hold(kind, 0, seeds(LANDING));
+        promises_hold(kind, world::seeds(LANDING));
     }
 }
 
@@ -80,7 +73,7 @@ fn the_same_seed_gives_the_same_trace() {
 /// Every `of`-th thousand of the campaign's seeds, other ones than the landing's.
 #[expect(clippy::print_stdout, reason = "the count is the result")]
 fn campaign(part: u64, of: u64) {
-    let each = seeds(CAMPAIGN) / Kind::ALL.len() as u64;
+    let each = (world::seeds(CAMPAIGN).count() / Kind::ALL.len()) as u64;
     let mut ran = 0;
     for from in (0..each).step_by(1_000) {
         if (from / 1_000) % of != part {
@@ -88,7 +81,7 @@ fn campaign(part: u64, of: u64) {
         }
         let until = (from + 1_000).min(each);
         for kind in Kind::ALL {
-            promises_hold(kind, FAR + from, FAR + until);
+            promises_hold(kind, FAR + from..FAR + until);
             ran += until - from;
         }
         println!("part {part} of {of}: {ran} seeds ran and kept every promise");

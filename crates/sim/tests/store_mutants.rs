@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use ::store::{Config, Defect};
 use base::{Duration, Rng, Time};
-use sim::cluster::{DiskAfter, Fault, Host, Plan};
 use sim::store::{Call, Course, Kind, Promise, run};
+use world::{DiskAfter, Fault, Host, Plan};
 
 /// The seeds that a planted defect may take to be caught.
 const SEEDS: u64 = 100;

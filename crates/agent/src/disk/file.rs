@@ -293,7 +293,7 @@ fn read_all(database: &Database) -> Result<Vec<Record>, redb::Error> {
     let mut records = Vec::with_capacity(usize::try_from(table.len()?).unwrap_or(0));
     for row in table.iter()? {
         let (key, value) = row?;
-        if let Some(key) = key_of(key.value()) {
+        if let Some(key) = Key::from_bytes(key.value()) {
             records.push(Record {
                 key,
                 value: value.value().to_vec(),
@@ -301,37 +301,4 @@ fn read_all(database: &Database) -> Result<Vec<Record>, redb::Error> {
         }
     }
     Ok(records)
-}
-
-pub(super) fn bytes_of(key: &Key) -> Vec<u8> {
-    let number;
-    let (kind, rest) = match key {
-        Key::Origin => (b'o', &[][..]),
-        Key::Status(name) => (b's', name.as_bytes()),
-        Key::Definition(name) => (b'd', name.as_bytes()),
-        Key::Members => (b'm', &[][..]),
-        Key::Store(key) => (b'r', &key[..]),
-        Key::Event(place) => {
-            number = place.to_be_bytes();
-            (b'e', &number[..])
-        }
-        Key::Alert(key) => (b'n', &key[..]),
-    };
-    [&[kind], rest].concat()
-}
-
-/// The key of these bytes; `None` for a kind of a newer version.
-fn key_of(bytes: &[u8]) -> Option<Key> {
-    let (kind, rest) = bytes.split_first()?;
-    let name = || std::str::from_utf8(rest).ok().map(Arc::from);
-    match kind {
-        b'o' => Some(Key::Origin),
-        b's' => name().map(Key::Status),
-        b'd' => name().map(Key::Definition),
-        b'm' => Some(Key::Members),
-        b'r' => Some(Key::Store(rest.to_vec())),
-        b'e' => Some(Key::Event(u64::from_be_bytes(rest.try_into().ok()?))),
-        b'n' => Some(Key::Alert(rest.to_vec())),
-        _ => None,
-    }
 }

@@ -13,7 +13,7 @@ use health::Key;
 use redb::Database;
 use thiserror::Error;
 
-use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, bytes_of, open, path_in};
+use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in};
 use crate::backup::{self, Pair, Unusable};
 
 /// What came of it.
@@ -139,7 +139,7 @@ fn fill(new: &Path, from: BufReader<File>) -> Result<u64, redb::Error> {
 
 /// Numbers that readers have seen since the backup must not come again for something else.
 fn renumbered((key, value): Pair, origin: Origin) -> Pair {
-    if key != bytes_of(&Key::Origin) {
+    if key != Key::Origin.to_bytes() {
         return (key, value);
     }
     let counted = health::count_on_under(origin, &value);

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use base::Time;
 use serde_json::{Value, json};
-use sim::cluster::Host;
 use sim::fleet::Promise;
 use sim::fleet::rehearsal::{Breach, Fate, Forecast, Healed, Rehearsal, Share, Spread};
+use world::Host;
 
 use super::traffic::Traffic;
 use super::words::command;

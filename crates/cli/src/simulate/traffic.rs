@@ -1,8 +1,8 @@
 //! Bytes as the network would carry them, a second.
 
 use agent::cluster::{DATAGRAM_EXTRA, MESSAGE_EXTRA};
-use sim::cluster::Bytes;
 use sim::fleet::rehearsal::Share;
+use world::Bytes;
 
 /// One direction of one node, a second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use base::Time;
 use health::{Defect, Rule};
-use sim::cluster::Host;
 use sim::fleet::rehearsal::{Kill, Partition, Rehearsal};
+use world::Host;
 
 use super::spans::given;
 use crate::arguments::Simulate;

@@ -10,8 +10,8 @@ use super::judge::{Breach, Judge};
 use super::ledger::{FIRST, Op, Reload, label_of};
 use super::node::{Call, Process};
 use super::promises::Promise;
-use crate::cluster::{Host, World};
 use crate::target::Mood;
+use world::{Host, World};
 
 /// How long after the last fault all nodes may still differ.
 pub(super) const EQUAL_AFTER: Duration = Duration::from_secs(5);

@@ -9,9 +9,9 @@ use health::{Defect, Definition, Request, Rule};
 use super::node::Call;
 use super::readers::Read;
 use super::servers::{Block, Servers};
-use crate::cluster::{DiskAfter, Fault, Host, Link, Plan};
-use crate::faults::definition;
+use crate::target::definition;
 use crate::target::{Mood, Server};
+use world::{DiskAfter, Fault, Host, Link, Plan};
 
 /// What a course is mostly about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -17,7 +17,7 @@ use super::ledger::{Ledger, Watched, Written};
 use super::node::{self, Process};
 use super::promises::Promise;
 use super::trouble::Trouble;
-use crate::cluster::{EPOCH_MS, Fault, Host, World};
+use world::{EPOCH_MS, Fault, Host, World};
 
 /// A promise that is broken, and how.
 pub(super) type Breach = (Promise, String);

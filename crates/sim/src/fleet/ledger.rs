@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Ticket, Time};
 use health::{Answer, Definition};
 
-use crate::cluster::Host;
+use world::Host;
 
 /// How many starts of a target are looked back at.
 pub(super) const STARTS: usize = 12;

@@ -8,7 +8,7 @@ use base::{Duration, Rng, Time};
 
 use super::course::{Course, START, bad_link, small, span};
 use super::node::Call;
-use crate::cluster::{DiskAfter, Fault, Host, Link, Place};
+use world::{DiskAfter, Fault, Host, Link, Place};
 
 impl Course {
     pub(super) fn draw_moves(&mut self, rng: &mut Rng) {

@@ -12,11 +12,11 @@ use base::{Duration, NodeId, Origin, Slot, Ticket, Time, Wall, Way, hash64};
 use health::alerting::{self, Message, Plan, Silence};
 use health::{
     Answer, Batch, Cause, ClusterConfig, Config, Defect, Definition, Event, File, Finding, Input,
-    Key, Node, Notice, Output, Probed, Reason, Record, Request, WIRE, WIRE_OLDEST, Write,
+    Node, Notice, Output, Probed, Reason, Record, Request, WIRE, WIRE_OLDEST, Write,
 };
 
 use super::scale::Traffic;
-use crate::cluster::{self, Boot, Effect, Host};
+use world::{Boot, Effect, Host};
 
 /// What is asked of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,10 +166,7 @@ impl Process {
             effects: VecDeque::new(),
             traffic: Traffic::default(),
         };
-        let records = boot.disk.iter().map(|(key, value)| Record {
-            key: key_of(key).expect("only a process writes here"),
-            value: value.clone(),
-        });
+        let records = boot.disk.iter().cloned().filter_map(Record::from_bytes);
         process.give(boot.now, Input::Restored(records.collect()));
         process.tell_clock(boot.now);
         process.give(boot.now, Input::Load(setup.file.clone().into()));
@@ -239,10 +236,7 @@ impl Process {
             }
             Output::Undefine(slot) => drop(self.defined.remove(&slot)),
             Output::Persist { batch, writes, .. } => {
-                let writes = writes.into_iter().map(|write| match write {
-                    Write::Set(key, value) => (bytes_of(&key), Some(value)),
-                    Write::Remove(key) => (bytes_of(&key), None),
-                });
+                let writes = writes.into_iter().map(Write::into_bytes);
                 let persist = Effect::Persist(batch.0, writes.collect());
                 self.effects.push_back(persist);
             }
@@ -321,34 +315,7 @@ fn opened(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     (hash64(&bytes).to_le_bytes() == sum[..]).then_some(bytes)
 }
 
-fn bytes_of(key: &Key) -> Vec<u8> {
-    match key {
-        Key::Origin => b"o".to_vec(),
-        Key::Status(name) => [b"s", name.as_bytes()].concat(),
-        Key::Definition(name) => [b"d", name.as_bytes()].concat(),
-        Key::Members => b"m".to_vec(),
-        Key::Store(key) => [&b"r"[..], key].concat(),
-        Key::Event(place) => [&b"e"[..], &place.to_be_bytes()].concat(),
-        Key::Alert(key) => [&b"n"[..], key].concat(),
-    }
-}
-
-fn key_of(bytes: &[u8]) -> Option<Key> {
-    let (kind, rest) = bytes.split_first()?;
-    let name = || std::str::from_utf8(rest).ok().map(Arc::from);
-    Some(match kind {
-        b'o' => Key::Origin,
-        b's' => Key::Status(name()?),
-        b'd' => Key::Definition(name()?),
-        b'm' => Key::Members,
-        b'r' => Key::Store(rest.to_vec()),
-        b'e' => Key::Event(u64::from_be_bytes(rest.try_into().ok()?)),
-        b'n' => Key::Alert(rest.to_vec()),
-        _ => return None,
-    })
-}
-
-impl cluster::Node for Process {
+impl world::Node for Process {
     type Call = Call;
     type Word = Word;
 
@@ -385,8 +352,8 @@ impl cluster::Node for Process {
         }
     }
 
-    fn persisted(&mut self, now: Time, mark: u64) {
-        self.give(now, Input::Persisted(Batch(mark)));
+    fn persisted(&mut self, now: Time, transaction: u64) {
+        self.give(now, Input::Persisted(Batch(transaction)));
     }
 
     fn moved(&mut self, _: Time, _: SocketAddr) {
@@ -419,22 +386,6 @@ impl cluster::Node for Process {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_key_is_read_from_disk_as_it_was_written() {
-        let keys = [
-            Key::Origin,
-            Key::Status("a".into()),
-            Key::Definition("é".into()),
-            Key::Members,
-            Key::Store(vec![0, 255]),
-            Key::Event(8_191),
-        ];
-        for key in keys {
-            assert_eq!(key_of(&bytes_of(&key)), Some(key));
-        }
-        assert_eq!(key_of(b"x"), None);
-    }
 
     #[test]
     fn corrupted_bytes_do_not_open() {

@@ -12,9 +12,9 @@ use health::{Definition, Request, Rule};
 use super::course::{Course, Kind, labelled};
 use super::node::Call;
 use super::servers::{Block, Servers};
-use crate::cluster::{DiskAfter, Fault, Host, Plan};
-use crate::faults::definition;
+use crate::target::definition;
 use crate::target::{Mood, Server};
+use world::{DiskAfter, Fault, Host, Plan};
 
 /// When the first thing goes wrong, and when the last.
 const TROUBLE: (u64, u64) = (10_000, 90_000);

@@ -14,7 +14,7 @@ use super::judge::Breach;
 use super::ledger::{Ledger, Op, label_of};
 use super::node::Process;
 use super::promises::Promise;
-use crate::cluster::{Host, World};
+use world::{Host, World};
 
 /// Somebody who was given a put's token reads elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -21,7 +21,7 @@ pub use forecast::{Bounds, Fate, Forecast, Gap, Healed, Share, Spread};
 use base::{Duration, Time};
 use health::{Defect, DefinitionError, Rule};
 
-use crate::cluster::Host;
+use world::Host;
 
 /// A fleet, and what happens to it. Nodes are `n1`, `n2` and so on; targets are `t1`, `t2` and so on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,8 +13,8 @@ use base::{Duration, Time};
 use health::{Definition, Finding, Notice, Request};
 
 use super::node::{Call, Process, Setup, Word};
-use crate::cluster::{DiskAfter, Fault, Host, Plan, World};
-use crate::faults::definition;
+use crate::target::definition;
+use world::{DiskAfter, Fault, Host, Plan, World};
 
 /// Longer than any test.
 const FOREVER: Duration = Duration::from_secs(1_000_000);

@@ -15,8 +15,8 @@ use super::promises::{Broken, Promise};
 use super::readers::Readers;
 use super::story::{Line, Story};
 use super::trouble::Trouble;
-use crate::cluster::{self, DiskAfter, Fault, Happened, Host, Step, World};
-use crate::trace::Trace;
+use world::Trace;
+use world::{DiskAfter, Fault, Happened, Host, Step, World};
 
 /// What came of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,19 +65,19 @@ pub fn cut_down(course: &Course, promise: Promise) -> Course {
         broken.is_some_and(|broken| broken.promise == promise)
     };
     let mut least = course.clone();
-    least.plan.faults = cluster::cut_down(&course.plan.faults, |faults| {
+    least.plan.faults = world::cut_down(&course.plan.faults, |faults| {
         let mut fewer = course.clone();
         fewer.plan.faults = faults.to_vec();
         breaks(&fewer)
     });
     let base = least.clone();
-    least.calls = cluster::cut_down(&base.calls, |calls| {
+    least.calls = world::cut_down(&base.calls, |calls| {
         let mut fewer = base.clone();
         fewer.calls = calls.to_vec();
         breaks(&fewer)
     });
     let base = least.clone();
-    least.servers.blocks = cluster::cut_down(&base.servers.blocks, |blocks| {
+    least.servers.blocks = world::cut_down(&base.servers.blocks, |blocks| {
         let mut fewer = base.clone();
         fewer.servers.blocks = blocks.to_vec();
         breaks(&fewer)

@@ -14,8 +14,8 @@ use health::{BodyRule, Definition, Event, Http, Probe, Rule, State};
 
 use super::node::{Call, Process, Setup, Word};
 use super::servers::Servers;
-use crate::cluster::{DiskAfter, Fault, Host, Plan, Step, World};
 use crate::target::{Mood, Server};
+use world::{DiskAfter, Fault, Host, Plan, Step, World};
 
 /// How large a fleet is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

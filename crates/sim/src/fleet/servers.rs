@@ -6,8 +6,8 @@ use std::sync::Arc;
 use base::{Duration, Rng, Time};
 use health::{Finding, Phase, Reason};
 
-use crate::cluster::Host;
 use crate::target::{Mood, Server};
+use world::Host;
 
 /// A host does not reach a server, or any, for a while: probes are silent.
 #[derive(Clone, Debug, PartialEq, Eq)]

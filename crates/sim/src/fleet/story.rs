@@ -13,7 +13,7 @@ use health::{Finding, Notice};
 use super::course::Course;
 use super::node::{Call, Word, name_of};
 use super::promises::Broken;
-use crate::cluster::{EPOCH_MS, Happened, Host};
+use world::{EPOCH_MS, Happened, Host};
 
 /// One line of a node's log; of the world's where no host is named.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -419,9 +419,9 @@ fn rfc3339(micros: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::Plan;
     use crate::fleet::Kind;
     use base::{Duration, Rng};
+    use world::Plan;
 
     fn line(at: u64, message: &'static str) -> Line {
         Line {

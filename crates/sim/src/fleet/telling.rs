@@ -17,8 +17,8 @@ use health::{Defect, Definition, Request, State};
 use super::course::{Course, Kind, small, span};
 use super::node::{Call, Process, Setup, Word};
 use super::run::TRY_AGAIN;
-use crate::cluster::{DiskAfter, Fault, Happened, Host, World};
 use crate::target::Mood;
+use world::{DiskAfter, Fault, Happened, Host, World};
 
 /// What holds of alerts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,7 +133,7 @@ impl Telling {
 
 /// The wall clock of hosts is the true one, within a minute that each knows of.
 fn wall(at: Time) -> Wall {
-    let millis = crate::cluster::EPOCH_MS + at.0 / 1_000;
+    let millis = world::EPOCH_MS + at.0 / 1_000;
     Wall(i64::try_from(millis).expect("a wall clock"))
 }
 

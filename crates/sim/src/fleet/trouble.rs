@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use base::{Duration, Time};
 
-use crate::cluster::{Fault, Host, Link, Plan};
+use world::{Fault, Host, Link, Plan};
 
 /// Nothing passes from one host to another in this span.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use base::{Duration, Rng, Time};
 use rebalanser::protocol::{Config, Defect, Silence, Strategy};
 
-use crate::cluster::{DiskAfter, Fault, Host, Link, Plan};
+use world::{DiskAfter, Fault, Host, Link, Plan};
 
 /// What may go wrong, and so what is promised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

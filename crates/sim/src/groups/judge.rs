@@ -10,7 +10,7 @@ use rebalanser::protocol::{Life, Name, Said, Strategy, View};
 use super::course::{Course, Kind};
 use super::member::{Process, Word};
 use super::server::Quorum;
-use crate::cluster::{Happened, Host, Step, World};
+use world::{Happened, Host, Step, World};
 
 /// What must hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,7 +12,7 @@ use registry::{Event, Key, Op, Revision};
 use super::course::{Manners, STORMY};
 use super::post::{Letter, Post, Session};
 use super::server::Server;
-use crate::cluster::{Boot, Effect, Node};
+use world::{Boot, Effect, Node};
 
 /// What people do to a process.
 #[derive(Clone, Debug)]
@@ -360,7 +360,7 @@ impl Node for Process {
         }
     }
 
-    fn persisted(&mut self, _now: Time, _mark: u64) {}
+    fn persisted(&mut self, _now: Time, _transaction: u64) {}
 
     fn moved(&mut self, _now: Time, _to: SocketAddr) {}
 

@@ -12,8 +12,8 @@ use super::judge::{Broken, Judge, Promise};
 use super::member::{Call, Process, Shell, Word};
 use super::post::Post;
 use super::server::{Agreed, Server};
-use crate::Trace;
-use crate::cluster::{Boot, DiskAfter, Fault, Happened, Host, Step, World, cut_down};
+use world::Trace;
+use world::{Boot, DiskAfter, Fault, Happened, Host, Step, World, cut_down};
 
 /// What a run showed.
 #[derive(Clone, Debug)]

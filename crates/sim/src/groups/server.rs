@@ -10,7 +10,7 @@ use registry::{Event, History, Key, Op, Reply, Revision, State};
 
 use super::member::Word;
 use super::post::{Letter, Post, Session};
-use crate::cluster::Effect;
+use world::Effect;
 
 /// What all servers have agreed on.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use ::membership::{Config, Defect, Incarnation, Input, Member, Membership, Meta, Output, State};
 use base::{Duration, NodeId, Rng, Time, Way};
 
-use crate::cluster::{Boot, Effect, Host, Node};
+use world::{Boot, Effect, Host, Node};
 
 /// What a run asks of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,14 +109,7 @@ impl Peer {
             Some(EdgeDefect::Bulky) => config.packet_size = 4 * PACKET_SIZE,
             _ => {}
         }
-        let mut peer = Self {
-            config,
-            core: None,
-            early: Vec::new(),
-            effects: VecDeque::new(),
-            largest: [0; 2],
-            edge_defect,
-        };
+        let mut peer = Self::waiting(config, edge_defect);
         if id.is_some() {
             peer.begin(boot.now);
         } else {
@@ -125,6 +118,25 @@ impl Peer {
             peer.effects.push_back(Effect::Persist(1, vec![write]));
         }
         peer
+    }
+
+    /// A process whose identity is given, so that it speaks at once.
+    #[must_use]
+    pub fn running(config: Config, now: Time) -> Self {
+        let mut peer = Self::waiting(config, None);
+        peer.begin(now);
+        peer
+    }
+
+    const fn waiting(config: Config, edge_defect: Option<EdgeDefect>) -> Self {
+        Self {
+            config,
+            core: None,
+            early: Vec::new(),
+            effects: VecDeque::new(),
+            largest: [0; 2],
+            edge_defect,
+        }
     }
 
     /// The core, once the node has an identity.
@@ -195,7 +207,7 @@ impl Node for Peer {
         self.handle(now, input);
     }
 
-    fn persisted(&mut self, now: Time, _mark: u64) {
+    fn persisted(&mut self, now: Time, _transaction: u64) {
         if self.core.is_none() {
             self.begin(now);
         }

@@ -5,14 +5,13 @@
 //! intermediate transition is looked at: an illegal one that a later one hides is still found.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 
 use ::membership::{Incarnation, Member, State};
 use base::{Duration, NodeId, Time};
 
 use super::node::{Call, PACKET_SIZE, Peer, Word};
 use super::truth::{Skies, Truth};
-use crate::cluster::{Happened, Host, Plan, Step, World};
+use world::{Happened, Host, Plan, Step, World};
 
 /// One promise of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,22 +46,8 @@ pub enum Promise {
     Rest,
 }
 
-/// A promise that did not hold.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
-    /// Which.
-    pub promise: Promise,
-    /// When, in the world's time.
-    pub at: Time,
-    /// What was seen.
-    pub what: String,
-}
-
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} broken at {}: {}", self.promise, self.at, self.what)
-    }
-}
+/// A promise that was not kept.
+pub type Broken = world::Broken<Promise>;
 
 /// How long things must have been good before a declared death counts as false: longer than any
 /// suspicion that began while they were bad.
@@ -465,7 +450,8 @@ impl Watch {
             self.broken = Some(Broken {
                 promise,
                 at: self.now,
-                what: what(),
+                host: None,
+                how: what(),
             });
         }
     }

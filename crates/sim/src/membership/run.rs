@@ -8,8 +8,8 @@ use base::{Duration, Time};
 use super::node::{Call, EdgeDefect, Peer, Word};
 use super::promises::{Broken, Promise, Watch, brief};
 use super::storm::{Storm, Trouble};
-use crate::Trace;
-use crate::cluster::{DiskAfter, Fault, Happened, Host, Step, World, cut_down};
+use world::Trace;
+use world::{DiskAfter, Fault, Happened, Host, Step, World, cut_down};
 
 /// What a run showed.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use ::membership::{Meta, Standing};
 use base::{Duration, Rng, Time};
 
 use super::node::meta_of;
-use crate::cluster::{Fault, Host, Link, Mix, Plan};
+use world::{Fault, Host, Link, Mix, Plan};
 
 /// One thing that happens to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

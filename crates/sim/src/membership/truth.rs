@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use ::membership::{Incarnation, Member, Meta, State};
 use base::{Duration, NodeId, Time};
 
-use crate::cluster::{Fault, Host, Link};
+use world::{Fault, Host, Link};
 
 /// One identity and the process that bears it.
 #[derive(Clone, Debug)]

@@ -10,8 +10,8 @@ use std::fmt::Write as _;
 use ::store::Defect;
 use base::{Duration, Origin, Rng, Time};
 
-use crate::cluster::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 use crate::store::{Call, Core, Detector, Replica, Tuning};
+use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 
 /// How many nodes there are.
 const NODES: u32 = 3;

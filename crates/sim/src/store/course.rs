@@ -3,7 +3,7 @@
 use base::{Duration, Rng, Time};
 
 use super::node::Call;
-use crate::cluster::{Host, Mix, Plan};
+use world::{Host, Mix, Plan};
 
 /// What a course is mostly about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

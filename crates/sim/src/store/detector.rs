@@ -8,7 +8,7 @@ use base::{Duration, Time};
 
 use super::node::{Call, PATIENCE, Replica, id_of};
 use super::view::Core;
-use crate::cluster::{Host, World};
+use world::{Host, World};
 
 /// What every host would know of every other.
 #[derive(Clone, Debug)]
@@ -85,8 +85,8 @@ impl Detector {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Fault, Happened, Plan};
     use crate::store::node::Tuning;
+    use world::{Fault, Happened, Plan};
 
     /// What host 0 was told, in order: how many are live, how many are waited for.
     fn told(fault: Fault) -> Vec<(usize, usize)> {

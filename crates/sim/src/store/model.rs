@@ -11,7 +11,7 @@ use base::{Origin, Version};
 
 use super::promises::Promise;
 use super::view::{Held, View};
-use crate::cluster::Host;
+use world::Host;
 
 /// A set of dots, by their numbers in the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use base::{Duration, NodeId, Origin, Time, Version, Way, hash64};
 use store::{Config, FlushId, Input, Output, Record, Store};
 
 use super::view::Core;
-use crate::cluster::{Boot, Effect, Host, Node};
+use world::{Boot, Effect, Host, Node};
 
 /// What is asked of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]

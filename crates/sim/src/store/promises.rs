@@ -1,11 +1,5 @@
 //! What the store promises, each with a name, and how a broken one is told.
 
-use std::fmt;
-
-use base::Time;
-
-use crate::cluster::Host;
-
 /// A sentence about the store that holds after every step, or at a run's calm end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Promise {
@@ -38,24 +32,4 @@ pub enum Promise {
 }
 
 /// A promise that was not kept.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
-    /// Which.
-    pub promise: Promise,
-    /// When.
-    pub at: Time,
-    /// Where; `None` for what concerns all.
-    pub host: Option<Host>,
-    /// How.
-    pub how: String,
-}
-
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} at {}", self.promise, self.at)?;
-        if let Some(host) = self.host {
-            write!(f, " on host {}", host.0)?;
-        }
-        write!(f, ": {}", self.how)
-    }
-}
+pub type Broken = world::Broken<Promise>;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use base::{Duration, Rng, Time};
 
 use super::node::{Call, Replica, Tuning, Word, id_of};
-use crate::cluster::{Host, Link, Plan, World};
+use world::{Host, Link, Plan, World};
 
 /// How many of a thousand datagrams are lost.
 pub const LOSS: u64 = 100;

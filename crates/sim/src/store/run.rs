@@ -11,8 +11,8 @@ use super::model::{Breach, Model};
 use super::node::{self, Call, Replica, Tuning, Word, id_of, records};
 use super::promises::{Broken, Promise};
 use super::view::{Core, View};
-use crate::cluster::{self, DiskAfter, Fault, Happened, Host, Step, World};
-use crate::trace::Trace;
+use world::Trace;
+use world::{DiskAfter, Fault, Happened, Host, Step, World};
 
 /// What came of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,13 +59,13 @@ pub fn cut_down(course: &Course, tuning: fn(&mut Config), promise: Promise) -> C
         broken.is_some_and(|broken| broken.promise == promise)
     };
     let mut least = course.clone();
-    least.plan.faults = cluster::cut_down(&course.plan.faults, |faults| {
+    least.plan.faults = world::cut_down(&course.plan.faults, |faults| {
         let mut fewer = course.clone();
         fewer.plan.faults = faults.to_vec();
         breaks(&fewer)
     });
     let base = least.clone();
-    least.calls = cluster::cut_down(&base.calls, |calls| {
+    least.calls = world::cut_down(&base.calls, |calls| {
         let mut fewer = base.clone();
         fewer.calls = calls.to_vec();
         breaks(&fewer)

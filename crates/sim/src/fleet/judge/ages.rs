@@ -4,9 +4,9 @@ use base::{Duration, Time};
 use health::{Row, State, View};
 
 use super::{Breach, Judge, micros};
-use crate::cluster::{EPOCH_MS, Host, World};
 use crate::fleet::node::Process;
 use crate::fleet::promises::Promise;
+use world::{EPOCH_MS, Host, World};
 
 /// How often a host's views are looked at for their ages.
 const VIEWED_EVERY: Duration = Duration::from_millis(300);

@@ -6,9 +6,9 @@ use base::{Duration, Time, hash64};
 use health::{Definition, Row};
 
 use super::{Breach, Judge, micros};
-use crate::cluster::{EPOCH_MS, Host};
 use crate::fleet::ledger::STARTS;
 use crate::fleet::promises::Promise;
+use world::{EPOCH_MS, Host};
 
 /// What a check may be late, clocks apart and a slewed beat included.
 const LATE: Duration = Duration::from_millis(180);

@@ -2,8 +2,8 @@
 
 use base::Time;
 
-use crate::cluster::Host;
 use crate::fleet::promises::Promise;
+use world::Host;
 
 /// A promise that was broken, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]

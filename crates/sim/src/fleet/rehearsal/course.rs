@@ -6,12 +6,12 @@ use base::{Duration, Rng, Time};
 use health::Definition;
 
 use super::Rehearsal;
-use crate::cluster::{DiskAfter, Fault, Host, Link, Plan};
-use crate::faults::definition;
 use crate::fleet::course::{Course, Kind, START};
 use crate::fleet::judge::micros;
 use crate::fleet::servers::Servers;
+use crate::target::definition;
 use crate::target::{Mood, Server};
+use world::{DiskAfter, Fault, Host, Link, Plan};
 
 /// What is left between a recovery's bound and the end.
 const MARGIN: Duration = Duration::from_secs(5);

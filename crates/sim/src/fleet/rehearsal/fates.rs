@@ -4,7 +4,7 @@
 use base::{Duration, Time};
 
 use super::{Fate, Healed, Rehearsal, Spread};
-use crate::cluster::Host;
+use world::Host;
 
 /// A kill that happened.
 #[derive(Debug)]

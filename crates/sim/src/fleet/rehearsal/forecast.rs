@@ -3,7 +3,7 @@
 use base::{Duration, Time};
 
 use super::Breach;
-use crate::cluster::{Bytes, Host};
+use world::{Bytes, Host};
 
 /// Spans of one kind, as people ask for them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -5,9 +5,9 @@ use health::State;
 
 use super::course::{hosts, index_of};
 use super::run::Stage;
-use crate::cluster::Host;
 use crate::fleet::calm::{EQUAL_AFTER, SPREAD};
 use crate::fleet::promises::Promise;
+use world::Host;
 
 /// How often all is looked at, and how often while something differs.
 const SLOWLY: Duration = Duration::from_secs(1);

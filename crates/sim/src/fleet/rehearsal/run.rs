@@ -15,7 +15,6 @@ use super::fates::Fates;
 use super::look::Look;
 use super::outages::Outages;
 use super::{Bounds, Forecast, Rehearsal, Share};
-use crate::cluster::{Bytes, DiskAfter, Fault, Happened, Host, Step, World};
 use crate::fleet::course::Course;
 use crate::fleet::judge::{Figures, Judge};
 use crate::fleet::ledger::Ledger;
@@ -23,6 +22,7 @@ use crate::fleet::node::{Call, Process, SEAL, Setup, Word, name_of};
 use crate::fleet::promises::Promise;
 use crate::fleet::run::{RESTLESS, TRY_AGAIN};
 use crate::fleet::trouble::Trouble;
+use world::{Bytes, DiskAfter, Fault, Happened, Host, Step, World};
 
 /// How often a host's ages are looked at, and how many of them.
 const AGES_EVERY: Duration = Duration::from_millis(300);

@@ -7,7 +7,7 @@ use ::membership::{Member, State};
 use base::{Duration, NodeId, Time};
 
 use super::super::node::{Call, Peer, Word};
-use crate::cluster::{Happened, Host, Link, Plan, Step, World};
+use world::{Happened, Host, Link, Plan, Step, World};
 
 /// How long something took, many times.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use base::{Duration, Rng, Time};
 
 use super::super::node::{Call, meta_of};
 use super::crowd::{Crowd, Spans, Turn};
-use crate::cluster::{DiskAfter, Fault, Host, Link};
+use world::{DiskAfter, Fault, Host, Link};
 
 /// How long a crowd may take to find itself before a measurement gives up.
 const GATHERED_BY: Duration = Duration::from_secs(60);

@@ -1,13 +1,13 @@
 //! A small node that says hello to everybody once a second and writes down whom it heard.
 
-use super::super::{Link, Mix};
 use super::*;
+use crate::{DiskAfter, Link, Mix, Place};
 
 struct Greeter {
     me: SocketAddr,
     peers: Vec<SocketAddr>,
     due: Time,
-    mark: u64,
+    transaction: u64,
     effects: Vec<Effect<String>>,
 }
 
@@ -17,7 +17,7 @@ impl Greeter {
             me: boot.address,
             peers: (0..hosts).map(|n| Host(n).address(0)).collect(),
             due: boot.now + Duration::from_secs(1),
-            mark: 0,
+            transaction: 0,
             effects: vec![Effect::Say(format!("booted with {}", boot.disk.len()))],
         }
     }
@@ -28,9 +28,9 @@ impl Node for Greeter {
     type Word = String;
 
     fn received(&mut self, _: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
-        self.mark += 1;
+        self.transaction += 1;
         let heard = vec![(from.to_string().into_bytes(), Some(bytes))];
-        self.effects.push(Effect::Persist(self.mark, heard));
+        self.effects.push(Effect::Persist(self.transaction, heard));
         self.effects
             .push(Effect::Say(format!("{way:?} from {from}")));
     }
@@ -42,9 +42,10 @@ impl Node for Greeter {
         }
     }
 
-    fn persisted(&mut self, _: Time, mark: u64) {
-        assert!(mark <= self.mark);
-        self.effects.push(Effect::Say(format!("down {mark}")));
+    fn persisted(&mut self, _: Time, transaction: u64) {
+        assert!(transaction <= self.transaction);
+        self.effects
+            .push(Effect::Say(format!("down {transaction}")));
     }
 
     fn moved(&mut self, _: Time, to: SocketAddr) {

@@ -1,4 +1,4 @@
-//! What the world expects of each target, and by when.
+//! What is expected of each target, and by when.
 //!
 //! A server that fails (or answers) without a break must be shown so within
 //! `n × interval + 250 ms`, plus its timeout if the checker must wait for it, where `n` is `fall`
@@ -13,11 +13,11 @@ use std::sync::Arc;
 use base::{Duration, Time};
 use health::{Definition, State};
 
-use super::{Happening, World, is_failing};
-use crate::promises::Promise;
+use super::promises::Promise;
+use super::{HOST, Happening, Run, is_failing};
 use crate::target::Mood;
 
-/// One target as the world watches it.
+/// One target as the run watches it.
 #[derive(Clone, Debug)]
 pub(super) struct Watch {
     pub(super) definition: Arc<Definition>,
@@ -33,7 +33,7 @@ pub(super) struct Watch {
 
 const SLACK: Duration = Duration::from_millis(250);
 
-impl World {
+impl Run {
     pub(super) fn define(&mut self, definition: Arc<Definition>) {
         let name = Arc::clone(&definition.name);
         let before = self.watches.get(&name);
@@ -42,10 +42,10 @@ impl World {
         }
         let watch = Watch {
             definition,
-            defined: self.now,
-            last_start: before.map_or(self.now, |watch| watch.last_start),
-            since: self.now,
-            held_until: self.now,
+            defined: self.now(),
+            last_start: before.map_or(self.now(), |watch| watch.last_start),
+            since: self.now(),
+            held_until: self.now(),
             token: before.map_or(0, |watch| watch.token),
         };
         self.watches.insert(Arc::clone(&name), watch);
@@ -54,8 +54,9 @@ impl World {
 
     /// Something about the target changed: the time in which it must be shown starts now.
     pub(super) fn watch(&mut self, name: &Arc<str>) {
-        let now = self.now;
-        let token = self.queued + 1;
+        let now = self.now();
+        self.watched += 1;
+        let token = self.watched;
         let Some(watch) = self.watches.get_mut(name) else {
             return;
         };
@@ -66,7 +67,8 @@ impl World {
         watch.since = now;
         watch.held_until = now + timeout + if full { interval } else { Duration::ZERO };
         watch.token = token;
-        self.at(now, Happening::Verify(Arc::clone(name), token));
+        self.agenda
+            .push(now, Happening::Verify(Arc::clone(name), token));
     }
 
     /// The state in which the target must be shown, and how long that may take.
@@ -82,12 +84,12 @@ impl World {
             return None;
         }
         let server = self.server(&watch.definition.name).clone();
-        let mood = server.mood(self.now);
+        let mood = server.mood(self.now());
         let failing = is_failing(mood, timeout)?;
         let waits = matches!(mood, Mood::Silent | Mood::Slow(_));
         let extra = if waits { timeout } else { server.latency };
         if failing {
-            let silent = |s: &&crate::Server| !s.local && s.mood(self.now) == Mood::Silent;
+            let silent = |s: &&crate::Server| !s.local && s.mood(self.now()) == Mood::Silent;
             let like_a_cut = self.servers.values().filter(silent).count() >= 10;
             (mood != Mood::Silent || server.local || !like_a_cut)
                 .then_some((State::Down, interval * u32::from(rule.fall) + extra))
@@ -116,13 +118,16 @@ impl World {
         if self.disturbed_until >= watch.since {
             due = due.max(self.disturbed_until + span + SLACK + interval);
         }
-        if self.now < due {
-            self.at(due, Happening::Verify(Arc::clone(name), token));
+        if self.now() < due {
+            self.agenda
+                .push(due, Happening::Verify(Arc::clone(name), token));
             return;
         }
         self.not_starved(&watch);
-        let Some(process) = &self.process else { return };
-        let row = process.subject.view().get(name);
+        let Some(subject) = self.world.node(HOST) else {
+            return;
+        };
+        let row = subject.view().get(name);
         let shown = row.map(|row| row.state());
         self.ledger
             .claim(Promise::NoMissedOutage, shown == Some(state), || {
@@ -135,7 +140,7 @@ impl World {
 
     /// A check of this target starts: the last one must not be too long ago.
     pub(super) fn checked(&mut self, name: &Arc<str>) {
-        let now = self.now;
+        let now = self.now();
         let Some(watch) = self.watches.get_mut(name) else {
             return;
         };
@@ -163,7 +168,7 @@ impl World {
             return;
         }
         let from = (*last_start).max(*defined).max(self.disturbed_until);
-        let gap = self.now.since(from);
+        let gap = self.now().since(from);
         self.ledger.claim(
             Promise::NoStarvation,
             gap <= definition.interval * 2 + SLACK,

@@ -1,16 +1,15 @@
 //! What must hold after every step, whatever happens.
 //!
-//! The world feeds a [`Ledger`] with what it sees of the node; the first broken promise ends
-//! the run. Bounds that depend on time are checked in `world.rs`, which knows the faults.
+//! The run feeds a [`Ledger`] with what it sees of the node; the first broken promise ends
+//! the run. Bounds that depend on time are checked in `watch.rs`, which knows the faults.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 use std::sync::Arc;
 
+use base::wire::Reader;
 use base::{Duration, Origin, Time, Version, hash64};
-use health::{Answer, Definition, Event, Source, State, Transition, View};
-
-use crate::disk::Disk;
+use health::{Answer, Definition, Event, Key, Source, State, Transition, View};
+use world::Disk;
 
 /// One promise of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,22 +34,8 @@ pub enum Promise {
     Rest,
 }
 
-/// A promise that did not hold.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
-    /// Which.
-    pub promise: Promise,
-    /// When, in the world's time.
-    pub at: Time,
-    /// What was seen.
-    pub what: String,
-}
-
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} broken at {}: {}", self.promise, self.at, self.what)
-    }
-}
+/// A promise that was not kept.
+pub type Broken = world::Broken<Promise>;
 
 /// What the node has shown so far.
 #[derive(Debug, Default)]
@@ -81,7 +66,12 @@ impl Ledger {
     pub(crate) fn claim(&mut self, promise: Promise, holds: bool, what: impl FnOnce() -> String) {
         if !holds && self.broken.is_none() {
             let (at, what) = (self.now, what());
-            self.broken = Some(Broken { promise, at, what });
+            self.broken = Some(Broken {
+                promise,
+                at,
+                host: None,
+                how: what,
+            });
         }
     }
 
@@ -150,7 +140,7 @@ impl Ledger {
         if let Answer::Created(version) | Answer::Replaced(version) | Answer::Deleted(version) =
             answer
         {
-            self.shown(1, version, disk.written(version.origin));
+            self.shown(1, version, written(disk, version.origin));
             self.acknowledged.insert(name, definition);
         }
     }
@@ -158,7 +148,7 @@ impl Ledger {
     pub(crate) fn event(&mut self, origin: Origin, event: &Event, disk: &Disk) {
         let transition = event.transition;
         let seq = transition.seq;
-        self.shown(0, Version { origin, seq }, disk.counted());
+        self.shown(0, Version { origin, seq }, counted(disk));
         self.gone.remove(&event.target);
         let before = self.replay.insert(Arc::clone(&event.target), transition);
         let (number, state) = before.map_or((0, State::Unknown), |t| (t.number, t.to));
@@ -175,7 +165,7 @@ impl Ledger {
 
     /// After a drain: the view is what the events add up to.
     pub(crate) fn view(&mut self, view: &View, disk: &Disk, nothing_pending: bool) {
-        let down = disk.written(view.version.origin);
+        let down = written(disk, view.version.origin);
         self.claim(Promise::HonestDisk, view.version.seq <= down, || {
             format!("view {} is ahead of the disk's {down}", view.version)
         });
@@ -254,6 +244,24 @@ impl Ledger {
     }
 }
 
+/// How far what the node counts by itself, such as events, is on disk.
+fn counted(disk: &Disk) -> u64 {
+    let mut reader = Reader::new(disk.get(&Key::Origin.to_bytes()).unwrap_or_default());
+    while let Ok(Some((tag, mut field))) = reader.field() {
+        if tag == 2 {
+            return field.number().unwrap_or(0);
+        }
+    }
+    0
+}
+
+/// Up to which number the writes of this origin are on disk, as its store says (`store/record.rs`).
+fn written(disk: &Disk, origin: Origin) -> u64 {
+    let place = [&b"v"[..], &origin.0.to_be_bytes()].concat();
+    let prefix = disk.get(&Key::Store(place).to_bytes());
+    prefix.map_or(0, |bytes| Reader::new(bytes).number().unwrap_or(0))
+}
+
 /// Whether two tell of one change; where it was read off a status, it has no number among the events.
 fn is_same(one: &Transition, other: &Transition) -> bool {
     let seq = if other.seq == 0 { 0 } else { one.seq };
@@ -293,7 +301,7 @@ fn busiest_second(definitions: &[&Definition]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::faults::definition;
+    use crate::target::definition;
 
     #[test]
     fn the_busiest_second_of_a_fleet_counts_every_interval() {

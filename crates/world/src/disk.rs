@@ -19,31 +19,64 @@ pub struct Disk {
     backup: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Writes take their time, and nothing of them is kept: for worlds where nobody comes back.
     pub forgets: bool,
+    /// What every write takes, in place of a drawn time.
+    pub latency: Option<Duration>,
     /// Added to every write while set.
     pub slowness: Duration,
 }
 
 impl Disk {
     /// Takes a transaction in; when it will be down (0.2 to 8 ms, later while the disk is slow).
-    pub fn write(&mut self, now: Time, rng: &mut Rng, mark: u64, mut writes: Vec<Write>) -> Time {
+    pub fn write(
+        &mut self,
+        now: Time,
+        rng: &mut Rng,
+        transaction: u64,
+        mut writes: Vec<Write>,
+    ) -> Time {
         if self.forgets {
             writes = Vec::new();
         }
         let after = self.pending.back().map_or(now, |last| last.2.max(now));
-        let span = Duration::from_micros(200 + rng.below(7_800)) + self.slowness;
+        let drawn = || Duration::from_micros(200 + rng.below(7_800));
+        let span = self.latency.unwrap_or_else(drawn) + self.slowness;
         let due = after.max(now + span);
-        self.pending.push_back((mark, writes, due));
+        self.pending.push_back((transaction, writes, due));
         due
     }
 
-    /// Writes what is due; the mark of the last transaction that is down now, if any became so.
+    /// Writes what is due; the number of the last transaction that is down now, if any became so.
     pub fn settle(&mut self, now: Time) -> Option<u64> {
         let mut last = None;
-        while let Some((mark, writes, _)) = self.pending.pop_front_if(|(.., due)| *due <= now) {
+        while let Some((transaction, writes, _)) =
+            self.pending.pop_front_if(|(.., due)| *due <= now)
+        {
             apply(&mut self.content, writes);
-            last = Some(mark);
+            last = Some(transaction);
         }
         last
+    }
+
+    /// Completes all that is under way; the number of the last transaction, if there was any.
+    pub fn flush(&mut self) -> Option<u64> {
+        self.settle(Time(u64::MAX))
+    }
+
+    /// Whether no transaction is under way.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// What is on disk under a key.
+    #[must_use]
+    pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
+        self.content.get(key).map(Vec::as_slice)
+    }
+
+    /// All that is on disk, for a test to tamper with.
+    pub const fn content_mut(&mut self) -> &mut BTreeMap<Vec<u8>, Vec<u8>> {
+        &mut self.content
     }
 
     /// The process dies: a prefix of what was under way gets through, the rest is lost or torn.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Duration, Rng, Time};
 use health::{Definition, Http, Probe, Rule};
 
-use crate::target::{Mood, Server};
+use crate::target::{Mood, Server, definition};
 
 /// Something that goes wrong, or is done to the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,8 +23,8 @@ pub enum Fault {
     NoDescriptors(Duration),
     /// The disk takes much longer for so long.
     SlowDisk(Duration),
-    /// The process dies; the number chooses how much of what was being written got through.
-    Crash(u64),
+    /// The process dies, and part of what it was writing is lost.
+    Crash,
     /// The process is asked to stop, and is started again.
     Stop,
     /// The config file is changed at random and loaded.
@@ -61,22 +61,6 @@ fn moment(rng: &mut Rng, span: Duration) -> Time {
 
 fn seconds(rng: &mut Rng, least_ms: u64, most_ms: u64) -> Duration {
     Duration::from_millis(least_ms + rng.below(most_ms - least_ms))
-}
-
-/// The default target of the simulator.
-pub(crate) fn definition(name: &str, interval_ms: u64, timeout_ms: u64) -> Definition {
-    Definition {
-        name: name.into(),
-        probe: Probe::Http(Box::new(Http::get("http://sim/"))),
-        interval: Duration::from_millis(interval_ms),
-        timeout: Duration::from_millis(timeout_ms),
-        rule: Rule::default(),
-        confirm: 0,
-        paused: false,
-        labels: Box::default(),
-        group: None,
-        alerting: None,
-    }
 }
 
 pub(crate) fn random_definition(rng: &mut Rng, name: &str) -> Definition {
@@ -204,7 +188,7 @@ impl Plan {
                 3 => Fault::CutUplink(seconds(rng, 300, 25_000)),
                 4 => Fault::NoDescriptors(seconds(rng, 300, 15_000)),
                 5 => Fault::SlowDisk(seconds(rng, 300, 10_000)),
-                6 => Fault::Crash(rng.word()),
+                6 => Fault::Crash,
                 7 => Fault::Stop,
                 8 => Fault::Reload(rng.word()),
                 9 => Fault::Put(rng.word()),

@@ -1,29 +1,39 @@
-//! The world: an ordered queue of happenings, and one node in it.
+//! One node on a machine in trouble: paused, starved, cut off, out of descriptors, killed.
 //!
-//! Contract with the node, as the agent keeps it: every check comes back once unless the process
-//! dies; `poll` is drained after every `handle`; `Tick` is given at the deadline; while the
-//! process stands still, whatever comes for it waits. Start reading at [`run`].
+//! The node is the same as in [`crate::fleet`]. With nobody else to check its targets, every check
+//! and every verdict can be accounted for, so the [`Promise`]s here are exact where a fleet's allow
+//! for takeovers. [`Plan::draw`] draws targets and faults, [`run`] lets them happen, and [`shrink`]
+//! cuts a failing plan down.
 
 mod flight;
+mod plan;
 mod process;
+mod promises;
+mod reference;
+mod subject;
 mod watch;
+
+pub use plan::{Fault, Plan};
+pub use promises::{Broken, Promise};
+pub use subject::EdgeDefect;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Rng, Time};
-use health::{Batch, Definition, Finding, Input, Reason};
+use health::{Definition, Finding, Input, Reason};
+use world::{Agenda, Host, Trace, World};
 
-use crate::clock::WallClock;
-use crate::disk::Disk;
-use crate::faults::{Fault, Plan, edit, random_definition};
-use crate::promises::{Broken, Ledger};
-use crate::reference::Reading;
-use crate::subject::EdgeDefect;
 use crate::target::{Mood, Server};
-use crate::trace::Trace;
+use plan::{edit, random_definition};
 use process::Process;
+use promises::Ledger;
+use reference::Reading;
+use subject::{Errand, Subject};
 use watch::Watch;
+
+/// The only machine.
+const HOST: Host = Host(0);
 
 /// What a run yielded.
 #[derive(Debug)]
@@ -42,51 +52,36 @@ pub struct Report {
     pub inconclusive: u64,
 }
 
-/// What happens at a moment; what is for the node names the life of the process it is meant for.
+/// What happens outside the machine, whether its process runs or not.
 #[derive(Clone, Debug)]
 enum Happening {
-    Fault(usize),
+    Fault(Fault),
+    /// A server begins or ends to misbehave.
     Mood(Arc<str>),
-    Disk,
-    Boot,
+    /// A target must be shown as it is by now, unless the watch with this number was replaced.
     Verify(Arc<str>, u64),
-    ForNode(u64, ForNode),
 }
 
-/// What the process would handle.
-#[derive(Clone, Debug)]
-enum ForNode {
-    Tick,
-    WallClock,
-    Reply(u64),
-    Confirmed(Batch),
-    Give(Input),
-}
-
-struct World {
-    plan: Plan,
-    edge_defect: Option<EdgeDefect>,
+/// The machine, its targets, and what is expected of the node.
+struct Run {
+    world: World<Subject>,
+    agenda: Agenda<Happening>,
+    in_flight_max: u32,
     rng: Rng,
-    now: Time,
-    queue: BTreeMap<(Time, u64), Happening>,
-    queued: u64,
-    clock: WallClock,
-    disk: Disk,
+    /// By how much the wall clock has jumped in all.
+    jumped_ms: i64,
     servers: BTreeMap<Arc<str>, Server>,
     file: Vec<Arc<Definition>>,
     process: Option<Process>,
-    life: u64,
     /// The end of the last fault that may delay or skip checks.
     disturbed_until: Time,
+    /// The number of the last cut of the uplink, and when it ends.
     cut: (u64, Time),
     cut_from: Time,
-    /// The last batch that was written, and the last that the node was told of.
-    batches: (Batch, Batch),
     /// When the last room was taken.
     crowded_at: Time,
     starve_until: Time,
     no_descriptors_until: Time,
-    slow_disk_until: Time,
     watches: BTreeMap<Arc<str>, Watch>,
     readings: BTreeMap<Arc<str>, Reading>,
     /// What the counters were when the process stopped in order; they must come back.
@@ -94,48 +89,64 @@ struct World {
     ledger: Ledger,
     report: Report,
     requests: u64,
+    /// How many watches were begun.
+    watched: u64,
 }
 
 /// Lets a plan happen; keeps the last `trace_lines` lines of the trace.
 #[must_use]
 pub fn run(plan: &Plan, edge_defect: Option<EdgeDefect>, trace_lines: usize) -> Report {
-    let mut world = World::new(plan.clone(), edge_defect, trace_lines);
+    let mut run = Run::new(plan, edge_defect, trace_lines);
     let end = Time::ZERO + plan.span;
-    while let Some(((at, _), happening)) = world.queue.pop_first() {
-        if at > end || world.ledger.broken.is_some() {
+    while run.ledger.broken.is_none() {
+        let until = run.agenda.next_at().map_or(end, |at| at.min(end));
+        let step = run.world.step_until(until);
+        run.ledger.at(run.now());
+        if let Some(step) = step {
+            run.stepped(step);
+        } else if let Some((_, happening)) = run.agenda.pop_due(end) {
+            run.happen(happening);
+        } else {
             break;
         }
-        world.now = at;
-        world.ledger.at(at);
-        world.happen(happening);
     }
-    world.finish()
+    run.finish()
 }
 
-impl World {
-    fn new(plan: Plan, edge_defect: Option<EdgeDefect>, trace_lines: usize) -> Self {
-        let mut rng = Rng::new(plan.seed);
-        let drift = i64::try_from(rng.below(400)).unwrap_or(0) - 200;
-        let mut world = Self {
-            rng,
-            edge_defect,
-            now: Time::ZERO,
-            queue: BTreeMap::new(),
-            queued: 0,
-            clock: WallClock::new(1_790_000_000_123, drift),
-            disk: Disk::default(),
+/// The plan with only those faults that `promise` needs to break.
+#[must_use]
+pub fn shrink(plan: &Plan, edge_defect: Option<EdgeDefect>, promise: Promise) -> Plan {
+    let with = |faults: &[(Time, Fault)]| Plan {
+        faults: faults.to_vec(),
+        ..plan.clone()
+    };
+    with(&world::cut_down(&plan.faults, |faults| {
+        let broken = run(&with(faults), edge_defect, 0).broken;
+        broken.is_some_and(|broken| broken.promise == promise)
+    }))
+}
+
+impl Run {
+    fn new(plan: &Plan, edge_defect: Option<EdgeDefect>, trace_lines: usize) -> Self {
+        let in_flight_max = plan.in_flight_max;
+        let machine = world::Plan::calm(plan.seed, 1, plan.span);
+        let mut run = Self {
+            world: World::new(machine, move |boot| {
+                Subject::new(boot.seed, in_flight_max, edge_defect)
+            }),
+            agenda: Agenda::default(),
+            in_flight_max,
+            rng: Rng::new(plan.seed),
+            jumped_ms: 0,
             servers: plan.servers.clone(),
             file: plan.file.clone(),
             process: None,
-            life: 0,
             disturbed_until: Time::ZERO,
             cut: (0, Time::ZERO),
             cut_from: Time::ZERO,
-            batches: (Batch(0), Batch(0)),
             crowded_at: Time::ZERO,
             starve_until: Time::ZERO,
             no_descriptors_until: Time::ZERO,
-            slow_disk_until: Time::ZERO,
             watches: BTreeMap::new(),
             readings: BTreeMap::new(),
             farewell: BTreeMap::new(),
@@ -149,66 +160,54 @@ impl World {
                 inconclusive: 0,
             },
             requests: 0,
-            plan,
+            watched: 0,
         };
-        for (i, (at, fault)) in world.plan.faults.clone().into_iter().enumerate() {
+        for (at, fault) in plan.faults.iter().cloned() {
             if let Fault::Outage(name, mood, span) = fault {
-                if let Some(server) = world.servers.get_mut(&name) {
+                if let Some(server) = run.servers.get_mut(&name) {
                     server.moods.push((at, at + span, mood));
                 }
-                world.at(at, Happening::Mood(Arc::clone(&name)));
-                world.at(at + span, Happening::Mood(name));
+                run.agenda.push(at, Happening::Mood(Arc::clone(&name)));
+                run.agenda.push(at + span, Happening::Mood(name));
             } else {
-                world.at(at, Happening::Fault(i));
+                run.agenda.push(at, Happening::Fault(fault));
             }
         }
-        world.at(Time::ZERO, Happening::Boot);
-        world
+        run
     }
 
-    fn at(&mut self, at: Time, happening: Happening) {
-        self.queued += 1;
-        self.queue.insert((at, self.queued), happening);
-    }
-
-    fn soon(&mut self, micros_max: u64) -> Time {
-        self.now + Duration::from_micros(self.rng.below(micros_max))
+    const fn now(&self) -> Time {
+        self.world.now()
     }
 
     fn note(&mut self, text: impl FnOnce() -> String) {
-        self.report.trace.line(self.now, text);
+        self.report.trace.line(self.world.now(), text);
     }
 
     fn happen(&mut self, happening: Happening) {
         match happening {
-            Happening::Fault(i) => self.fault(i),
+            Happening::Fault(fault) => self.fault(fault),
             Happening::Mood(name) => {
-                let mood = self.servers.get(&name).map(|server| server.mood(self.now));
+                let mood = self
+                    .servers
+                    .get(&name)
+                    .map(|server| server.mood(self.now()));
                 self.note(|| format!("server {name} is {mood:?}"));
                 self.watch(&name);
             }
-            Happening::Disk => {
-                if let Some(batch) = self.disk.settle(self.now) {
-                    let at = self.soon(1_000);
-                    self.for_node(at, ForNode::Confirmed(batch));
-                }
-            }
-            Happening::Boot => self.boot(),
             Happening::Verify(name, token) => self.verify(&name, token),
-            Happening::ForNode(life, what) => self.reach(life, what),
         }
     }
 
-    fn for_node(&mut self, at: Time, what: ForNode) {
-        self.at(at, Happening::ForNode(self.life, what));
+    fn for_node(&mut self, at: Time, what: Errand) {
+        self.world.reply_at(at, HOST, what);
     }
 
     fn disturb(&mut self, span: Duration) {
-        self.disturbed_until = self.disturbed_until.max(self.now + span);
+        self.disturbed_until = self.disturbed_until.max(self.now() + span);
     }
 
-    fn fault(&mut self, i: usize) {
-        let fault = self.plan.faults[i].1.clone();
+    fn fault(&mut self, fault: Fault) {
         self.note(|| format!("FAULT {fault:?}"));
         match fault {
             Fault::Pause(span) => {
@@ -217,32 +216,30 @@ impl World {
             }
             Fault::Starve(span) => {
                 self.disturb(span + Duration::from_millis(80));
-                self.starve_until = self.starve_until.max(self.now + span);
+                self.starve_until = self.starve_until.max(self.now() + span);
             }
             Fault::JumpWall(by_ms) => {
                 // Up to a second until it is heard; then small jumps are slewed for some seconds.
                 let span = if by_ms.abs() <= 1_000 { 14 } else { 2 };
                 self.disturb(Duration::from_secs(span));
-                self.clock.jump(by_ms);
+                self.jumped_ms += by_ms;
             }
             Fault::CutUplink(span) => {
                 self.disturb(span);
-                self.cut_from = self.now;
-                self.cut = (self.cut.0 + 1, self.cut.1.max(self.now + span));
+                self.cut_from = self.now();
+                self.cut = (self.cut.0 + 1, self.cut.1.max(self.now() + span));
                 self.cut_flights();
             }
             Fault::NoDescriptors(span) => {
                 self.disturb(span);
-                self.no_descriptors_until = self.no_descriptors_until.max(self.now + span);
+                self.no_descriptors_until = self.no_descriptors_until.max(self.now() + span);
             }
             Fault::SlowDisk(span) => {
                 self.disturb(span + Duration::from_millis(500));
-                self.slow_disk_until = self.slow_disk_until.max(self.now + span);
+                let by = Duration::from_millis(50 + self.rng.below(450));
+                self.world.inflict(world::Fault::SlowDisk(HOST, by, span));
             }
-            Fault::Crash(word) => {
-                let pending = self.disk.pending() as u64;
-                let reached = usize::try_from(word % (pending + 1)).unwrap_or(0);
-                self.disk.crash(reached);
+            Fault::Crash => {
                 self.end_process();
                 self.disturb(Duration::from_millis(200));
             }
@@ -250,7 +247,7 @@ impl World {
             Fault::Reload(word) => {
                 self.file = edit(&mut Rng::new(word), &self.file);
                 let input = Input::Load(self.file.clone().into());
-                self.for_node(self.now, ForNode::Give(input));
+                self.for_node(self.now(), Errand::Give(input));
             }
             Fault::Put(word) => {
                 let mut rng = Rng::new(word);
@@ -258,20 +255,20 @@ impl World {
                 let definition = Arc::new(random_definition(&mut rng, &name));
                 self.requests += 1;
                 let request = health::Request(self.requests);
-                self.for_node(self.now, ForNode::Give(Input::Put(request, definition)));
+                self.for_node(self.now(), Errand::Give(Input::Put(request, definition)));
             }
             Fault::Delete(word) => {
                 let name = api_name(&mut Rng::new(word)).into();
                 self.requests += 1;
                 let request = health::Request(self.requests);
-                self.for_node(self.now, ForNode::Give(Input::Delete(request, name)));
+                self.for_node(self.now(), Errand::Give(Input::Delete(request, name)));
             }
             Fault::Outage(..) => {}
         }
     }
 
     fn is_cut(&self) -> bool {
-        self.now < self.cut.1
+        self.now() < self.cut.1
     }
 
     /// The server of this name; made up if nobody planned it.
@@ -290,7 +287,7 @@ impl World {
         if let Some(broken) = &broken {
             self.report
                 .trace
-                .line(self.now, || format!("BROKEN {broken}"));
+                .line(self.world.now(), || format!("BROKEN {broken}"));
         }
         Report {
             broken,

@@ -3,12 +3,15 @@
 //! A planted defect proves that a promise bites: each must be caught by the promise that its test names.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time};
+use base::{Duration, Origin, Slot, Time, Way};
 use health::{
-    Config, Explanation, Finding, Input, Key, Node, Output, Reason, Record, Tally, View, Write,
+    Batch, ClusterConfig, Config, Explanation, Finding, Input, Key, Node, Output, Reason, Record,
+    Tally, View, Write,
 };
+use world::Effect;
 
 /// One way of being wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,23 +44,15 @@ pub enum EdgeDefect {
     SkipSlot,
 }
 
-impl EdgeDefect {
-    /// All of them.
-    pub const ALL: [Self; 13] = [
-        Self::DropLate,
-        Self::DropUplink,
-        Self::ConfirmEarly,
-        Self::LosePersist,
-        Self::Burst,
-        Self::ForgetCounters,
-        Self::ForgetTargets,
-        Self::InventFailure,
-        Self::SlowView,
-        Self::RepeatSeq,
-        Self::SkipEvent,
-        Self::LeakRoom,
-        Self::SkipSlot,
-    ];
+/// What the agent has to do when it next has the processor.
+#[derive(Clone, Debug)]
+pub(crate) enum Errand {
+    /// Read the wall clock.
+    WallClock,
+    /// Look at the check with this number.
+    Reply(u64),
+    /// Pass an operator's request on.
+    Give(Input),
 }
 
 /// A node, perhaps a distorted one.
@@ -72,7 +67,13 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
-    pub(crate) fn new(config: Config, edge_defect: Option<EdgeDefect>) -> Self {
+    pub(crate) fn new(seed: u64, in_flight_max: u32, edge_defect: Option<EdgeDefect>) -> Self {
+        let config = Config {
+            in_flight_max,
+            fresh_origin: Origin(seed),
+            cluster: ClusterConfig::alone(seed),
+            ..Config::default()
+        };
         let node = Node::new(config).expect("the simulator gives every node room");
         Self {
             shown: Arc::clone(node.view()),
@@ -128,7 +129,7 @@ impl Subject {
         self.node.handle(now, input);
     }
 
-    pub(crate) fn poll(&mut self) -> Option<Output> {
+    fn output(&mut self) -> Option<Output> {
         let Some(edge_defect) = self.edge_defect else {
             return self.node.poll();
         };
@@ -142,7 +143,7 @@ impl Subject {
         match (edge_defect, output) {
             (EdgeDefect::ConfirmEarly, Output::Persist { batch, .. }) => {
                 self.node.handle(self.now, Input::Persisted(batch));
-                self.poll()
+                self.output()
             }
             (EdgeDefect::LosePersist, Output::Persist { batch, .. }) if self.every(10) => {
                 let writes = Vec::new();
@@ -155,9 +156,9 @@ impl Subject {
             (EdgeDefect::SlowView, output @ (Output::View(_) | Output::Event(_))) => {
                 self.held
                     .push_back((self.now + Duration::from_secs(2), output));
-                self.poll()
+                self.output()
             }
-            (EdgeDefect::SkipEvent, Output::Event(_)) if self.every(7) => self.poll(),
+            (EdgeDefect::SkipEvent, Output::Event(_)) if self.every(7) => self.output(),
             (EdgeDefect::SkipSlot, Output::Probe(check)) if check.slot == Slot(1) => {
                 let probed = health::Probed {
                     slot: check.slot,
@@ -169,15 +170,10 @@ impl Subject {
                     detail: None,
                 };
                 self.node.handle(self.now, Input::Probed(probed));
-                self.poll()
+                self.output()
             }
             (_, output) => Some(output),
         }
-    }
-
-    pub(crate) fn deadline(&self) -> Option<Time> {
-        let held = self.held.front().map(|(until, _)| *until);
-        [self.node.deadline(), held].into_iter().flatten().min()
     }
 
     pub(crate) fn view(&self) -> &Arc<View> {
@@ -198,6 +194,40 @@ impl Subject {
     const fn every(&mut self, n: u64) -> bool {
         self.count += 1;
         self.count.is_multiple_of(n)
+    }
+}
+
+impl world::Node for Subject {
+    type Call = Errand;
+    type Word = Output;
+
+    fn received(&mut self, _: Time, _: SocketAddr, _: Way, _: Vec<u8>) {
+        unreachable!("there is no other host")
+    }
+
+    /// The run does the errand when it sees this step: only it knows servers and wall clock.
+    fn call(&mut self, _: Time, _: Errand) {}
+
+    fn persisted(&mut self, now: Time, transaction: u64) {
+        self.handle(now, Input::Persisted(Batch(transaction)));
+    }
+
+    fn tick(&mut self, now: Time) {
+        self.handle(now, Input::Tick);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        let held = self.held.front().map(|(until, _)| *until);
+        [self.node.deadline(), held].into_iter().flatten().min()
+    }
+
+    fn poll(&mut self) -> Option<Effect<Output>> {
+        Some(match self.output()? {
+            Output::Persist { batch, writes } => {
+                Effect::Persist(batch.0, writes.into_iter().map(Write::into_bytes).collect())
+            }
+            other => Effect::Say(other),
+        })
     }
 }
 

@@ -24,12 +24,8 @@ impl Trace {
         }
     }
 
-    /// Whether lines are kept at all.
-    pub(crate) const fn is_on(&self) -> bool {
-        self.keep > 0
-    }
-
-    pub(crate) fn line(&mut self, now: Time, text: impl FnOnce() -> String) {
+    /// Adds a line; `text` is called only if lines are kept.
+    pub fn line(&mut self, now: Time, text: impl FnOnce() -> String) {
         self.count += 1;
         if self.keep == 0 {
             return;

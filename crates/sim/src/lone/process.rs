@@ -3,78 +3,55 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{Duration, Origin, Slot, Time};
-use health::{
-    Batch, ClusterConfig, Config, Definition, Event, Explanation, Input, Output, Reason, State,
-};
+use base::{Duration, Origin, Slot, Wall};
+use health::{Definition, Event, Explanation, Input, Output, Reason, Record, State};
+use world::{DiskAfter, EPOCH_MS, Fault, Happened, Node, Step};
 
 use super::flight::Flight;
-use super::{ForNode, Happening, World};
-use crate::promises::Promise;
-use crate::reference::Reading;
-use crate::subject::Subject;
+use super::promises::Promise;
+use super::reference::Reading;
+use super::subject::{Errand, Subject};
+use super::{HOST, Run};
 
-/// The process.
-#[derive(Debug)]
+/// What the agent keeps beside the node, and loses with it.
+#[derive(Debug, Default)]
 pub(super) struct Process {
-    pub(super) subject: Subject,
-    /// The world's time at which its own began.
-    pub(super) born: Time,
     pub(super) flights: BTreeMap<u64, Flight>,
     pub(super) flown: u64,
     pub(super) names: BTreeMap<Slot, Arc<Definition>>,
-    pub(super) tick_at: Option<Time>,
-    pub(super) idle_ticks: u32,
-    pub(super) away_until: Time,
-    pub(super) view_changed: bool,
     pub(super) judged_slot: Option<Slot>,
+    /// Ticks in a row after which the node was due again at once.
+    idle_ticks: u32,
+    view_changed: bool,
     /// Under which its events are counted.
-    pub(super) origin: Origin,
-    pub(super) is_stopping: bool,
+    origin: Origin,
     /// What it restored is on the disk as it is now, and so shown.
-    pub(super) is_settled: bool,
+    is_settled: bool,
 }
 
-impl World {
-    pub(super) fn boot(&mut self) {
-        if self.process.is_some() {
-            return;
-        }
-        self.life += 1;
-        let origin = self.rng.word();
-        let config = Config {
-            in_flight_max: self.plan.in_flight_max,
-            fresh_origin: Origin(origin),
-            cluster: ClusterConfig::alone(origin),
-            ..Config::default()
-        };
-        self.process = Some(Process {
-            subject: Subject::new(config, self.edge_defect),
-            born: self.now,
-            flights: BTreeMap::new(),
-            flown: 0,
-            names: BTreeMap::new(),
-            tick_at: None,
-            idle_ticks: 0,
-            away_until: Time::ZERO,
-            view_changed: false,
-            judged_slot: None,
-            origin: Origin(0),
-            is_stopping: false,
-            is_settled: false,
-        });
+impl Run {
+    fn boot(&mut self) {
+        self.process = Some(Process::default());
         self.disturb(Duration::ZERO);
         self.watches.clear();
-        self.batches = (Batch(0), Batch(0));
-        let records = self.disk.records();
-        self.note(|| format!("BOOT with {} records", records.len()));
-        self.give(Input::Restored(records));
-        let wall = self.clock.read(self.now);
-        self.give(Input::WallClock(wall));
+        let stored = self.world.disk(HOST).read().into_iter();
+        self.give(Input::Restored(
+            stored.filter_map(Record::from_bytes).collect(),
+        ));
+        self.tell_clock();
         self.give(Input::Load(self.file.clone().into()));
         self.resume_readings();
-        let at = self.now + Duration::from_secs(1);
-        self.for_node(at, ForNode::WallClock);
+    }
+
+    /// The wall clock keeps the world's time, from which the machine's own clock drifts away.
+    fn tell_clock(&mut self) {
+        let true_ms = (EPOCH_MS + self.now().0 / 1_000).cast_signed();
+        self.give(Input::WallClock(Wall(true_ms + self.jumped_ms)));
+        self.for_node(self.now() + Duration::from_secs(1), Errand::WallClock);
+    }
+
+    fn explain(&self, slot: Slot) -> Option<Explanation> {
+        self.world.node(HOST)?.explain(slot)
     }
 
     /// Readings go on from what the restarted node says; after an orderly stop that is the same.
@@ -82,7 +59,7 @@ impl World {
         let Some(process) = &self.process else { return };
         let farewell = std::mem::take(&mut self.farewell);
         for (&slot, definition) in &process.names {
-            let Some(explained) = process.subject.explain(slot) else {
+            let Some(explained) = self.explain(slot) else {
                 continue;
             };
             if let Some(reading) = self.readings.get_mut(&definition.name) {
@@ -103,137 +80,103 @@ impl World {
 
     pub(super) fn end_process(&mut self) {
         self.process = None;
-        self.life += 1;
         self.report.restarts += 1;
-        let at = self.now + Duration::from_millis(50) + Duration::from_micros(self.rng.below(100));
-        self.at(at, Happening::Boot);
+        let away = Duration::from_millis(50);
+        self.world
+            .inflict(Fault::Crash(HOST, away, DiskAfter::Kept));
     }
 
     /// Stops in order: the disk gets all that waits, then the process ends.
     pub(super) fn stop_process(&mut self) {
         self.disturb(Duration::from_millis(1_200));
-        self.for_node(self.now, ForNode::Give(Input::Stop));
+        self.for_node(self.now(), Errand::Give(Input::Stop));
     }
 
     fn farewell(&mut self) {
-        let Some(process) = self.process.as_mut() else {
-            return;
-        };
-        process.is_stopping = true;
+        let Some(process) = &self.process else { return };
         let explained = process.names.iter().filter_map(|(&slot, definition)| {
-            let told = (Arc::clone(definition), process.subject.explain(slot)?);
+            let told = (Arc::clone(definition), self.explain(slot)?);
             Some((Arc::clone(&definition.name), told))
         });
         self.farewell = explained.collect();
-        self.disk.crash(usize::MAX);
+        self.world.disk_mut(HOST).flush();
         self.end_process();
     }
 
     /// The process stands still for so long from now on.
     pub(super) fn stall(&mut self, span: Duration) {
-        let now = self.now;
+        let now = self.now();
         if let Some(process) = self.process.as_mut() {
-            let until = process.away_until.max(now + span);
-            let more = until.since(process.away_until.max(now));
-            process.away_until = until;
+            let more = (now + span).since(self.world.paused_until(HOST).max(now));
+            self.world.inflict(Fault::Pause(HOST, span));
             for flight in process.flights.values_mut() {
                 flight.late += more;
             }
         }
     }
 
-    /// Something comes for the process; it waits while the process stands still.
-    pub(super) fn reach(&mut self, life: u64, what: ForNode) {
-        if life != self.life {
-            return;
-        }
-        let Some(process) = &self.process else { return };
-        if self.now < process.away_until {
-            let at = process.away_until;
-            self.for_node(at, what);
-            return;
-        }
-        match what {
-            ForNode::Tick => self.tick(),
-            ForNode::WallClock => {
-                let wall = self.clock.read(self.now);
-                self.give(Input::WallClock(wall));
-                let at = self.now + Duration::from_secs(1);
-                self.for_node(at, ForNode::WallClock);
-            }
-            ForNode::Reply(id) => self.reply(id),
-            ForNode::Confirmed(batch) => {
-                self.batches.1 = batch;
-                self.give(Input::Persisted(batch));
-            }
-            ForNode::Give(input) => {
-                match &input {
-                    Input::Put(request, definition) => {
-                        let (name, wanted) = (Arc::clone(&definition.name), Arc::clone(definition));
-                        self.ledger.asked(request.0, name, Some(wanted));
-                    }
-                    Input::Delete(request, name) => {
-                        self.ledger.asked(request.0, Arc::clone(name), None);
-                    }
-                    _ => {}
-                }
-                let stops = input == Input::Stop;
-                self.give(input);
-                if stops {
-                    self.farewell();
+    /// The process has had the processor for one input.
+    pub(super) fn stepped(&mut self, step: Step<Subject>) {
+        match step.what {
+            Happened::Booted => self.boot(),
+            Happened::Called(Errand::WallClock) => self.tell_clock(),
+            Happened::Called(Errand::Reply(id)) => self.reply(id),
+            Happened::Called(Errand::Give(input)) => self.ask(input),
+            what => {
+                self.note(|| format!("> {what:?}"));
+                self.take_all(step.words);
+                if matches!(what, Happened::Ticked) {
+                    self.rests();
                 }
             }
         }
-        if self.now < self.starve_until {
+        if self.now() < self.starve_until {
             let span = Duration::from_micros(self.rng.below(80_000));
             self.stall(span);
         }
     }
 
-    fn tick(&mut self) {
-        let now = self.now;
-        let Some(process) = self
-            .process
-            .as_mut()
-            .filter(|p| p.tick_at.is_some_and(|at| at <= now))
-        else {
-            return;
-        };
-        process.tick_at = None;
-        self.give(Input::Tick);
+    /// What an operator asks of the node.
+    fn ask(&mut self, input: Input) {
+        match &input {
+            Input::Put(request, definition) => {
+                let (name, wanted) = (Arc::clone(&definition.name), Arc::clone(definition));
+                self.ledger.asked(request.0, name, Some(wanted));
+            }
+            Input::Delete(request, name) => self.ledger.asked(request.0, Arc::clone(name), None),
+            _ => {}
+        }
+        let stops = input == Input::Stop;
+        self.give(input);
+        if stops {
+            self.farewell();
+        }
     }
 
     /// Gives the node one input and does what it asks for.
-    pub(super) fn give(&mut self, input: Input) {
-        let Some(process) = self.process.as_mut() else {
-            return;
-        };
-        if self.report.trace.is_on() {
-            let line = match &input {
-                Input::Load(file) => {
-                    let targets = file.targets.as_ref();
-                    let count = targets.map_or(0, |targets| targets.definitions.len());
-                    format!("> Load of {count}")
-                }
-                Input::Restored(records) => format!("> Restored {}", records.len()),
-                Input::Put(_, definition) => format!("> Put {}", definition.name),
-                other => format!("> {other:?}"),
-            };
-            self.report.trace.line(self.now, || line);
-        }
-        let now = Time(self.now.0 - process.born.0);
-        process.subject.handle(now, input);
-        self.drain();
+    fn give(&mut self, input: Input) {
+        self.note(|| match &input {
+            Input::Load(file) => {
+                let targets = file.targets.as_ref();
+                let count = targets.map_or(0, |targets| targets.definitions.len());
+                format!("> Load of {count}")
+            }
+            Input::Restored(records) => format!("BOOT with {} records", records.len()),
+            Input::Put(_, definition) => format!("> Put {}", definition.name),
+            other => format!("> {other:?}"),
+        });
+        let outputs = self.world.act(HOST, |node, now| node.handle(now, input));
+        self.take_all(outputs);
     }
 
-    pub(super) fn drain(&mut self) {
-        while let Some(output) = self.process.as_mut().and_then(|p| p.subject.poll()) {
+    pub(super) fn take_all(&mut self, outputs: Vec<Output>) {
+        for output in outputs {
             self.take(output);
         }
         self.after_drain();
     }
 
-    pub(super) fn take(&mut self, output: Output) {
+    fn take(&mut self, output: Output) {
         match output {
             Output::Probe(check) => self.start(check),
             Output::Past(version, mut events) => {
@@ -265,20 +208,10 @@ impl World {
                 }
                 self.fleet();
             }
-            Output::Persist { batch, writes } => {
-                self.disk.slowness = if self.now < self.slow_disk_until {
-                    Duration::from_millis(50 + self.rng.below(450))
-                } else {
-                    Duration::ZERO
-                };
-                self.batches.0 = batch;
-                let (now, rng) = (self.now, &mut self.rng);
-                let due = self.disk.write(now, rng, batch, writes);
-                self.at(due, Happening::Disk);
-            }
+            Output::Persist { .. } => unreachable!("the world has taken it to the disk"),
             Output::Answer(request, answer) => {
                 self.note(|| format!("< {request:?} {answer:?}"));
-                self.ledger.answer(request.0, answer, &self.disk);
+                self.ledger.answer(request.0, answer, self.world.disk(HOST));
             }
             Output::ReadFile | Output::Section(..) => {
                 unreachable!("a node alone has its own file in effect, and no sections here")
@@ -302,12 +235,13 @@ impl World {
         });
         self.report.downs += u64::from(transition.to == State::Down);
         let process = self.process.as_ref().expect("it has just spoken");
-        self.ledger.event(process.origin, event, &self.disk);
+        self.ledger
+            .event(process.origin, event, self.world.disk(HOST));
     }
 
     fn defined(&mut self, slot: Slot, definition: Arc<Definition>) {
+        let explained = self.explain(slot);
         let process = self.process.as_mut().expect("it has just spoken");
-        let explained = process.subject.explain(slot);
         let before = process.names.insert(slot, Arc::clone(&definition));
         let name = Arc::clone(&definition.name);
         let state = explained.map_or(State::Unknown, |e| e.state);
@@ -339,13 +273,13 @@ impl World {
 
     /// What must hold once the node has said all.
     fn after_drain(&mut self) {
-        let idle = self.disk.is_idle() && self.batches.0 == self.batches.1;
-        let now = self.now;
-        let Some(process) = self.process.as_mut() else {
+        let idle = self.world.disk(HOST).is_idle();
+        let now = self.now();
+        let (Some(process), Some(subject)) = (self.process.as_mut(), self.world.node(HOST)) else {
             return;
         };
-        let tally = process.subject.tally();
-        let (flights, most) = (process.flights.len(), self.plan.in_flight_max);
+        let tally = subject.tally();
+        let (flights, most) = (process.flights.len(), self.in_flight_max);
         self.ledger.claim(
             Promise::Room,
             tally.in_flight as usize == flights && tally.in_flight <= most,
@@ -356,14 +290,15 @@ impl World {
             self.disturbed_until = self.disturbed_until.max(now + Duration::from_secs(1));
         }
         if std::mem::take(&mut process.view_changed) {
-            self.ledger.view(process.subject.view(), &self.disk, idle);
+            self.ledger
+                .view(subject.view(), self.world.disk(HOST), idle);
         }
         if idle && !std::mem::replace(&mut process.is_settled, true) {
-            self.ledger.rebooted(process.subject.view());
+            self.ledger.rebooted(subject.view());
         }
         let slot = process.judged_slot.take();
         if let Some((slot, definition)) = slot.and_then(|s| Some((s, process.names.get(&s)?)))
-            && let Some(explained) = process.subject.explain(slot)
+            && let Some(explained) = subject.explain(slot)
         {
             let read = self.readings.get(&definition.name).map(|r| r.state);
             let resumed = read == Some(State::Paused) && explained.state == State::Unknown;
@@ -373,30 +308,17 @@ impl World {
                 || format!("{}: {explained:?}, plainly read {read:?}", definition.name),
             );
         }
-        self.schedule_tick();
     }
 
-    fn schedule_tick(&mut self) {
-        let now = self.now;
-        let Some(process) = self.process.as_mut().filter(|p| !p.is_stopping) else {
-            return;
-        };
-        let Some(deadline) = process.subject.deadline() else {
-            return;
-        };
-        let at = Time(deadline.0 + process.born.0);
-        process.idle_ticks = if at <= now { process.idle_ticks + 1 } else { 0 };
-        let spins = process.idle_ticks;
-        let at = at.max(now);
-        let is_new = process.tick_at.is_none_or(|tick| at < tick);
-        if is_new {
-            process.tick_at = Some(at);
-        }
-        self.ledger.claim(Promise::Rest, spins < 20, || {
-            format!("asks for a tick at {deadline} again and again")
-        });
-        if is_new {
-            self.for_node(at, ForNode::Tick);
-        }
+    /// A node that is due again right after its tick, time after time, would spin.
+    fn rests(&mut self) {
+        let deadline = self.world.node(HOST).and_then(Subject::deadline);
+        let is_due = deadline.is_some_and(|due| due <= self.world.local_time(HOST));
+        let process = self.process.as_mut().expect("it has just ticked");
+        process.idle_ticks = if is_due { process.idle_ticks + 1 } else { 0 };
+        self.ledger
+            .claim(Promise::Rest, process.idle_ticks < 20, || {
+                format!("asks for a tick at {deadline:?} again and again")
+            });
     }
 }

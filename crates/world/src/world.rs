@@ -5,104 +5,17 @@
 //! datagrams beyond the socket's buffer are lost); each host's clock starts at its boot and
 //! drifts. Start reading at [`World::step`].
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
-use std::fmt::Debug;
+mod inflict;
+mod scripted;
+
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use base::{Duration, Rng, Time, Way, hash64};
 
-use super::{Disk, DiskAfter, Fault, Host, Network, Place, Plan, Write};
-
-/// A pure core as the world drives it.
-pub trait Node {
-    /// What the world's users may ask of it.
-    type Call: Clone + Debug;
-    /// What it says to those who check promises.
-    type Word: Debug;
-    /// Bytes came from another host.
-    fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>);
-    /// Somebody asks something of it.
-    fn call(&mut self, now: Time, call: Self::Call);
-    /// Everything up to this mark is on disk.
-    fn persisted(&mut self, now: Time, mark: u64);
-    /// The host has another address from now on.
-    fn moved(&mut self, now: Time, to: SocketAddr);
-    /// The deadline has come.
-    fn tick(&mut self, now: Time);
-    /// When [`Self::tick`] is due.
-    fn deadline(&self) -> Option<Time>;
-    /// What is to be done next.
-    fn poll(&mut self) -> Option<Effect<Self::Word>>;
-}
-
-/// What a node wants done.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect<W> {
-    /// Send bytes.
-    Send(SocketAddr, Way, Vec<u8>),
-    /// Write a transaction.
-    Persist(u64, Vec<Write>),
-    /// For those who check promises.
-    Say(W),
-}
-
-/// What a process is started with.
-#[derive(Clone, Debug)]
-pub struct Boot {
-    /// Where.
-    pub host: Host,
-    /// How often it has been started before.
-    pub life: u64,
-    /// Its clock: just above zero.
-    pub now: Time,
-    /// What its wall clock says, in milliseconds; off by up to a minute from host to host.
-    pub wall_ms: u64,
-    /// How much of that its wall clock is ahead of the true time, in milliseconds.
-    pub skew_ms: u64,
-    /// How much faster its clock runs than the true time, in millionths.
-    pub drift: i64,
-    /// Where it can be reached.
-    pub address: SocketAddr,
-    /// Differs from boot to boot.
-    pub seed: u64,
-    /// What its disk holds.
-    pub disk: Vec<(Vec<u8>, Vec<u8>)>,
-}
-
-/// What a step was.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Happened<C> {
-    /// The process started.
-    Booted,
-    /// The process died.
-    Crashed,
-    /// Bytes came, so many.
-    Received(SocketAddr, Way, usize),
-    /// The deadline came.
-    Ticked,
-    /// Somebody asked something.
-    Called(C),
-    /// The disk wrote up to this mark.
-    Persisted(u64),
-    /// The host got another address.
-    Moved,
-    /// Something else went wrong, or ended.
-    Faulted(Fault),
-}
-
-/// One step of the world.
-#[derive(Clone, Debug)]
-pub struct Step<N: Node> {
-    /// When, on the world's own clock.
-    pub at: Time,
-    /// Where; `None` for what concerns many.
-    pub host: Option<Host>,
-    /// What.
-    pub what: Happened<N::Call>,
-    /// What the node said to it.
-    pub words: Vec<N::Word>,
-}
+use crate::machine::Machine;
+use crate::{Agenda, Boot, Disk, Effect, Fault, Happened, Host, Network, Node, Plan, Step};
+pub use scripted::Packet;
 
 #[derive(Clone, Debug)]
 enum Event<C> {
@@ -116,50 +29,8 @@ enum Event<C> {
     Wake(Host, u64),
     Disk(Host, u64),
     Call(Host, C),
-}
-
-struct Queued<C> {
-    at: Time,
-    count: u64,
-    event: Event<C>,
-}
-
-impl<C> PartialEq for Queued<C> {
-    fn eq(&self, other: &Self) -> bool {
-        (self.at, self.count) == (other.at, other.count)
-    }
-}
-impl<C> Eq for Queued<C> {}
-impl<C> PartialOrd for Queued<C> {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
-        Some(self.cmp(other))
-    }
-}
-impl<C> Ord for Queued<C> {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        (self.at, self.count).cmp(&(other.at, other.count))
-    }
-}
-
-struct Machine<N> {
-    node: Option<N>,
-    life: u64,
-    booted: Time,
-    /// How much faster its clock runs, in millionths.
-    drift: i64,
-    /// What its wall clock is ahead by, in milliseconds.
-    skew_ms: u64,
-    /// Where others reach it.
-    address: SocketAddr,
-    /// How often it has moved to a fresh address.
-    moves: u8,
-    /// Where it will be from its next start on.
-    moves_to: Option<Place>,
-    disk: Disk,
-    /// The world's time at which it will be woken; stale wakes are ignored.
-    wake: Option<Time>,
-    paused_until: Time,
-    waiting: u32,
+    /// A call for one life of the host only.
+    Reply(Host, u64, C),
 }
 
 /// Datagrams that a socket's buffer holds while its process stands still.
@@ -174,8 +45,7 @@ pub struct World<N: Node> {
     plan: Plan,
     rng: Rng,
     now: Time,
-    queue: BinaryHeap<Reverse<Queued<N::Call>>>,
-    count: u64,
+    agenda: Agenda<Event<N::Call>>,
     machines: Vec<Machine<N>>,
     book: BTreeMap<SocketAddr, Host>,
     make: Box<dyn FnMut(Boot) -> N>,
@@ -197,31 +67,21 @@ impl<N: Node> World<N> {
             network: Network::new(plan.seed ^ 0x11e7, plan.link.clone()),
             rng: Rng::new(plan.seed ^ 0x3041d),
             now: Time::ZERO,
-            queue: BinaryHeap::new(),
-            count: 0,
+            agenda: Agenda::default(),
             machines: Vec::new(),
             book: BTreeMap::new(),
             make: Box::new(make),
             plan,
         };
         for (at, fault) in world.plan.faults.clone() {
-            world.push(at, Event::Fault(fault));
+            world.agenda.push(at, Event::Fault(fault));
         }
         for host in (0..world.plan.hosts).map(Host) {
             world.book.insert(host.address(0), host);
             let machine = Machine {
-                node: None,
-                life: 0,
-                booted: Time::ZERO,
                 drift: i64::try_from(world.rng.below(400)).expect("small") - 200,
                 skew_ms: world.rng.below(60_000),
-                address: host.address(0),
-                moves: 0,
-                moves_to: None,
-                disk: Disk::default(),
-                wake: None,
-                paused_until: Time::ZERO,
-                waiting: 0,
+                ..Machine::new(host.address(0))
             };
             world.machines.push(machine);
         }
@@ -268,6 +128,12 @@ impl<N: Node> World<N> {
         self.machines[host.index()].life
     }
 
+    /// Until when a host's process stands still; in the past if it doesn't.
+    #[must_use]
+    pub fn paused_until(&self, host: Host) -> Time {
+        self.machines[host.index()].paused_until
+    }
+
     /// A host's disk; what is still under way is not on it.
     #[must_use]
     pub fn disk(&self, host: Host) -> &Disk {
@@ -300,7 +166,7 @@ impl<N: Node> World<N> {
 
     /// Starts a host's process at a moment, if it doesn't run then.
     pub fn boot_at(&mut self, at: Time, host: Host) {
-        self.push(at, Event::Boot(host));
+        self.agenda.push(at, Event::Boot(host));
     }
 
     /// From now on no disk keeps anything: for worlds so large that nobody shall come back.
@@ -312,39 +178,43 @@ impl<N: Node> World<N> {
 
     /// Asks something of a node at a moment; nothing when it doesn't run then.
     pub fn call_at(&mut self, at: Time, host: Host, call: N::Call) {
-        self.push(at, Event::Call(host, call));
+        self.agenda.push(at, Event::Call(host, call));
+    }
+
+    /// Like [`Self::call_at`], but lost if the process has restarted by then: for the answer to
+    /// something that the running process began.
+    pub fn reply_at(&mut self, at: Time, host: Host, call: N::Call) {
+        self.agenda
+            .push(at, Event::Reply(host, self.life(host), call));
     }
 
     /// Lets a fault happen at a moment.
     pub fn fault_at(&mut self, at: Time, fault: Fault) {
-        self.push(at, Event::Fault(fault));
+        self.agenda.push(at, Event::Fault(fault));
     }
 
     /// Lets the next thing happen; `None` at the plan's end.
     pub fn step(&mut self) -> Option<Step<N>> {
-        loop {
-            let Reverse(next) = self.queue.pop()?;
-            if next.at > self.plan.end {
-                self.now = self.plan.end;
-                return None;
-            }
-            self.now = next.at;
-            if let Some(step) = self.happen(next.event) {
+        self.step_until(self.plan.end)
+    }
+
+    /// Lets the next thing happen if it is due by `end`; otherwise the clock goes on to `end`.
+    pub fn step_until(&mut self, end: Time) -> Option<Step<N>> {
+        while let Some((at, event)) = self.agenda.pop_due(end) {
+            // After a `skip` events are overdue, and the clock must not go back for them.
+            self.now = self.now.max(at);
+            if let Some(step) = self.happen(event) {
                 return Some(step);
             }
         }
-    }
-
-    fn push(&mut self, at: Time, event: Event<N::Call>) {
-        self.count += 1;
-        let count = self.count;
-        self.queue.push(Reverse(Queued { at, count, event }));
+        self.now = self.now.max(end);
+        None
     }
 
     fn happen(&mut self, event: Event<N::Call>) -> Option<Step<N>> {
         let event = self.unless_paused(event)?;
         match event {
-            Event::Fault(fault) => Some(self.fault(fault)),
+            Event::Fault(fault) => Some(self.inflict(fault)),
             Event::Mend(links) => {
                 for (from, to) in links {
                     self.network.mend(from, to);
@@ -368,7 +238,8 @@ impl<N: Node> World<N> {
             }
             Event::Wake(host, life) => self.wake(host, life),
             Event::Disk(host, life) => self.settle(host, life),
-            Event::Call(host, call) => {
+            Event::Reply(host, life, _) if self.life(host) != life => None,
+            Event::Call(host, call) | Event::Reply(host, _, call) => {
                 let said = Happened::Called(call.clone());
                 self.give(host, said, |node, now| node.call(now, call))
             }
@@ -382,6 +253,7 @@ impl<N: Node> World<N> {
             Event::Stream(host, ..)
             | Event::Wake(host, _)
             | Event::Disk(host, _)
+            | Event::Reply(host, ..)
             | Event::Call(host, _) => Some(*host),
             Event::Fault(_) | Event::Mend(_) | Event::Boot(_) | Event::DiskIsFast(_) => None,
         };
@@ -399,7 +271,7 @@ impl<N: Node> World<N> {
             }
         }
         let until = machine.paused_until;
-        self.push(until, event);
+        self.agenda.push(until, event);
         None
     }
 
@@ -441,9 +313,9 @@ impl<N: Node> World<N> {
         if machine.life != life {
             return None;
         }
-        let mark = machine.disk.settle(now)?;
-        self.give(host, Happened::Persisted(mark), |node, now| {
-            node.persisted(now, mark);
+        let transaction = machine.disk.settle(now)?;
+        self.give(host, Happened::Persisted(transaction), |node, now| {
+            node.persisted(now, transaction);
         })
     }
 
@@ -471,11 +343,13 @@ impl<N: Node> World<N> {
         while let Some(effect) = self.machines[host.index()].node.as_mut().and_then(N::poll) {
             match effect {
                 Effect::Send(to, way, bytes) => self.send(host, to, way, bytes),
-                Effect::Persist(mark, writes) => {
+                Effect::Persist(transaction, writes) => {
                     let machine = &mut self.machines[host.index()];
                     let life = machine.life;
-                    let due = machine.disk.write(self.now, &mut self.rng, mark, writes);
-                    self.push(due, Event::Disk(host, life));
+                    let due = machine
+                        .disk
+                        .write(self.now, &mut self.rng, transaction, writes);
+                    self.agenda.push(due, Event::Disk(host, life));
                 }
                 Effect::Say(word) => words.push(word),
             }
@@ -484,7 +358,8 @@ impl<N: Node> World<N> {
         words
     }
 
-    fn send(&mut self, host: Host, to: SocketAddr, way: Way, bytes: Vec<u8>) {
+    /// Sends bytes from a host, as [`Effect::Send`] does.
+    pub fn send(&mut self, host: Host, to: SocketAddr, way: Way, bytes: Vec<u8>) {
         let from = self.address(host);
         let Some(peer) = self.host(to) else {
             return;
@@ -495,7 +370,7 @@ impl<N: Node> World<N> {
                 Way::Datagram => Event::Datagram(to, from, arrival.bytes),
                 Way::Stream => Event::Stream(peer, life, from, arrival.bytes),
             };
-            self.push(arrival.at, event);
+            self.agenda.push(arrival.at, event);
         }
     }
 
@@ -509,7 +384,7 @@ impl<N: Node> World<N> {
         if machine.wake.is_none_or(|earlier| at < earlier) {
             machine.wake = Some(at);
             let life = machine.life;
-            self.push(at, Event::Wake(host, life));
+            self.agenda.push(at, Event::Wake(host, life));
         }
     }
 
@@ -525,12 +400,9 @@ impl<N: Node> World<N> {
         let address = self.address(host);
         let machine = &mut self.machines[host.index()];
         machine.booted = now;
-        machine.life += 1;
-        machine.wake = None;
-        machine.paused_until = Time::ZERO;
         let boot = Boot {
             host,
-            life: machine.life - 1,
+            life: machine.life,
             now: machine.local_time(now),
             wall_ms: EPOCH_MS + machine.skew_ms + now.0 / 1_000,
             skew_ms: machine.skew_ms,
@@ -539,7 +411,7 @@ impl<N: Node> World<N> {
             seed,
             disk: machine.disk.read(),
         };
-        machine.node = Some((self.make)(boot));
+        machine.start((self.make)(boot));
         let words = self.drain(host);
         Some(Step {
             at: now,
@@ -548,154 +420,6 @@ impl<N: Node> World<N> {
             words,
         })
     }
-
-    fn fault(&mut self, fault: Fault) -> Step<N> {
-        let mut host = None;
-        let mut what = Happened::Faulted(fault.clone());
-        match fault {
-            Fault::Weather(link) => self.network.default = link,
-            Fault::Rough(from, to, link) => self.network.set(from, to, Some(link)),
-            Fault::Partition(these, span) => {
-                let others: Vec<Host> = self.hosts().filter(|h| !these.contains(h)).collect();
-                self.cut(&these, &others, span);
-                self.cut(&others, &these, span);
-            }
-            Fault::OneWay(from, to, span) => self.cut(&from, &to, span),
-            Fault::Pause(paused, span) => {
-                let until = self.now + span;
-                let machine = &mut self.machines[paused.index()];
-                machine.paused_until = machine.paused_until.max(until);
-                host = Some(paused);
-            }
-            Fault::Crash(dead, span, disk) => {
-                self.crash(dead, disk);
-                self.boot_at(self.now + span, dead);
-                (host, what) = (Some(dead), Happened::Crashed);
-            }
-            Fault::CrashAll(span) => {
-                for dead in self.hosts() {
-                    self.crash(dead, DiskAfter::Kept);
-                    let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
-                    let back = self.now + Duration::from_micros(self.rng.below(micros.max(1)));
-                    self.boot_at(back, dead);
-                }
-            }
-            Fault::SlowDisk(slow, by, span) => {
-                self.machines[slow.index()].disk.slowness = by;
-                self.push(self.now + span, Event::DiskIsFast(slow));
-            }
-            Fault::BackUp(kept) => self.machines[kept.index()].disk.back_up(),
-            Fault::Move(moved) => return self.relocate(moved),
-            Fault::Resettle(moved, place) => {
-                self.machines[moved.index()].moves_to = Some(place);
-            }
-            Fault::Heal => {
-                self.network.heal();
-                // What was written to connections over the old links is lost with them.
-                self.queue
-                    .retain(|queued| !matches!(queued.0.event, Event::Stream(..)));
-            }
-        }
-        Step {
-            at: self.now,
-            host,
-            what,
-            words: Vec::new(),
-        }
-    }
-
-    fn hosts(&self) -> impl Iterator<Item = Host> + use<N> {
-        (0..self.plan.hosts).map(Host)
-    }
-
-    fn cut(&mut self, from: &[Host], to: &[Host], span: Duration) {
-        let pairs = from.iter().flat_map(|&a| to.iter().map(move |&b| (a, b)));
-        let links: Vec<(Host, Host)> = pairs.filter(|(a, b)| a != b).collect();
-        for &(a, b) in &links {
-            self.network.cut(a, b);
-        }
-        self.push(self.now + span, Event::Mend(links));
-    }
-
-    fn crash(&mut self, host: Host, after: DiskAfter) {
-        let copied = match after {
-            DiskAfter::CopyOf(other) => Some(self.machines[other.index()].disk.clone()),
-            _ => None,
-        };
-        let machine = &mut self.machines[host.index()];
-        machine.node = None;
-        machine.paused_until = Time::ZERO;
-        machine.disk.crash(&mut self.rng);
-        match (after, copied) {
-            (DiskAfter::CopyOf(_), Some(other)) => machine.disk.copy_from(&other),
-            (DiskAfter::Wiped, _) => machine.disk.wipe(),
-            (DiskAfter::RolledBack, _) => machine.disk.roll_back(),
-            _ => {}
-        }
-    }
-
-    /// Two hosts change addresses, or the one gets a fresh one.
-    fn resettle(&mut self, host: Host, place: Place) {
-        match place {
-            Place::Of(other) if other != host && self.machines[other.index()].node.is_none() => {
-                let (mine, theirs) = (self.address(host), self.address(other));
-                for (host, address) in [(host, theirs), (other, mine)] {
-                    self.machines[host.index()].address = address;
-                    self.book.insert(address, host);
-                }
-            }
-            Place::Of(_) | Place::Fresh => drop(self.refresh(host)),
-        }
-    }
-
-    /// Gives a host an address where nobody was before.
-    fn refresh(&mut self, host: Host) -> SocketAddr {
-        self.book.remove(&self.address(host));
-        let machine = &mut self.machines[host.index()];
-        machine.moves += 1;
-        machine.address = host.address(machine.moves);
-        self.book.insert(machine.address, host);
-        machine.address
-    }
-
-    fn relocate(&mut self, host: Host) -> Step<N> {
-        let address = self.refresh(host);
-        let given = self.give(host, Happened::Moved, |node, now| {
-            node.moved(now, address);
-        });
-        given.unwrap_or(Step {
-            at: self.now,
-            host: Some(host),
-            what: Happened::Moved,
-            words: Vec::new(),
-        })
-    }
-}
-
-impl<N> Machine<N> {
-    /// The host's own clock: microseconds since its boot, by its own count.
-    fn local_time(&self, now: Time) -> Time {
-        Time(scaled(
-            now.0.saturating_sub(self.booted.0),
-            1_000_000 + self.drift,
-            1_000_000,
-        ))
-    }
-
-    /// The first moment of the world at which the host's clock has reached `local`.
-    fn world_time(&self, local: Time) -> Time {
-        let span = scaled(local.0, 1_000_000, 1_000_000 + self.drift);
-        let mut at = Time(self.booted.0.saturating_add(span));
-        while self.local_time(at) < local && at.0 < u64::MAX {
-            at.0 += 1;
-        }
-        at
-    }
-}
-
-fn scaled(n: u64, by: i64, of: i64) -> u64 {
-    let wide = u128::from(n) * u128::from(by.unsigned_abs()) / u128::from(of.unsigned_abs());
-    u64::try_from(wide).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

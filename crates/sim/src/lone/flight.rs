@@ -8,9 +8,9 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time};
 use health::{Check, Definition, Doubt, Finding, Input, Output, Phase, Probed, Reason, State};
 
-use super::{ForNode, GAVE_UP, World};
-use crate::promises::Promise;
-use crate::reference::Reading;
+use super::promises::Promise;
+use super::reference::Reading;
+use super::{Errand, GAVE_UP, HOST, Run};
 
 /// A check under way.
 #[derive(Clone, Debug)]
@@ -31,10 +31,10 @@ pub(super) struct Flight {
     pub(super) cut: Option<u64>,
 }
 
-impl World {
+impl Run {
     /// The uplink is cut: replies from afar that are not here yet will not come.
     pub(super) fn cut_flights(&mut self) {
-        let (now, cut) = (self.now, self.cut.0);
+        let (now, cut) = (self.now(), self.cut.0);
         let Some(process) = self.process.as_mut() else {
             return;
         };
@@ -48,7 +48,7 @@ impl World {
 
     /// The agent looks at a check: its reply is in the socket, or its time is over, or it waits.
     pub(super) fn reply(&mut self, id: u64) {
-        let now = self.now;
+        let now = self.now();
         let gives_up = self.rng.chance(50);
         let Some(process) = self.process.as_mut() else {
             return;
@@ -70,7 +70,7 @@ impl World {
             _ if now >= deadline => flight.finding = flight.overdue,
             arrives => {
                 let at = arrives.map_or(deadline, |at| at.min(deadline));
-                return self.for_node(at, ForNode::Reply(id));
+                return self.for_node(at, Errand::Reply(id));
             }
         }
         process.flights.remove(&id);
@@ -95,20 +95,15 @@ impl World {
             local: *local,
             detail: None,
         };
-        let process = self.process.as_mut().expect("only a process has checks");
-        let now = Time(self.now.0 - process.born.0);
-        process.subject.handle(now, Input::Probed(probed));
+        let outputs = self
+            .world
+            .act(HOST, |node, now| node.handle(now, Input::Probed(probed)));
         self.note(|| format!("{} {finding:?} late {late:?}", definition.name));
         // What the node makes of the outcome comes first, before any other output.
-        let mut first = self.process.as_mut().and_then(|p| p.subject.poll());
-        if let Some(Output::Judged(slot, judged)) = first {
+        if let Some(&Output::Judged(slot, judged)) = outputs.first() {
             self.judged(flight, slot, judged);
-            first = None;
         }
-        if let Some(output) = first {
-            self.take(output);
-        }
-        self.drain();
+        self.take_all(outputs);
     }
 
     /// The node's finding must follow from what it was told; the reference reads it.
@@ -176,12 +171,12 @@ impl World {
             let known = watch.defined + other.interval * 2 < self.cut_from;
             other.name != definition.name && known && remote && shown == Some(State::Up) && told
         });
-        let crowded = self.now.since(self.crowded_at) < span;
+        let crowded = self.now().since(self.crowded_at) < span;
         definition.rule.fall < 2 || crowded || reading.cuts.len() > 1 || others.count() < 11
     }
 
     pub(super) fn start(&mut self, check: Check) {
-        let now = self.now;
+        let now = self.now();
         self.report.checks += 1;
         let process = self.process.as_ref().expect("it has just spoken");
         let Some(definition) = process.names.get(&check.slot).cloned() else {
@@ -206,11 +201,11 @@ impl World {
         let id = process.flown;
         process.flights.insert(id, flight);
         let at = at.max(now) + Duration::from_micros(lag);
-        self.for_node(at, ForNode::Reply(id));
+        self.for_node(at, Errand::Reply(id));
     }
 
     fn fly(&mut self, check: Check, definition: Arc<Definition>) -> Flight {
-        let now = self.now;
+        let now = self.now();
         let mut rng = self.rng.clone();
         let server = self.server(&definition.name);
         let reply = server.reply(now, &mut rng);

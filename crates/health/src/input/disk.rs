@@ -1,0 +1,119 @@
+//! What a node keeps on disk, as keys and values. Does not know what a value means.
+
+use std::sync::Arc;
+
+/// Where on disk a record lies.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Key {
+    /// The node's origin and last sequence number.
+    Origin,
+    /// A verdict in the making: a target's counters with its status, on a node alone. In releases before
+    /// this one all statuses of such a node lay here.
+    Status(Arc<str>),
+    /// A definition made through the API, in releases before this one and on a node alone.
+    Definition(Arc<str>),
+    /// The node's id, and the members that it knew.
+    Members,
+    /// A record of the replicated store.
+    Store(Vec<u8>),
+    /// An event that readers were told, by its place in a ring.
+    Event(u64),
+    /// What a node alone kept of alerts in releases before this one.
+    Alert(Vec<u8>),
+}
+
+impl Key {
+    /// The key in the store file: a letter for the kind, then the name. These never change.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let number;
+        let (kind, rest) = match self {
+            Self::Origin => (b'o', &[][..]),
+            Self::Status(name) => (b's', name.as_bytes()),
+            Self::Definition(name) => (b'd', name.as_bytes()),
+            Self::Members => (b'm', &[][..]),
+            Self::Store(key) => (b'r', &key[..]),
+            Self::Event(place) => {
+                number = place.to_be_bytes();
+                (b'e', &number[..])
+            }
+            Self::Alert(key) => (b'n', &key[..]),
+        };
+        [&[kind], rest].concat()
+    }
+
+    /// The key of these bytes; `None` for a kind of a newer version.
+    #[must_use]
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (kind, rest) = bytes.split_first()?;
+        let name = || std::str::from_utf8(rest).ok().map(Arc::from);
+        match kind {
+            b'o' => Some(Self::Origin),
+            b's' => name().map(Self::Status),
+            b'd' => name().map(Self::Definition),
+            b'm' => Some(Self::Members),
+            b'r' => Some(Self::Store(rest.to_vec())),
+            b'e' => Some(Self::Event(u64::from_be_bytes(rest.try_into().ok()?))),
+            b'n' => Some(Self::Alert(rest.to_vec())),
+            _ => None,
+        }
+    }
+}
+
+/// One record on disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Record {
+    /// Where.
+    pub key: Key,
+    /// What.
+    pub value: Vec<u8>,
+}
+
+impl Record {
+    /// The record that lies under these bytes; `None` for a kind of a newer version.
+    #[must_use]
+    pub fn from_bytes((key, value): (Vec<u8>, Vec<u8>)) -> Option<Self> {
+        Key::from_bytes(&key).map(|key| Self { key, value })
+    }
+}
+
+/// One change on disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Write {
+    /// Put, over what is there.
+    Set(Key, Vec<u8>),
+    /// Take away, if it is there.
+    Remove(Key),
+}
+
+impl Write {
+    /// The key's bytes, and the new value unless the record goes.
+    #[must_use]
+    pub fn into_bytes(self) -> (Vec<u8>, Option<Vec<u8>>) {
+        match self {
+            Self::Set(key, value) => (key.to_bytes(), Some(value)),
+            Self::Remove(key) => (key.to_bytes(), None),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_key_is_read_from_disk_as_it_was_written() {
+        let keys = [
+            Key::Origin,
+            Key::Status("a".into()),
+            Key::Definition("é".into()),
+            Key::Members,
+            Key::Store(vec![0, 255]),
+            Key::Event(8_191),
+        ];
+        for key in keys {
+            assert_eq!(Key::from_bytes(&key.to_bytes()), Some(key));
+        }
+        assert_eq!(Key::from_bytes(b"x"), None);
+    }
+}

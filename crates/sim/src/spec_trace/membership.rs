@@ -1,0 +1,201 @@
+//! Traces of membership's real core: every node's table after every input that changes it.
+//!
+//! Three nodes over a network that loses and delays, with a partition, a crash, a restart behind
+//! the earlier life, a farewell and an operator's forgetting, all drawn from the seed.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use ::membership::{Config, Defect, Incarnation, Member, Membership, Meta, Standing, State};
+use base::{Duration, NodeId, Rng, Time};
+use world::{Fault, Happened, Host, Link, Node, World};
+
+use crate::membership::{Call, Peer, Word};
+
+/// How many nodes there are.
+const NODES: u32 = 3;
+
+/// A run of membership's core with this seed, a defect put in on purpose or none, as a trace.
+#[must_use]
+pub fn membership(seed: u64, defect: Defect) -> String {
+    let mut run = Recorder::new(seed, defect);
+    let first = u32::try_from(run.rng.below(NODES.into())).expect("one of three");
+    let [one, two, three] = [0, 1, 2].map(|n| Host((first + n) % NODES));
+    for host in [one, two, three] {
+        run.around(0).start(host, 1_000_000);
+    }
+    let cut = Fault::Partition(vec![one], Duration::from_secs(15));
+    run.around(5).world.inflict(cut);
+    let heavier = Meta {
+        weight: 200,
+        ..meta()
+    };
+    run.around(35)
+        .call(two, "Describe", Call::Describe(heavier));
+    run.around(40).crash(two);
+    run.around(90).start(two, 999_000);
+    run.around(105).call(three, "Leave", Call::Leave);
+    run.around(115).call(one, "Forget", Call::Forget(id(three)));
+    run.around(125).start(three, 999_500);
+    run.around(148);
+    run.trace
+}
+
+struct Recorder {
+    world: World<Peer>,
+    rng: Rng,
+    defect: Defect,
+    /// Each node's table as it was written down last.
+    rows: BTreeMap<Host, String>,
+    trace: String,
+}
+
+impl Recorder {
+    fn new(seed: u64, defect: Defect) -> Self {
+        let mut link = Link::lossy(200);
+        link.delay.1 = Duration::from_millis(50);
+        let mut world = World::scripted(seed, link);
+        for host in (0..NODES).map(Host) {
+            world.host_at(host.address(0));
+        }
+        Self {
+            world,
+            rng: Rng::new(seed),
+            defect,
+            rows: BTreeMap::new(),
+            trace: format!("# seed {seed}, {defect:?}\ntrace membership\nnodes n1 n2 n3\n"),
+        }
+    }
+
+    /// Records what happens until this second, or up to two later.
+    fn around(&mut self, second: u64) -> &mut Self {
+        let end = Time(second * 1_000_000 + self.rng.below(2_000_000));
+        while let Some(step) = self.world.step_until(end) {
+            let action = match step.what {
+                Happened::Ticked => "Tick",
+                _ => "Received",
+            };
+            self.note(
+                step.host.expect("only nodes take steps here"),
+                action,
+                &step.words,
+            );
+        }
+        self
+    }
+
+    fn start(&mut self, host: Host, incarnation: u64) {
+        let me = Member {
+            id: id(host),
+            name: format!("node-{}", id(host).0).into(),
+            address: host.address(0),
+            state: State::Alive,
+            incarnation: Incarnation(incarnation),
+            meta: meta(),
+        };
+        let mut config = Config::lan(me, self.rng.word());
+        config.defect = self.defect;
+        self.world
+            .start(host, Peer::running(config, self.world.now()));
+        self.note(host, "Restart", &[]);
+        let others = (0..NODES).map(Host).filter(|other| *other != host);
+        self.call(
+            host,
+            "Join",
+            Call::Join(others.map(|other| other.address(0)).collect()),
+        );
+    }
+
+    fn crash(&mut self, host: Host) {
+        self.world.kill(host);
+        self.rows.remove(&host);
+        writeln!(self.trace, "n{} Crash", id(host).0).expect("a string takes everything");
+    }
+
+    fn call(&mut self, host: Host, action: &str, call: Call) {
+        let words = self.world.act(host, |peer, now| peer.call(now, call));
+        self.note(host, action, &words);
+    }
+
+    /// Writes a step down, unless nothing can be seen of it. A node that has left ends.
+    fn note(&mut self, host: Host, action: &str, words: &[Word]) {
+        let Some(row) = self.world.node(host).and_then(Peer::core).map(row) else {
+            return;
+        };
+        let is_news = self.rows.get(&host) != Some(&row);
+        if is_news || !matches!(action, "Tick" | "Received") {
+            writeln!(self.trace, "n{} {action}{row}", id(host).0)
+                .expect("a string takes everything");
+        }
+        self.rows.insert(host, row);
+        if words.contains(&Word::Left) {
+            self.crash(host);
+        }
+    }
+}
+
+fn id(host: Host) -> NodeId {
+    NodeId(u64::from(host.0) + 1)
+}
+
+fn meta() -> Meta {
+    Meta {
+        zone: "".into(),
+        weight: 100,
+        wire: (1, 1),
+        standing: Standing::Usable,
+    }
+}
+
+fn row(node: &Membership) -> String {
+    let mut row = String::new();
+    for member in node.members() {
+        let state = match member.state {
+            State::Alive => "alive",
+            State::Suspect => "suspect",
+            State::Dead => "dead",
+            State::Left => "left",
+        };
+        let (id, incarnation) = (member.id.0, member.incarnation.0);
+        write!(row, " n{id}={state}:{incarnation}").expect("a string takes everything");
+    }
+    row
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_same_seed_gives_the_same_trace() {
+        let trace = membership(7, Defect::None);
+        assert_eq!(trace, membership(7, Defect::None));
+        assert_ne!(trace, membership(8, Defect::None));
+    }
+
+    #[test]
+    fn traces_show_suspicion_death_farewell_and_return() {
+        for seed in 0..20 {
+            let trace = membership(seed, Defect::None);
+            for word in [
+                "=suspect:",
+                "=dead:",
+                "=left:",
+                " Leave ",
+                " Crash",
+                " Forget ",
+                " Describe ",
+            ] {
+                assert!(trace.contains(word), "seed {seed} lacks {word}:\n{trace}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_trace_is_short_enough_to_be_checked() {
+        for seed in 0..20 {
+            let steps = membership(seed, Defect::None).lines().count();
+            assert!(steps < 300, "seed {seed}: {steps} steps");
+        }
+    }
+}
