@@ -1,9 +1,10 @@
-//! A few nodes on a network made of nothing: for this crate's own tests.
+//! Members in the simulated world, under a test's script.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use base::{Duration, NodeId, Rng, Time, Way};
+use base::{Duration, NodeId, Time, Way};
+use world::{Effect, Fault, Host, Link, Node, World};
 
 use crate::{Config, Incarnation, Input, Member, Membership, Meta, Output, Standing, State};
 
@@ -30,163 +31,142 @@ pub(crate) fn member(id: u64) -> Member {
     }
 }
 
-/// One thing on its way.
-type Flight = (SocketAddr, SocketAddr, Way, Vec<u8>);
+impl Node for Membership {
+    type Call = Input;
+    type Word = (NodeId, Output);
 
-/// Nodes and what is on its way between them.
-pub(crate) struct World {
-    pub(crate) now: Time,
-    pub(crate) nodes: BTreeMap<SocketAddr, Membership>,
-    pub(crate) seen: Vec<(Time, NodeId, Output)>,
-    flights: BTreeMap<(Time, u64), Flight>,
-    rng: Rng,
-    count: u64,
-    /// Of a hundred datagrams, so many are lost; and half as many streams.
-    pub(crate) loss: u64,
-    /// These do nothing until then; what comes waits.
-    pub(crate) stopped: BTreeMap<SocketAddr, Time>,
-    /// Nodes of different sides do not hear each other.
-    pub(crate) sides: BTreeMap<SocketAddr, u8>,
-    pub(crate) bytes: u64,
-    dues: BTreeSet<(Time, SocketAddr)>,
-    due_of: BTreeMap<SocketAddr, Time>,
+    fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
+        self.handle(now, Input::Received(from, way, bytes));
+    }
+
+    fn call(&mut self, now: Time, input: Input) {
+        self.handle(now, input);
+    }
+
+    fn tick(&mut self, now: Time) {
+        self.handle(now, Input::Tick);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.deadline()
+    }
+
+    fn poll(&mut self) -> Option<Effect<Self::Word>> {
+        Some(match self.poll()? {
+            Output::Send(to, way, bytes) => Effect::Send(to, way, bytes),
+            other => Effect::Say((self.me().id, other)),
+        })
+    }
 }
 
-impl World {
+/// Members by the number in their [`address`], and all that they have said.
+pub(crate) struct Scene {
+    world: World<Membership>,
+    pub(crate) seen: Vec<(Time, NodeId, Output)>,
+}
+
+impl Scene {
     pub(crate) fn new(seed: u64) -> Self {
+        let mut world = World::scripted(seed, Link::lan());
+        world.skip(Duration::from_secs(1));
         Self {
-            now: Time(1_000_000),
-            nodes: BTreeMap::new(),
+            world,
             seen: Vec::new(),
-            flights: BTreeMap::new(),
-            rng: Rng::new(seed),
-            count: 0,
-            loss: 0,
-            stopped: BTreeMap::new(),
-            sides: BTreeMap::new(),
-            bytes: 0,
-            dues: BTreeSet::new(),
-            due_of: BTreeMap::new(),
         }
     }
 
     /// `count` nodes that join at node 1, and two seconds for it.
     pub(crate) fn of(count: u64, seed: u64) -> Self {
-        let mut world = Self::new(seed);
+        let mut scene = Self::new(seed);
         for id in 1..=count {
-            world.start(Config::lan(member(id), seed ^ (id << 32)));
-            world.input(id, Input::Join(vec![address(1)]));
+            scene.start(Config::lan(member(id), seed ^ (id << 32)));
+            scene.input(id, Input::Join(vec![address(1)]));
         }
-        world.run(Duration::from_secs(2));
-        world
+        scene.run(Duration::from_secs(2));
+        scene
     }
 
     pub(crate) fn start(&mut self, config: Config) {
-        let at = config.me.address;
+        let host = self.world.host_at(config.me.address);
         let node = Membership::new(config).expect("settings within their bounds");
-        self.nodes.insert(at, node);
-        self.give(at, Input::Tick);
+        self.world.start(host, node);
+        self.give(host, Input::Tick);
+    }
+
+    pub(crate) const fn now(&self) -> Time {
+        self.world.now()
+    }
+
+    fn host(&self, id: u64) -> Host {
+        self.world.host(address(id)).expect("it was started")
     }
 
     pub(crate) fn node(&self, id: u64) -> &Membership {
-        &self.nodes[&address(id)]
+        self.world.node(self.host(id)).expect("it runs")
+    }
+
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Membership> {
+        self.world.nodes().map(|(_, node)| node)
     }
 
     pub(crate) fn input(&mut self, id: u64, input: Input) {
-        self.give(address(id), input);
+        self.give(self.host(id), input);
     }
 
-    fn give(&mut self, at: SocketAddr, input: Input) {
-        let node = self.nodes.get_mut(&at).expect("a node that runs");
-        node.handle(self.now, input);
-        let id = node.me().id;
-        let outputs: Vec<Output> = std::iter::from_fn(|| node.poll()).collect();
-        self.note(at);
-        for output in outputs {
-            let Output::Send(to, way, bytes) = output else {
-                self.seen.push((self.now, id, output));
-                continue;
-            };
-            self.bytes += bytes.len() as u64;
-            let loss = if way == Way::Stream {
-                self.loss / 2
-            } else {
-                self.loss
-            };
-            let lost = self.rng.chance(loss);
-            let delay = Duration::from_micros(200 + self.rng.below(1_800));
-            self.count += 1;
-            if !lost {
-                self.flights
-                    .insert((self.now + delay, self.count), (at, to, way, bytes));
-            }
+    fn give(&mut self, host: Host, input: Input) {
+        let said = self.world.act(host, |node, now| node.handle(now, input));
+        self.note(said);
+    }
+
+    fn note(&mut self, said: Vec<(NodeId, Output)>) {
+        let now = self.now();
+        self.seen
+            .extend(said.into_iter().map(|(by, output)| (now, by, output)));
+    }
+
+    pub(crate) fn run(&mut self, span: Duration) {
+        let end = self.now() + span;
+        while let Some(step) = self.world.step_until(end) {
+            self.note(step.words);
         }
     }
 
     pub(crate) fn crash(&mut self, id: u64) {
-        self.nodes.remove(&address(id));
+        self.world.kill(self.host(id));
     }
 
-    pub(crate) fn run(&mut self, span: Duration) {
-        let end = self.now + span;
-        while let Some(next) = self.next().filter(|&next| next <= end) {
-            self.now = self.now.max(next);
-            self.step();
-        }
-        self.now = end;
+    pub(crate) fn pause(&mut self, id: u64, span: Duration) {
+        self.world.inflict(Fault::Pause(self.host(id), span));
     }
 
-    fn next(&self) -> Option<Time> {
-        let flight = self.flights.keys().next().map(|&(at, _)| at);
-        self.dues
-            .first()
-            .map(|&(at, _)| at)
-            .into_iter()
-            .chain(flight)
-            .min()
+    /// For so long nothing passes between these and the others.
+    pub(crate) fn partition(&mut self, ids: impl IntoIterator<Item = u64>, span: Duration) {
+        let hosts = ids.into_iter().map(|id| self.host(id)).collect();
+        self.world.inflict(Fault::Partition(hosts, span));
     }
 
-    /// Notes when node `at` wants to be called, not before it runs again.
-    fn note(&mut self, at: SocketAddr) {
-        if let Some(old) = self.due_of.remove(&at) {
-            self.dues.remove(&(old, at));
-        }
-        if let Some(due) = self.nodes.get(&at).and_then(Membership::deadline) {
-            let due = self.stopped.get(&at).map_or(due, |&until| due.max(until));
-            self.dues.insert((due, at));
-            self.due_of.insert(at, due);
-        }
+    pub(crate) const fn lose(&mut self, percent: u64) {
+        self.world.network.default = Link::lossy(percent * 10);
     }
 
-    fn step(&mut self) {
-        if let Some(entry) = self.flights.first_entry()
-            && entry.key().0 <= self.now
-        {
-            let count = entry.key().1;
-            let (from, to, way, bytes) = entry.remove();
-            if let Some(&until) = self.stopped.get(&to).filter(|&&until| until > self.now) {
-                // Whoever wakes up looks at its clock first, and then into its socket.
-                let after = until + Duration::from_micros(50);
-                self.flights.insert((after, count), (from, to, way, bytes));
-            } else if self.nodes.contains_key(&to) && self.sides.get(&from) == self.sides.get(&to) {
-                self.give(to, Input::Received(from, way, bytes));
-            }
-            return;
-        }
-        if let Some((_, at)) = self.dues.first().copied() {
-            let until = self.stopped.get(&at).filter(|&&until| until > self.now);
-            if until.is_none() && self.nodes.contains_key(&at) {
-                self.give(at, Input::Tick);
-            } else {
-                self.note(at);
-            }
-        }
+    /// A running member moves to the address of number `to`.
+    pub(crate) fn relocate(&mut self, id: u64, to: u64) {
+        self.world.readdress(self.host(id), address(to));
+        self.input(to, Input::Moved(address(to)));
+    }
+
+    /// What the running members have sent so far.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.world
+            .nodes()
+            .map(|(host, _)| self.world.network.sent(host).total())
+            .sum()
     }
 
     /// Whether everybody believes that exactly those that run are alive.
     pub(crate) fn agrees(&self) -> bool {
-        let running: BTreeSet<NodeId> = self.nodes.values().map(|n| n.me().id).collect();
-        self.nodes.values().all(|node| {
+        let running: BTreeSet<NodeId> = self.nodes().map(|n| n.me().id).collect();
+        self.nodes().all(|node| {
             let alive = node
                 .members()
                 .filter(|m| m.state == State::Alive)
