@@ -39,15 +39,15 @@ fn main() -> Result<()> {
         let mut best = f64::INFINITY;
         let mut outcomes = 0;
         for _ in 0..arguments.rounds.max(1) {
-            let mut world = World::new(targets)?;
+            let mut harness = Harness::new(targets)?;
             // Two intervals: every target has been seen up, every array has its size.
-            world.run(u64::from(targets) * 2)?;
-            let skipped = world.node.tally().skipped;
+            harness.run(u64::from(targets) * 2)?;
+            let skipped = harness.node.tally().skipped;
             let begin = Instant::now();
-            outcomes = world.run(arguments.outcomes.max(u64::from(targets)))?;
+            outcomes = harness.run(arguments.outcomes.max(u64::from(targets)))?;
             let nanos = begin.elapsed().as_nanos() as f64;
             best = best.min(nanos / outcomes as f64);
-            world.check(skipped)?;
+            harness.check(skipped)?;
         }
         let ratio = best / *first.get_or_insert(best);
         let verdict = if ratio <= GOAL { "met" } else { "missed" };
@@ -59,8 +59,9 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// A node whose targets all answer.
-struct World {
+/// A node whose targets all answer. It is driven directly: in the simulated world the event queue
+/// would be timed along with the core.
+struct Harness {
     node: Node,
     now: Time,
     /// Probes under way and when they end; all take equally long.
@@ -69,24 +70,24 @@ struct World {
     outcomes: u64,
 }
 
-impl World {
+impl Harness {
     fn new(targets: u32) -> Result<Self> {
         let config = Config {
             targets_max: targets,
             ..Config::default()
         };
-        let mut world = Self {
+        let mut harness = Self {
             node: Node::new(config)?,
             now: Time::ZERO,
             probes: VecDeque::new(),
             wall_at: Time::ZERO,
             outcomes: 0,
         };
-        world.give(Input::Restored(Vec::new()));
-        world.hear_clock();
+        harness.give(Input::Restored(Vec::new()));
+        harness.hear_clock();
         let definitions: Vec<_> = (0..targets).map(definition).collect();
-        world.give(Input::Load(definitions.into()));
-        Ok(world)
+        harness.give(Input::Load(definitions.into()));
+        Ok(harness)
     }
 
     /// Goes on until `wanted` more outcomes were handled; returns how many it were.

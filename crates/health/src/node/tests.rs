@@ -18,8 +18,8 @@ const SECOND: Duration = Duration::from_secs(1);
 const REFUSED: Finding = Finding::Failed(Reason::Refused);
 const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
 
-/// A node and the little world around it.
-struct World {
+/// A node whose probes and writes are answered within the same call, so that a test reads like a transcript.
+struct Harness {
     node: Node,
     now: Time,
     /// What each target answers; passes if not named.
@@ -42,7 +42,7 @@ struct World {
     alerts: Vec<crate::alerts::Message>,
 }
 
-impl World {
+impl Harness {
     fn new(mut config: Config, disk: BTreeMap<Key, Vec<u8>>) -> Self {
         // Each life has a randomness of its own.
         let bytes: Vec<u8> = disk.values().flatten().copied().collect();
@@ -54,7 +54,7 @@ impl World {
                 value: value.clone(),
             })
             .collect();
-        let mut world = Self {
+        let mut harness = Self {
             node: Node::new(config).unwrap(),
             now: Time::ZERO,
             answers: BTreeMap::new(),
@@ -72,9 +72,9 @@ impl World {
             diffs: Vec::new(),
             alerts: Vec::new(),
         };
-        world.give(Input::WallClock(Wall(10_000_000_000)));
-        world.give(Input::Restored(records));
-        world
+        harness.give(Input::WallClock(Wall(10_000_000_000)));
+        harness.give(Input::Restored(records));
+        harness
     }
 
     fn fresh() -> Self {
@@ -221,9 +221,9 @@ fn many(n: u32) -> Vec<Arc<Definition>> {
 fn what_joins_and_leaves_the_beat_with_one_input_is_not_on_it() {
     for (turns, is_on) in [("+-", false), ("-+", true), ("+-+", true), ("-+-", false)] {
         for others in [0, 100] {
-            let mut world = World::fresh();
+            let mut harness = Harness::fresh();
             let target = definition("a");
-            let node = &mut world.node;
+            let node = &mut harness.node;
             let was_on = turns.starts_with('-');
             if was_on {
                 node.join_beat(Slot(0), &target);
@@ -253,34 +253,34 @@ fn what_joins_and_leaves_the_beat_with_one_input_is_not_on_it() {
 
 #[test]
 fn a_target_goes_up_with_its_first_pass_down_after_fall_and_up_after_rise() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web")]);
-    world.run_for(2 * SECOND);
-    assert_eq!(world.state("web"), State::Up);
-    world.set("web", REFUSED);
-    world.run_for(2 * SECOND);
-    assert_eq!(world.state("web"), State::Up);
-    world.run_for(SECOND + Duration::from_millis(100));
-    assert_eq!(world.state("web"), State::Down);
-    world.set("web", Finding::Passed);
-    world.run_for(2 * SECOND + Duration::from_millis(100));
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web")]);
+    harness.run_for(2 * SECOND);
+    assert_eq!(harness.state("web"), State::Up);
+    harness.set("web", REFUSED);
+    harness.run_for(2 * SECOND);
+    assert_eq!(harness.state("web"), State::Up);
+    harness.run_for(SECOND + Duration::from_millis(100));
+    assert_eq!(harness.state("web"), State::Down);
+    harness.set("web", Finding::Passed);
+    harness.run_for(2 * SECOND + Duration::from_millis(100));
     assert_eq!(
-        world.heard,
+        harness.heard,
         ["web 1 unknown>up", "web 2 up>down", "web 3 down>up"]
     );
 }
 
 #[test]
 fn readers_hear_of_nothing_that_the_disk_does_not_have() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web")]);
-    world.disk_works = false;
-    world.run_for(5 * SECOND);
-    assert_eq!(world.state("web"), State::Unknown);
-    assert_eq!(world.heard, [""; 0]);
-    world.confirm();
-    assert_eq!(world.heard, ["web 1 unknown>up"]);
-    assert_eq!(world.state("web"), State::Up);
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web")]);
+    harness.disk_works = false;
+    harness.run_for(5 * SECOND);
+    assert_eq!(harness.state("web"), State::Unknown);
+    assert_eq!(harness.heard, [""; 0]);
+    harness.confirm();
+    assert_eq!(harness.heard, ["web 1 unknown>up"]);
+    assert_eq!(harness.state("web"), State::Up);
 }
 
 #[test]
@@ -289,21 +289,21 @@ fn a_restart_keeps_since_numbers_counters_and_targets_made_through_the_api() {
         interval: 5 * SECOND,
         ..Definition::clone(&definition("web"))
     });
-    let mut world = World::fresh();
-    world.load(std::slice::from_ref(&web));
-    world.give(Input::Put(Request(1), every_second("api-made")));
-    world.set("web", REFUSED);
-    world.run_for(20 * SECOND);
-    world.set("web", Finding::Passed);
-    let slot = world.node.view().get("web").unwrap().slot;
-    while world.node.explain(slot).unwrap().successes == 0 {
-        world.run_for(SECOND / 10);
+    let mut harness = Harness::fresh();
+    harness.load(std::slice::from_ref(&web));
+    harness.give(Input::Put(Request(1), every_second("api-made")));
+    harness.set("web", REFUSED);
+    harness.run_for(20 * SECOND);
+    harness.set("web", Finding::Passed);
+    let slot = harness.node.view().get("web").unwrap().slot;
+    while harness.node.explain(slot).unwrap().successes == 0 {
+        harness.run_for(SECOND / 10);
     }
-    world.run_for(2 * SECOND);
-    let before = world.node.view().get("web").unwrap().status();
+    harness.run_for(2 * SECOND);
+    let before = harness.node.view().get("web").unwrap().status();
     assert_eq!(before.state, State::Down, "one pass towards rise 2");
 
-    let mut again = World::new(Config::default(), world.disk);
+    let mut again = Harness::new(Config::default(), harness.disk);
     assert!(again.node.view().get("api-made").is_some());
     again.load(&[web]);
     assert_eq!(again.node.view().get("web").unwrap().status(), before);
@@ -319,14 +319,14 @@ fn no_sequence_number_is_used_twice_over_restarts() {
     let mut seen = Vec::new();
     let mut disk = BTreeMap::new();
     for _ in 0..5 {
-        let mut world = World::new(Config::default(), disk);
-        world.load(&[every_second("web")]);
-        world.set("web", REFUSED);
-        world.run_for(4 * SECOND);
-        world.set("web", Finding::Passed);
-        world.run_for(4 * SECOND);
-        seen.extend(world.seqs);
-        disk = world.disk;
+        let mut harness = Harness::new(Config::default(), disk);
+        harness.load(&[every_second("web")]);
+        harness.set("web", REFUSED);
+        harness.run_for(4 * SECOND);
+        harness.set("web", Finding::Passed);
+        harness.run_for(4 * SECOND);
+        seen.extend(harness.seqs);
+        disk = harness.disk;
     }
     let numbers: Vec<u64> = (1..=seen.len() as u64).collect();
     assert_eq!(seen, numbers, "from 1 without a gap");
@@ -334,12 +334,12 @@ fn no_sequence_number_is_used_twice_over_restarts() {
 
 #[test]
 fn a_status_whose_target_is_gone_leaves_the_disk() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web"), every_second("old")]);
-    world.run_for(2 * SECOND);
-    let mut again = World::new(Config::default(), world.disk);
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web"), every_second("old")]);
+    harness.run_for(2 * SECOND);
+    let mut again = Harness::new(Config::default(), harness.disk);
     again.load(&[every_second("web")]);
-    let mut again = World::new(Config::default(), again.disk);
+    let mut again = Harness::new(Config::default(), again.disk);
     again.load(&[every_second("web"), every_second("old")]);
     let states = (again.state("web"), again.state("old"));
     assert_eq!(states, (State::Up, State::Unknown));
@@ -347,33 +347,33 @@ fn a_status_whose_target_is_gone_leaves_the_disk() {
 
 #[test]
 fn an_answer_comes_only_after_the_disk_and_with_the_view() {
-    let mut world = World::fresh();
-    world.disk_works = false;
-    world.give(Input::Put(Request(7), every_second("web")));
-    assert_eq!(world.replies, []);
-    let batch = world.unconfirmed[0];
-    world.give(Input::Persisted(batch));
+    let mut harness = Harness::fresh();
+    harness.disk_works = false;
+    harness.give(Input::Put(Request(7), every_second("web")));
+    assert_eq!(harness.replies, []);
+    let batch = harness.unconfirmed[0];
+    harness.give(Input::Persisted(batch));
     assert!(matches!(
-        world.replies[..],
+        harness.replies[..],
         [(Request(7), Answer::Created(_))]
     ));
     assert!(
-        world.node.view().get("web").is_some(),
+        harness.node.view().get("web").is_some(),
         "whoever hears the answer finds the target"
     );
 }
 
 #[test]
 fn the_api_can_replace_and_delete_its_own_targets_only() {
-    let mut world = World::fresh();
-    world.load(&[every_second("filed")]);
-    world.give(Input::Put(Request(1), every_second("web")));
-    world.give(Input::Put(Request(2), definition("web")));
-    world.give(Input::Delete(Request(3), "filed".into()));
-    world.give(Input::Put(Request(6), every_second("filed")));
-    world.give(Input::Delete(Request(4), "nothing".into()));
-    world.give(Input::Delete(Request(5), "web".into()));
-    let kinds: Vec<&str> = world
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("filed")]);
+    harness.give(Input::Put(Request(1), every_second("web")));
+    harness.give(Input::Put(Request(2), definition("web")));
+    harness.give(Input::Delete(Request(3), "filed".into()));
+    harness.give(Input::Put(Request(6), every_second("filed")));
+    harness.give(Input::Delete(Request(4), "nothing".into()));
+    harness.give(Input::Delete(Request(5), "web".into()));
+    let kinds: Vec<&str> = harness
         .replies
         .iter()
         .map(|(_, answer)| match answer {
@@ -397,9 +397,9 @@ fn the_api_can_replace_and_delete_its_own_targets_only() {
             "deleted"
         ]
     );
-    assert!(world.node.view().get("web").is_none());
+    assert!(harness.node.view().get("web").is_none());
     assert!(
-        !world
+        !harness
             .disk
             .keys()
             .any(|key| matches!(key, Key::Definition(_)))
@@ -408,16 +408,16 @@ fn the_api_can_replace_and_delete_its_own_targets_only() {
 
 #[test]
 fn the_file_shadows_the_api_and_gives_the_name_back() {
-    let mut world = World::fresh();
-    world.give(Input::Put(Request(1), every_second("web")));
-    world.load(&[definition("web")]);
-    let row = world.node.view().get("web").unwrap();
+    let mut harness = Harness::fresh();
+    harness.give(Input::Put(Request(1), every_second("web")));
+    harness.load(&[definition("web")]);
+    let row = harness.node.view().get("web").unwrap();
     assert_eq!(
         (row.source, row.shadowed(), row.definition().interval),
         (Source::File, true, 10 * SECOND)
     );
-    world.load(&[]);
-    let row = world.node.view().get("web").unwrap();
+    harness.load(&[]);
+    let row = harness.node.view().get("web").unwrap();
     assert_eq!(
         (row.source, row.shadowed(), row.definition().interval),
         (Source::Api, false, SECOND)
@@ -426,16 +426,16 @@ fn the_file_shadows_the_api_and_gives_the_name_back() {
 
 #[test]
 fn a_reload_says_what_changed_and_keeps_what_did_not() {
-    let mut world = World::fresh();
-    world.load(&[every_second("a"), every_second("b"), every_second("c")]);
-    world.set("a", REFUSED);
-    world.run_for(2 * SECOND);
-    let failures = |world: &World| {
-        let slot = world.node.view().get("a").unwrap().slot;
-        world.node.explain(slot).unwrap().failures
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("a"), every_second("b"), every_second("c")]);
+    harness.set("a", REFUSED);
+    harness.run_for(2 * SECOND);
+    let failures = |harness: &Harness| {
+        let slot = harness.node.view().get("a").unwrap().slot;
+        harness.node.explain(slot).unwrap().failures
     };
-    let before = failures(&world);
-    world.load(&[every_second("a"), definition("b"), every_second("d")]);
+    let before = failures(&harness);
+    harness.load(&[every_second("a"), definition("b"), every_second("d")]);
     let names = |names: &[&str]| names.iter().map(|&n| n.into()).collect::<Vec<Arc<str>>>();
     let diff = Diff {
         added: names(&["d"]),
@@ -443,70 +443,73 @@ fn a_reload_says_what_changed_and_keeps_what_did_not() {
         removed: names(&["c"]),
         unchanged: 1,
     };
-    assert_eq!(world.diffs.last(), Some(&diff));
+    assert_eq!(harness.diffs.last(), Some(&diff));
     assert!(before > 0);
-    assert_eq!(failures(&world), before);
+    assert_eq!(failures(&harness), before);
 }
 
 #[test]
 fn a_paused_target_is_not_asked() {
-    let mut world = World::fresh();
+    let mut harness = Harness::fresh();
     let paused = Arc::new(Definition {
         paused: true,
         ..Definition::clone(&every_second("web"))
     });
-    world.load(std::slice::from_ref(&paused));
-    world.run_for(5 * SECOND);
-    assert_eq!((world.state("web"), world.starts.len()), (State::Paused, 0));
-    world.load(&[every_second("web")]);
-    world.run_for(2 * SECOND);
-    assert_eq!(world.state("web"), State::Up);
-    world.load(&[paused]);
-    let asked = world.starts.len();
-    world.run_for(5 * SECOND);
-    assert_eq!(world.starts.len(), asked);
+    harness.load(std::slice::from_ref(&paused));
+    harness.run_for(5 * SECOND);
     assert_eq!(
-        world.heard.last().map(String::as_str),
+        (harness.state("web"), harness.starts.len()),
+        (State::Paused, 0)
+    );
+    harness.load(&[every_second("web")]);
+    harness.run_for(2 * SECOND);
+    assert_eq!(harness.state("web"), State::Up);
+    harness.load(&[paused]);
+    let asked = harness.starts.len();
+    harness.run_for(5 * SECOND);
+    assert_eq!(harness.starts.len(), asked);
+    assert_eq!(
+        harness.heard.last().map(String::as_str),
         Some("web 4 up>paused")
     );
 }
 
 #[test]
 fn an_outcome_of_a_target_that_is_gone_is_dropped() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web")]);
-    world.hang = true;
-    world.run_for(SECOND);
-    world.load(&[]);
-    world.load(&[every_second("other")]);
-    let late = world.hung.remove(0);
-    world.give(probed(late, REFUSED));
-    assert_eq!(world.node.tally().dropped, 1);
-    assert_eq!(world.node.tally().in_flight, 0);
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web")]);
+    harness.hang = true;
+    harness.run_for(SECOND);
+    harness.load(&[]);
+    harness.load(&[every_second("other")]);
+    let late = harness.hung.remove(0);
+    harness.give(probed(late, REFUSED));
+    assert_eq!(harness.node.tally().dropped, 1);
+    assert_eq!(harness.node.tally().in_flight, 0);
 }
 
 #[test]
 fn with_little_room_everyone_gets_a_turn_and_skipped_beats_are_counted() {
-    let mut world = World::new(
+    let mut harness = Harness::new(
         Config {
             in_flight_max: 10,
             ..Config::default()
         },
         BTreeMap::new(),
     );
-    world.load(&many(100));
-    world.hang = true;
+    harness.load(&many(100));
+    harness.hang = true;
     for _ in 0..100 {
-        world.run_for(Duration::from_millis(200));
-        for check in std::mem::take(&mut world.hung) {
-            world.give(probed(check, Finding::Passed));
+        harness.run_for(Duration::from_millis(200));
+        for check in std::mem::take(&mut harness.hung) {
+            harness.give(probed(check, Finding::Passed));
         }
     }
-    let tally = world.node.tally();
+    let tally = harness.node.tally();
     assert!(tally.in_flight <= 10);
     assert!(tally.skipped > 500, "{tally:?}");
     let mut turns: BTreeMap<&str, u32> = BTreeMap::new();
-    world
+    harness
         .starts
         .iter()
         .for_each(|(_, name)| *turns.entry(name).or_default() += 1);
@@ -517,26 +520,30 @@ fn with_little_room_everyone_gets_a_turn_and_skipped_beats_are_counted() {
 
 #[test]
 fn a_pause_of_the_process_is_followed_by_no_burst() {
-    let mut world = World::fresh();
-    world.load(&many(1_000));
-    world.run_for(10 * SECOND);
-    world.starts.clear();
-    world.now += 30 * SECOND;
-    world.give(Input::Tick);
-    assert!(world.starts.len() <= 100, "{} at once", world.starts.len());
-    world.run_for(5 * SECOND);
+    let mut harness = Harness::fresh();
+    harness.load(&many(1_000));
+    harness.run_for(10 * SECOND);
+    harness.starts.clear();
+    harness.now += 30 * SECOND;
+    harness.give(Input::Tick);
+    assert!(
+        harness.starts.len() <= 100,
+        "{} at once",
+        harness.starts.len()
+    );
+    harness.run_for(5 * SECOND);
     for window in 0..40 {
-        let from = world.starts[0].0 + window * 100;
-        let n = world
+        let from = harness.starts[0].0 + window * 100;
+        let n = harness
             .starts
             .iter()
             .filter(|(at, _)| (from..from + 1_000).contains(at))
             .count();
         assert!(n <= 1_200, "{n} checks within a second");
     }
-    assert!(world.node.tally().skipped >= 29_000);
+    assert!(harness.node.tally().skipped >= 29_000);
     assert_eq!(
-        world.heard.len(),
+        harness.heard.len(),
         1_000,
         "each went up once, and nothing else happened"
     );
@@ -545,14 +552,14 @@ fn a_pause_of_the_process_is_followed_by_no_burst() {
 #[test]
 fn the_wall_clock_may_jump_without_extra_checks_or_lost_targets() {
     for jump in [3_600_000, -3_600_000, 350, -350] {
-        let mut world = World::fresh();
-        world.load(&many(100));
-        world.run_for(3 * SECOND);
-        world.starts.clear();
-        world.give(Input::WallClock(Wall(10_000_003_000 + jump)));
-        world.run_for(2 * SECOND);
+        let mut harness = Harness::fresh();
+        harness.load(&many(100));
+        harness.run_for(3 * SECOND);
+        harness.starts.clear();
+        harness.give(Input::WallClock(Wall(10_000_003_000 + jump)));
+        harness.run_for(2 * SECOND);
         let mut checks: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
-        world
+        harness
             .starts
             .iter()
             .for_each(|(at, name)| checks.entry(name).or_default().push(*at));
@@ -568,31 +575,31 @@ fn the_wall_clock_may_jump_without_extra_checks_or_lost_targets() {
 
 #[test]
 fn when_nothing_at_all_answers_no_target_is_called_down() {
-    let mut world = World::fresh();
-    world.load(&many(100));
-    world.run_for(3 * SECOND);
-    (0..100).for_each(|i| world.set(&format!("t{i}"), SILENT));
-    world.run_for(60 * SECOND);
-    assert_eq!(world.node.view().counts().down, 0);
-    (1..100).for_each(|i| world.set(&format!("t{i}"), Finding::Passed));
-    world.run_for(5 * SECOND);
+    let mut harness = Harness::fresh();
+    harness.load(&many(100));
+    harness.run_for(3 * SECOND);
+    (0..100).for_each(|i| harness.set(&format!("t{i}"), SILENT));
+    harness.run_for(60 * SECOND);
+    assert_eq!(harness.node.view().counts().down, 0);
+    (1..100).for_each(|i| harness.set(&format!("t{i}"), Finding::Passed));
+    harness.run_for(5 * SECOND);
     assert_eq!(
-        world.state("t0"),
+        harness.state("t0"),
         State::Down,
         "the one that stays silent is"
     );
-    assert_eq!(world.node.view().counts().down, 1);
+    assert_eq!(harness.node.view().counts().down, 1);
 }
 
 #[test]
 fn a_node_without_targets_hardly_wakes() {
-    let mut world = World::fresh();
-    world.load(&[]);
-    world.run_for(5 * SECOND);
-    let (end, mut wakes) = (world.now + 60 * SECOND, 0);
-    while let Some(next) = world.node.deadline().filter(|next| *next <= end) {
-        world.now = next;
-        world.give(Input::Tick);
+    let mut harness = Harness::fresh();
+    harness.load(&[]);
+    harness.run_for(5 * SECOND);
+    let (end, mut wakes) = (harness.now + 60 * SECOND, 0);
+    while let Some(next) = harness.node.deadline().filter(|next| *next <= end) {
+        harness.now = next;
+        harness.give(Input::Tick);
         wakes += 1;
     }
     assert!(wakes <= 300, "{wakes} times in a minute");
@@ -608,11 +615,11 @@ fn a_node_without_targets_hardly_wakes() {
 
 #[test]
 fn unreadable_records_are_counted_and_the_rest_is_used() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web")]);
-    world.run_for(2 * SECOND);
-    world.disk.insert(Key::Status("bad".into()), vec![1, 99]);
-    let mut again = World::new(Config::default(), world.disk);
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web")]);
+    harness.run_for(2 * SECOND);
+    harness.disk.insert(Key::Status("bad".into()), vec![1, 99]);
+    let mut again = Harness::new(Config::default(), harness.disk);
     again.load(&[every_second("web"), every_second("bad")]);
     assert_eq!(again.node.tally().unreadable, 1);
     assert_eq!(
@@ -623,128 +630,128 @@ fn unreadable_records_are_counted_and_the_rest_is_used() {
 
 #[test]
 fn a_node_that_stops_starts_nothing_more_and_writes_its_counters_at_once() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web")]);
-    world.run_for(2 * SECOND);
-    world.set("web", REFUSED);
-    let slot = world.node.view().get("web").unwrap().slot;
-    while world.node.explain(slot).unwrap().failures == 0 {
-        world.run_for(SECOND / 20);
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web")]);
+    harness.run_for(2 * SECOND);
+    harness.set("web", REFUSED);
+    let slot = harness.node.view().get("web").unwrap().slot;
+    while harness.node.explain(slot).unwrap().failures == 0 {
+        harness.run_for(SECOND / 20);
     }
     let counters = Key::Status("web".into());
-    assert!(!world.disk.contains_key(&counters));
-    world.give(Input::Stop);
-    assert!(world.disk.contains_key(&counters));
-    let asked = world.starts.len();
-    world.now += 10 * SECOND;
-    world.give(Input::Tick);
-    assert_eq!(world.starts.len(), asked);
+    assert!(!harness.disk.contains_key(&counters));
+    harness.give(Input::Stop);
+    assert!(harness.disk.contains_key(&counters));
+    let asked = harness.starts.len();
+    harness.now += 10 * SECOND;
+    harness.give(Input::Tick);
+    assert_eq!(harness.starts.len(), asked);
 }
 
 #[test]
 fn a_check_that_ends_just_after_its_next_beat_does_not_cost_that_beat() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web")]);
-    world.run_for(2 * SECOND);
-    world.starts.clear();
-    world.hang = true;
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web")]);
+    harness.run_for(2 * SECOND);
+    harness.starts.clear();
+    harness.hang = true;
     // Silent, with a timeout as long as the interval: each outcome comes 2 ms after the beat.
     for _ in 0..4 {
-        while world.hung.is_empty() {
-            world.run_for(Duration::from_millis(1));
+        while harness.hung.is_empty() {
+            harness.run_for(Duration::from_millis(1));
         }
-        world.run_for(SECOND + Duration::from_millis(1));
-        let check = world.hung.remove(0);
-        world.give(probed(check, SILENT));
+        harness.run_for(SECOND + Duration::from_millis(1));
+        let check = harness.hung.remove(0);
+        harness.give(probed(check, SILENT));
     }
-    let gaps: Vec<u64> = world.starts.windows(2).map(|w| w[1].0 - w[0].0).collect();
+    let gaps: Vec<u64> = harness.starts.windows(2).map(|w| w[1].0 - w[0].0).collect();
     assert!(gaps.iter().all(|gap| *gap < 1_100), "{gaps:?}");
-    assert_eq!(world.state("web"), State::Down);
+    assert_eq!(harness.state("web"), State::Down);
 }
 
 #[test]
 fn a_long_file_of_rare_targets_does_not_hold_up_those_that_are_asked_often() {
-    let mut world = World::fresh();
-    world.load(&many(10));
-    world.run_for(3 * SECOND);
+    let mut harness = Harness::fresh();
+    harness.load(&many(10));
+    harness.run_for(3 * SECOND);
     let rare = (0..2_000).map(|i| {
         Arc::new(Definition {
             interval: 60 * SECOND,
             ..Definition::clone(&definition(&format!("rare{i}")))
         })
     });
-    world.load(&many(10).into_iter().chain(rare).collect::<Vec<_>>());
+    harness.load(&many(10).into_iter().chain(rare).collect::<Vec<_>>());
     // Every wake-up is late, so that all have to wait.
-    world.starts.clear();
+    harness.starts.clear();
     for _ in 0..200 {
-        world.now += Duration::from_millis(50);
-        world.give(Input::Tick);
+        harness.now += Duration::from_millis(50);
+        harness.give(Input::Tick);
     }
     for i in 0..10 {
         let name = format!("t{i}");
-        let asked = world.starts.iter().filter(|(_, n)| **n == *name).count();
+        let asked = harness.starts.iter().filter(|(_, n)| **n == *name).count();
         assert!(asked >= 8, "{name} was asked {asked} times in 10 s");
     }
 }
 
 #[test]
 fn a_target_that_is_paused_while_it_waits_is_not_asked() {
-    let mut world = World::fresh();
-    world.load(
+    let mut harness = Harness::fresh();
+    harness.load(
         &(0..50)
             .map(|i| definition(&format!("t{i}")))
             .collect::<Vec<_>>(),
     );
-    assert!(world.node.tally().waiting > 40);
-    let asked = world.starts.len();
+    assert!(harness.node.tally().waiting > 40);
+    let asked = harness.starts.len();
     let paused = (0..50).map(|i| {
         Arc::new(Definition {
             paused: true,
             ..Definition::clone(&definition(&format!("t{i}")))
         })
     });
-    world.load(&paused.collect::<Vec<_>>());
-    world.run_for(30 * SECOND);
-    assert_eq!(world.starts.len(), asked);
+    harness.load(&paused.collect::<Vec<_>>());
+    harness.run_for(30 * SECOND);
+    assert_eq!(harness.starts.len(), asked);
 }
 
 #[test]
 fn a_node_that_stops_asks_for_no_tick_that_has_passed() {
-    let mut world = World::fresh();
-    world.load(&many(20));
-    world.run_for(2 * SECOND);
-    world.give(Input::Stop);
-    world.now += 5 * SECOND;
-    world.give(Input::Tick);
-    let next = world.node.deadline();
-    assert!(next.is_none_or(|next| next > world.now), "{next:?}");
+    let mut harness = Harness::fresh();
+    harness.load(&many(20));
+    harness.run_for(2 * SECOND);
+    harness.give(Input::Stop);
+    harness.now += 5 * SECOND;
+    harness.give(Input::Tick);
+    let next = harness.node.deadline();
+    assert!(next.is_none_or(|next| next > harness.now), "{next:?}");
 }
 
 #[test]
 fn each_load_is_told_even_when_the_disk_is_slow() {
-    let mut world = World::fresh();
-    world.load(&many(3));
-    world.disk_works = false;
-    world.give(Input::Put(Request(1), every_second("api")));
-    world.load(&many(2));
-    world.load(&many(1));
-    let batch = *world.unconfirmed.last().unwrap();
-    world.give(Input::Persisted(batch));
-    assert_eq!(world.diffs.len(), 3);
+    let mut harness = Harness::fresh();
+    harness.load(&many(3));
+    harness.disk_works = false;
+    harness.give(Input::Put(Request(1), every_second("api")));
+    harness.load(&many(2));
+    harness.load(&many(1));
+    let batch = *harness.unconfirmed.last().unwrap();
+    harness.give(Input::Persisted(batch));
+    assert_eq!(harness.diffs.len(), 3);
 }
 
 #[test]
 fn a_definition_that_the_file_shadows_does_not_touch_the_status_at_a_restart() {
-    let mut world = World::fresh();
+    let mut harness = Harness::fresh();
     let shadowed = Arc::new(Definition {
         paused: true,
         ..Definition::clone(&definition("web"))
     });
-    world.give(Input::Put(Request(1), shadowed));
-    world.load(&[every_second("web")]);
-    world.run_for(3 * SECOND);
-    let before = world.node.view().get("web").unwrap().status();
-    let mut again = World::new(Config::default(), world.disk);
+    harness.give(Input::Put(Request(1), shadowed));
+    harness.load(&[every_second("web")]);
+    harness.run_for(3 * SECOND);
+    let before = harness.node.view().get("web").unwrap().status();
+    let mut again = Harness::new(Config::default(), harness.disk);
     again.load(&[every_second("web")]);
     again.run_for(3 * SECOND);
     assert_eq!(again.node.view().get("web").unwrap().status(), before);
@@ -753,18 +760,18 @@ fn a_definition_that_the_file_shadows_does_not_touch_the_status_at_a_restart() {
 
 #[test]
 fn counters_of_an_old_definition_do_not_come_back_after_a_crash() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web")]);
-    world.run_for(2 * SECOND);
-    world.set("web", REFUSED);
-    let failures = |world: &World| {
-        let slot = world.node.view().get("web").unwrap().slot;
-        world.node.explain(slot).unwrap().failures
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web")]);
+    harness.run_for(2 * SECOND);
+    harness.set("web", REFUSED);
+    let failures = |harness: &Harness| {
+        let slot = harness.node.view().get("web").unwrap().slot;
+        harness.node.explain(slot).unwrap().failures
     };
-    while failures(&world) < 2 {
-        world.run_for(SECOND / 20);
+    while failures(&harness) < 2 {
+        harness.run_for(SECOND / 20);
     }
-    world.run_for(SECOND / 2);
+    harness.run_for(SECOND / 2);
     let other = Arc::new(Definition {
         rule: Rule {
             fall: 5,
@@ -774,23 +781,27 @@ fn counters_of_an_old_definition_do_not_come_back_after_a_crash() {
         interval: 60 * SECOND,
         ..Definition::clone(&definition("web"))
     });
-    world.load(std::slice::from_ref(&other));
-    world.run_for(2 * SECOND);
-    assert_eq!(failures(&world), 1, "it is asked soon after it was changed");
-    let mut again = World::new(Config::default(), world.disk);
+    harness.load(std::slice::from_ref(&other));
+    harness.run_for(2 * SECOND);
+    assert_eq!(
+        failures(&harness),
+        1,
+        "it is asked soon after it was changed"
+    );
+    let mut again = Harness::new(Config::default(), harness.disk);
     again.load(&[other]);
     assert!(failures(&again) <= 1);
 }
 
 #[test]
 fn a_restart_in_the_middle_of_a_cut_alarms_nobody() {
-    let mut world = World::fresh();
-    world.load(&many(12));
-    world.run_for(3 * SECOND);
-    (0..12).for_each(|i| world.set(&format!("t{i}"), SILENT));
-    world.run_for(5 * SECOND);
-    let (disk, answers) = (world.disk, world.answers);
-    let mut again = World::new(Config::default(), disk);
+    let mut harness = Harness::fresh();
+    harness.load(&many(12));
+    harness.run_for(3 * SECOND);
+    (0..12).for_each(|i| harness.set(&format!("t{i}"), SILENT));
+    harness.run_for(5 * SECOND);
+    let (disk, answers) = (harness.disk, harness.answers);
+    let mut again = Harness::new(Config::default(), disk);
     again.answers = answers;
     again.load(&many(12));
     again.run_for(30 * SECOND);
@@ -816,28 +827,28 @@ fn a_target_that_this_process_has_not_checked_has_had_no_beat() {
 
 #[test]
 fn a_target_that_is_down_tells_of_another_kind_of_failure_and_stays_down_since_then() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web")]);
-    world.run_for(2 * SECOND);
-    world.set("web", Finding::Failed(Reason::CertExpired));
-    world.run_for(9 * SECOND);
-    let status = |world: &World| world.node.view().get("web").unwrap().status();
-    let since = status(&world).since;
-    world.heard.clear();
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web")]);
+    harness.run_for(2 * SECOND);
+    harness.set("web", Finding::Failed(Reason::CertExpired));
+    harness.run_for(9 * SECOND);
+    let status = |harness: &Harness| harness.node.view().get("web").unwrap().status();
+    let since = status(&harness).since;
+    harness.heard.clear();
     // Too few say so, or say the same in other words.
-    world.set("web", REFUSED);
-    world.run_for(2 * SECOND);
-    world.set("web", Finding::Failed(Reason::CertExpired));
-    world.run_for(5 * SECOND);
-    assert_eq!(world.heard, [""; 0]);
-    world.set("web", Finding::Failed(Reason::Status(502)));
-    world.run_for(5 * SECOND);
-    world.set("web", Finding::Failed(Reason::Status(503)));
-    world.run_for(9 * SECOND);
-    assert_eq!(world.heard, ["web 3 down>down"]);
-    let after = status(&world);
+    harness.set("web", REFUSED);
+    harness.run_for(2 * SECOND);
+    harness.set("web", Finding::Failed(Reason::CertExpired));
+    harness.run_for(5 * SECOND);
+    assert_eq!(harness.heard, [""; 0]);
+    harness.set("web", Finding::Failed(Reason::Status(502)));
+    harness.run_for(5 * SECOND);
+    harness.set("web", Finding::Failed(Reason::Status(503)));
+    harness.run_for(9 * SECOND);
+    assert_eq!(harness.heard, ["web 3 down>down"]);
+    let after = status(&harness);
     assert_eq!((after.since, after.reason), (since, Reason::Status(502)));
-    world.set("web", Finding::Passed);
-    world.run_for(5 * SECOND);
-    assert_eq!(world.heard.last().unwrap(), "web 4 down>up");
+    harness.set("web", Finding::Passed);
+    harness.run_for(5 * SECOND);
+    assert_eq!(harness.heard.last().unwrap(), "web 4 down>up");
 }

@@ -45,27 +45,31 @@ fn earlier() -> BTreeMap<Key, Vec<u8>> {
 fn the_disk_of_an_earlier_release_is_taken_over_whole_and_once() {
     let mut disk = earlier();
     for life in 0..3 {
-        let mut world = World::new(Config::default(), disk);
-        world.load(&[every_second("web")]);
-        let web = world.node.view().get("web").expect("it is in the file");
+        let mut harness = Harness::new(Config::default(), disk);
+        harness.load(&[every_second("web")]);
+        let web = harness.node.view().get("web").expect("it is in the file");
         let status = web.status();
         assert_eq!(
             (status.state, status.since, status.transition),
             (State::Down, Wall(9), 2)
         );
-        let explanation = world.node.explain(web.slot).expect("it is checked");
+        let explanation = harness.node.explain(web.slot).expect("it is checked");
         assert_eq!(explanation.successes, 1, "life {life}");
-        assert!(world.node.view().get("made").is_some());
+        assert!(harness.node.view().get("made").is_some());
         // Readers go on where they were, and hear once that an outage ended with its target.
         let closed: &[&str] = if life == 0 {
             &["gone 3 down>paused"]
         } else {
             &[]
         };
-        assert_eq!(world.heard, closed);
-        assert_eq!(world.past.0, Origin(77));
-        assert!(world.past.1.starts_with(&[1, 2, 4, 8]), "{:?}", world.past);
-        disk = world.disk;
+        assert_eq!(harness.heard, closed);
+        assert_eq!(harness.past.0, Origin(77));
+        assert!(
+            harness.past.1.starts_with(&[1, 2, 4, 8]),
+            "{:?}",
+            harness.past
+        );
+        disk = harness.disk;
         let is_earlier = |key: &Key| matches!(key, Key::Definition(_) | Key::Alert(_));
         assert!(!disk.keys().any(is_earlier));
         assert!(!disk.contains_key(&Key::Status("gone".into())));
@@ -75,15 +79,15 @@ fn the_disk_of_an_earlier_release_is_taken_over_whole_and_once() {
 /// Broken once: a status was on disk, its event was not, and no reader ever heard of it.
 #[test]
 fn what_a_life_wrote_and_did_not_tell_the_next_one_tells() {
-    let mut world = World::fresh();
-    world.load(&[every_second("web")]);
-    world.disk_works = false;
-    world.run_for(3 * SECOND);
-    assert_eq!(world.heard, [""; 0]);
-    let mut again = World::new(Config::default(), world.disk);
+    let mut harness = Harness::fresh();
+    harness.load(&[every_second("web")]);
+    harness.disk_works = false;
+    harness.run_for(3 * SECOND);
+    assert_eq!(harness.heard, [""; 0]);
+    let mut again = Harness::new(Config::default(), harness.disk);
     again.load(&[every_second("web")]);
     assert_eq!(again.heard, ["web 1 unknown>up"]);
-    let mut third = World::new(Config::default(), again.disk);
+    let mut third = Harness::new(Config::default(), again.disk);
     third.load(&[every_second("web")]);
     assert_eq!(third.heard, [""; 0]);
 }
@@ -94,13 +98,13 @@ fn a_disk_does_not_grow_with_the_number_of_its_lives() {
     let mut disk = BTreeMap::new();
     let mut sizes = Vec::new();
     for life in 0..60 {
-        let mut world = World::new(Config::default(), disk);
-        world.load(&[every_second("web")]);
-        world.give(Input::Put(Request(life), every_second("made")));
-        world.run_for(4 * SECOND);
+        let mut harness = Harness::new(Config::default(), disk);
+        harness.load(&[every_second("web")]);
+        harness.give(Input::Put(Request(life), every_second("made")));
+        harness.run_for(4 * SECOND);
         let is_store = |key: &&Key| matches!(key, Key::Store(_));
-        sizes.push(world.disk.keys().filter(is_store).count());
-        disk = world.disk;
+        sizes.push(harness.disk.keys().filter(is_store).count());
+        disk = harness.disk;
     }
     assert!(sizes[59] <= sizes[29] + 2, "{sizes:?}");
 }

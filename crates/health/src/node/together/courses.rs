@@ -24,10 +24,10 @@ fn file(rng: &mut Rng) -> Vec<Arc<Definition>> {
     some.iter().map(|name| any(rng, name)).collect()
 }
 
-/// A world and what each host's config file says.
+/// A scene and what each host's config file says.
 struct Course {
     rng: Rng,
-    world: World,
+    scene: Scene,
     files: Vec<Vec<Arc<Definition>>>,
 }
 
@@ -36,63 +36,63 @@ impl Course {
         let mut rng = Rng::new(seed);
         let file = file(&mut rng);
         let files = vec![file.clone(); HOSTS];
-        let mut world = World::with_file(HOSTS, file);
-        world.run(8);
-        Self { rng, world, files }
+        let mut scene = Scene::with_file(HOSTS, file);
+        scene.run(8);
+        Self { rng, scene, files }
     }
 
     fn step(&mut self) {
-        let Self { rng, world, files } = self;
+        let Self { rng, scene, files } = self;
         let at = usize::try_from(rng.below(HOSTS as u64)).expect("one of a few");
         let other = (at + 1) % HOSTS;
         let name = format!("t{}", rng.below(10));
         match rng.below(12) {
-            0..=2 => world.give(at, Input::Put(Request(1), any(rng, &name))),
-            3 | 4 => world.give(at, Input::Delete(Request(2), name.as_str().into())),
+            0..=2 => scene.give(at, Input::Put(Request(1), any(rng, &name))),
+            3 | 4 => scene.give(at, Input::Delete(Request(2), name.as_str().into())),
             5 | 6 => {
                 let is_anothers = rng.chance(30);
                 files[at] = match is_anothers {
                     true => files[other].clone(),
                     false => file(rng),
                 };
-                world.give(at, Input::Load(files[at].clone().into()));
+                scene.give(at, Input::Load(files[at].clone().into()));
             }
             7 => {
-                world.kill(at);
-                world.run_ms(rng.below(2) * rng.below(9_000));
-                world.file = files[at].clone();
-                world.boot(at);
+                scene.kill(at);
+                scene.run_ms(rng.below(2) * rng.below(9_000));
+                scene.file = files[at].clone();
+                scene.boot(at);
             }
             8 => {
-                world.cut.insert((at, other));
+                scene.cut(at, other);
                 if rng.chance(70) {
-                    world.cut.insert((other, at));
+                    scene.cut(other, at);
                 }
             }
-            9 => world.cut.clear(),
-            10 => world.give(at, Input::Drain(Request(3))),
+            9 => scene.heal(),
+            10 => scene.give(at, Input::Drain(Request(3))),
             _ => {
                 let is_well = rng.chance(60);
                 let finding = if is_well { Finding::Passed } else { REFUSED };
                 match rng.chance(50) {
-                    true => world.everybody_sees(&name, finding),
-                    false => world.sees(at, &name, finding),
+                    true => scene.everybody_sees(&name, finding),
+                    false => scene.sees(at, &name, finding),
                 }
             }
         }
         // Much happens at once, and then for a while nothing.
         let ms = if rng.chance(40) { 20 } else { 4_000 };
-        world.run_ms(rng.below(ms));
+        scene.run_ms(rng.below(ms));
     }
 
     fn end(&mut self) {
-        self.world.cut.clear();
-        self.world.seen.clear();
-        self.world.run(60);
+        self.scene.heal();
+        self.scene.seen.clear();
+        self.scene.run(60);
     }
 
     fn shown(&self, at: usize) -> Vec<(Arc<Definition>, Status, Vec<Arc<str>>)> {
-        let view = self.world.node(at).view();
+        let view = self.scene.node(at).view();
         let rows = view.rows(None);
         let row = |row: &Row| {
             let owners = view.owners(row.slot).cloned().collect();
@@ -116,11 +116,11 @@ fn whatever_came_changed_and_went_all_show_the_same_and_check_each_target_once_i
         for at in 1..HOSTS {
             assert_eq!(course.shown(at), shown, "seed {seed}, n{at}");
         }
-        let from = course.world.now;
-        course.world.run(12);
+        let from = course.scene.now();
+        course.scene.run(12);
         for (definition, status, _) in shown {
             let (name, interval) = (&definition.name, definition.interval.as_secs());
-            let checks = course.world.probes_of(name, from, course.world.now);
+            let checks = course.scene.probes_of(name, from, course.scene.now());
             let (due, state) = match definition.paused {
                 true => (0, State::Paused),
                 false => (12 / interval, State::Up),

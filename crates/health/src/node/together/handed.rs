@@ -9,45 +9,45 @@ fn who_hands_over_twice_goes_on_each_time_until_the_new_owner_can_know() {
         definition.interval = Duration::from_secs(30);
         Arc::new(definition)
     });
-    let mut world = World::with_file(2, file.collect());
-    world.run(40);
+    let mut scene = Scene::with_file(2, file.collect());
+    scene.run(40);
     let name = (0..8)
         .map(|i| format!("t{i}"))
-        .find(|name| world.owner_host(name) == 1)
+        .find(|name| scene.owner_host(name) == 1)
         .expect("it has its share");
-    let slot = world.node(0).view().get(&name).expect("defined").slot;
-    let role = |world: &World| world.node(0).hot[slot.index()].role;
-    let until = |world: &mut World, wanted: Role| {
+    let slot = scene.node(0).view().get(&name).expect("defined").slot;
+    let role = |scene: &Scene| scene.node(0).hot[slot.index()].role;
+    let until = |scene: &mut Scene, wanted: Role| {
         for _ in 0..5_000 {
-            if role(world) == wanted {
+            if role(scene) == wanted {
                 return;
             }
-            world.run_ms(10);
+            scene.run_ms(10);
         }
         panic!("it never becomes {wanted:?}");
     };
     for _ in 0..2 {
-        world.give(1, Input::Leave(Duration::from_secs(1)));
-        until(&mut world, Role::Owner);
-        world.run(2);
-        world.kill(1);
-        world.boot(1);
-        until(&mut world, Role::HandingOver);
+        scene.give(1, Input::Leave(Duration::from_secs(1)));
+        until(&mut scene, Role::Owner);
+        scene.run(2);
+        scene.kill(1);
+        scene.boot(1);
+        until(&mut scene, Role::HandingOver);
     }
-    let from = world.now;
-    until(&mut world, Role::None);
-    assert!(world.now.since(from) >= Duration::from_secs(30));
+    let from = scene.now();
+    until(&mut scene, Role::None);
+    assert!(scene.now().since(from) >= Duration::from_secs(30));
 }
 
 /// Each has failed once, and answers again.
 #[test]
 fn verdicts_in_the_making_are_heard_of_however_many_came_to_nothing_before() {
     use crate::cluster::{Section, Streak, pack};
-    let mut world = World::new(2, 8);
-    world.run(10);
+    let mut scene = Scene::new(2, 8);
+    scene.run(10);
     let name = (0..8)
         .map(|i| format!("t{i}"))
-        .find(|name| world.owner_host(name) == 1)
+        .find(|name| scene.owner_host(name) == 1)
         .expect("it has its share");
     for i in 0..100_000 {
         let streak = Streak {
@@ -58,12 +58,12 @@ fn verdicts_in_the_making_are_heard_of_however_many_came_to_nothing_before() {
             window: 0,
         };
         let bytes = pack(WIRE, NodeId(2), &Section::Streak(streak).encode());
-        world.give(0, Input::Received(address(1), Way::Datagram, bytes));
+        scene.give(0, Input::Received(address(1), Way::Datagram, bytes));
     }
-    world.run(70);
-    world.everybody_sees(&name, REFUSED);
-    world.run_ms(2_500);
-    assert!(world.node(0).streaks.is_heard(&name));
+    scene.run(70);
+    scene.everybody_sees(&name, REFUSED);
+    scene.run_ms(2_500);
+    assert!(scene.node(0).streaks.is_heard(&name));
 }
 
 #[test]
@@ -74,18 +74,18 @@ fn who_takes_over_goes_on_counting_however_long_the_interval_is() {
         definition.interval = interval;
         Arc::new(definition)
     });
-    let mut world = World::with_file(3, file.collect());
-    world.run(130);
-    let owner = world.owner_host("t1");
-    world.everybody_sees("t1", REFUSED);
-    let checks = |world: &World| world.probes_of("t1", Time::ZERO, world.now);
-    let before = checks(&world);
-    while checks(&world) < before + 2 {
-        world.run_ms(500);
+    let mut scene = Scene::with_file(3, file.collect());
+    scene.run(130);
+    let owner = scene.owner_host("t1");
+    scene.everybody_sees("t1", REFUSED);
+    let checks = |scene: &Scene| scene.probes_of("t1", Time::ZERO, scene.now());
+    let before = checks(&scene);
+    while checks(&scene) < before + 2 {
+        scene.run_ms(500);
     }
-    world.run(90);
-    world.kill(owner);
-    world.run(45);
+    scene.run(90);
+    scene.kill(owner);
+    scene.run(45);
     let another = (owner + 1) % 3;
-    assert_eq!(world.state(another, "t1"), (State::Down, 2));
+    assert_eq!(scene.state(another, "t1"), (State::Down, 2));
 }

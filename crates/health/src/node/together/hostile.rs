@@ -28,12 +28,12 @@ fn name(rng: &mut Rng) -> Arc<str> {
     }
 }
 
-fn section(rng: &mut Rng, world: &World) -> Section {
+fn section(rng: &mut Rng, scene: &Scene) -> Section {
     let small = |rng: &mut Rng| number(rng) as u16;
     match rng.below(7) {
         0 => {
             let target = name(rng);
-            let known = world.file.iter().find(|d| d.name == target);
+            let known = scene.file.iter().find(|d| d.name == target);
             let sum = known.map_or(1, |d| base::hash64(&crate::definition::encode(d)));
             let vote_round = number(rng);
             Section::Ask(Ask {
@@ -80,7 +80,7 @@ fn section(rng: &mut Rng, world: &World) -> Section {
     }
 }
 
-fn entry(rng: &mut Rng, world: &World) -> (Vec<u8>, Option<Vec<u8>>) {
+fn entry(rng: &mut Rng, scene: &Scene) -> (Vec<u8>, Option<Vec<u8>>) {
     let state = [State::Up, State::Down, State::Unknown, State::Paused];
     let mut status = Status::new(Wall(number(rng) as i64));
     for _ in 0..rng.below(4) {
@@ -95,7 +95,7 @@ fn entry(rng: &mut Rng, world: &World) -> (Vec<u8>, Option<Vec<u8>>) {
     }
     status.transition = number(rng) as u32;
     let of = name(rng);
-    let mut definition = Definition::clone(&world.file[usize::try_from(rng.below(6)).unwrap()]);
+    let mut definition = Definition::clone(&scene.file[usize::try_from(rng.below(6)).unwrap()]);
     definition.paused = rng.chance(30);
     definition.rule.fall = small_rule(rng);
     definition.interval = Duration::from_millis(number(rng));
@@ -147,32 +147,32 @@ fn small_rule(rng: &mut Rng) -> u16 {
 
 fn a_course(seed: u64) {
     let mut rng = Rng::new(seed);
-    let mut world = World::new(3, 6);
-    world.run(9);
+    let mut scene = Scene::new(3, 6);
+    scene.run(9);
     for _ in 0..60 {
-        let said = section(&mut rng, &world);
+        let said = section(&mut rng, &scene);
         let bytes = pack(WIRE, NodeId(2), &said.encode_for(WIRE));
-        world.give(0, Input::Received(address(1), Way::Stream, bytes));
-        let (key, value) = entry(&mut rng, &world);
-        let now = world.now;
+        scene.give(0, Input::Received(address(1), Way::Stream, bytes));
+        let (key, value) = entry(&mut rng, &scene);
+        let now = scene.now();
         if key.len() < store::KEY_MAX {
-            let node = world.hosts[1].node.as_mut().expect("it runs");
+            let node = scene.node_mut(1);
             node.cluster.write(now, key, value);
-            world.give(1, Input::Tick);
+            scene.give(1, Input::Tick);
         }
         if rng.chance(20) {
             let of = format!("t{}", rng.below(6));
             let at = usize::try_from(rng.below(3)).expect("one of three");
             let is_well = rng.chance(50);
-            world.sees(at, &of, if is_well { Finding::Passed } else { REFUSED });
+            scene.sees(at, &of, if is_well { Finding::Passed } else { REFUSED });
         }
-        world.run_ms(rng.below(400));
+        scene.run_ms(rng.below(400));
     }
-    world.run(5);
+    scene.run(5);
     for at in 0..3 {
-        let view = world.node(at).view();
+        let view = scene.node(at).view();
         for row in view.rows(None) {
-            let _ = (row.open(), view.freshness(row, world.now));
+            let _ = (row.open(), view.freshness(row, scene.now()));
         }
     }
 }

@@ -16,7 +16,7 @@ fn every(seconds: u64, targets: usize) -> Vec<Arc<Definition>> {
     (0..targets).map(of).collect()
 }
 
-impl World {
+impl Scene {
     /// The times at which somebody began to check this target, from a moment on.
     fn starts(&self, name: &str, from: Time) -> Vec<Time> {
         let mine = self.probes.iter();
@@ -29,7 +29,7 @@ impl World {
         let names = self.file.iter().map(|target| Arc::clone(&target.name));
         let gaps = names.map(|name| {
             let mut starts = self.starts(&name, from);
-            starts.push(self.now);
+            starts.push(self.now());
             let gaps = starts.windows(2).map(|pair| pair[1].since(pair[0]));
             (gaps.max().unwrap_or_default(), name)
         });
@@ -41,13 +41,13 @@ impl World {
 fn after_a_death_no_target_is_unchecked_for_longer_than_detection_and_one_interval() {
     for (interval, dies_after) in [(1, 0), (2, 700), (10, 0), (10, 3_300), (10, 7_900), (60, 0)] {
         for dies in 0..3 {
-            let mut world = World::with_file(3, every(interval, 60));
-            world.run(10 + 2 * interval);
-            let before = world.now;
-            world.run_ms(interval * 1_000 + dies_after);
-            world.kill(dies);
-            world.run(3 * interval + 10);
-            let (gap, name) = world.longest_gap(before);
+            let mut scene = Scene::with_file(3, every(interval, 60));
+            scene.run(10 + 2 * interval);
+            let before = scene.now();
+            scene.run_ms(interval * 1_000 + dies_after);
+            scene.kill(dies);
+            scene.run(3 * interval + 10);
+            let (gap, name) = scene.longest_gap(before);
             let most = DETECTION + Duration::from_secs(interval);
             let case = format!("every {interval} s, n{dies} dies {dies_after} ms later");
             assert!(gap <= most, "{case}: {name} unchecked for {gap:?}");
@@ -58,17 +58,17 @@ fn after_a_death_no_target_is_unchecked_for_longer_than_detection_and_one_interv
 #[test]
 fn a_death_costs_each_target_one_check_too_many_at_most_and_the_beat_goes_on() {
     for interval in [1, 2, 10, 60] {
-        let mut world = World::with_file(3, every(interval, 60));
-        world.run(10 + 2 * interval);
-        let from = world.now;
-        world.kill(0);
-        world.run(3 * interval + 20);
-        let due = world.now.since(from).as_secs().div_ceil(interval);
-        for target in world.file.clone() {
-            let starts = world.starts(&target.name, from);
+        let mut scene = Scene::with_file(3, every(interval, 60));
+        scene.run(10 + 2 * interval);
+        let from = scene.now();
+        scene.kill(0);
+        scene.run(3 * interval + 20);
+        let due = scene.now().since(from).as_secs().div_ceil(interval);
+        for target in scene.file.clone() {
+            let starts = scene.starts(&target.name, from);
             let name = &target.name;
             let most = usize::try_from(due).unwrap() + 1;
-            let by: Vec<_> = world
+            let by: Vec<_> = scene
                 .probes
                 .iter()
                 .filter(|p| p.2 == *name && p.0 >= from)
@@ -86,15 +86,15 @@ fn a_death_costs_each_target_one_check_too_many_at_most_and_the_beat_goes_on() {
 #[test]
 fn what_a_node_missed_that_died_and_was_back_before_anybody_knew_is_caught_up_with() {
     for away_ms in [200, 1_000, 2_500] {
-        let mut world = World::with_file(3, every(60, 60));
-        world.run(130);
-        let before = world.now;
-        world.run(60);
-        world.kill(1);
-        world.run_ms(away_ms);
-        world.boot(1);
-        world.run(150);
-        let (gap, name) = world.longest_gap(before);
+        let mut scene = Scene::with_file(3, every(60, 60));
+        scene.run(130);
+        let before = scene.now();
+        scene.run(60);
+        scene.kill(1);
+        scene.run_ms(away_ms);
+        scene.boot(1);
+        scene.run(150);
+        let (gap, name) = scene.longest_gap(before);
         let most = DETECTION + Duration::from_secs(60);
         assert!(
             gap <= most,
@@ -105,42 +105,42 @@ fn what_a_node_missed_that_died_and_was_back_before_anybody_knew_is_caught_up_wi
 
 #[test]
 fn a_restart_with_a_drain_costs_no_beat_and_hardly_a_check_too_many() {
-    let mut world = World::with_file(3, every(10, 60));
-    world.run(35);
-    let from = world.now;
-    world.give(1, Input::Leave(Duration::from_secs(30)));
-    world.run(15);
-    assert!(world.hosts[1].has_left);
-    world.kill(1);
-    world.run(2);
-    world.boot(1);
-    world.run(33);
-    let (gap, name) = world.longest_gap(from);
+    let mut scene = Scene::with_file(3, every(10, 60));
+    scene.run(35);
+    let from = scene.now();
+    scene.give(1, Input::Leave(Duration::from_secs(30)));
+    scene.run(15);
+    assert!(scene.hosts[1].has_left);
+    scene.kill(1);
+    scene.run(2);
+    scene.boot(1);
+    scene.run(33);
+    let (gap, name) = scene.longest_gap(from);
     assert!(gap < Duration::from_millis(10_100), "{name}: {gap:?}");
     // Each change of owners has two check for one interval and a second.
-    for target in world.file.clone() {
-        let starts = world.starts(&target.name, from).len();
+    for target in scene.file.clone() {
+        let starts = scene.starts(&target.name, from).len();
         assert!(starts <= 5 + 2 + 3, "{}: {starts}", target.name);
     }
 }
 
 #[test]
 fn what_a_crowd_missed_is_caught_up_with_at_little_more_than_the_steady_rate() {
-    let mut world = World::with_file(3, every(10, 900));
-    world.run(35);
-    let before = world.now;
-    world.run(10);
-    world.kill(2);
-    let died = world.now;
-    world.run(25);
-    let (gap, name) = world.longest_gap(before);
+    let mut scene = Scene::with_file(3, every(10, 900));
+    scene.run(35);
+    let before = scene.now();
+    scene.run(10);
+    scene.kill(2);
+    let died = scene.now();
+    scene.run(25);
+    let (gap, name) = scene.longest_gap(before);
     let most = DETECTION + Duration::from_secs(10);
     assert!(gap <= most, "{name} unchecked for {gap:?}");
     for second in 0..20 {
         let from = died + Duration::from_secs(second);
         let until = from + Duration::from_secs(1);
         let within = |probe: &&(Time, usize, Arc<str>)| probe.0 >= from && probe.0 < until;
-        let starts = world.probes.iter().filter(within).count();
+        let starts = scene.probes.iter().filter(within).count();
         // 90 are due each second.
         assert!(starts < 90 * 3 / 2, "{starts} in second {second}");
     }

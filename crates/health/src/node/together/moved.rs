@@ -4,59 +4,60 @@ use super::*;
 use crate::cluster::WIRE_OLDEST;
 
 /// Starts a host anew at an address that nobody's list names.
-fn move_away(world: &mut World, at: usize) {
-    world.kill(at);
-    world.hosts[at].address = address(100 + at);
-    world.boot(at);
+fn move_away(scene: &mut Scene, at: usize) {
+    scene.kill(at);
+    scene.world.readdress(host(at), address(100 + at));
+    scene.boot(at);
 }
 
-fn all_see_all(world: &World) {
-    let count = world.hosts.len();
+fn all_see_all(scene: &Scene) {
+    let count = scene.hosts.len();
     for at in 0..count {
-        let fleet = world.node(at).view().fleet().expect("a cluster's view");
+        let fleet = scene.node(at).view().fleet().expect("a cluster's view");
         assert_eq!(fleet.seen_of_known(), (count, count), "on n{at}");
     }
 }
 
 /// Three nodes that have moved one after the other.
-fn moved() -> World {
-    let mut world = World::new(3, 6);
-    world.run(12);
+fn moved() -> Scene {
+    let mut scene = Scene::new(3, 6);
+    scene.run(12);
     for at in 0..3 {
-        move_away(&mut world, at);
-        world.run(8);
+        move_away(&mut scene, at);
+        scene.run(8);
     }
-    world
+    scene
 }
 
 #[test]
 fn nodes_that_have_all_moved_find_each_other_again_by_their_disks() {
-    let mut world = moved();
-    all_see_all(&world);
-    (0..3).for_each(|at| world.kill(at));
-    (0..3).for_each(|at| world.boot(at));
-    world.run(8);
-    all_see_all(&world);
+    let mut scene = moved();
+    all_see_all(&scene);
+    (0..3).for_each(|at| scene.kill(at));
+    (0..3).for_each(|at| scene.boot(at));
+    scene.run(8);
+    all_see_all(&scene);
     for (at, i) in (0..3).flat_map(|at| (0..6).map(move |i| (at, i))) {
-        assert_eq!(world.state(at, &format!("t{i}")), (State::Up, 1));
+        assert_eq!(scene.state(at, &format!("t{i}")), (State::Up, 1));
     }
 }
 
 #[test]
 fn nodes_that_have_changed_addresses_are_taken_for_themselves() {
-    let mut world = World::new(3, 6);
-    world.run(12);
-    world.kill(0);
-    world.kill(1);
-    (world.hosts[0].address, world.hosts[1].address) = (address(1), address(0));
-    world.boot(0);
-    world.boot(1);
-    world.run(10);
-    all_see_all(&world);
+    let mut scene = Scene::new(3, 6);
+    scene.run(12);
+    scene.kill(0);
+    scene.kill(1);
+    scene.world.readdress(host(0), address(1));
+    scene.world.readdress(host(1), address(0));
+    scene.boot(0);
+    scene.boot(1);
+    scene.run(10);
+    all_see_all(&scene);
     for i in 0..6 {
         assert_eq!(
-            world.owner(0, &format!("t{i}")),
-            world.owner(2, &format!("t{i}"))
+            scene.owner(0, &format!("t{i}")),
+            scene.owner(2, &format!("t{i}"))
         );
     }
 }
@@ -66,33 +67,34 @@ fn nodes_that_have_changed_addresses_are_taken_for_themselves() {
 #[test]
 fn whoever_comes_back_with_an_empty_disk_is_found_by_those_who_remember_its_address() {
     for wire in [WIRE, WIRE_OLDEST] {
-        let mut world = moved();
-        world.kill(0);
-        world.hosts[0].disk.clear();
-        world.hosts[0].wire = wire;
-        world.boot(0);
-        world.run(12);
-        all_see_all(&world);
+        let mut scene = moved();
+        scene.kill(0);
+        scene.disk(0).wipe();
+        scene.hosts[0].wire = wire;
+        scene.boot(0);
+        scene.run(12);
+        all_see_all(&scene);
     }
 }
 
 /// Broken once: it was spoken to in the wire version of the dead one, whose suspicion came later.
 #[test]
 fn whoever_comes_back_where_one_was_that_is_not_known_to_be_dead_can_read_what_it_is_told() {
-    let mut world = World::new(4, 8);
-    world.run(12);
-    world.kill(1);
-    world.kill(0);
-    world.hosts[0].disk.clear();
-    (world.hosts[0].address, world.hosts[1].address) = (address(1), address(0));
-    world.hosts[0].wire = WIRE_OLDEST;
-    world.boot(0);
+    let mut scene = Scene::new(4, 8);
+    scene.run(12);
+    scene.kill(1);
+    scene.kill(0);
+    scene.disk(0).wipe();
+    scene.world.readdress(host(0), address(1));
+    scene.world.readdress(host(1), address(0));
+    scene.hosts[0].wire = WIRE_OLDEST;
+    scene.boot(0);
     // It has answered once.
-    world.run_ms(300);
-    let unread = world.node(0).dropped().too_new;
-    world.run(12);
-    assert_eq!(world.node(0).dropped().too_new, unread);
-    let fleet = world.node(0).view().fleet().expect("a cluster's view");
+    scene.run_ms(300);
+    let unread = scene.node(0).dropped().too_new;
+    scene.run(12);
+    assert_eq!(scene.node(0).dropped().too_new, unread);
+    let fleet = scene.node(0).view().fleet().expect("a cluster's view");
     assert_eq!(fleet.seen_of_known(), (3, 4));
 }
 
@@ -100,20 +102,20 @@ fn whoever_comes_back_where_one_was_that_is_not_known_to_be_dead_can_read_what_i
 #[test]
 fn whoever_hears_one_owner_alone_since_its_start_shows_nothing_fresh_that_has_changed_meanwhile() {
     for open in 1..6 {
-        let mut world = World::new(6, 24);
-        world.run(10);
-        world.kill(0);
-        (0..24).for_each(|i| world.everybody_sees(&format!("t{i}"), REFUSED));
-        world.run(8);
+        let mut scene = Scene::new(6, 24);
+        scene.run(10);
+        scene.kill(0);
+        (0..24).for_each(|i| scene.everybody_sees(&format!("t{i}"), REFUSED));
+        scene.run(8);
         for other in (1..6).filter(|other| *other != open) {
-            world.cut.extend([(0, other), (other, 0)]);
+            scene.sever(0, other);
         }
-        world.boot(0);
+        scene.boot(0);
         for _ in 0..60 {
-            world.run_ms(100);
-            let view = world.node(0).view();
+            scene.run_ms(100);
+            let view = scene.node(0).view();
             for row in view.rows(None).filter(|row| row.state() == State::Up) {
-                let freshness = view.freshness(row, world.now).expect("a cluster's view");
+                let freshness = view.freshness(row, scene.now()).expect("a cluster's view");
                 assert!(freshness.is_stale, "{} through n{open}", row.name());
             }
         }

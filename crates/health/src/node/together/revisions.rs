@@ -7,15 +7,15 @@ use crate::cluster::{Notice, definition_key, sum_of};
 #[test]
 fn a_revision_that_several_write_at_once_is_announced_once_by_each_node() {
     for split_ms in [200, 500, 900, 1_300, 2_000] {
-        let mut world = World::new(4, 300);
+        let mut scene = Scene::new(4, 300);
         // Two halves write the same file, and meet.
         for (a, b) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
-            world.cut.extend([(a, b), (b, a)]);
+            scene.sever(a, b);
         }
-        world.run_ms(6_000 + split_ms);
-        world.cut.clear();
-        world.run(20);
-        for host in &world.hosts {
+        scene.run_ms(6_000 + split_ms);
+        scene.heal();
+        scene.run(20);
+        for host in &scene.hosts {
             let said = host.notices.iter();
             let said: Vec<_> = said
                 .filter(|n| matches!(n, Notice::Revision { .. }))
@@ -28,8 +28,8 @@ fn a_revision_that_several_write_at_once_is_announced_once_by_each_node() {
 
 /// What a node believes of the file's entries, most of whose hashes only their rows know, is what
 /// its store holds.
-fn adds_up(world: &World, at: usize) {
-    let cluster = &world.node(at).cluster;
+fn adds_up(scene: &Scene, at: usize) {
+    let cluster = &scene.node(at).cluster;
     let store = &cluster.store;
     let contents: Vec<Vec<u8>> = cluster
         .names_in_file()
@@ -46,27 +46,27 @@ fn adds_up(world: &World, at: usize) {
 fn of_two_files_loaded_on_two_sides_of_a_cut_one_is_in_effect_whole_after_it() {
     let mut winners = BTreeSet::new();
     for variant in 0..6 {
-        let mut world = World::new(4, 12);
-        world.run(8);
+        let mut scene = Scene::new(4, 12);
+        scene.run(8);
         for (a, b) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
-            world.cut.extend([(a, b), (b, a)]);
+            scene.sever(a, b);
         }
         let other = |gone: usize, changed: usize, name: &str| {
-            let mut file = world.file.clone();
+            let mut file = scene.file.clone();
             file[changed] = target(&format!("t{changed}"), 1);
             file.push(target(name, 0));
             file.remove(gone);
             file
         };
         let files = [other(0, 1, &format!("a{variant}")), other(2, 3, "b")];
-        world.give(0, Input::Load(files[0].clone().into()));
-        world.give(2, Input::Load(files[1].clone().into()));
-        world.run(6);
-        world.cut.clear();
-        world.run(30);
-        (0..4).for_each(|at| adds_up(&world, at));
+        scene.give(0, Input::Load(files[0].clone().into()));
+        scene.give(2, Input::Load(files[1].clone().into()));
+        scene.run(6);
+        scene.heal();
+        scene.run(30);
+        (0..4).for_each(|at| adds_up(&scene, at));
         let shown = |at: usize| -> BTreeMap<Arc<str>, Arc<Definition>> {
-            let view = world.node(at).view();
+            let view = scene.node(at).view();
             view.rows(None)
                 .map(|row| (row.title(), row.definition()))
                 .collect()
@@ -90,30 +90,31 @@ fn of_two_files_loaded_on_two_sides_of_a_cut_one_is_in_effect_whole_after_it() {
 #[test]
 fn an_old_file_from_behind_a_cut_takes_nothing_away_though_whoever_wrote_the_newest_is_dead() {
     for variant in 0..6 {
-        let mut world = World::new(3, 12);
-        world.run(8);
-        world.cut.extend([(0, 2), (2, 0), (1, 2), (2, 1)]);
-        let mut old = world.file.clone();
+        let mut scene = Scene::new(3, 12);
+        scene.run(8);
+        scene.sever(0, 2);
+        scene.sever(1, 2);
+        let mut old = scene.file.clone();
         old.remove(1);
-        world.give(2, Input::Load(old.into()));
-        world.run(2);
+        scene.give(2, Input::Load(old.into()));
+        scene.run(2);
         for name in ["b", "c"] {
-            world.file.push(target(name, 0));
-            world.give(0, Input::Load(world.file.clone().into()));
-            world.run_ms(2_000 + variant * 300);
+            scene.file.push(target(name, 0));
+            scene.give(0, Input::Load(scene.file.clone().into()));
+            scene.run_ms(2_000 + variant * 300);
         }
-        world.kill(0);
-        world.run(10);
-        world.cut.clear();
+        scene.kill(0);
+        scene.run(10);
+        scene.heal();
         for _ in 0..100 {
-            world.run_ms(250);
-            let shown = world.state(1, "t1");
+            scene.run_ms(250);
+            let shown = scene.state(1, "t1");
             assert!(shown.0 == State::Up && shown.1 > 0, "{variant}: {shown:?}");
         }
         for at in 1..3 {
-            adds_up(&world, at);
+            adds_up(&scene, at);
             for name in ["t1", "b", "c"] {
-                assert_eq!(world.state(at, name).0, State::Up, "{variant}: n{at}");
+                assert_eq!(scene.state(at, name).0, State::Up, "{variant}: n{at}");
             }
         }
     }

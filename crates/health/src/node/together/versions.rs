@@ -7,46 +7,46 @@ use crate::cluster::{Notice, WIRE, WIRE_OLDEST};
 use crate::definition::{Grpc, Probe};
 
 /// The versions that were spoken between two, both ways, since the last look.
-fn between(world: &mut World, a: usize, b: usize) -> BTreeSet<u8> {
-    let spoken = std::mem::take(&mut world.spoken);
+fn between(scene: &mut Scene, a: usize, b: usize) -> BTreeSet<u8> {
+    let spoken = std::mem::take(&mut scene.spoken);
     let of_both = spoken
         .iter()
         .filter(|(from, to, _)| (*from, *to) == (a, b) || (*from, *to) == (b, a));
     of_both.map(|(.., wire)| *wire).collect()
 }
 
-fn replace(world: &mut World, at: usize, wire: u8) {
-    world.kill(at);
-    world.hosts[at].wire = wire;
-    world.boot(at);
-    world.run(12);
+fn replace(scene: &mut Scene, at: usize, wire: u8) {
+    scene.kill(at);
+    scene.hosts[at].wire = wire;
+    scene.boot(at);
+    scene.run(12);
 }
 
-fn refused(world: &World) -> u64 {
-    (0..world.hosts.len())
-        .map(|at| world.node(at).dropped().too_new)
+fn refused(scene: &Scene) -> u64 {
+    (0..scene.hosts.len())
+        .map(|at| scene.node(at).dropped().too_new)
         .sum()
 }
 
 #[test]
 fn two_new_nodes_speak_the_new_version_and_each_speaks_the_old_one_to_an_old_one() {
-    let mut world = World::new(3, 6);
-    world.run(12);
-    replace(&mut world, 2, WIRE_OLDEST);
-    world.spoken.clear();
-    world.run(5);
-    let spoken = world.spoken.clone();
-    assert_eq!(between(&mut world, 0, 1), [WIRE].into());
+    let mut scene = Scene::new(3, 6);
+    scene.run(12);
+    replace(&mut scene, 2, WIRE_OLDEST);
+    scene.spoken.clear();
+    scene.run(5);
+    let spoken = scene.spoken.clone();
+    assert_eq!(between(&mut scene, 0, 1), [WIRE].into());
     for new in [0, 1] {
-        world.spoken.clone_from(&spoken);
-        assert_eq!(between(&mut world, new, 2), [WIRE_OLDEST].into());
+        scene.spoken.clone_from(&spoken);
+        assert_eq!(between(&mut scene, new, 2), [WIRE_OLDEST].into());
     }
 }
 
 #[test]
 fn a_cluster_goes_up_node_by_node_and_back_without_a_change_of_any_status() {
-    let mut world = World::new(3, 6);
-    world.run(12);
+    let mut scene = Scene::new(3, 6);
+    scene.run(12);
     for (at, wire) in [
         (0, 1),
         (1, 1),
@@ -56,35 +56,35 @@ fn a_cluster_goes_up_node_by_node_and_back_without_a_change_of_any_status() {
         (2, WIRE),
         (1, 1),
     ] {
-        replace(&mut world, at, wire);
+        replace(&mut scene, at, wire);
         for host in 0..3 {
             assert_eq!(
-                world.node(host).view().fleet().unwrap().seen_of_known(),
+                scene.node(host).view().fleet().unwrap().seen_of_known(),
                 (3, 3)
             );
             for name in ["t0", "t1", "t2", "t3", "t4", "t5"] {
-                assert_eq!(world.state(host, name), (State::Up, 1), "{name} on {host}");
+                assert_eq!(scene.state(host, name), (State::Up, 1), "{name} on {host}");
             }
         }
     }
-    let said = world.hosts.iter().flat_map(|host| &host.notices);
+    let said = scene.hosts.iter().flat_map(|host| &host.notices);
     let said: Vec<_> = said
         .filter(|n| matches!(n, Notice::TooNew { .. }))
         .collect();
     assert!(said.is_empty(), "{said:?}");
     // What was under way to a node that was taken back; it is not many.
-    assert!(refused(&world) < 60, "{}", refused(&world));
+    assert!(refused(&scene) < 60, "{}", refused(&scene));
 }
 
 #[test]
 fn watermarks_reach_nodes_of_every_version() {
-    let mut world = World::new(3, 9);
-    world.run(12);
-    replace(&mut world, 2, WIRE_OLDEST);
-    world.run(5);
+    let mut scene = Scene::new(3, 9);
+    scene.run(12);
+    replace(&mut scene, 2, WIRE_OLDEST);
+    scene.run(5);
     for host in 0..3 {
-        let view = world.node(host).view();
-        let is_stale = |row: &&Row| view.freshness(row, world.now).unwrap().is_stale;
+        let view = scene.node(host).view();
+        let is_stale = |row: &&Row| view.freshness(row, scene.now()).unwrap().is_stale;
         let stale = view.rows(None).filter(is_stale);
         assert_eq!(stale.count(), 0, "on {host}");
     }
@@ -92,15 +92,15 @@ fn watermarks_reach_nodes_of_every_version() {
 
 #[test]
 fn who_goes_on_in_a_version_that_is_too_new_is_counted_and_named_once() {
-    let mut world = World::new(2, 1);
+    let mut scene = Scene::new(2, 1);
     let mut packet = crate::cluster::pack(WIRE + 1, NodeId(99), &[]);
     packet.extend_from_slice(b"whatever it will be");
     for _ in 0..50 {
         let from = address(8);
-        world.give(0, Input::Received(from, Way::Datagram, packet.clone()));
-        world.run_ms(100);
+        scene.give(0, Input::Received(from, Way::Datagram, packet.clone()));
+        scene.run_ms(100);
     }
-    let notices = &world.hosts[0].notices;
+    let notices = &scene.hosts[0].notices;
     let of_it: Vec<_> = notices
         .iter()
         .filter(|n| matches!(n, Notice::TooNew { .. }))
@@ -111,7 +111,7 @@ fn who_goes_on_in_a_version_that_is_too_new_is_counted_and_named_once() {
         ours: WIRE,
     };
     assert_eq!(of_it, [&expected]);
-    assert_eq!(world.node(0).dropped().too_new, 50);
+    assert_eq!(scene.node(0).dropped().too_new, 50);
 }
 
 #[test]
@@ -125,24 +125,24 @@ fn an_older_node_gets_no_target_that_it_can_t_probe_until_it_is_upgraded() {
     let names: Vec<String> = (0..12).map(|nth| format!("g{nth}")).collect();
     let file = names.iter().map(|name| grpc(name));
     let plain = (0..12).map(|nth| target(&format!("t{nth}"), 0));
-    let mut world = World::with_file(3, file.chain(plain).collect());
-    world.run(12);
-    let asked = |world: &mut World, at: usize| {
-        world.probes.clear();
-        world.run(5);
-        let own = world.probes.iter().filter(|(_, by, _)| *by == at);
+    let mut scene = Scene::with_file(3, file.chain(plain).collect());
+    scene.run(12);
+    let asked = |scene: &mut Scene, at: usize| {
+        scene.probes.clear();
+        scene.run(5);
+        let own = scene.probes.iter().filter(|(_, by, _)| *by == at);
         let names: BTreeSet<Arc<str>> = own.map(|(.., name)| Arc::clone(name)).collect();
         let is_newer = |name: &&Arc<str>| name.starts_with('g');
         let newer = names.iter().filter(is_newer).count();
         (newer, names.len() - newer)
     };
-    let before = asked(&mut world, 2);
+    let before = asked(&mut scene, 2);
     assert!(before.0 > 0 && before.1 > 0, "{before:?}");
-    replace(&mut world, 2, 2);
-    let meanwhile = asked(&mut world, 2);
+    replace(&mut scene, 2, 2);
+    let meanwhile = asked(&mut scene, 2);
     assert_eq!((meanwhile.0, meanwhile.1), (0, before.1));
-    let checked: BTreeSet<&Arc<str>> = world.probes.iter().map(|(.., name)| name).collect();
+    let checked: BTreeSet<&Arc<str>> = scene.probes.iter().map(|(.., name)| name).collect();
     assert_eq!(checked.len(), 24, "the others have all of them");
-    replace(&mut world, 2, WIRE);
-    assert_eq!(asked(&mut world, 2), before);
+    replace(&mut scene, 2, WIRE);
+    assert_eq!(asked(&mut scene, 2), before);
 }

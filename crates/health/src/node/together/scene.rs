@@ -1,0 +1,421 @@
+//! Whole nodes in the simulated world, with what their agents would do around them.
+
+use world::{Disk, Happened, Host, Link};
+
+use super::*;
+
+/// What comes back to a node from outside the cluster.
+#[derive(Clone, Debug)]
+pub(super) enum Reply {
+    Probed(Slot, Ticket, Arc<str>),
+    Alerted(u64),
+    WallClock,
+}
+
+/// A node as the world drives it.
+pub(super) struct Process(Node);
+
+impl world::Node for Process {
+    type Call = Reply;
+    type Word = Output;
+
+    fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
+        self.0.handle(now, Input::Received(from, way, bytes));
+    }
+
+    /// The scene makes the input when it sees this step: only it knows how the targets are by now.
+    fn call(&mut self, _: Time, _: Reply) {}
+
+    fn persisted(&mut self, now: Time, transaction: u64) {
+        self.0
+            .handle(now, Input::Persisted(crate::input::Batch(transaction)));
+    }
+
+    fn tick(&mut self, now: Time) {
+        self.0.handle(now, Input::Tick);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.0.deadline()
+    }
+
+    fn poll(&mut self) -> Option<world::Effect<Output>> {
+        Some(match self.0.poll()? {
+            Output::Persist { batch, writes } => {
+                world::Effect::Persist(batch.0, writes.into_iter().map(Write::into_bytes).collect())
+            }
+            other => world::Effect::Say(other),
+        })
+    }
+}
+
+/// How a node is set up, and what it has said in all its lives.
+#[derive(Default)]
+pub(super) struct Agent {
+    /// What its config file says, if not what all say.
+    pub(super) file: Vec<Arc<Definition>>,
+    pub(super) sections: BTreeMap<Arc<str>, Arc<[u8]>>,
+    pub(super) names: BTreeMap<Slot, Arc<str>>,
+    pub(super) events: Vec<String>,
+    pub(super) replies: Vec<(Request, Answer)>,
+    pub(super) past: Vec<(Origin, Vec<crate::input::Event>)>,
+    pub(super) told: Vec<(Time, Request, Result<Account, Missing>)>,
+    /// What memories of months said to its own.
+    pub(super) posted: Vec<(Arc<str>, Vec<u8>)>,
+    /// Its targets are elsewhere, so that an uplink lies between.
+    pub(super) is_remote: bool,
+    /// All but this one.
+    pub(super) local: Option<Arc<str>>,
+    /// Says nothing of what it found, as an agent never would.
+    pub(super) is_mute: bool,
+    pub(super) notices: Vec<crate::cluster::Notice>,
+    /// What it told sinks, which hear everything.
+    pub(super) alerts: Vec<crate::alerts::Message>,
+    pub(super) has_left: bool,
+    /// The newest wire version that it speaks.
+    pub(super) wire: u8,
+}
+
+pub(super) struct Scene {
+    pub(super) world: world::World<Process>,
+    pub(super) hosts: Vec<Agent>,
+    /// What each host sees of a target; others see it pass.
+    pub(super) seen: BTreeMap<(usize, Arc<str>), Finding>,
+    pub(super) probes: Vec<(Time, usize, Arc<str>)>,
+    /// How long a probe takes.
+    pub(super) probe_ms: u64,
+    pub(super) file: Vec<Arc<Definition>>,
+    /// Who said something to whom in which wire version.
+    pub(super) spoken: Vec<(usize, usize, u8)>,
+}
+
+pub(super) fn host(at: usize) -> Host {
+    Host(u32::try_from(at).expect("a few hosts"))
+}
+
+pub(super) fn address(host: usize) -> SocketAddr {
+    format!("10.0.0.{}:7718", host + 1)
+        .parse()
+        .expect("an address")
+}
+
+pub(super) fn target(name: &str, confirm: u8) -> Arc<Definition> {
+    Arc::new(Definition {
+        interval: Duration::from_secs(1),
+        timeout: Duration::from_millis(500),
+        confirm,
+        ..Definition::clone(&definition(name))
+    })
+}
+
+impl Scene {
+    pub(super) fn new(hosts: usize, targets: usize) -> Self {
+        let file = (0..targets).map(|i| target(&format!("t{i}"), 2));
+        Self::with_file(hosts, file.collect())
+    }
+
+    pub(super) fn with_file(hosts: usize, file: Vec<Arc<Definition>>) -> Self {
+        let mut scene = Self {
+            world: world::World::scripted(1, Link::distant(1)),
+            hosts: Vec::new(),
+            seen: BTreeMap::new(),
+            probes: Vec::new(),
+            probe_ms: 2,
+            spoken: Vec::new(),
+            file,
+        };
+        scene.world.skip(Duration::from_secs(1));
+        for at in 0..hosts {
+            scene.world.host_at(address(at));
+            scene.disk(at).latency = Some(Duration::from_millis(3));
+            scene.hosts.push(Agent {
+                file: scene.file.clone(),
+                wire: WIRE,
+                ..Agent::default()
+            });
+        }
+        // All listen before the first one speaks.
+        (0..hosts).for_each(|at| scene.start(at));
+        (0..hosts).for_each(|at| scene.load(at));
+        scene
+    }
+
+    pub(super) fn boot(&mut self, at: usize) {
+        self.start(at);
+        self.load(at);
+    }
+
+    fn start(&mut self, at: usize) {
+        self.kill(at);
+        self.hosts[at].has_left = false;
+        self.hosts[at].names.clear();
+        let seed = at as u64 * 1_000 + self.world.life(host(at)) + 1;
+        let others = (0..self.hosts.len()).filter(|other| *other != at);
+        let cluster = ClusterConfig {
+            is_alone: false,
+            name: format!("n{at}").into(),
+            address: self.world.address(host(at)),
+            zone: "".into(),
+            weight: 1,
+            join: others.map(address).collect(),
+            seeks: false,
+            seed,
+            // Another where the host has moved to.
+            fresh_id: match self.world.address(host(at)) == address(at) {
+                true => NodeId(at as u64 + 1),
+                false => NodeId(at as u64 + 101),
+            },
+            wire: self.hosts[at].wire,
+            wall_ms: 1_700_000_000_000 + self.now().0 / MS,
+        };
+        let config = Config {
+            cluster,
+            fresh_origin: Origin(seed),
+            ..Config::default()
+        };
+        let node = Node::new(config).expect("the config is well");
+        self.world.start(host(at), Process(node));
+    }
+
+    fn load(&mut self, at: usize) {
+        let stored = self.disk(at).read().into_iter();
+        let records = stored
+            .filter_map(crate::input::Record::from_bytes)
+            .collect();
+        self.give(at, Input::Restored(records));
+        self.tell_clock(at);
+        self.give(at, Input::Load(self.file.clone().into()));
+    }
+
+    fn tell_clock(&mut self, at: usize) {
+        let wall = Wall(1_700_000_000_000 + i64::try_from(self.now().0 / MS).unwrap());
+        self.give(at, Input::WallClock(wall));
+        self.reply(1_000 * MS, at, Reply::WallClock);
+    }
+
+    pub(super) fn kill(&mut self, at: usize) {
+        self.world.kill(host(at));
+    }
+
+    pub(super) const fn now(&self) -> Time {
+        self.world.now()
+    }
+
+    pub(super) fn disk(&mut self, at: usize) -> &mut Disk {
+        self.world.disk_mut(host(at))
+    }
+
+    /// Nothing passes from one to the other.
+    pub(super) fn cut(&mut self, from: usize, to: usize) {
+        self.world.network.cut(host(from), host(to));
+    }
+
+    /// Nothing passes between the two, in either direction.
+    pub(super) fn sever(&mut self, one: usize, other: usize) {
+        self.cut(one, other);
+        self.cut(other, one);
+    }
+
+    pub(super) fn heal(&mut self) {
+        self.world.network.heal();
+    }
+
+    fn reply(&mut self, after_us: u64, at: usize, reply: Reply) {
+        self.world
+            .reply_at(Time(self.now().0 + after_us), host(at), reply);
+    }
+
+    pub(super) fn give(&mut self, at: usize, input: Input) {
+        if self.world.node(host(at)).is_none() {
+            return;
+        }
+        if let Input::Load(crate::file::File {
+            targets: Some(targets),
+            ..
+        }) = &input
+        {
+            self.hosts[at].file.clone_from(&targets.definitions);
+        }
+        for output in self
+            .world
+            .act(host(at), |node, now| node.0.handle(now, input))
+        {
+            self.take(at, output);
+        }
+    }
+
+    fn take(&mut self, at: usize, output: Output) {
+        let agent = &mut self.hosts[at];
+        match output {
+            Output::Probe(check) => {
+                let name = Arc::clone(
+                    agent
+                        .names
+                        .get(&check.slot)
+                        .expect("defined before checked"),
+                );
+                self.probes.push((self.world.now(), at, Arc::clone(&name)));
+                let seen = self.seen.get(&(at, Arc::clone(&name)));
+                let is_silent = seen == Some(&Finding::Failed(Reason::Timeout(Phase::Connect)));
+                // Its definition says how long silence takes.
+                let takes = if is_silent { 500 } else { self.probe_ms } * MS;
+                self.reply(takes, at, Reply::Probed(check.slot, check.ticket, name));
+            }
+            Output::Persist { .. } => unreachable!("the world has taken it to the disk"),
+            Output::Define(slot, definition, _) => {
+                agent.names.insert(slot, Arc::clone(&definition.name));
+            }
+            Output::Undefine(slot) => drop(agent.names.remove(&slot)),
+            Output::Event(event) => {
+                let t = event.transition;
+                let mut text = format!("{} {} {}", event.target, t.number, t.to.name());
+                if let Some(node) = event.seen_only_by {
+                    text += &format!(" seen by {node} alone");
+                }
+                agent.events.push(text);
+            }
+            Output::Answer(request, answer) => agent.replies.push((request, answer)),
+            Output::Inquired(inquiry, slot) if !agent.is_mute => {
+                let name = Arc::clone(agent.names.get(&slot).expect("its owner knows it"));
+                let findings = self.findings(at, &name);
+                self.give(at, Input::Tell(inquiry, Box::new(findings)));
+            }
+            Output::Told(request, told) => {
+                let told = told.map(|account| *account);
+                agent.told.push((self.world.now(), request, told));
+            }
+            Output::Posted(from, bytes) => agent.posted.push((from, bytes)),
+            Output::Send(to, way, bytes) => {
+                if let Some(to) = self.world.host(to) {
+                    self.spoken.push((at, to.index(), bytes[0]));
+                }
+                self.world.send(host(at), to, way, bytes);
+            }
+            Output::Notice(notice) => agent.notices.push(*notice),
+            Output::Alert(message) => {
+                let id = message.id;
+                agent.alerts.push(*message);
+                self.reply(20 * MS, at, Reply::Alerted(id));
+            }
+            Output::Board(_) | Output::Heartbeat(..) | Output::Warned(..) => {}
+            Output::Left => agent.has_left = true,
+            Output::Refused { .. } => panic!("names are unique here"),
+            Output::ReadFile => {
+                let file = crate::file::File {
+                    cause: crate::file::Cause::Wanted,
+                    ..agent.file.clone().into()
+                };
+                self.give(at, Input::Load(file));
+            }
+            Output::Section(name, content) => drop(agent.sections.insert(name, content)),
+            Output::Loaded(..) | Output::Judged(..) | Output::View(_) | Output::Inquired(..) => {}
+            Output::Past(version, events) => agent.past.push((version.origin, events)),
+        }
+    }
+
+    pub(super) fn run(&mut self, seconds: u64) {
+        self.run_ms(seconds * 1_000);
+    }
+
+    pub(super) fn run_ms(&mut self, ms: u64) {
+        let end = Time(self.now().0 + ms * MS);
+        while let Some(step) = self.world.step_until(end) {
+            let at = step.host.expect("only nodes take steps here").index();
+            step.words
+                .into_iter()
+                .for_each(|output| self.take(at, output));
+            if let Happened::Called(reply) = step.what {
+                self.replied(at, reply);
+            }
+        }
+    }
+
+    fn replied(&mut self, at: usize, reply: Reply) {
+        match reply {
+            Reply::WallClock => self.tell_clock(at),
+            Reply::Alerted(id) => self.give(at, Input::Alerted(id, crate::alerts::Answer::Heard)),
+            Reply::Probed(slot, ticket, name) => {
+                let is_local = self.hosts[at].local.as_ref() == Some(&name);
+                let finding = self
+                    .seen
+                    .get(&(at, name))
+                    .copied()
+                    .unwrap_or(Finding::Passed);
+                self.give(
+                    at,
+                    Input::Probed(Probed {
+                        slot,
+                        ticket,
+                        finding,
+                        late: Duration::ZERO,
+                        timeout: Duration::from_millis(500),
+                        local: is_local || !self.hosts[at].is_remote,
+                        detail: None,
+                    }),
+                );
+            }
+        }
+    }
+
+    pub(super) fn node(&self, at: usize) -> &Node {
+        &self.world.node(host(at)).expect("it runs").0
+    }
+
+    pub(super) fn node_mut(&mut self, at: usize) -> &mut Node {
+        &mut self.world.node_mut(host(at)).expect("it runs").0
+    }
+
+    pub(super) fn state(&self, at: usize, name: &str) -> (State, u32) {
+        let row = self.node(at).view().get(name).expect("it is defined");
+        (row.status().state, row.status().transition)
+    }
+
+    pub(super) fn owner(&self, at: usize, name: &str) -> String {
+        let view = self.node(at).view();
+        let row = view.get(name).expect("it is defined");
+        let owner = view.owners(row.slot).next();
+        owner.map_or_else(String::new, |name| name.to_string())
+    }
+
+    pub(super) fn owner_host(&self, name: &str) -> usize {
+        let at = (0..self.hosts.len()).find(|at| self.world.node(host(*at)).is_some());
+        self.owner(at.expect("somebody runs"), name)[1..]
+            .parse()
+            .expect("names are n and a number")
+    }
+
+    pub(super) fn sees(&mut self, at: usize, name: &str, finding: Finding) {
+        self.seen.insert((at, name.into()), finding);
+    }
+
+    pub(super) fn everybody_sees(&mut self, name: &str, finding: Finding) {
+        (0..self.hosts.len()).for_each(|at| self.sees(at, name, finding));
+    }
+
+    /// What a host found of a target, as its agent would tell it.
+    pub(super) fn findings(&self, at: usize, name: &str) -> Findings {
+        let mine = self.probes.iter();
+        let mine = mine.filter(|(_, host, of)| *host == at && &**of == name);
+        let past = |(when, ..): &(Time, usize, Arc<str>)| Past {
+            at: Wall(i64::try_from(when.0 / MS).expect("a time")),
+            finding: Finding::Passed,
+            latency: Duration::from_millis(2),
+        };
+        Findings {
+            recent: mine.map(past).collect(),
+            ..Findings::default()
+        }
+    }
+
+    pub(super) fn running(&self) -> Vec<usize> {
+        (0..self.hosts.len())
+            .filter(|at| self.world.node(host(*at)).is_some())
+            .collect()
+    }
+
+    pub(super) fn probes_of(&self, name: &str, from: Time, to: Time) -> usize {
+        let within =
+            |(at, _, of): &&(Time, usize, Arc<str>)| &**of == name && *at >= from && *at < to;
+        self.probes.iter().filter(within).count()
+    }
+}
