@@ -1,21 +1,22 @@
 //! Two whole nodes that have met, check targets and ask each other: what they say is a corpus, and
 //! what one of them was given makes it again.
 //!
-//! The network is a queue with a millisecond's delay; nothing here is random.
+//! They meet in the simulated world, on links of a millisecond that lose nothing.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
 use base::{Duration, NodeId, Origin, Time, Wall, Way};
 use health::{
-    ClusterConfig, Config, Definition, Finding, Input, Node, Output, Probed, Reason, Request,
+    Batch, ClusterConfig, Config, Definition, Finding, Input, Node, Output, Probed, Reason, Request,
 };
+use world::{Effect, Link, World};
 
 use crate::corpus::{self, Piece};
 
 const MS: Duration = Duration::from_millis(1);
-/// Until when the second node's story is kept, and until when the two go on talking.
+/// Until when the first node's inputs are kept, and until when the two go on talking.
 const MET: Time = Time(4_000_000);
 const END: Time = Time(14_000_000);
 /// Inputs after which a node is made anew; under libFuzzer each has one of its own, so that what
@@ -103,95 +104,110 @@ fn node(id: u8) -> Node {
     Node::new(config).expect("the config is valid")
 }
 
-/// What comes to both nodes, in order.
-#[derive(Default)]
-struct Queue {
-    waiting: BTreeMap<(Time, u64), (usize, Input)>,
-    count: u64,
+/// A node, and all that it was given.
+struct Recorded {
+    node: Node,
+    given: Vec<(Time, Input)>,
 }
 
-impl Queue {
-    fn push(&mut self, at: Time, to: usize, input: Input) {
-        self.count += 1;
-        self.waiting.insert((at, self.count), (to, input));
+impl world::Node for Recorded {
+    type Call = Input;
+    type Word = Output;
+
+    fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
+        self.call(now, Input::Received(from, way, bytes));
     }
 
-    /// What happens because a node wants this.
-    fn answer(&mut self, now: Time, from: usize, output: Output) {
-        let soon = now + MS;
-        match output {
-            Output::Probe(check) => {
-                let fails = now.0 % 8_000_000 > 5_000_000;
-                let finding = if fails {
-                    Finding::Failed(Reason::Refused)
-                } else {
-                    Finding::Passed
-                };
-                let probed = Probed {
-                    slot: check.slot,
-                    ticket: check.ticket,
-                    finding,
-                    late: Duration::ZERO,
-                    timeout: Duration::from_secs(1),
-                    local: true,
-                    detail: None,
-                };
-                self.push(soon, from, Input::Probed(probed));
-            }
-            Output::Persist { batch, .. } => self.push(soon, from, Input::Persisted(batch)),
-            Output::Send(_, way, bytes) => {
-                let address = corpus::address(u8::try_from(from + 1).expect("two"));
-                self.push(soon, 1 - from, Input::Received(address, way, bytes));
-            }
-            Output::Inquired(inquiry, _) => {
-                self.push(soon, from, Input::Tell(inquiry, Box::default()));
-            }
-            _ => {}
-        }
+    fn call(&mut self, now: Time, input: Input) {
+        self.given.push((now, input.clone()));
+        self.node.handle(now, input);
+    }
+
+    fn persisted(&mut self, now: Time, transaction: u64) {
+        self.call(now, Input::Persisted(Batch(transaction)));
+    }
+
+    fn tick(&mut self, now: Time) {
+        self.call(now, Input::Tick);
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        self.node.deadline()
+    }
+
+    fn poll(&mut self) -> Option<Effect<Output>> {
+        Some(match self.node.poll()? {
+            Output::Send(to, way, bytes) => Effect::Send(to, way, bytes),
+            // Nobody restarts, so the disk need not keep anything.
+            Output::Persist { batch, .. } => Effect::Persist(batch.0, Vec::new()),
+            other => Effect::Say(other),
+        })
+    }
+}
+
+/// What an agent answers to an output. Targets fail for three seconds in eight, so that there are votes.
+fn answer(now: Time, output: &Output) -> Option<Input> {
+    let fails = now.0 % 8_000_000 > 5_000_000;
+    match output {
+        Output::Probe(check) => Some(Input::Probed(Probed {
+            slot: check.slot,
+            ticket: check.ticket,
+            finding: if fails {
+                Finding::Failed(Reason::Refused)
+            } else {
+                Finding::Passed
+            },
+            late: Duration::ZERO,
+            timeout: Duration::from_secs(1),
+            local: true,
+            detail: None,
+        })),
+        Output::Inquired(inquiry, _) => Some(Input::Tell(*inquiry, Box::default())),
+        _ => None,
     }
 }
 
 impl Meeting {
     fn held() -> Self {
-        let mut nodes = [node(1), node(2)];
-        let mut queue = Queue::default();
+        let mut world = World::scripted(1, Link::distant(1));
         let file: Vec<Arc<Definition>> = (0..6).map(target).collect();
-        for at in 0..2 {
-            queue.push(Time(1), at, Input::Restored(Vec::new()));
-            queue.push(Time(1), at, Input::WallClock(Wall(1_700_000_000_000)));
-            queue.push(Time(1), at, Input::Load(file.clone().into()));
-        }
-        let (mut given, mut said) = (Vec::new(), Vec::new());
-        let mut now = Time(1);
-        while now < END {
-            while let Some(entry) = queue.waiting.first_entry().filter(|e| e.key().0 <= now) {
-                let (to, input) = entry.remove();
-                if let (0, Input::Received(_, _, bytes)) = (to, &input) {
-                    said.push(bytes.clone());
-                }
-                if to == 0 && now < MET {
-                    given.push((now, input.clone()));
-                }
-                nodes[to].handle(now, input);
-                while let Some(output) = nodes[to].poll() {
-                    queue.answer(now, to, output);
-                }
+        let [first, _] = [1, 2].map(|id| {
+            let host = world.host_at(corpus::address(id));
+            world.call_at(Time::ZERO, host, Input::Restored(Vec::new()));
+            world.call_at(Time::ZERO, host, Input::WallClock(Wall(1_700_000_000_000)));
+            world.call_at(Time::ZERO, host, Input::Load(file.clone().into()));
+            // Both ask for every target: one of the two questions goes to the other.
+            for (nth, at) in (MET.0..END.0).step_by(500_000).enumerate() {
+                let name = format!("t{}", nth % 6).into();
+                world.call_at(Time(at), host, Input::Inquire(Request(at), name));
             }
-            now += MS;
-            for (at, node) in nodes.iter().enumerate() {
-                if node.deadline().is_some_and(|due| due <= now) {
-                    queue.push(now, at, Input::Tick);
-                }
-                // Both ask for every target: one of the two questions goes to the other.
-                if now.0 % 500_000 < 1_000 && now > MET {
-                    let name = format!("t{}", now.0 / 500_000 % 6);
-                    let request = Request(now.0);
-                    queue.push(now, at, Input::Inquire(request, name.into()));
-                }
+            world.start(
+                host,
+                Recorded {
+                    node: node(id),
+                    given: Vec::new(),
+                },
+            );
+            host
+        });
+        while let Some(step) = world.step_until(END) {
+            for input in step
+                .words
+                .iter()
+                .filter_map(|output| answer(step.at, output))
+            {
+                world.call_at(step.at + MS, step.host.expect("a node said it"), input);
             }
         }
+        let mut given = world.kill(first).expect("it runs").given;
+        let packets = given.iter().filter_map(|(_, input)| match input {
+            Input::Received(_, _, bytes) => Some(bytes.clone()),
+            _ => None,
+        });
+        let mut said: Vec<Piece> = packets.collect();
         said.sort();
         said.dedup();
+        given.retain(|(at, _)| *at < MET);
         Self { given, said }
     }
 }
