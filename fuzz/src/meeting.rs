@@ -112,7 +112,7 @@ struct Recorded {
 
 impl world::Node for Recorded {
     type Call = Input;
-    type Word = Output;
+    type Observation = Output;
 
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         self.call(now, Input::Received(from, way, bytes));
@@ -140,7 +140,7 @@ impl world::Node for Recorded {
             Output::Send(to, way, bytes) => Effect::Send(to, way, bytes),
             // Nobody restarts, so the disk need not keep anything.
             Output::Persist { batch, .. } => Effect::Persist(batch.0, Vec::new()),
-            other => Effect::Say(other),
+            other => Effect::Report(other),
         })
     }
 }
@@ -192,7 +192,7 @@ impl Meeting {
         });
         while let Some(step) = world.step_until(END) {
             for input in step
-                .words
+                .observed
                 .iter()
                 .filter_map(|output| answer(step.at, output))
             {

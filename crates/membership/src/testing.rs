@@ -33,7 +33,7 @@ pub(crate) fn member(id: u64) -> Member {
 
 impl Node for Membership {
     type Call = Input;
-    type Word = (NodeId, Output);
+    type Observation = (NodeId, Output);
 
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         self.handle(now, Input::Received(from, way, bytes));
@@ -51,10 +51,10 @@ impl Node for Membership {
         self.deadline()
     }
 
-    fn poll(&mut self) -> Option<Effect<Self::Word>> {
+    fn poll(&mut self) -> Option<Effect<Self::Observation>> {
         Some(match self.poll()? {
             Output::Send(to, way, bytes) => Effect::Send(to, way, bytes),
-            other => Effect::Say((self.me().id, other)),
+            other => Effect::Report((self.me().id, other)),
         })
     }
 }
@@ -127,7 +127,7 @@ impl Scene {
     pub(crate) fn run(&mut self, span: Duration) {
         let end = self.now() + span;
         while let Some(step) = self.world.step_until(end) {
-            self.note(step.words);
+            self.note(step.observed);
         }
     }
 

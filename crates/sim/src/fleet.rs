@@ -26,7 +26,7 @@ mod trouble;
 
 pub use course::{Course, Kind};
 pub use judge::Figures;
-pub use node::{Call, Process, Word};
+pub use node::{Call, Observation, Process};
 pub use promises::{Broken, Promise};
 pub use readers::Read;
 pub use run::{Report, cut_down, run, tell};

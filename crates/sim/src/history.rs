@@ -245,7 +245,7 @@ impl Year {
     fn pass(&mut self, span: Duration) {
         let end = self.world.now() + span;
         while let Some(step) = self.world.step_until(end) {
-            for output in step.words {
+            for output in step.observed {
                 self.carry_out(step.host.expect("a node said it"), output);
             }
         }

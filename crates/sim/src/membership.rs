@@ -12,7 +12,7 @@ mod run;
 mod storm;
 mod truth;
 
-pub use node::{Call, EdgeDefect, Peer, Word};
+pub use node::{Call, EdgeDefect, Observation, Peer};
 pub use promises::{Broken, Promise};
 pub use run::{Course, least, run};
 pub use storm::{Storm, Trouble};

@@ -17,7 +17,7 @@ mod view;
 
 pub use course::{Course, Kind};
 pub use detector::Detector;
-pub use node::{Call, Replica, Tuning, Word, host_of, id_of};
+pub use node::{Call, Observation, Replica, Tuning, host_of, id_of};
 pub use promises::{Broken, Promise};
 pub use run::{Report, cut_down, run, run_of};
 pub use view::{Core, Held, View};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ::membership::{Member, Meta, State};
 use base::{Duration, NodeId, Time};
-use sim::membership::{Call, Peer, Word};
+use sim::membership::{Call, Observation, Peer};
 use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -12,7 +12,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// So many nodes, each of which is told of host 0 (and that one of host 1) when it boots.
 struct Story {
     world: World<Peer>,
-    words: Vec<(Time, Host, Word)>,
+    observed: Vec<(Time, Host, Observation)>,
 }
 
 impl Story {
@@ -21,7 +21,7 @@ impl Story {
         plan.link = link;
         Self {
             world: World::new(plan, |boot| Peer::new(&boot, None)),
-            words: Vec::new(),
+            observed: Vec::new(),
         }
     }
 
@@ -44,12 +44,12 @@ impl Story {
             let join = Call::Join(vec![self.world.address(other)]);
             self.world.call_at(step.at, host, join);
         }
-        for word in step.words {
-            if matches!(word, Word::Refused(_) | Word::Left) {
+        for observation in step.observed {
+            if matches!(observation, Observation::Refused(_) | Observation::Left) {
                 let stop = Fault::Crash(host, Duration::from_secs(3), DiskAfter::Kept);
                 self.world.fault_at(step.at, stop);
             }
-            self.words.push((step.at, host, word));
+            self.observed.push((step.at, host, observation));
         }
     }
 
@@ -79,8 +79,11 @@ impl Story {
         seen.map(|member| member.map(|m| m.state)).collect()
     }
 
-    fn said(&self, wanted: impl Fn(&Word) -> bool) -> usize {
-        self.words.iter().filter(|(.., word)| wanted(word)).count()
+    fn said(&self, wanted: impl Fn(&Observation) -> bool) -> usize {
+        self.observed
+            .iter()
+            .filter(|(.., observation)| wanted(observation))
+            .count()
     }
 }
 
@@ -96,7 +99,7 @@ fn who_says_farewell_is_left_everywhere_and_dead_nowhere() {
         let gone = story.id(3);
         story.call(3, Call::Leave).until(12);
         assert_eq!(story.states(gone), only(State::Left), "seed {seed}");
-        let dead = |word: &Word| matches!(word, Word::Changed(m) if m.state == State::Dead);
+        let dead = |observation: &Observation| matches!(observation, Observation::Changed(m) if m.state == State::Dead);
         assert_eq!(story.said(dead), 0, "seed {seed}");
         story.until(30);
         assert_eq!(story.states(gone), only(State::Alive), "seed {seed}: back");
@@ -140,13 +143,13 @@ fn the_newcomer_of_two_that_bear_one_name_is_refused() {
             world.boot_at(Time(0), Host(host));
         }
         world.boot_at(Time(10_000_000), Host(3));
-        let words = Vec::new();
-        let mut story = Story { world, words };
+        let observed = Vec::new();
+        let mut story = Story { world, observed };
         story.until(30);
         let refused: BTreeSet<Host> = story
-            .words
+            .observed
             .iter()
-            .filter(|(.., word)| matches!(word, Word::Refused(_)))
+            .filter(|(.., observation)| matches!(observation, Observation::Refused(_)))
             .map(|(_, host, _)| *host)
             .collect();
         assert_eq!(refused, BTreeSet::from([Host(3)]), "seed {seed}");

@@ -12,7 +12,7 @@ pub trait Node {
     /// What the world's users may ask of it.
     type Call: Clone + Debug;
     /// What it reports to the code that checks promises.
-    type Word: Debug;
+    type Observation: Debug;
     /// Bytes came from another host.
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>);
     /// Somebody asks something of it.
@@ -26,18 +26,18 @@ pub trait Node {
     /// When [`Self::tick`] is due.
     fn deadline(&self) -> Option<Time>;
     /// What is to be done next.
-    fn poll(&mut self) -> Option<Effect<Self::Word>>;
+    fn poll(&mut self) -> Option<Effect<Self::Observation>>;
 }
 
 /// What a node wants done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect<W> {
+pub enum Effect<O> {
     /// Send bytes.
     Send(SocketAddr, Way, Vec<u8>),
     /// Write the transaction with this number.
     Persist(u64, Vec<Write>),
     /// Report something to the code that checks promises.
-    Say(W),
+    Report(O),
 }
 
 /// What a process is started with.
@@ -94,5 +94,5 @@ pub struct Step<N: Node> {
     /// What.
     pub what: Happened<N::Call>,
     /// What the node reported in this step.
-    pub words: Vec<N::Word>,
+    pub observed: Vec<N::Observation>,
 }

@@ -329,17 +329,17 @@ impl<N: Node> World<N> {
         let machine = &mut self.machines[host.index()];
         let local = machine.local_time(self.now);
         call(machine.node.as_mut()?, local);
-        let words = self.drain(host);
+        let observed = self.drain(host);
         Some(Step {
             at: self.now,
             host: Some(host),
             what,
-            words,
+            observed,
         })
     }
 
-    fn drain(&mut self, host: Host) -> Vec<N::Word> {
-        let mut words = Vec::new();
+    fn drain(&mut self, host: Host) -> Vec<N::Observation> {
+        let mut observed = Vec::new();
         while let Some(effect) = self.machines[host.index()].node.as_mut().and_then(N::poll) {
             match effect {
                 Effect::Send(to, way, bytes) => self.send(host, to, way, bytes),
@@ -351,11 +351,11 @@ impl<N: Node> World<N> {
                         .write(self.now, &mut self.rng, transaction, writes);
                     self.agenda.push(due, Event::Disk(host, life));
                 }
-                Effect::Say(word) => words.push(word),
+                Effect::Report(observation) => observed.push(observation),
             }
         }
         self.schedule(host);
-        words
+        observed
     }
 
     /// Sends bytes from a host, as [`Effect::Send`] does.
@@ -412,12 +412,12 @@ impl<N: Node> World<N> {
             disk: machine.disk.read(),
         };
         machine.start((self.make)(boot));
-        let words = self.drain(host);
+        let observed = self.drain(host);
         Some(Step {
             at: now,
             host: Some(host),
             what: Happened::Booted,
-            words,
+            observed,
         })
     }
 }

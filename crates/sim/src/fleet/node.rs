@@ -54,7 +54,7 @@ pub enum Call {
 
 /// What a process says to those who check promises.
 #[derive(Clone, Debug)]
-pub enum Word {
+pub enum Observation {
     /// A probe was started.
     Probe {
         /// Of what.
@@ -120,7 +120,7 @@ pub struct Process {
     file: Vec<Arc<Definition>>,
     defined: BTreeMap<Slot, Arc<Definition>>,
     flights: BTreeMap<(Slot, Ticket), (Time, Duration)>,
-    effects: VecDeque<Effect<Word>>,
+    effects: VecDeque<Effect<Observation>>,
     traffic: Traffic,
 }
 
@@ -211,8 +211,8 @@ impl Process {
         }
     }
 
-    fn say(&mut self, word: Word) {
-        self.effects.push_back(Effect::Say(word));
+    fn say(&mut self, observation: Observation) {
+        self.effects.push_back(Effect::Report(observation));
     }
 
     fn take(&mut self, now: Time, output: Output) {
@@ -223,7 +223,7 @@ impl Process {
                 let definition = Arc::clone(definition);
                 self.flights
                     .insert((slot, ticket), (now, definition.timeout));
-                self.say(Word::Probe {
+                self.say(Observation::Probe {
                     definition,
                     slot,
                     ticket,
@@ -232,7 +232,7 @@ impl Process {
             }
             Output::Define(slot, definition, _) => {
                 self.defined.insert(slot, Arc::clone(&definition));
-                self.say(Word::Defined(definition));
+                self.say(Observation::Defined(definition));
             }
             Output::Undefine(slot) => drop(self.defined.remove(&slot)),
             Output::Persist { batch, writes, .. } => {
@@ -240,16 +240,16 @@ impl Process {
                 let persist = Effect::Persist(batch.0, writes.collect());
                 self.effects.push_back(persist);
             }
-            Output::Answer(request, answer) => self.say(Word::Answer(request, answer)),
+            Output::Answer(request, answer) => self.say(Observation::Answer(request, answer)),
             // That a target is gone is no verdict: nobody judges it.
             Output::Event(event) if event.transition.reason == Reason::Deleted => {}
-            Output::Event(event) => self.say(Word::Event(event)),
-            Output::View(_) => self.say(Word::View),
-            Output::Notice(notice) => self.say(Word::Notice(*notice)),
-            Output::Alert(message) => self.say(Word::Alert(message)),
+            Output::Event(event) => self.say(Observation::Event(event)),
+            Output::View(_) => self.say(Observation::View),
+            Output::Notice(notice) => self.say(Observation::Notice(*notice)),
+            Output::Alert(message) => self.say(Observation::Alert(message)),
             Output::Board(_) | Output::Heartbeat(..) | Output::Warned(..) => {}
-            Output::Refused { .. } => self.say(Word::Refused),
-            Output::Left => self.say(Word::Left),
+            Output::Refused { .. } => self.say(Observation::Refused),
+            Output::Left => self.say(Observation::Left),
             Output::Send(to, way, bytes) => {
                 self.traffic.add(way == Way::Datagram, &bytes);
                 self.effects.push_back(Effect::Send(to, way, sealed(bytes)));
@@ -317,7 +317,7 @@ fn opened(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
 
 impl world::Node for Process {
     type Call = Call;
-    type Word = Word;
+    type Observation = Observation;
 
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         if let Some(bytes) = opened(bytes) {
@@ -374,7 +374,7 @@ impl world::Node for Process {
         self.node.deadline().into_iter().chain(clock).min()
     }
 
-    fn poll(&mut self) -> Option<Effect<Word>> {
+    fn poll(&mut self) -> Option<Effect<Observation>> {
         let first = self.effects.pop_front();
         if first.is_none() {
             self.effects.shrink_to(64);

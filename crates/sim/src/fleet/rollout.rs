@@ -12,7 +12,7 @@ use std::sync::Arc;
 use base::{Duration, Time};
 use health::{Definition, Finding, Notice, Request};
 
-use super::node::{Call, Process, Setup, Word};
+use super::node::{Call, Observation, Process, Setup};
 use crate::target::definition;
 use world::{DiskAfter, Fault, Host, Plan, World};
 
@@ -153,15 +153,15 @@ impl Rollout {
             let Some(host) = step.host else {
                 continue;
             };
-            for word in step.words {
-                self.hear(host, word);
+            for observation in step.observed {
+                self.hear(host, observation);
             }
         }
     }
 
-    fn hear(&mut self, host: Host, word: Word) {
-        match word {
-            Word::Probe { slot, ticket, .. } => {
+    fn hear(&mut self, host: Host, observation: Observation) {
+        match observation {
+            Observation::Probe { slot, ticket, .. } => {
                 let after = Duration::from_millis(3);
                 let back = Call::Probed {
                     life: self.world.life(host) - 1,
@@ -172,7 +172,7 @@ impl Rollout {
                 };
                 self.world.call_at(self.world.now() + after, host, back);
             }
-            Word::Notice(Notice::File {
+            Observation::Notice(Notice::File {
                 is_in_effect: false,
                 ..
             }) => self.differing.push(host),

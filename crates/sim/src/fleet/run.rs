@@ -10,7 +10,7 @@ use health::{Definition, Finding, Notice};
 use super::course::Course;
 use super::judge::{Breach, Figures, Judge};
 use super::ledger::Ledger;
-use super::node::{Call, Process, Setup, Word};
+use super::node::{Call, Observation, Process, Setup};
 use super::promises::{Broken, Promise};
 use super::readers::Readers;
 use super::story::{Line, Story};
@@ -267,19 +267,24 @@ impl<'a> Runner<'a> {
             step.what,
             Happened::Received(..) | Happened::Ticked | Happened::Persisted(_)
         );
-        if is_dull && step.words.iter().all(|word| matches!(word, Word::View)) {
+        if is_dull
+            && step
+                .observed
+                .iter()
+                .all(|observation| matches!(observation, Observation::View))
+        {
             return;
         }
         self.trace.line(step.at, || {
             let who = step
                 .host
                 .map_or("all".to_owned(), |h| format!("host {}", h.0));
-            let words: Vec<String> = step.words.iter().map(told).collect();
+            let observed: Vec<String> = step.observed.iter().map(told).collect();
             match &step.what {
                 Happened::Called(Call::Probed { slot, finding, .. }) => {
-                    format!("{who} probed {slot:?} {finding:?} -> {words:?}")
+                    format!("{who} probed {slot:?} {finding:?} -> {observed:?}")
                 }
-                what => format!("{who} {what:?} -> {words:?}"),
+                what => format!("{who} {what:?} -> {observed:?}"),
             }
         });
     }
@@ -303,9 +308,9 @@ impl<'a> Runner<'a> {
             _ => None,
         };
         self.story.happened(step.at, step.host, &step.what, probed);
-        for word in &step.words {
+        for observation in &step.observed {
             let host = step.host.expect("only a host speaks");
-            self.story.said(step.at, host, word);
+            self.story.said(step.at, host, observation);
         }
     }
 
@@ -347,15 +352,15 @@ impl<'a> Runner<'a> {
             }
             _ => {}
         }
-        for word in step.words {
-            self.heard(step.at, host, word)?;
+        for observation in step.observed {
+            self.heard(step.at, host, observation)?;
         }
         Ok(())
     }
 
-    fn heard(&mut self, now: Time, host: Host, word: Word) -> Result<(), Breach> {
-        match word {
-            Word::Probe {
+    fn heard(&mut self, now: Time, host: Host, observation: Observation) -> Result<(), Breach> {
+        match observation {
+            Observation::Probe {
                 definition,
                 slot,
                 ticket,
@@ -387,17 +392,17 @@ impl<'a> Runner<'a> {
                 let view = self.world.node(host).expect("it spoke").node().view();
                 self.judge.started(now, host, &definition, view.get(name))
             }
-            Word::Defined(definition) => {
+            Observation::Defined(definition) => {
                 let view = self.world.node(host).expect("it spoke").node().view();
                 self.judge.defined(now, host, &definition, view);
                 Ok(())
             }
-            Word::Event(event) => {
+            Observation::Event(event) => {
                 let view = self.world.node(host).expect("it spoke").node().view();
                 self.judge.event(host, &event, view)
             }
-            Word::View => self.judge.ages(&self.world, host),
-            Word::Answer(request, answer) => {
+            Observation::View => self.judge.ages(&self.world, host),
+            Observation::Answer(request, answer) => {
                 if let Some(op) = self.judge.ledger.ops.get_mut(&request.0) {
                     op.answer = Some(answer);
                 }
@@ -405,14 +410,14 @@ impl<'a> Runner<'a> {
                 Ok(())
             }
             // Its process may die before it is done with its farewell.
-            Word::Notice(Notice::Member { member, state, .. }) => {
+            Observation::Notice(Notice::Member { member, state, .. }) => {
                 if state == "left" && self.judge.host_of(&member) == Some(host) {
                     self.judge.ledger.left.insert(host, None);
                 }
                 Ok(())
             }
-            Word::Notice(_) | Word::Alert(_) => Ok(()),
-            Word::Left => {
+            Observation::Notice(_) | Observation::Alert(_) => Ok(()),
+            Observation::Left => {
                 self.judge.trouble.note(now);
                 self.judge.ledger.left.insert(host, None);
                 let away = Duration::from_millis(200 + self.rng.below(8_000));
@@ -421,7 +426,7 @@ impl<'a> Runner<'a> {
                 self.world.fault_at(now, ends);
                 Ok(())
             }
-            Word::Refused => {
+            Observation::Refused => {
                 self.refused += 1;
                 self.judge.trouble.note(now);
                 self.calm = self.calm.max(now + TRY_AGAIN);
@@ -433,9 +438,9 @@ impl<'a> Runner<'a> {
     }
 }
 
-fn told(word: &Word) -> String {
-    match word {
-        Word::Probe {
+fn told(observation: &Observation) -> String {
+    match observation {
+        Observation::Probe {
             definition,
             is_opinion,
             ..
@@ -443,19 +448,19 @@ fn told(word: &Word) -> String {
             let why = if *is_opinion { "opines on" } else { "checks" };
             format!("{why} {}", definition.name)
         }
-        Word::Defined(definition) => format!("defines {}", definition.name),
-        Word::Event(event) => {
+        Observation::Defined(definition) => format!("defines {}", definition.name),
+        Observation::Event(event) => {
             let t = event.transition;
             format!(
                 "{} {}: {:?} to {:?}, {:?}",
                 event.target, t.number, t.from, t.to, t.reason
             )
         }
-        Word::Answer(request, answer) => format!("{request:?} {answer:?}"),
-        Word::View => "view".to_owned(),
-        Word::Notice(notice) => format!("{notice:?}"),
-        Word::Alert(message) => format!("{message:?}"),
-        Word::Refused => "refused".to_owned(),
-        Word::Left => "left".to_owned(),
+        Observation::Answer(request, answer) => format!("{request:?} {answer:?}"),
+        Observation::View => "view".to_owned(),
+        Observation::Notice(notice) => format!("{notice:?}"),
+        Observation::Alert(message) => format!("{message:?}"),
+        Observation::Refused => "refused".to_owned(),
+        Observation::Left => "left".to_owned(),
     }
 }

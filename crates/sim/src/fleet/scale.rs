@@ -12,7 +12,7 @@ use std::sync::Arc;
 use base::{Duration, Rng, Time};
 use health::{BodyRule, Definition, Event, Http, Probe, Rule, State};
 
-use super::node::{Call, Process, Setup, Word};
+use super::node::{Call, Observation, Process, Setup};
 use super::servers::Servers;
 use crate::target::{Mood, Server};
 use world::{DiskAfter, Fault, Host, Plan, Step, World};
@@ -274,9 +274,9 @@ impl Crowd {
         let Some(host) = step.host else {
             return;
         };
-        for word in step.words {
-            match word {
-                Word::Probe {
+        for observation in step.observed {
+            match observation {
+                Observation::Probe {
                     definition,
                     slot,
                     ticket,
@@ -297,13 +297,15 @@ impl Crowd {
                     self.world.call_at(step.at + after, host, call);
                     self.started(step.at, name, is_opinion);
                 }
-                Word::Event(event) => self.event(step.at, &event),
-                Word::Refused | Word::Left => panic!("names are unique here, and nobody leaves"),
-                Word::Defined(_)
-                | Word::Answer(..)
-                | Word::View
-                | Word::Notice(_)
-                | Word::Alert(_) => {}
+                Observation::Event(event) => self.event(step.at, &event),
+                Observation::Refused | Observation::Left => {
+                    panic!("names are unique here, and nobody leaves")
+                }
+                Observation::Defined(_)
+                | Observation::Answer(..)
+                | Observation::View
+                | Observation::Notice(_)
+                | Observation::Alert(_) => {}
             }
         }
     }

@@ -11,7 +11,7 @@ use base::Time;
 use health::{Finding, Notice};
 
 use super::course::Course;
-use super::node::{Call, Word, name_of};
+use super::node::{Call, Observation, name_of};
 use super::promises::Broken;
 use world::{EPOCH_MS, Happened, Host};
 
@@ -170,10 +170,10 @@ impl Story {
     }
 
     /// What a node said.
-    pub(super) fn said(&mut self, at: Time, host: Host, word: &Word) {
+    pub(super) fn said(&mut self, at: Time, host: Host, observation: &Observation) {
         let host = Some(host);
-        match word {
-            Word::Probe {
+        match observation {
+            Observation::Probe {
                 definition,
                 is_opinion: false,
                 ..
@@ -181,7 +181,7 @@ impl Story {
                 let name = definition.name.to_string();
                 self.add(at, host, "TRACE", "checks", vec![("name", name)]);
             }
-            Word::Event(event) => {
+            Observation::Event(event) => {
                 let t = event.transition;
                 let fields = vec![
                     ("name", event.target.to_string()),
@@ -192,20 +192,23 @@ impl Story {
                 ];
                 self.add(at, host, "INFO", "transition", fields);
             }
-            Word::Answer(request, answer) => {
+            Observation::Answer(request, answer) => {
                 let fields = vec![
                     ("request", request.0.to_string()),
                     ("answer", format!("{answer:?}")),
                 ];
                 self.add(at, host, "INFO", "answered", fields);
             }
-            Word::Notice(notice) => {
+            Observation::Notice(notice) => {
                 let (level, message, fields) = told(notice);
                 self.add(at, host, level, message, fields);
             }
-            Word::Refused => self.add(at, host, "ERROR", "the name is taken", Vec::new()),
-            Word::Left => self.add(at, host, "INFO", "left", Vec::new()),
-            Word::Probe { .. } | Word::Defined(_) | Word::View | Word::Alert(_) => {}
+            Observation::Refused => self.add(at, host, "ERROR", "the name is taken", Vec::new()),
+            Observation::Left => self.add(at, host, "INFO", "left", Vec::new()),
+            Observation::Probe { .. }
+            | Observation::Defined(_)
+            | Observation::View
+            | Observation::Alert(_) => {}
         }
     }
 

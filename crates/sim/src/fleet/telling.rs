@@ -15,7 +15,7 @@ use health::alerting::{
 use health::{Defect, Definition, Request, State};
 
 use super::course::{Course, Kind, small, span};
-use super::node::{Call, Process, Setup, Word};
+use super::node::{Call, Observation, Process, Setup};
 use super::run::TRY_AGAIN;
 use crate::target::Mood;
 use world::{DiskAfter, Fault, Happened, Host, World};
@@ -217,16 +217,16 @@ impl<'a> Run<'a> {
                 let call = Call::Alerting(Arc::clone(&alerts));
                 self.world.call_at(step.at, host, call);
             }
-            for word in step.words {
-                self.hear(step.at, host, word);
+            for observation in step.observed {
+                self.hear(step.at, host, observation);
             }
         }
         self.judge()
     }
 
-    fn hear(&mut self, now: Time, host: Host, word: Word) {
-        match word {
-            Word::Probe {
+    fn hear(&mut self, now: Time, host: Host, observation: Observation) {
+        match observation {
+            Observation::Probe {
                 definition,
                 slot,
                 ticket,
@@ -245,13 +245,16 @@ impl<'a> Run<'a> {
                 };
                 self.world.call_at(now + after, host, call);
             }
-            Word::Alert(message) => self.deliver(now, host, *message),
-            Word::Refused | Word::Left => {
+            Observation::Alert(message) => self.deliver(now, host, *message),
+            Observation::Refused | Observation::Left => {
                 let ends = Fault::Crash(host, TRY_AGAIN, DiskAfter::Kept);
                 self.world.fault_at(now, ends);
             }
-            Word::Defined(_) | Word::Event(_) | Word::Answer(..) | Word::View | Word::Notice(_) => {
-            }
+            Observation::Defined(_)
+            | Observation::Event(_)
+            | Observation::Answer(..)
+            | Observation::View
+            | Observation::Notice(_) => {}
         }
     }
 

@@ -8,7 +8,7 @@ use rebalanser::protocol::record::Keys;
 use rebalanser::protocol::{Life, Name, Said, Strategy, View};
 
 use super::course::{Course, Kind};
-use super::member::{Process, Word};
+use super::member::{Observation, Process};
 use super::server::Quorum;
 use world::{Happened, Host, Step, World};
 
@@ -96,8 +96,8 @@ impl Judge {
             if let Some(Process::Member(shell)) = world.node(host) {
                 self.lives.insert(shell.life(), (host, world.life(host)));
             }
-            for word in &step.words {
-                let broken = self.hear(host, word);
+            for observation in &step.observed {
+                let broken = self.hear(host, observation);
                 if broken.is_some() {
                     return broken;
                 }
@@ -129,9 +129,9 @@ impl Judge {
         }
     }
 
-    fn hear(&mut self, host: Host, word: &Word) -> Option<Broken> {
-        match word {
-            Word::Started {
+    fn hear(&mut self, host: Host, observation: &Observation) -> Option<Broken> {
+        match observation {
+            Observation::Started {
                 resource,
                 token,
                 round,
@@ -147,28 +147,28 @@ impl Judge {
                 self.works.entry(resource.clone()).or_default().push(run);
                 broken
             }
-            Word::Told(name) => {
+            Observation::Told(name) => {
                 self.stops(host, name);
                 None
             }
-            Word::Disturbed(name) => {
+            Observation::Disturbed(name) => {
                 self.stops(host, name);
                 let calm = self.strategy == Strategy::Handover && !self.is_forgotten(host, name);
                 calm.then(|| broken(Promise::Undisturbed, format!("{name} on n{}", host.0)))
             }
-            Word::Ended(name, token) => {
+            Observation::Ended(name, token) => {
                 let runs = self.works.entry(name.clone()).or_default();
                 runs.retain(|run| (run.host, run.token) != (host, *token));
                 None
             }
-            Word::Exits => {
+            Observation::Exits => {
                 self.ends_all(host);
                 None
             }
-            Word::Said(Said::Lost { .. }) if self.kind == Kind::Calm => {
+            Observation::Said(Said::Lost { .. }) if self.kind == Kind::Calm => {
                 Some(broken(Promise::Stays, format!("n{} was evicted", host.0)))
             }
-            Word::Said(_) | Word::Left => None,
+            Observation::Said(_) | Observation::Left => None,
         }
     }
 

@@ -31,7 +31,7 @@ pub(super) enum Call {
 
 /// What a process says to those who check promises.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Word {
+pub(super) enum Observation {
     /// Work begins.
     Started {
         /// On what.
@@ -92,7 +92,7 @@ pub(super) struct Shell {
     count: u64,
     leaving: bool,
     gone: bool,
-    effects: VecDeque<Effect<Word>>,
+    effects: VecDeque<Effect<Observation>>,
 }
 
 /// Clocks are wrong by up to so many millionths, so that two differ by less than the hundredth that the protocol allows.
@@ -186,16 +186,16 @@ impl Shell {
                 Output::Stop {
                     resource, token, ..
                 } => self.stop(now, resource, token),
-                Output::Say(said) => self.say(Word::Said(said)),
-                Output::Exit => self.say(Word::Exits),
+                Output::Say(said) => self.say(Observation::Said(said)),
+                Output::Exit => self.say(Observation::Exits),
                 Output::Ended(_) => self.end(now),
                 Output::Aborted(_) | Output::Until(_) | Output::Abandoned { .. } => {}
             }
         }
     }
 
-    fn say(&mut self, word: Word) {
-        self.effects.push_back(Effect::Say(word));
+    fn say(&mut self, observation: Observation) {
+        self.effects.push_back(Effect::Report(observation));
     }
 
     fn send(&mut self, letter: Letter) {
@@ -236,7 +236,7 @@ impl Shell {
                 self.later(now + after, Todo::Ends(resource.clone(), token));
             }
         }
-        self.say(Word::Started {
+        self.say(Observation::Started {
             resource,
             token,
             round,
@@ -248,12 +248,12 @@ impl Shell {
         let view = self.core.view();
         let target = view.targets.get(&resource).map(|seen| &seen.value.to);
         let mine = target == Some(self.core.name()) && view.resources.contains_key(&resource);
-        let word = if mine && !self.leaving && self.core.may_work() {
-            Word::Disturbed(resource.clone())
+        let observation = if mine && !self.leaving && self.core.may_work() {
+            Observation::Disturbed(resource.clone())
         } else {
-            Word::Told(resource.clone())
+            Observation::Told(resource.clone())
         };
-        self.say(word);
+        self.say(observation);
         let micros = u64::try_from(self.manners.stops_within.as_micros()).expect("seconds");
         let takes = Duration::from_micros(self.rng.below(micros + 1));
         self.later(now + takes, Todo::Ends(resource, token));
@@ -263,7 +263,7 @@ impl Shell {
     fn end(&mut self, now: Time) {
         self.gone = true;
         if self.works.is_empty() {
-            self.say(Word::Left);
+            self.say(Observation::Left);
         }
         for (name, token) in self.works.clone() {
             self.stop(now, name, token);
@@ -274,10 +274,10 @@ impl Shell {
         if !self.works.remove(&(name.clone(), token)) {
             return;
         }
-        self.say(Word::Ended(name.clone(), token));
+        self.say(Observation::Ended(name.clone(), token));
         self.handle(now, Input::Stopped(name, token));
         if self.gone && self.works.is_empty() {
-            self.say(Word::Left);
+            self.say(Observation::Left);
         }
     }
 
@@ -337,7 +337,7 @@ impl Shell {
 
 impl Node for Process {
     type Call = Call;
-    type Word = Word;
+    type Observation = Observation;
 
     fn received(&mut self, now: Time, from: SocketAddr, _way: Way, bytes: Vec<u8>) {
         match self {
@@ -378,7 +378,7 @@ impl Node for Process {
         }
     }
 
-    fn poll(&mut self) -> Option<Effect<Word>> {
+    fn poll(&mut self) -> Option<Effect<Observation>> {
         match self {
             Self::Server(server) => server.effects.pop_front(),
             Self::Member(shell) => shell.effects.pop_front(),

@@ -9,7 +9,7 @@ use registry::{Change, Op};
 
 use super::course::{Course, Deed};
 use super::judge::{Broken, Judge, Promise};
-use super::member::{Call, Process, Shell, Word};
+use super::member::{Call, Observation, Process, Shell};
 use super::post::Post;
 use super::server::{Agreed, Server};
 use world::Trace;
@@ -48,9 +48,9 @@ pub fn run(course: &Course, keep: usize) -> Report {
     while let Some(step) = room.world.step() {
         report.steps += 1;
         let starts = step
-            .words
+            .observed
             .iter()
-            .filter(|w| matches!(w, Word::Started { .. }));
+            .filter(|w| matches!(w, Observation::Started { .. }));
         report.starts += starts.count() as u64;
         if keep > 0 {
             write(&mut report.trace, &step);
@@ -148,8 +148,8 @@ impl Room {
 
     fn answer(&mut self, step: &Step<Process>) {
         if let Some(host) = step.host {
-            for word in &step.words {
-                if matches!(word, Word::Left | Word::Exits) {
+            for observation in &step.observed {
+                if matches!(observation, Observation::Left | Observation::Exits) {
                     let away = self.away[host.index()];
                     let crash = Fault::Crash(host, away, DiskAfter::Kept);
                     self.world.fault_at(step.at, crash);
@@ -187,7 +187,7 @@ impl Room {
 
 fn write(trace: &mut Trace, step: &Step<Process>) {
     let quiet = matches!(step.what, Happened::Received(..) | Happened::Ticked);
-    if quiet && step.words.is_empty() {
+    if quiet && step.observed.is_empty() {
         return;
     }
     trace.line(step.at, || {
@@ -198,9 +198,9 @@ fn write(trace: &mut Trace, step: &Step<Process>) {
             Happened::Received(from, ..) => format!("{host} hears {}", from.ip()),
             what => format!("{host} {what:?}"),
         };
-        for word in &step.words {
-            line += &match word {
-                Word::Said(said) => format!("; {said}"),
+        for observation in &step.observed {
+            line += &match observation {
+                Observation::Said(said) => format!("; {said}"),
                 other => format!("; {other:?}"),
             };
         }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use base::{Duration, Rng, Time, Way};
 use registry::{Event, History, Key, Op, Reply, Revision, State};
 
-use super::member::Word;
+use super::member::Observation;
 use super::post::{Letter, Post, Session};
 use world::Effect;
 
@@ -64,7 +64,7 @@ pub(super) struct Server {
     /// Without a leader until then.
     leaderless: Time,
     waiting: VecDeque<(SocketAddr, Letter)>,
-    pub(super) effects: VecDeque<Effect<Word>>,
+    pub(super) effects: VecDeque<Effect<Observation>>,
 }
 
 impl Server {

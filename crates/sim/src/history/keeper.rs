@@ -27,7 +27,7 @@ pub(super) const fn wall(now: Time) -> Wall {
 
 impl Node for Keeper {
     type Call = Input;
-    type Word = Output;
+    type Observation = Output;
 
     fn received(&mut self, now: Time, from: SocketAddr, _: Way, bytes: Vec<u8>) {
         self.call(now, Input::Heard(from.to_string().into(), bytes));
@@ -46,6 +46,6 @@ impl Node for Keeper {
     }
 
     fn poll(&mut self) -> Option<Effect<Output>> {
-        self.0.poll().map(Effect::Say)
+        self.0.poll().map(Effect::Report)
     }
 }

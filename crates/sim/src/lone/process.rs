@@ -124,7 +124,7 @@ impl Run {
             Happened::Called(Errand::Give(input)) => self.ask(input),
             what => {
                 self.note(|| format!("> {what:?}"));
-                self.take_all(step.words);
+                self.take_all(step.observed);
                 if matches!(what, Happened::Ticked) {
                     self.rests();
                 }

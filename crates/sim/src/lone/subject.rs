@@ -199,7 +199,7 @@ impl Subject {
 
 impl world::Node for Subject {
     type Call = Errand;
-    type Word = Output;
+    type Observation = Output;
 
     fn received(&mut self, _: Time, _: SocketAddr, _: Way, _: Vec<u8>) {
         unreachable!("there is no other host")
@@ -226,7 +226,7 @@ impl world::Node for Subject {
             Output::Persist { batch, writes } => {
                 Effect::Persist(batch.0, writes.into_iter().map(Write::into_bytes).collect())
             }
-            other => Effect::Say(other),
+            other => Effect::Report(other),
         })
     }
 }

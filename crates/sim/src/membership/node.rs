@@ -28,7 +28,7 @@ pub enum Call {
 
 /// What a node says to those who check promises.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum Observation {
     /// It has an identity and speaks from now on; what it says of itself at first.
     Began(Member),
     /// It believes this of a member now.
@@ -76,7 +76,7 @@ pub struct Peer {
     core: Option<Membership>,
     /// What came before the identity was down.
     early: Vec<Input>,
-    effects: VecDeque<Effect<Word>>,
+    effects: VecDeque<Effect<Observation>>,
     largest: [usize; 2],
     edge_defect: Option<EdgeDefect>,
 }
@@ -161,7 +161,8 @@ impl Peer {
         let core = Membership::new(self.config.clone()).expect("the settings are in their bounds");
         self.core = Some(core);
         let me = self.config.me.clone();
-        self.effects.push_back(Effect::Say(Word::Began(me)));
+        self.effects
+            .push_back(Effect::Report(Observation::Began(me)));
         for input in std::mem::take(&mut self.early) {
             self.handle(now, input);
         }
@@ -186,7 +187,7 @@ impl Peer {
 
 impl Node for Peer {
     type Call = Call;
-    type Word = Word;
+    type Observation = Observation;
 
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         self.handle(now, Input::Received(from, way, bytes));
@@ -195,7 +196,7 @@ impl Node for Peer {
     fn call(&mut self, now: Time, call: Call) {
         if call == Call::Leave && self.edge_defect == Some(EdgeDefect::Abrupt) {
             self.core = None;
-            self.effects.push_back(Effect::Say(Word::Left));
+            self.effects.push_back(Effect::Report(Observation::Left));
             return;
         }
         let input = match call {
@@ -230,7 +231,7 @@ impl Node for Peer {
         Some(if restless { Time::ZERO } else { due })
     }
 
-    fn poll(&mut self) -> Option<Effect<Word>> {
+    fn poll(&mut self) -> Option<Effect<Observation>> {
         if let Some(effect) = self.effects.pop_front() {
             return Some(effect);
         }
@@ -245,23 +246,24 @@ impl Node for Peer {
         {
             let mut member = member.clone();
             member.state = State::Alive;
-            self.effects.push_back(Effect::Say(Word::Changed(member)));
+            self.effects
+                .push_back(Effect::Report(Observation::Changed(member)));
         }
         Some(match output {
             Output::Send(to, way, bytes) => {
                 self.measure(way, bytes.len());
                 Effect::Send(to, way, bytes)
             }
-            Output::Changed(member) => Effect::Say(Word::Changed(member)),
-            Output::Forgotten(id) => Effect::Say(Word::Forgotten(id)),
-            Output::Refused { holder, .. } => Effect::Say(Word::Refused(holder)),
-            Output::Left => Effect::Say(Word::Left),
+            Output::Changed(member) => Effect::Report(Observation::Changed(member)),
+            Output::Forgotten(id) => Effect::Report(Observation::Forgotten(id)),
+            Output::Refused { holder, .. } => Effect::Report(Observation::Refused(holder)),
+            Output::Left => Effect::Report(Observation::Left),
             Output::Accused {
                 member,
                 by,
                 incarnation,
-            } => Effect::Say(Word::Accused(member, by, incarnation)),
-            Output::MassLoss { lost, of } => Effect::Say(Word::MassLoss(lost, of)),
+            } => Effect::Report(Observation::Accused(member, by, incarnation)),
+            Output::MassLoss { lost, of } => Effect::Report(Observation::MassLoss(lost, of)),
         })
     }
 }
@@ -329,7 +331,10 @@ mod tests {
         peer.call(Time(5), Call::Join(vec![Host(0).address(0)]));
         assert_eq!(peer.poll(), None);
         peer.persisted(Time(10), 1);
-        assert!(matches!(peer.poll(), Some(Effect::Say(Word::Began(_)))));
+        assert!(matches!(
+            peer.poll(),
+            Some(Effect::Report(Observation::Began(_)))
+        ));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ::membership::{Incarnation, Member, State};
 use base::{Duration, NodeId, Time};
 
-use super::node::{Call, PACKET_SIZE, Peer, Word};
+use super::node::{Call, Observation, PACKET_SIZE, Peer};
 use super::truth::{Skies, Truth};
 use world::{Happened, Host, Plan, Step, World};
 
@@ -115,11 +115,11 @@ impl Watch {
     /// Looks at a step; the first promise that broke, if one did.
     pub(super) fn after(&mut self, world: &World<Peer>, step: &Step<Peer>) -> Option<Broken> {
         self.now = step.at;
-        self.news |= !step.words.is_empty();
+        self.news |= !step.observed.is_empty();
         self.follow_the_world(world, step);
         if let Some(host) = step.host {
-            for word in &step.words {
-                self.hear(host, word);
+            for observation in &step.observed {
+                self.hear(host, observation);
             }
             self.look_at(world, host);
         }
@@ -176,18 +176,18 @@ impl Watch {
         }
     }
 
-    fn hear(&mut self, host: Host, word: &Word) {
-        match word {
-            Word::Began(me) => self.begin(host, me),
-            Word::Changed(member) => self.changed(host, member),
-            Word::Forgotten(id) => {
+    fn hear(&mut self, host: Host, observation: &Observation) {
+        match observation {
+            Observation::Began(me) => self.begin(host, me),
+            Observation::Changed(member) => self.changed(host, member),
+            Observation::Forgotten(id) => {
                 let table = self.tables.get_mut(&host).expect("speaks, so it began");
                 table.members.remove(id);
                 table.learned.remove(id);
             }
-            Word::Accused(whom, by, _) => self.accused(host, *whom, *by),
-            Word::Refused(_) | Word::MassLoss(..) => {}
-            Word::Left => self.farewell(host),
+            Observation::Accused(whom, by, _) => self.accused(host, *whom, *by),
+            Observation::Refused(_) | Observation::MassLoss(..) => {}
+            Observation::Left => self.farewell(host),
         }
     }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use base::{Duration, Time};
 
-use super::node::{Call, EdgeDefect, Peer, Word};
+use super::node::{Call, EdgeDefect, Observation, Peer};
 use super::promises::{Broken, Promise, Watch, brief};
 use super::storm::{Storm, Trouble};
 use world::Trace;
@@ -110,8 +110,8 @@ impl Room {
             if step.what == Happened::Booted {
                 self.tell(now, host);
             }
-            for word in &step.words {
-                did |= self.restart(now, host, word);
+            for observation in &step.observed {
+                did |= self.restart(now, host, observation);
             }
         }
         while let Some((_, deed)) = self.deeds.pop_front_if(|(at, _)| *at <= now) {
@@ -121,10 +121,10 @@ impl Room {
         did
     }
 
-    fn restart(&mut self, now: Time, host: Host, word: &Word) -> bool {
-        let span = match word {
-            Word::Refused(_) => TRY_AGAIN,
-            Word::Left => self.away[host.index()],
+    fn restart(&mut self, now: Time, host: Host, observation: &Observation) -> bool {
+        let span = match observation {
+            Observation::Refused(_) => TRY_AGAIN,
+            Observation::Left => self.away[host.index()],
             _ => return false,
         };
         let stop = Fault::Crash(host, span, DiskAfter::Kept);
@@ -170,10 +170,10 @@ fn write(trace: &mut Trace, step: &Step<Peer>) {
             }
             what => format!("{host} {what:?}"),
         };
-        for word in &step.words {
-            line += &match word {
-                Word::Began(me) => format!("; begins as {}", brief(me)),
-                Word::Changed(member) => format!("; {}", brief(member)),
+        for observation in &step.observed {
+            line += &match observation {
+                Observation::Began(me) => format!("; begins as {}", brief(me)),
+                Observation::Changed(member) => format!("; {}", brief(member)),
                 other => format!("; {other:?}"),
             };
         }

@@ -10,7 +10,7 @@ use ::membership::{Config, Defect, Incarnation, Member, Membership, Meta, Standi
 use base::{Duration, NodeId, Rng, Time};
 use world::{Fault, Happened, Host, Link, Node, World};
 
-use crate::membership::{Call, Peer, Word};
+use crate::membership::{Call, Observation, Peer};
 
 /// How many nodes there are.
 const NODES: u32 = 3;
@@ -78,7 +78,7 @@ impl Recorder {
             self.note(
                 step.host.expect("only nodes take steps here"),
                 action,
-                &step.words,
+                &step.observed,
             );
         }
         self
@@ -113,12 +113,12 @@ impl Recorder {
     }
 
     fn call(&mut self, host: Host, action: &str, call: Call) {
-        let words = self.world.act(host, |peer, now| peer.call(now, call));
-        self.note(host, action, &words);
+        let observed = self.world.act(host, |peer, now| peer.call(now, call));
+        self.note(host, action, &observed);
     }
 
     /// Writes a step down, unless nothing can be seen of it. A node that has left ends.
-    fn note(&mut self, host: Host, action: &str, words: &[Word]) {
+    fn note(&mut self, host: Host, action: &str, observed: &[Observation]) {
         let Some(row) = self.world.node(host).and_then(Peer::core).map(row) else {
             return;
         };
@@ -128,7 +128,7 @@ impl Recorder {
                 .expect("a string takes everything");
         }
         self.rows.insert(host, row);
-        if words.contains(&Word::Left) {
+        if observed.contains(&Observation::Left) {
             self.crash(host);
         }
     }
@@ -177,7 +177,7 @@ mod tests {
     fn traces_show_suspicion_death_farewell_and_return() {
         for seed in 0..20 {
             let trace = membership(seed, Defect::None);
-            for word in [
+            for observation in [
                 "=suspect:",
                 "=dead:",
                 "=left:",
@@ -186,7 +186,10 @@ mod tests {
                 " Forget ",
                 " Describe ",
             ] {
-                assert!(trace.contains(word), "seed {seed} lacks {word}:\n{trace}");
+                assert!(
+                    trace.contains(observation),
+                    "seed {seed} lacks {observation}:\n{trace}"
+                );
             }
         }
     }

@@ -28,7 +28,7 @@ pub enum Call {
 
 /// What a store says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Word {
+pub enum Observation {
     /// What is held under this key has changed and is on disk.
     Changed(Vec<u8>),
     /// This write is on this disk and on another one.
@@ -177,7 +177,7 @@ fn host_at(address: SocketAddr) -> Host {
 
 impl<C: Core> Node for Replica<C> {
     type Call = Call;
-    type Word = Word;
+    type Observation = Observation;
 
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         if let Some(bytes) = self.opened(bytes) {
@@ -215,7 +215,7 @@ impl<C: Core> Node for Replica<C> {
         self.store.deadline()
     }
 
-    fn poll(&mut self) -> Option<Effect<Word>> {
+    fn poll(&mut self) -> Option<Effect<Observation>> {
         let Some(output) = self.store.poll() else {
             self.sends.0 = 0;
             return None;
@@ -229,9 +229,9 @@ impl<C: Core> Node for Replica<C> {
                 let write = |record: Record| (record.key, record.content);
                 Effect::Persist(flush.0, records.into_iter().map(write).collect())
             }
-            Output::Changed(key) => Effect::Say(Word::Changed(key)),
-            Output::Confirmed(version) => Effect::Say(Word::Confirmed(version)),
-            Output::Renamed(origin, why) => Effect::Say(Word::Renamed(origin, why)),
+            Output::Changed(key) => Effect::Report(Observation::Changed(key)),
+            Output::Confirmed(version) => Effect::Report(Observation::Confirmed(version)),
+            Output::Renamed(origin, why) => Effect::Report(Observation::Renamed(origin, why)),
         })
     }
 }

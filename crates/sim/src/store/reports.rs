@@ -2,13 +2,13 @@
 //!
 //! Every node knows all others from the start, links have the delays of a local network and lose
 //! 10 % of all datagrams, disks take up to 8 ms. A change is visible on a node when its store says
-//! [`Word::Changed`], which is after that node's own disk. All times are simulated.
+//! [`Observation::Changed`], which is after that node's own disk. All times are simulated.
 
 use std::collections::BTreeMap;
 
 use base::{Duration, Rng, Time};
 
-use super::node::{Call, Replica, Tuning, Word, id_of};
+use super::node::{Call, Observation, Replica, Tuning, id_of};
 use world::{Host, Link, Plan, World};
 
 /// How many of a thousand datagrams are lost.
@@ -94,8 +94,8 @@ pub fn visible(seed: u64, nodes: u32, push: bool, changes: u64) -> Visible {
     }
     let mut shown: BTreeMap<Vec<u8>, (u32, Time)> = BTreeMap::new();
     while let Some(step) = world.step() {
-        for word in step.words {
-            if let Word::Changed(key) = word {
+        for observation in step.observed {
+            if let Observation::Changed(key) = observation {
                 let (count, last) = shown.entry(key).or_default();
                 (*count, *last) = (*count + 1, step.at);
             }
@@ -172,7 +172,10 @@ pub fn flood(seed: u64, nodes: u32, changes: u64, is_spread: bool) -> Flood {
     let all = changes * u64::from(nodes);
     let mut shown = 0;
     while let Some(step) = world.step() {
-        let changed = step.words.iter().filter(|w| matches!(w, Word::Changed(_)));
+        let changed = step
+            .observed
+            .iter()
+            .filter(|w| matches!(w, Observation::Changed(_)));
         shown += changed.count() as u64;
         if shown >= all {
             return Flood {

@@ -8,7 +8,7 @@ use store::{Config, Store};
 use super::course::{Course, Kind};
 use super::detector::Detector;
 use super::model::{Breach, Model};
-use super::node::{self, Call, Replica, Tuning, Word, id_of, records};
+use super::node::{self, Call, Observation, Replica, Tuning, id_of, records};
 use super::promises::{Broken, Promise};
 use super::view::{Core, View};
 use world::Trace;
@@ -178,12 +178,12 @@ impl<'a, C: Core> Runner<'a, C> {
             let who = step
                 .host
                 .map_or("all".to_owned(), |h| format!("host {}", h.0));
-            let words = if step.words.is_empty() {
+            let observed = if step.observed.is_empty() {
                 String::new()
             } else {
-                format!(" -> {:?}", step.words)
+                format!(" -> {:?}", step.observed)
             };
-            format!("{who} {:?}{words}", step.what)
+            format!("{who} {:?}{observed}", step.what)
         });
     }
 
@@ -216,14 +216,14 @@ impl<'a, C: Core> Runner<'a, C> {
         self.model.looked(host, view)?;
         self.model.claimed(host, &node.store().claimed())?;
         bounded(node)?;
-        for word in step.words {
-            match word {
-                Word::Confirmed(dot) => {
+        for observation in step.observed {
+            match observation {
+                Observation::Confirmed(dot) => {
                     let is_alone = node.store().is_alone();
                     self.model.confirmed(host, dot, is_alone)?;
                 }
-                Word::Renamed(..) => self.report.renamed += 1,
-                Word::Changed(_) => {}
+                Observation::Renamed(..) => self.report.renamed += 1,
+                Observation::Changed(_) => {}
             }
         }
         Ok(())

@@ -23,7 +23,7 @@ fn is_news(packet: &Packet) -> bool {
 
 impl Node for Store {
     type Call = Input;
-    type Word = Output;
+    type Observation = Output;
 
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         self.call(now, Input::Received(NodeId(id_at(from)), way, bytes));
@@ -69,7 +69,7 @@ impl Node for Store {
                     .map(|record| (record.key, record.content));
                 Effect::Persist(flush.0, writes.collect())
             }
-            other => Effect::Say(other),
+            other => Effect::Report(other),
         })
     }
 }
@@ -178,7 +178,7 @@ impl Scene {
     pub(super) fn run(&mut self, span: Duration) {
         let end = self.world.now() + span;
         while let Some(step) = self.world.step_until(end) {
-            self.note(step.words);
+            self.note(step.observed);
         }
     }
 

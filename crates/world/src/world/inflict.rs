@@ -60,7 +60,7 @@ impl<N: Node> World<N> {
             at: self.now,
             host,
             what,
-            words: Vec::new(),
+            observed: Vec::new(),
         }
     }
 
@@ -127,7 +127,7 @@ impl<N: Node> World<N> {
             at: self.now,
             host: Some(host),
             what: Happened::Moved,
-            words: Vec::new(),
+            observed: Vec::new(),
         })
     }
 }

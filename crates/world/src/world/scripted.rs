@@ -74,7 +74,7 @@ impl<N: Node> World<N> {
 
     /// Calls into a node with its own time, and carries out what it wants done. Returns what it
     /// reported; nothing if it doesn't run.
-    pub fn act(&mut self, host: Host, call: impl FnOnce(&mut N, Time)) -> Vec<N::Word> {
+    pub fn act(&mut self, host: Host, call: impl FnOnce(&mut N, Time)) -> Vec<N::Observation> {
         let now = self.local_time(host);
         if let Some(node) = self.node_mut(host) {
             call(node, now);
@@ -83,12 +83,12 @@ impl<N: Node> World<N> {
     }
 
     /// Completes a host's writes at once, and those that its node makes when it hears of that.
-    pub fn sync(&mut self, host: Host) -> Vec<N::Word> {
-        let mut words = Vec::new();
+    pub fn sync(&mut self, host: Host) -> Vec<N::Observation> {
+        let mut observed = Vec::new();
         while let Some(last) = self.disk_mut(host).flush() {
-            words.extend(self.act(host, |node, now| node.persisted(now, last)));
+            observed.extend(self.act(host, |node, now| node.persisted(now, last)));
         }
-        words
+        observed
     }
 
     /// A running node, behind the world's back: nothing that it wants is done until its next step.

@@ -18,21 +18,21 @@ impl Greeter {
             peers: (0..hosts).map(|n| Host(n).address(0)).collect(),
             due: boot.now + Duration::from_secs(1),
             transaction: 0,
-            effects: vec![Effect::Say(format!("booted with {}", boot.disk.len()))],
+            effects: vec![Effect::Report(format!("booted with {}", boot.disk.len()))],
         }
     }
 }
 
 impl Node for Greeter {
     type Call = u8;
-    type Word = String;
+    type Observation = String;
 
     fn received(&mut self, _: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         self.transaction += 1;
         let heard = vec![(from.to_string().into_bytes(), Some(bytes))];
         self.effects.push(Effect::Persist(self.transaction, heard));
         self.effects
-            .push(Effect::Say(format!("{way:?} from {from}")));
+            .push(Effect::Report(format!("{way:?} from {from}")));
     }
 
     fn call(&mut self, _: Time, call: u8) {
@@ -45,7 +45,7 @@ impl Node for Greeter {
     fn persisted(&mut self, _: Time, transaction: u64) {
         assert!(transaction <= self.transaction);
         self.effects
-            .push(Effect::Say(format!("down {transaction}")));
+            .push(Effect::Report(format!("down {transaction}")));
     }
 
     fn moved(&mut self, _: Time, to: SocketAddr) {
@@ -81,7 +81,7 @@ fn course(plan: Plan) -> Vec<String> {
     while let Some(step) = world.step() {
         lines.push(format!(
             "{} {:?} {:?} {:?}",
-            step.at, step.host, step.what, step.words
+            step.at, step.host, step.what, step.observed
         ));
     }
     lines

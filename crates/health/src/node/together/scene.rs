@@ -17,7 +17,7 @@ pub(super) struct Process(Node);
 
 impl world::Node for Process {
     type Call = Reply;
-    type Word = Output;
+    type Observation = Output;
 
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         self.0.handle(now, Input::Received(from, way, bytes));
@@ -44,7 +44,7 @@ impl world::Node for Process {
             Output::Persist { batch, writes } => {
                 world::Effect::Persist(batch.0, writes.into_iter().map(Write::into_bytes).collect())
             }
-            other => world::Effect::Say(other),
+            other => world::Effect::Report(other),
         })
     }
 }
@@ -321,7 +321,7 @@ impl Scene {
         let end = Time(self.now().0 + ms * MS);
         while let Some(step) = self.world.step_until(end) {
             let at = step.host.expect("only nodes take steps here").index();
-            step.words
+            step.observed
                 .into_iter()
                 .for_each(|output| self.take(at, output));
             if let Happened::Called(reply) = step.what {

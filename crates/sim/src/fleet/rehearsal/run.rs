@@ -18,7 +18,7 @@ use super::{Bounds, Forecast, Rehearsal, Share};
 use crate::fleet::course::Course;
 use crate::fleet::judge::{Figures, Judge};
 use crate::fleet::ledger::Ledger;
-use crate::fleet::node::{Call, Process, SEAL, Setup, Word, name_of};
+use crate::fleet::node::{Call, Observation, Process, SEAL, Setup, name_of};
 use crate::fleet::promises::Promise;
 use crate::fleet::run::{RESTLESS, TRY_AGAIN};
 use crate::fleet::trouble::Trouble;
@@ -158,8 +158,8 @@ impl<'a> Stage<'a> {
             Happened::Crashed => self.crashed(now, host),
             _ => {}
         }
-        for word in step.words {
-            self.heard(now, host, word);
+        for observation in step.observed {
+            self.heard(now, host, observation);
         }
     }
 
@@ -183,9 +183,9 @@ impl<'a> Stage<'a> {
         self.checks.somebody_runs(now, runs);
     }
 
-    fn heard(&mut self, now: Time, host: Host, word: Word) {
-        match word {
-            Word::Probe {
+    fn heard(&mut self, now: Time, host: Host, observation: Observation) {
+        match observation {
+            Observation::Probe {
                 definition,
                 slot,
                 ticket,
@@ -212,14 +212,17 @@ impl<'a> Stage<'a> {
                     self.started(now, host, &definition);
                 }
             }
-            Word::Defined(definition) => {
+            Observation::Defined(definition) => {
                 let view = self.world.node(host).expect("it spoke").node().view();
                 self.judge.defined(now, host, &definition, view);
             }
-            Word::Event(event) => self.changed(now, host, &event),
-            Word::View => self.viewed(now, host),
-            Word::Answer(..) | Word::Notice(_) | Word::Alert(_) | Word::Left => {}
-            Word::Refused => {
+            Observation::Event(event) => self.changed(now, host, &event),
+            Observation::View => self.viewed(now, host),
+            Observation::Answer(..)
+            | Observation::Notice(_)
+            | Observation::Alert(_)
+            | Observation::Left => {}
+            Observation::Refused => {
                 self.judge.trouble.note(now);
                 let ends = Fault::Crash(host, TRY_AGAIN, DiskAfter::Kept);
                 self.world.fault_at(now, ends);

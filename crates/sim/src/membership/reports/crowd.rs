@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use ::membership::{Member, State};
 use base::{Duration, NodeId, Time};
 
-use super::super::node::{Call, Peer, Word};
+use super::super::node::{Call, Observation, Peer};
 use world::{Happened, Host, Link, Plan, Step, World};
 
 /// How long something took, many times.
@@ -107,8 +107,8 @@ impl Crowd {
         let mut turns = Vec::new();
         if let Some(host) = step.host {
             self.follow(&step, host);
-            for word in step.words {
-                turns.extend(self.hear(host, word));
+            for observation in step.observed {
+                turns.extend(self.hear(host, observation));
             }
         }
         Some((step.at, turns))
@@ -164,19 +164,22 @@ impl Crowd {
         }
     }
 
-    fn hear(&mut self, host: Host, word: Word) -> Option<Turn> {
-        let member = match word {
-            Word::Began(me) => {
+    fn hear(&mut self, host: Host, observation: Observation) -> Option<Turn> {
+        let member = match observation {
+            Observation::Began(me) => {
                 self.hosts.insert(me.id, host);
                 me
             }
-            Word::Changed(member) => member,
-            Word::Forgotten(id) => {
+            Observation::Changed(member) => member,
+            Observation::Forgotten(id) => {
                 let of = self.hosts[&id];
                 self.set(host, of, None);
                 return None;
             }
-            Word::Refused(_) | Word::Left | Word::Accused(..) | Word::MassLoss(..) => {
+            Observation::Refused(_)
+            | Observation::Left
+            | Observation::Accused(..)
+            | Observation::MassLoss(..) => {
                 return None;
             }
         };
