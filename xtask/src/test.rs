@@ -18,7 +18,7 @@ use crate::tools::{self, TOOLS};
 /// What needs neither another program nor a process of its own: unit tests, transcripts, and the
 /// simulator's promises.
 const QUICK: &str = "kind(lib) | kind(bin) | binary(transcripts) | \
-    (package(roundsman-sim) & (binary(seeds) | binary(fleet) | binary(membership) | binary(store_promises)))";
+    (package(roundsman-sim) & (binary(lone) | binary(fleet) | binary(membership) | binary(store_promises)))";
 /// How many seeds each promise is held against then.
 const QUICK_SEEDS: &str = "20";
 

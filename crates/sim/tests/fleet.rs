@@ -1,7 +1,7 @@
 //! Whole clustered nodes keep their promises on every seed; `ROUNDSMAN_SEEDS` raises their number.
 //!
 //! Each kind of course is run on the same number of seeds. That each promise bites is shown in
-//! `fleet_mutants.rs`.
+//! `fleet_defects.rs`.
 
 use sim::fleet::{Course, Kind, cut_down, provoked, run};
 

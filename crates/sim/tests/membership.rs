@@ -1,6 +1,6 @@
 //! Every promise of membership holds for every seed; `ROUNDSMAN_SEEDS` raises their number.
 //!
-//! That each promise bites is shown in `membership_mutants.rs`.
+//! That each promise bites is shown in `membership_defects.rs`.
 
 use std::ops::Range;
 

@@ -1,7 +1,7 @@
 //! The replicated store keeps its promises on every seed; `ROUNDSMAN_SEEDS` raises their number.
 //!
 //! Each kind of course is run on its share of the seeds. That each promise bites is shown in
-//! `store_mutants.rs`.
+//! `store_defects.rs`.
 
 use std::ops::Range;
 

@@ -1,6 +1,6 @@
 //! The promises can be kept, and each of them bites: shown on the plainest store there is.
 //!
-//! The faults of the store proper are in `store_mutants.rs`.
+//! The faults of the store proper are in `store_defects.rs`.
 
 use sim::store::plain::{
     CLAIMS_EARLY, COLLAPSES_ONE, CONFIRMS_ALONE, CUTS_VALUES, DELETES_WITHOUT_DOTS,

@@ -1,6 +1,6 @@
 //! Every promise holds for every seed; `ROUNDSMAN_SEEDS` raises their number for a campaign.
 //!
-//! That each promise bites is shown in `mutants.rs`.
+//! That each promise bites is shown in `lone_defects.rs`.
 
 use sim::lone::{Plan, run, shrink};
 
