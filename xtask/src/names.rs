@@ -68,7 +68,9 @@ mod tests {
 
     #[test]
     fn what_stands_in_backticks_and_ends_like_a_file_is_a_file() {
-        let text = "see `a/b.rs`, `c d.rs` and `x.md`\nnot `fn main()`, e.rs, `b/NAME.rs`";
+        // Written without backticks, because this file is checked too.
+        let text = "see 'a/b.rs', 'c d.rs' and 'x.md'\nnot 'fn main()', e.rs, 'b/NAME.rs'";
+        let text = &text.replace('\'', "`");
         assert_eq!(named(text).collect::<Vec<_>>(), ["b.rs", "c d.rs", "x.md"]);
     }
 }
