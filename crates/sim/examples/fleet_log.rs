@@ -1,7 +1,7 @@
 //! Writes the log of every node of one run of the fleet: the course of a kind and seed, with and
 //! without a rule that is broken on purpose.
 //!
-//! `cargo run --release -p roundsman-sim --example fleet_log -- KIND:SEED DIRECTORY [MUTATION]`;
+//! `cargo run --release -p roundsman-sim --example fleet_log -- KIND:SEED DIRECTORY [DEFECT]`;
 //! `cargo xtask timeline --course` calls it and merges what it wrote.
 #![expect(
     clippy::print_stdout,
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
 
 fn write_all(arguments: &[String]) -> Result<(), String> {
     let [course, directory, rest @ ..] = arguments else {
-        return Err("KIND:SEED DIRECTORY [MUTATION]".to_owned());
+        return Err("KIND:SEED DIRECTORY [DEFECT]".to_owned());
     };
     let course = drawn(course)?;
     let directory = Path::new(directory);

@@ -10,12 +10,12 @@ use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// So many nodes, each of which is told of host 0 (and that one of host 1) when it boots.
-struct Story {
+struct Scene {
     world: World<Peer>,
     observed: Vec<(Time, Host, Observation)>,
 }
 
-impl Story {
+impl Scene {
     fn new(seed: u64, hosts: u32, link: Link) -> Self {
         let mut plan = Plan::calm(seed, hosts, MINUTE * 60);
         plan.link = link;
@@ -94,33 +94,33 @@ fn only(state: State) -> BTreeSet<Option<State>> {
 #[test]
 fn who_says_farewell_is_left_everywhere_and_dead_nowhere() {
     for seed in 0..30 {
-        let mut story = Story::new(seed, 5, Link::lossy(100));
-        story.until(10);
-        let gone = story.id(3);
-        story.call(3, Call::Leave).until(12);
-        assert_eq!(story.states(gone), only(State::Left), "seed {seed}");
+        let mut scene = Scene::new(seed, 5, Link::lossy(100));
+        scene.until(10);
+        let gone = scene.id(3);
+        scene.call(3, Call::Leave).until(12);
+        assert_eq!(scene.states(gone), only(State::Left), "seed {seed}");
         let dead = |observation: &Observation| matches!(observation, Observation::Changed(m) if m.state == State::Dead);
-        assert_eq!(story.said(dead), 0, "seed {seed}");
-        story.until(30);
-        assert_eq!(story.states(gone), only(State::Alive), "seed {seed}: back");
+        assert_eq!(scene.said(dead), 0, "seed {seed}");
+        scene.until(30);
+        assert_eq!(scene.states(gone), only(State::Alive), "seed {seed}: back");
     }
 }
 
 #[test]
 fn a_new_description_and_a_new_address_reach_everybody() {
     for seed in 0..30 {
-        let mut story = Story::new(seed, 5, Link::lossy(100));
-        story.until(10);
-        let id = story.id(2);
+        let mut scene = Scene::new(seed, 5, Link::lossy(100));
+        scene.until(10);
+        let id = scene.id(2);
         let meta = Meta {
             weight: 7,
-            ..story.seen(2, id).expect("itself").meta
+            ..scene.seen(2, id).expect("itself").meta
         };
         let call = Call::Describe(meta.clone());
-        story.call(2, call).fault(Fault::Move(Host(2))).until(13);
-        let there = story.world.address(Host(2));
+        scene.call(2, call).fault(Fault::Move(Host(2))).until(13);
+        let there = scene.world.address(Host(2));
         for at in 0..5 {
-            let member = story.seen(at, id).expect("known");
+            let member = scene.seen(at, id).expect("known");
             assert_eq!(
                 (&member.meta, member.address),
                 (&meta, there),
@@ -144,32 +144,32 @@ fn the_newcomer_of_two_that_bear_one_name_is_refused() {
         }
         world.boot_at(Time(10_000_000), Host(3));
         let observed = Vec::new();
-        let mut story = Story { world, observed };
-        story.until(30);
-        let refused: BTreeSet<Host> = story
+        let mut scene = Scene { world, observed };
+        scene.until(30);
+        let refused: BTreeSet<Host> = scene
             .observed
             .iter()
             .filter(|(.., observation)| matches!(observation, Observation::Refused(_)))
             .map(|(_, host, _)| *host)
             .collect();
         assert_eq!(refused, BTreeSet::from([Host(3)]), "seed {seed}");
-        let holder = story.id(1);
-        assert_eq!(story.states(holder), only(State::Alive), "seed {seed}");
+        let holder = scene.id(1);
+        assert_eq!(scene.states(holder), only(State::Alive), "seed {seed}");
     }
 }
 
 #[test]
 fn a_node_that_lost_its_disk_takes_its_old_name_once_the_old_one_is_dead() {
     for seed in 0..30 {
-        let mut story = Story::new(seed, 5, Link::lan());
-        story.until(10);
-        let old = story.id(4);
+        let mut scene = Scene::new(seed, 5, Link::lan());
+        scene.until(10);
+        let old = scene.id(4);
         let wiped = Fault::Crash(Host(4), Duration::from_secs(1), DiskAfter::Wiped);
-        story.fault(wiped).until(40);
-        let new = story.id(4);
+        scene.fault(wiped).until(40);
+        let new = scene.id(4);
         assert_ne!(old, new, "seed {seed}");
-        assert_eq!(story.states(new), only(State::Alive), "seed {seed}");
-        let still = story.states(old);
+        assert_eq!(scene.states(new), only(State::Alive), "seed {seed}");
+        let still = scene.states(old);
         let living = still.contains(&Some(State::Alive)) || still.contains(&Some(State::Suspect));
         assert!(!living, "seed {seed}: {still:?}");
     }
@@ -178,43 +178,43 @@ fn a_node_that_lost_its_disk_takes_its_old_name_once_the_old_one_is_dead() {
 #[test]
 fn a_forgotten_member_stays_forgotten() {
     for seed in 0..30 {
-        let mut story = Story::new(seed, 5, Link::lossy(100));
-        story.until(10);
-        let gone = story.id(4);
+        let mut scene = Scene::new(seed, 5, Link::lossy(100));
+        scene.until(10);
+        let gone = scene.id(4);
         let for_good = Fault::Crash(Host(4), MINUTE * 600, DiskAfter::Kept);
-        story.fault(for_good).until(40);
-        assert_eq!(story.states(gone), only(State::Dead), "seed {seed}");
-        story.call(1, Call::Forget(gone)).until(60);
-        assert_eq!(story.states(gone), BTreeSet::from([None]), "seed {seed}");
+        scene.fault(for_good).until(40);
+        assert_eq!(scene.states(gone), only(State::Dead), "seed {seed}");
+        scene.call(1, Call::Forget(gone)).until(60);
+        assert_eq!(scene.states(gone), BTreeSet::from([None]), "seed {seed}");
     }
 }
 
 #[test]
 fn a_dead_member_is_remembered_for_a_day_and_no_longer() {
-    let mut story = Story::new(1, 3, Link::lan());
+    let mut scene = Scene::new(1, 3, Link::lan());
     let mut plan = Plan::calm(1, 3, MINUTE * 60 * 26);
     plan.link = Link::lan();
-    story.world = World::new(plan, |boot| Peer::new(&boot, None));
-    story.until(10);
-    let gone = story.id(2);
+    scene.world = World::new(plan, |boot| Peer::new(&boot, None));
+    scene.until(10);
+    let gone = scene.id(2);
     let for_good = Fault::Crash(Host(2), MINUTE * 60 * 100, DiskAfter::Kept);
-    story.fault(for_good).until(23 * 3_600);
-    assert_eq!(story.states(gone), only(State::Dead));
-    story.until(25 * 3_600);
-    assert_eq!(story.states(gone), BTreeSet::from([None]));
+    scene.fault(for_good).until(23 * 3_600);
+    assert_eq!(scene.states(gone), only(State::Dead));
+    scene.until(25 * 3_600);
+    assert_eq!(scene.states(gone), BTreeSet::from([None]));
 }
 
 #[test]
 fn all_restart_at_once_and_find_each_other() {
     for seed in 0..30 {
-        let mut story = Story::new(seed, 12, Link::lan());
-        story.until(10);
-        story
+        let mut scene = Scene::new(seed, 12, Link::lan());
+        scene.until(10);
+        scene
             .fault(Fault::CrashAll(Duration::from_secs(5)))
             .until(25);
         for host in 0..12 {
-            let id = story.id(host);
-            assert_eq!(story.states(id), only(State::Alive), "seed {seed}");
+            let id = scene.id(host);
+            assert_eq!(scene.states(id), only(State::Alive), "seed {seed}");
         }
     }
 }

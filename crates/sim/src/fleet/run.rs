@@ -10,10 +10,10 @@ use health::{Definition, Finding, Notice};
 use super::course::Course;
 use super::judge::{Breach, Figures, Judge};
 use super::ledger::Ledger;
+use super::logs::{Line, Logs};
 use super::node::{Call, Observation, Process, Setup};
 use super::promises::{Broken, Promise};
 use super::readers::Readers;
-use super::story::{Line, Story};
 use super::trouble::Trouble;
 use world::Trace;
 use world::{DiskAfter, Fault, Happened, Host, Step, World};
@@ -53,7 +53,7 @@ pub fn run(course: &Course, keep: usize) -> Report {
 #[must_use]
 pub fn tell(course: &Course) -> (Report, Vec<Line>) {
     let mut runner = Runner::new(course, 0);
-    runner.story = Story::kept();
+    runner.logs = Logs::kept();
     runner.end()
 }
 
@@ -104,7 +104,7 @@ struct Runner<'a> {
     world: World<Process>,
     judge: Judge<'a>,
     readers: Readers,
-    story: Story,
+    logs: Logs,
     /// Each host's config file.
     files: Rc<RefCell<Vec<Vec<Arc<Definition>>>>>,
     trace: Trace,
@@ -160,7 +160,7 @@ impl<'a> Runner<'a> {
                 wiped: wiped.collect(),
             },
             readers: Readers::new(&course.reads),
-            story: Story::default(),
+            logs: Logs::default(),
             files,
             trace: Trace::new(keep),
             rng: Rng::new(course.plan.seed ^ 0x5e12),
@@ -176,9 +176,9 @@ impl<'a> Runner<'a> {
     fn end(mut self) -> (Report, Vec<Line>) {
         let broken = self.finish().err();
         if let Some(broken) = &broken {
-            self.story.broken(broken);
+            self.logs.broken(broken);
         }
-        let lines = std::mem::take(&mut self.story).into_lines();
+        let lines = std::mem::take(&mut self.logs).into_lines();
         (self.ended(broken), lines)
     }
 
@@ -204,7 +204,7 @@ impl<'a> Runner<'a> {
             let read = self.readers.look(&self.world, host, &self.judge.ledger);
             for (host, put, message) in self.readers.ended() {
                 let fields = vec![("put", put.to_string())];
-                self.story
+                self.logs
                     .add(self.last, Some(host), "INFO", message, fields);
             }
             if let Err((host, breach)) = read {
@@ -291,7 +291,7 @@ impl<'a> Runner<'a> {
 
     /// What the step means for the logs.
     fn tell(&mut self, step: &Step<Process>) {
-        if !self.story.is_kept() {
+        if !self.logs.is_kept() {
             return;
         }
         let probed = match (&step.what, step.host) {
@@ -307,10 +307,10 @@ impl<'a> Runner<'a> {
             }
             _ => None,
         };
-        self.story.happened(step.at, step.host, &step.what, probed);
+        self.logs.happened(step.at, step.host, &step.what, probed);
         for observation in &step.observed {
             let host = step.host.expect("only a host speaks");
-            self.story.said(step.at, host, observation);
+            self.logs.said(step.at, host, observation);
         }
     }
 

@@ -177,7 +177,7 @@ mod tests {
     fn traces_show_suspicion_death_farewell_and_return() {
         for seed in 0..20 {
             let trace = membership(seed, Defect::None);
-            for observation in [
+            for word in [
                 "=suspect:",
                 "=dead:",
                 "=left:",
@@ -186,10 +186,7 @@ mod tests {
                 " Forget ",
                 " Describe ",
             ] {
-                assert!(
-                    trace.contains(observation),
-                    "seed {seed} lacks {observation}:\n{trace}"
-                );
+                assert!(trace.contains(word), "seed {seed} lacks {word}:\n{trace}");
             }
         }
     }

@@ -155,9 +155,9 @@ impl Recorder {
     fn row(&self, host: Host, life: u64, store: &::store::Store) -> String {
         let view = store.view();
         let mut row = String::new();
-        let mut field = |name: &str, observed: Vec<String>| {
-            if !observed.is_empty() {
-                write!(row, " {name} {}", observed.join(" ")).expect("a string takes everything");
+        let mut field = |name: &str, words: Vec<String>| {
+            if !words.is_empty() {
+                write!(row, " {name} {}", words.join(" ")).expect("a string takes everything");
             }
         };
         let numbered = |(origin, seq): (&Origin, &u64)| format!("{}:{seq}", self.origin(*origin));
@@ -208,7 +208,7 @@ mod tests {
     fn traces_show_siblings_deletes_floors_closings_and_two_kinds_of_crashes() {
         for seed in 0..10 {
             let trace = store(seed, None);
-            for observation in [
+            for word in [
                 " Crash ",
                 " Rollback ",
                 " Put asks ",
@@ -217,10 +217,7 @@ mod tests {
                 " closed ",
                 ".1#1",
             ] {
-                assert!(
-                    trace.contains(observation),
-                    "seed {seed} lacks {observation}:\n{trace}"
-                );
+                assert!(trace.contains(word), "seed {seed} lacks {word}:\n{trace}");
             }
             let siblings = |line: &str| line.matches(" k=").count() > 1;
             assert!(trace.lines().any(siblings), "seed {seed}:\n{trace}");

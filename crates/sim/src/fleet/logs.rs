@@ -83,9 +83,9 @@ impl Line {
 
 /// All lines of a run; nothing is kept unless somebody listens.
 #[derive(Debug, Default)]
-pub(super) struct Story(Option<Vec<Line>>);
+pub(super) struct Logs(Option<Vec<Line>>);
 
-impl Story {
+impl Logs {
     pub(super) const fn kept() -> Self {
         Self(Some(Vec::new()))
     }
