@@ -1,4 +1,4 @@
-//! The three checkers that are measured, and the configs that make them do the same.
+//! The checkers that are measured, and the configs that make them do the same.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -17,6 +17,8 @@ pub enum Checker {
     Haproxy,
     /// The binary beside this one
     Roundsman,
+    /// Another build of it, which `ROUNDSMAN_BEFORE` names
+    Before,
     /// A bare loop: connect, GET, read, reset
     Floor,
     /// Three roundsman nodes that share the targets, all on the one core
@@ -71,6 +73,7 @@ impl Checker {
         match self {
             Self::Haproxy => "haproxy",
             Self::Roundsman => "roundsman",
+            Self::Before => "before",
             Self::Floor => "bare loop",
             Self::Three => "three nodes",
         }
@@ -93,6 +96,11 @@ impl Checker {
                 one(haproxy(), &["-db".to_owned(), "-f".to_owned(), config])
             }
             Self::Roundsman => one(beside("roundsman")?, &roundsman(job, folder, "bench")?),
+            Self::Before => {
+                let program = std::env::var_os("ROUNDSMAN_BEFORE")
+                    .context("set ROUNDSMAN_BEFORE to the path of the build to compare with")?;
+                one(program.into(), &roundsman(job, folder, "bench")?)
+            }
             Self::Floor => one(
                 beside("floor")?,
                 &[

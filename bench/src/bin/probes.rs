@@ -580,6 +580,10 @@ fn goals(all: &[(Checker, Window)], job: &Job) {
             1.0,
         );
     }
+    if let Some(before) = middle(all, Checker::Before) {
+        let ratio = ours.cpu_ms_per_1000 / before.cpu_ms_per_1000;
+        goal("CPU / the other build's", ratio, 1.05);
+    }
     if let Some(three) = middle(all, Checker::Three) {
         let ratio = three.cpu_ms_per_1000 / ours.cpu_ms_per_1000;
         goal("CPU of three / of one", ratio, 1.10);
