@@ -55,8 +55,8 @@ fn kinds(of: &str, name: &str, keep: usize) -> Vec<(String, Run)> {
 }
 
 fn main() {
-    let observed: Vec<String> = std::env::args().skip(1).collect();
-    let [of, kind, from, until, rest @ ..] = observed.as_slice() else {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    let [of, kind, from, until, rest @ ..] = words.as_slice() else {
         println!("courses store|fleet|groups any|KIND FROM UNTIL [sum]");
         return;
     };

@@ -217,3 +217,38 @@ fn a_disk_that_is_kept_comes_back_and_a_wiped_one_does_not() {
         );
     }
 }
+
+#[test]
+fn a_reply_is_lost_with_the_process_that_asked_and_a_call_is_not() {
+    let mut world = world(Plan::calm(1, 1, Duration::from_secs(1)));
+    world.step().expect("it boots");
+    world.reply_at(Time(10), Host(0), 1);
+    world.reply_at(Time(500), Host(0), 2);
+    world.call_at(Time(500), Host(0), 3);
+    world.fault_at(
+        Time(100),
+        Fault::Crash(Host(0), Duration::ZERO, DiskAfter::Kept),
+    );
+    let calls = std::iter::from_fn(|| world.step()).filter_map(|step| match step.what {
+        Happened::Called(call) => Some(call),
+        _ => None,
+    });
+    assert_eq!(calls.collect::<Vec<_>>(), [1, 3]);
+}
+
+#[test]
+fn what_a_script_intercepts_does_not_arrive_and_what_it_skips_comes_late() {
+    let mut world = world(Plan::calm(1, 2, Duration::from_secs(9)));
+    while world.step_until(Time(100)).is_some() {}
+    assert_eq!(world.now(), Time(100));
+    world.act(Host(0), |node, now| node.call(now, 7));
+    let taken: Vec<_> = world
+        .intercept()
+        .into_iter()
+        .map(|p| (p.to, p.bytes))
+        .collect();
+    assert_eq!(taken, [(Host(1).address(0), vec![7])]);
+    world.skip(Duration::from_secs(5));
+    let next = world.step().expect("a tick is overdue");
+    assert_eq!((next.at, next.what), (Time(5_000_100), Happened::Ticked));
+}
