@@ -8,6 +8,12 @@ use maelstrom::{
     Bars, Check, Figures, Lab, Latency, Plan, Shape, Tuning, Workload, check, figures, world,
 };
 
+fn seeds(default: u64) -> u64 {
+    std::env::var("ROUNDSMAN_SEEDS").map_or(default, |text| {
+        text.parse().expect("ROUNDSMAN_SEEDS is a number")
+    })
+}
+
 fn run(plan: &Plan, tuning: Tuning) -> (Figures, Vec<Check>) {
     let lab = Lab::new(plan.clone()).expect("a good plan");
     let nodes = world::nodes(&lab, tuning);
@@ -32,7 +38,7 @@ fn slow(mean_ms: u64, shape: Shape) -> Latency {
 #[test]
 fn all_labs_pass_under_latency_and_partitions() {
     let mut cuts = 0;
-    for seed in world::seeds(10) {
+    for seed in 0..seeds(10) {
         for workload in Workload::ALL {
             for tuning in [Tuning::Lean, Tuning::Quick] {
                 let plan = Plan {
@@ -58,7 +64,7 @@ fn all_labs_pass_under_latency_and_partitions() {
 /// Exponential delays let messages overtake each other by seconds, also those of a stream.
 #[test]
 fn sets_and_counters_pass_when_messages_overtake_each_other_and_one_in_ten_is_lost() {
-    for seed in world::seeds(10) {
+    for seed in 0..seeds(10) {
         for workload in [Workload::Broadcast, Workload::GSet, Workload::PnCounter] {
             for shape in [Shape::Uniform, Shape::Exponential] {
                 let plan = Plan {
@@ -85,7 +91,7 @@ fn sets_and_counters_pass_when_messages_overtake_each_other_and_one_in_ten_is_lo
 fn a_cut_that_lasts_is_forgotten_ten_seconds_after_its_end() {
     let mut cuts = 0;
     // At least four seeds: in three there may be no cut.
-    for seed in 0..world::seeds(10).count().max(4) as u64 {
+    for seed in 0..seeds(10).max(4) {
         for workload in [Workload::GSet, Workload::GCounter] {
             let plan = Plan {
                 nodes: 9,
@@ -119,7 +125,7 @@ fn large(seed: u64) -> Plan {
 }
 
 fn keeps(tuning: Tuning, bars: Bars) {
-    for seed in world::seeds(2) {
+    for seed in 0..seeds(2) {
         let (figures, mut checks) = run(&large(seed), tuning);
         checks.extend(bars.checks(&figures));
         let failed = failed(&checks);
@@ -155,7 +161,7 @@ fn broadcast_to_25_quick_takes_less_than_30_messages_and_600_ms() {
 
 #[test]
 fn broadcast_to_25_passes_under_partitions_in_both_tunings() {
-    for seed in world::seeds(2) {
+    for seed in 0..seeds(2) {
         for tuning in [Tuning::Lean, Tuning::Quick] {
             let plan = Plan {
                 partition_every: Some(Duration::from_secs(5)),
