@@ -1,10 +1,9 @@
-//! One whole node: the only place where the parts meet.
+//! One whole node: the only place where scheduling, verdicts, the cluster and the view meet.
 //!
-//! Drive it with [`Node::handle`] and [`Node::poll`]; start reading at [`Node::handle`], where
-//! each input is one line. A node alone is a cluster of one: it goes the same ways, and finds nobody to
-//! ask. Targets live in dense arrays indexed by slot; the work per outcome and per beat does not grow
-//! with their number.
-//! Does not know sockets, disks, YAML or HTTP.
+//! Drive it with [`Node::handle`] and [`Node::poll`]; start reading at [`Node::handle`], where each
+//! input is one line. A lone node is a cluster of one and runs the same code. Targets live in dense
+//! arrays indexed by slot, so the work per outcome and per beat (a target's due time) does not grow
+//! with their number. Does not know sockets, disks, YAML or HTTP.
 
 mod active_checks;
 mod alerting;
@@ -69,7 +68,7 @@ use readers::Readers;
 use streaks::Streaks;
 use yielding::Yielding;
 
-/// What a node must be told once.
+/// Settings that are fixed for the lifetime of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// The most checks under way at once. At least 1; the agent derives it from the limit on
@@ -81,11 +80,11 @@ pub struct Config {
     pub fresh_origin: Origin,
     /// How often readers may see a new view while nobody waits for one. Default 50 ms.
     pub view_every: Duration,
-    /// The node's place among others. Default: it is alone.
+    /// Name, address and peers. Default: a lone node.
     pub cluster: ClusterConfig,
     /// How silences match regular expressions. Default: not at all.
     pub patterns: Patterns,
-    /// A rule that is broken on purpose, for tests of tests.
+    /// A planted defect, to prove that the tests catch it.
     #[doc(hidden)]
     pub defect: Option<Defect>,
 }
@@ -110,7 +109,7 @@ pub enum ConfigError {
     /// No check could ever start.
     #[error("in_flight_max is 0; give the process more file descriptors")]
     NoRoom,
-    /// The node's place among others can't be.
+    /// The cluster settings are invalid.
     #[error("{0}")]
     Cluster(#[from] ClusterError),
 }
@@ -124,7 +123,7 @@ pub struct Tally {
     pub skipped: u64,
     /// Checks under way.
     pub in_flight: u32,
-    /// Checks that are due and wait for room.
+    /// Checks that are due but held back by the rate or concurrency limit.
     pub waiting: usize,
     /// Outcomes of checks whose target is gone or was defined anew meanwhile.
     pub dropped: u64,
@@ -134,7 +133,7 @@ pub struct Tally {
     pub opinions: u64,
 }
 
-/// Room for outputs that is kept when none is left.
+/// Capacity that the output queue keeps once it is drained.
 const OUTPUTS_KEPT: usize = 64;
 
 /// One node.
@@ -146,7 +145,7 @@ pub struct Node {
     version: Version,
     written: Version,
 
-    // What is checked, and how it stands.
+    // Targets and their statuses.
     catalogue: Catalogue,
     rows: Rows,
     counts: Counts,
@@ -158,54 +157,55 @@ pub struct Node {
     pace: Pace,
     uplink: Uplink,
     hot: ActiveChecks,
-    /// Slots whose counters changed since they were last told of.
+    /// Slots whose counters have changed since the last `flush_counters`.
     soft: Vec<Slot>,
     soft_at: Time,
-    /// What left and joined the beat with the input in hand, each with its place among both.
+    /// Removals from and additions to the schedule during the current input, numbered in one
+    /// sequence. `retime` applies them as a batch.
     off_beat: Vec<(Beat, usize)>,
     on_beat: Vec<(Beat, usize)>,
-    /// Beats that former owners missed, of targets that joined with the input in hand.
+    /// Beats that previous owners missed, for targets taken over during the current input.
     missed: Vec<(NodeTime, Slot)>,
     /// When the node clock last jumped.
     jumped: Time,
-    /// Targets that are down and fail in another way now, and how many checks in a row did.
+    /// Down targets that now fail for a different reason, with the count of such checks in a row.
     otherwise: BTreeMap<Slot, (Reason, u16)>,
 
-    // The others, even if there are none.
+    // Cluster state; a lone node has it too.
     cluster: Cluster,
     verdicts: Verdicts,
     streaks: Streaks,
-    /// Targets that were this node's, until when they are checked.
+    /// Targets that have a new owner but are still checked here until a deadline.
     handing_over: HandingOver,
     yielding: Yielding,
     /// Members under suspicion.
     suspects: BTreeSet<Arc<str>>,
-    /// Opinions that were asked for, and those under way.
+    /// Probes that other owners have requested, queued or running.
     confirmation_probes: ConfirmationProbes,
-    /// Whether it sees anything at all.
+    /// Whether this node is cut off from its targets.
     isolation: Isolation,
     /// This node's config file among those of the others.
     own_file: OwnFile,
     revisions: Revisions,
-    /// What this node has told the others of its lives.
+    /// The store origins that this node has published as its own.
     origins: Origins,
-    /// Questions for the accounts of other owners.
+    /// Pending requests to other owners for a target's recent outcomes.
     inquiries: Inquiries,
     alerting: Box<Alerting>,
     flushes: Flushes,
     readers: Readers,
-    /// What people have not been told yet.
+    /// Rate limiting and batching of notices.
     untold: Untold,
-    /// Since when this node hands over, and until when at most.
+    /// Start and deadline of a graceful leave.
     leaving: Option<(Time, Time)>,
-    /// When slow things are looked at next, and when this node last had a turn.
+    /// When the once-a-second housekeeping runs next.
     beat_at: Time,
     last_turn: Time,
 
-    /// The disk was read: before, this node does nothing.
+    /// [`Input::Restored`] has arrived. Until then the node is idle.
     is_restored: bool,
-    /// From the records of the disk until the config file is loaded: which definition wins a
-    /// name is not known yet.
+    /// True between the restore and the first load of the config file, which may still shadow API
+    /// definitions.
     is_booting: bool,
     is_stopping: bool,
     tally: Tally,
@@ -282,7 +282,7 @@ impl Node {
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
         match input {
-            // Whoever asks now is told nothing: it would not be on disk before the end.
+            // Requests get no answer during shutdown: their writes would not reach the disk.
             Input::Load(..)
             | Input::Put(..)
             | Input::Delete(..)
@@ -321,6 +321,7 @@ impl Node {
             return;
         }
         self.turn();
+        // `turn` may have changed ownership, so update the schedule before starting checks.
         self.retime();
         self.catch_up();
         if !self.is_stopping {
@@ -333,6 +334,7 @@ impl Node {
         if self.outputs.is_empty() && self.is_restored {
             self.flush_counters();
             self.seal();
+            // Views are rate-limited, except when an answer waits for one.
             if self.staging.is_ready() && (self.now >= self.view_at || self.staging.is_awaited()) {
                 self.staging.show(&self.rows, &mut self.outputs);
                 self.view_at = self.now + self.config.view_every;
@@ -340,7 +342,7 @@ impl Node {
         }
         let first = self.outputs.pop_front();
         if first.is_none() && self.outputs.capacity() > OUTPUTS_KEPT {
-            // A load of many targets is over: its room is given back.
+            // Release the memory that a bulk load left in the queue.
             self.outputs.shrink_to(OUTPUTS_KEPT);
         }
         first
@@ -353,7 +355,7 @@ impl Node {
             return None;
         }
         let mut first = None;
-        // By hand: it is asked for after every input.
+        // No iterator chain: this runs after every input.
         let mut or = |due: Option<Time>| {
             if let Some(due) = due {
                 first = Some(first.map_or(due, |first: Time| first.min(due)));
@@ -399,8 +401,7 @@ impl Node {
         self.cluster.dropped()
     }
 
-    /// Targets whose status stands more than once, by owners that did not know of each other, until
-    /// one of them makes it one.
+    /// Targets with concurrent status writes that their owner has not yet collapsed into one.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
         let key = |row: &Row| crate::cluster::status_key(row.name());
@@ -410,7 +411,7 @@ impl Node {
         split.map(Row::title).collect()
     }
 
-    /// A target's verdict in the making; `None` if the slot is empty.
+    /// A target's counters and next due time; `None` if the slot is empty.
     #[must_use]
     pub fn explain(&self, slot: Slot) -> Option<Explanation> {
         let row = self.rows.get(slot)?;
@@ -434,7 +435,7 @@ impl Node {
         })
     }
 
-    /// Starts nothing more, and writes at once what could have waited.
+    /// Stops starting checks and flushes dirty counters without the usual delay.
     fn stop(&mut self) {
         self.is_stopping = true;
         self.soft_at = self.now;

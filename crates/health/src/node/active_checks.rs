@@ -1,8 +1,8 @@
-//! What every outcome touches, kept only for the targets that are checked here.
+//! Counters and timers of the targets that this node checks.
 //!
-//! Most nodes show most targets and check a few: a target that is not checked here costs one place
-//! in a list. Reading it yields nothing, and what is written to it is lost: whoever begins to check
-//! it warms it first. Does not know why a target is checked.
+//! A node shows all targets but checks only some, so an unchecked target costs one index entry.
+//! Reading such a slot yields the default and writes to it are discarded: call
+//! [`ActiveChecks::warm`] first. Does not know why a target is checked.
 
 use std::ops::{Index, IndexMut};
 
@@ -30,13 +30,13 @@ pub(super) struct Hot {
     /// The last beat came while its check was under way.
     pub(super) owed: bool,
     pub(super) soft: bool,
-    /// The last check that says anything found it silent.
+    /// The last conclusive check got no response at all.
     pub(super) is_silent: bool,
-    /// Checks in a row that were held because nothing answered.
+    /// Consecutive failures that were not counted because the uplink seemed to be down.
     pub(super) held: u8,
     /// Why it is checked here.
     pub(super) role: Role,
-    /// When it was last at rest, for the owner's promise.
+    /// The watermark round in which the target last had no verdict pending.
     pub(super) stamp: Stamp,
 }
 
@@ -54,23 +54,24 @@ pub(super) enum Role {
     ActiveStandby,
 }
 
-/// Hot parts by slot.
+/// A sparse map from slot to [`Hot`].
 #[derive(Debug, Default)]
 pub(super) struct ActiveChecks {
-    /// By slot: one more than the place, or 0.
+    /// By slot: the index into `hots` plus one, or 0 if the target is not checked.
     places: Vec<u32>,
     hots: Vec<Hot>,
     slots: Vec<Slot>,
     free: Vec<u32>,
-    /// What is read of a target that is not checked, and where what is written to it goes.
+    /// For unchecked slots, reads return `nothing` and writes go to `lost`.
     nothing: Hot,
     lost: Hot,
-    /// The last ticket of all targets that are not checked any more: none is given twice.
+    /// Higher than the ticket of any removed entry, so that a late outcome cannot match a reused
+    /// slot.
     last: u32,
 }
 
 impl ActiveChecks {
-    /// A target is checked from now on; its tickets follow all that were given in its slot.
+    /// Adds or replaces the entry of a target that is checked from now on.
     pub(super) fn warm(&mut self, slot: Slot, hot: Hot) {
         make_room(&mut self.places, slot);
         if self.places.len() <= slot.index() {
@@ -106,7 +107,7 @@ impl ActiveChecks {
         }
     }
 
-    /// All that are checked, in no order that means anything.
+    /// All checked targets, in arbitrary order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &Hot)> {
         let all = self.slots.iter().copied().zip(&self.hots);
         all.filter(|(_, hot)| hot.is_live)

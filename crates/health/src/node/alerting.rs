@@ -1,8 +1,6 @@
-//! The node's part in alerts: what their core hears of targets, members and the store, and what it
-//! writes.
+//! Connects the alerts state machine (`alerts.rs`) to targets, members and the store.
 //!
-//! Where no sink is configured nothing is watched. What the core decides is in `alerts.rs`; a message
-//! is the shell's to send.
+//! Targets are watched only if a sink is configured. The agent sends the messages.
 
 mod nodes;
 
@@ -18,16 +16,16 @@ use crate::defect::Defect;
 use crate::input::{self, Answer, Output, Request, Write};
 use crate::status::State;
 
-/// Who had no turn for so long stood still.
+/// A gap this long between two inputs means that the process was stalled.
 const STOOD_STILL: Duration = Duration::from_millis(2_500);
-/// What an owner said of failures in the making counts for so long.
+/// How long another owner's report of a failure streak is considered current.
 const STREAK_COUNTS: Duration = Duration::from_secs(5);
 
 /// What the node keeps for alerts.
 #[derive(Debug)]
 pub(super) struct Alerting {
     core: Alerts,
-    /// Whether anybody is to be told anything.
+    /// Whether any sink is configured.
     is_watching: bool,
     /// Targets whose rows have changed, and those that are gone.
     touched: Vec<Slot>,
@@ -35,15 +33,17 @@ pub(super) struct Alerting {
     warnings: BTreeMap<Arc<str>, Arc<[Warning]>>,
     /// When each target's last heartbeat came, and whether it was well.
     pub(super) heartbeats: BTreeMap<Arc<str>, (Wall, bool)>,
-    /// The last own write under each key until it is on disk: what the store says until then is older.
+    /// This node's latest write per key, until it is on disk. Until then the store returns an older
+    /// value.
     ahead: BTreeMap<Vec<u8>, Version>,
     /// Writes that are not yet on a second disk.
     unsafe_yet: BTreeMap<Version, u64>,
     /// Members in trouble, since when.
     lost: BTreeMap<Arc<str>, Wall>,
-    /// From then on this process knows who else is here; before, it ends nobody's trouble.
+    /// The end of the grace period after boot. Until then membership may be incomplete, so node
+    /// alerts raised by others are not resolved.
     settled_at: Time,
-    /// Members that reach no target, as they say.
+    /// Members that report being isolated.
     isolated: BTreeSet<Arc<str>>,
     /// Which sinks each node knows, as it says.
     able: BTreeMap<Arc<str>, Able>,
@@ -105,6 +105,7 @@ impl Node {
         let was_watching = self.alerting.is_watching;
         self.alerting.is_watching = self.alerting.core.has_sinks();
         if self.alerting.is_watching && !was_watching {
+            // Rows were not tracked while there was no sink, so catch up on those that matter.
             let unwell = self.rows.iter().filter(|(_, row)| row.state() != State::Up);
             self.alerting.touched.extend(unwell.map(|(slot, _)| slot));
             let warned = self.alerting.warnings.keys();
@@ -126,7 +127,7 @@ impl Node {
         self.alerting.core.handle(self.now, wall, input);
     }
 
-    /// All that the cluster knows is here.
+    /// Tells alerts that the store has caught up with the cluster.
     pub(super) fn complete_alerts(&mut self) {
         self.tell_alerts(alerts::Input::Complete);
     }
@@ -136,14 +137,14 @@ impl Node {
         self.tell_alerts(alerts::Input::Answered(id, answer));
     }
 
-    /// This process had no turn for so long.
+    /// Tells alerts if the process was stalled; `away` is the time since the previous input.
     pub(super) fn mind_a_pause(&mut self, away: Duration) {
         if away > STOOD_STILL && self.alerting.is_watching {
             self.tell_alerts(alerts::Input::StoodStill);
         }
     }
 
-    /// Ends an input: alerts hear of what it changed, and what they want is done.
+    /// Feeds alerts the changes of the current input and executes their outputs.
     pub(super) fn turn_alerts(&mut self) {
         if !self.alerting.is_due(self.now) {
             return;
@@ -151,7 +152,7 @@ impl Node {
         self.tell_of_members();
         self.tell_of_targets();
         let wall = self.clock.wall(self.now);
-        // It asks back: it is put aside for that.
+        // The callback borrows `self`, so the core is moved out for the call.
         let nobody = Alerts::new("".into(), Patterns::default(), None);
         let mut core = std::mem::replace(&mut self.alerting.core, nobody);
         core.turn(self.now, wall, &|| self.does_anybody_fail());
@@ -195,10 +196,11 @@ impl Node {
         touched.sort_unstable();
         touched.dedup();
         for name in std::mem::take(&mut self.alerting.gone) {
-            // Another one of this name may be there already.
+            // The name may already have been defined again.
             if self.known(&name).is_some() {
                 continue;
             }
+            // Every node sees the deletion; one is enough to clean up.
             let is_mine = self.cluster.is_first();
             if is_mine && self.alerting.warnings.contains_key(&name) {
                 self.keep_entry(Key::Warnings(Arc::clone(&name)), None);
@@ -223,8 +225,7 @@ impl Node {
         }
     }
 
-    /// Whether a target that was up is failing, without a verdict yet: of this node's, and of those
-    /// that it is a standby of.
+    /// Whether a target that this node owns or is a standby of is up but has begun to fail.
     fn does_anybody_fail(&self) -> bool {
         let fails = |(_, hot): (Slot, &Hot)| {
             let counters = &hot.counters;
@@ -261,7 +262,7 @@ impl Node {
         let held = self.cluster.store.entries(&bytes);
         if let Some(ahead) = self.alerting.ahead.get(&bytes) {
             if !held.iter().any(|held| held.version == *ahead) {
-                // What this node wrote after it is still on its way to the disk.
+                // A newer write of this node is still on its way to the disk.
                 return;
             }
             self.alerting.ahead.remove(&bytes);
@@ -302,7 +303,7 @@ impl Node {
                 };
                 self.alerting.members_are_old();
             }
-            // Who sends next must know how it is now.
+            // This node may be the next sender and then needs the target's current state.
             Key::Told(_, subject) if !self.alerting.core.knows(subject) => {
                 self.touch_named(subject);
             }
@@ -317,7 +318,7 @@ impl Node {
         }
     }
 
-    /// What an earlier release kept of alerts on the disk of a node alone goes to the store.
+    /// Migrates the alert records of an older release's lone node into the store.
     pub(super) fn restore_alerts(&mut self, records: Vec<(Vec<u8>, Vec<u8>)>) {
         for (bytes, value) in records {
             if let Some(key) = Key::of(&bytes)
@@ -337,7 +338,7 @@ impl Node {
         self.answer_when_safe(version, request, Answer::Accepted);
     }
 
-    /// A target that is checked here deserves these warnings, and no others.
+    /// Replaces a target's warnings. Ignored unless this node owns the target.
     pub(super) fn warn(&mut self, slot: Slot, warnings: &[Warning]) {
         let is_owner = self.hot[slot.index()].role == Role::Owner;
         let Some(row) = self.rows.get(slot).filter(|_| is_owner) else {
@@ -351,7 +352,7 @@ impl Node {
         }
     }
 
-    /// Writes an entry that is the node's and not the core's; the write's name.
+    /// Writes an alert entry on the node's own behalf and applies it locally at once.
     pub(super) fn keep_entry(&mut self, key: Key, value: Option<Vec<u8>>) -> Version {
         let bytes = key.to_bytes();
         let version = self.cluster.write(self.now, bytes.clone(), value.clone());

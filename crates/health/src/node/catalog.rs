@@ -1,8 +1,8 @@
-//! Definitions among others: the config file's revisions, and targets made through the API.
+//! Replication of definitions: revisions of the config file, and targets made through the API.
 //!
-//! Both are written to the store and take effect on every node when they come back from it: an
-//! API target at once, a revision of the file when all of it is there. When a file becomes a
-//! revision stands in `file.rs`.
+//! Both are written to the store and take effect when the store reports the change: an API target
+//! at once, a revision when all its entries have arrived. `file.rs` decides when a file becomes a
+//! revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use crate::file::{TARGETS, Targets};
 use crate::input::{Answer, Request};
 use crate::row::Row;
 
-/// How long entries may be missing before whoever has the file writes them again.
+/// How long entries of a revision may be missing before a node that has its file rewrites them.
 const MEND: Duration = Duration::from_secs(2);
 
-/// What stood under names of the file when it was in effect; `None` for a name that it had not.
+/// The previous values of overwritten file entries; `None` if the name was not in the file.
 type Aside = BTreeMap<Arc<str>, Option<Vec<u8>>>;
 
-/// What this node's config file said last, or else the file that is in effect: whoever has that of
-/// the revision that won completes it where entries of another were written over it.
+/// This node's latest config file, or else the one in effect. It is kept to repair the winning
+/// revision if a concurrent revision overwrites some of its entries.
 #[derive(Debug)]
 struct HeldFile {
     /// The sum of its entries' hashes.
@@ -33,23 +33,22 @@ struct HeldFile {
     content: Content,
 }
 
-/// How this node stands to the revisions of the file.
+/// State for applying and repairing revisions.
 #[derive(Debug, Default)]
 pub(super) struct Revisions {
     /// What the config file said last, or the file in effect.
     file: Option<HeldFile>,
-    /// When this node writes entries that the present revision lacks, unless what is here adds up
-    /// to something else by then.
+    /// When to rewrite missing entries, and the entries' checksum when that timer was set.
     mend_at: Option<(Time, u64)>,
-    /// The one that was announced last; what still trickles in of it is no news.
+    /// The revision last logged, so that late entries do not log it again.
     announced: Option<Notice>,
 }
 
 #[derive(Clone, Debug)]
 enum Content {
-    /// All of it: not all of it has been in effect yet.
+    /// A full copy, needed until the revision has taken effect completely.
     Whole(Vec<Arc<Definition>>),
-    /// It was in effect, so the store has it, but for what others have written since.
+    /// The revision has been in effect: the store holds it, except for these overwritten entries.
     Stored(Aside),
 }
 
@@ -69,8 +68,8 @@ impl HeldFile {
         }
     }
 
-    /// A revision with this sum has taken effect whole, so the store keeps it. An own file that has
-    /// lost to it is kept: what this node wrote of it may still be on its way to the disk.
+    /// What to hold once the revision with checksum `sum` is in effect. A local file that lost to
+    /// it is kept, because its writes may still be on their way to the disk.
     fn in_effect(file: Option<Self>, sum: u64) -> Self {
         match file {
             Some(lost) if lost.sum != sum && matches!(lost.content, Content::Whole(_)) => lost,
@@ -119,7 +118,7 @@ impl Node {
         self.mend_the_file();
     }
 
-    /// Makes these targets the next revision; `is_wish`: because somebody has said so.
+    /// Writes these targets as the next revision. `is_wish`: an operator reloaded the file.
     pub(super) fn write_revision(&mut self, targets: Targets, is_wish: bool) {
         let now = self.now;
         let Targets {
@@ -129,23 +128,23 @@ impl Node {
         let encoded: Vec<Vec<u8>> = definitions.iter().map(|d| definition::encode(d)).collect();
         let sum = sum_of(encoded.iter().map(Vec::as_slice));
         let next = self.next_revision(TARGETS, written, sum, is_wish);
-        // First what tells the others that it is being written: a long file takes a while to
-        // reach them, and each would write it, too.
+        // The manifest goes first. A long file takes a while to replicate, and peers with the same
+        // file would otherwise start writing it too.
         self.cluster
             .write(now, manifest_key(TARGETS), Some(next.encode()));
-        // The next one comes after this one, on disk or not.
+        // Apply it before it is on disk, so that a further revision gets a higher number.
         self.cluster.catalog.hear(now, next);
         let mut unseen = BTreeSet::new();
         if let Some(written) = self.revisions.file.take().and_then(HeldFile::not_in_effect) {
             unseen.extend(written.iter().map(|d| Arc::clone(&d.name)));
-            // What that one took out may not be gone yet.
+            // The deletes of the previous revision may not have been applied yet.
             unseen.extend(self.cluster.names_in_file());
         }
         self.write_entries(&definitions, &encoded, unseen);
         self.revisions.file = Some(HeldFile::new(sum.0, definitions));
     }
 
-    /// This node's file says what the cluster's revision does: it completes that where it must.
+    /// Keeps the local file for repairs if it matches a revision that is not yet in effect.
     pub(super) fn hold_the_file(&mut self, sum: u64, definitions: &[Arc<Definition>]) {
         let catalog = &self.cluster.catalog;
         if catalog.manifest().sum == sum && !catalog.is_in_effect() {
@@ -153,8 +152,8 @@ impl Node {
         }
     }
 
-    /// Writes what is not so already. What stands under the `unseen` names is not known here: this
-    /// node wrote them a moment ago.
+    /// Writes the entries that differ from the store. Names in `unseen` have local writes in
+    /// flight, so they cannot be compared and are always written.
     fn write_entries(
         &mut self,
         definitions: &[Arc<Definition>],
@@ -178,8 +177,8 @@ impl Node {
         }
     }
 
-    /// The status goes when this takes effect, by the hand of whoever owns the target: another file
-    /// may win.
+    /// Deletes a file entry but not its status, because another revision may still win. The owner
+    /// deletes the status once the removal takes effect.
     fn take_out_of_file(&mut self, name: &str) {
         let now = self.now;
         let key = definition_key(Source::File, name);
@@ -202,7 +201,7 @@ impl Node {
         }
     }
 
-    /// Two nodes loaded different files at once: whoever has the winner's completes it.
+    /// Repairs the winner of two concurrent revisions, if this node has its file.
     fn mend_the_file(&mut self) {
         let now = self.now;
         let catalog = &self.cluster.catalog;
@@ -216,9 +215,10 @@ impl Node {
             self.revisions.mend_at = None;
             return;
         }
-        // While entries come, nothing is missing yet.
+        // The timer restarts as long as entries keep arriving.
         let here = catalog.sum();
         let rank = self.cluster.rank();
+        // Staggered by rank, so that usually only one node does the repair.
         let patience = now + MEND + RANK * rank;
         let (due, before) = *self.revisions.mend_at.get_or_insert((patience, here));
         if here != before {
@@ -263,19 +263,19 @@ impl Node {
         }
     }
 
-    /// The hash of what a row keeps of the file.
+    /// The hash of the file definition in effect for `name`.
     fn row_hash(&self, name: &str) -> Option<u64> {
         let entry = self.known(name).filter(|entry| entry.in_file)?;
         Some(hash64(self.row(entry.slot).packed()))
     }
 
-    /// The hash of the file's entry for a name, as it is here.
+    /// The hash of the stored file entry for `name`, in effect or not.
     fn entry_hash(&self, name: &str) -> Option<u64> {
         self.cluster.catalog.hash(name, self.row_hash(name))
     }
 
     fn apply_file(&mut self, names: Vec<Arc<str>>) {
-        // In the order of the beat, so that the node walks through its memory as through time.
+        // Collected for `set_all`, which assigns slots in schedule order.
         let mut definitions = Vec::new();
         for name in &names {
             match self.stored_definition(Source::File, name) {
@@ -299,6 +299,7 @@ impl Node {
         self.adopt_orphans();
     }
 
+    /// Cancels the expiry of orphaned statuses whose definition has now arrived.
     fn adopt_orphans(&mut self) {
         if self.verdicts.undefined.is_empty() {
             return;
@@ -356,6 +357,7 @@ impl Node {
             None => self.answer(request, Answer::NotFound),
             Some((false, _)) => self.answer(request, Answer::FromFile),
             Some((true, in_file)) => {
+                // If the file defines the name too, the target lives on and keeps its status.
                 let has_status = !in_file && self.held_status(name).0.is_some();
                 let key = definition_key(Source::Api, name);
                 let version = self.cluster.write(now, key, None);

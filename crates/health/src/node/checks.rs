@@ -1,7 +1,7 @@
-//! When a target is asked, and what its outcome is weighed against.
+//! Starts checks and counts their outcomes.
 //!
-//! A beat comes from the schedule, waits for room where there is none, and starts a check; the check
-//! comes back with a ticket. What an outcome leads to is in `confirm.rs`.
+//! A beat from the schedule starts a check, or queues it if the node is at its limit. The outcome
+//! is matched to the check by a ticket. `confirm.rs` turns counters into statuses.
 
 use base::{Duration, Slot, Time, Wall};
 
@@ -17,12 +17,12 @@ use crate::verdict;
 
 /// How long a change of counters may wait for the disk when nothing else is written.
 const SOFT_WRITE: Duration = Duration::from_secs(1);
-/// A check that was so long before a beat, off the beat, stands for it: otherwise a target would go
-/// unchecked for so much longer than its interval.
+/// An off-schedule check replaces the next beat only if it started at most this long before. This
+/// bounds how far the gap between two checks can exceed the interval.
 const STANDS_FOR: Duration = Duration::from_secs(5);
 
-/// Whether the last check of a target stands for the beat that comes now. When the clock jumped in
-/// between, it may be the same beat again. A target that this process has not checked yet has had none.
+/// Whether the last check is recent enough to replace the beat that is due now. After a clock jump
+/// this also drops a beat that comes round a second time.
 pub(super) fn is_had(now: Time, hot: &Hot, jumped: Time) -> bool {
     if hot.last_start == Time::ZERO {
         return false;
@@ -54,6 +54,7 @@ impl Node {
         }
         while let Some((slot, due)) = self.pace.release(self.now) {
             let hot = &mut self.hot[slot.index()];
+            // The target may have been deleted, moved or paused while it was queued.
             let is_checked = hot.is_live && hot.role != Role::None;
             let is_asked = is_checked && hot.counters.state != State::Paused;
             if std::mem::take(&mut hot.waits) && is_asked && !hot.in_flight {
@@ -65,14 +66,14 @@ impl Node {
     fn due(&mut self, slot: Slot, due: Time) {
         let hot = &mut self.hot[slot.index()];
         if hot.role == Role::None {
-            // Its beat leaves the schedule with this input.
+            // The target is being removed from the schedule.
         } else if hot.in_flight {
             hot.owed = true;
             self.tally.skipped += 1;
         } else if hot.was_checked && is_had(self.now, hot, self.jumped) {
-            // The clock was moved, or the last check was off the beat: this beat has been had.
+            // A recent check covers this beat: it was off schedule, or the clock jumped.
         } else if self.pace.has_room(self.now.since(due)) {
-            // Whoever waits, perhaps behind a crowd of first checks, starts at its own beat.
+            // A queued target starts at its beat, ahead of any backlog of first checks.
             hot.waits = false;
             self.start(slot, due);
         } else if hot.waits {
@@ -122,6 +123,7 @@ impl Node {
         let next = Schedule::next_of(self.clock.node(self.now), interval, phase);
         let due = self.clock.time(next) - interval;
         if self.now.since(due) <= TOO_LATE {
+            // `due` counted this beat as skipped when it found the check in flight.
             self.tally.skipped -= 1;
             self.due(slot, due);
         }
@@ -131,6 +133,7 @@ impl Node {
         let asks = self.is_heard(probed.slot);
         let hot = &mut self.hot[probed.slot.index()];
         if !hot.is_live || hot.ticket != probed.ticket || !hot.in_flight {
+            // The target was removed or redefined while the probe ran.
             self.tally.dropped += 1;
             return;
         }
@@ -164,7 +167,7 @@ impl Node {
                 return self.say_unable(probed.slot, Unable::CannotProbe);
             }
             Finding::Inconclusive(Doubt::Waiting) => {
-                // It was looked at: other nodes need not take it for forgotten.
+                // This still counts for the watermark, or peers would show the target as stale.
                 return self.rest(probed.slot);
             }
             Finding::Inconclusive(doubt) => {
@@ -175,6 +178,7 @@ impl Node {
         let before = hot.counters;
         let held = std::mem::take(&mut hot.held);
         if !passed && held > 0 && self.uplink.gives_back(&probed, reason) {
+            // The outage is real, so the failures withheld for a suspect uplink count after all.
             hot.counters.fail_before(hot.rule, held.into());
         }
         let next = hot.counters.step(hot.rule, passed);

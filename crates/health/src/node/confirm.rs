@@ -1,8 +1,8 @@
-//! Verdicts among others: an owner asks before it writes `down`.
+//! Turns verdicts into status writes. An owner asks its peers before it writes `down`.
 //!
-//! What counts as confirmed is in `cluster/votes.rs`. A target that a majority of the asked sees
-//! answer stays as it is, and is shown as contested: an owner that alone sees it fail says more
-//! about itself. How others are answered is in `confirmation_probes.rs`.
+//! The voting rules are in `cluster/votes.rs`. If a majority sees the target pass, its status stays
+//! and is shown as contested, since the fault is probably the owner's. The voters' side is in
+//! `confirmation_probes.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,9 +26,9 @@ use crate::row::Row;
 use crate::status::{State, Status};
 use crate::verdict::Counters;
 
-/// How often people are told that outages lack votes.
+/// How often a missing quorum is logged.
 const TELL_EVERY: Duration = Duration::from_secs(60);
-/// An owner that is outvoted so often running gives the target to the next for a time.
+/// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
 
 type Why = (Reason, Option<Arc<str>>);
@@ -41,25 +41,26 @@ const fn age_of(status: &Status) -> (u32, Wall, u8) {
 /// What this node keeps of verdicts beside what the store holds.
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
-    /// Own statuses that the disk does not have yet.
+    /// Statuses written by this node that are not on disk yet.
     pub(super) ahead: BTreeMap<Slot, Status>,
-    /// Verdicts that somebody else has written already; what they wrote is not on this disk yet, and
-    /// so not shown.
+    /// Targets whose new status another node has already written, but which is not yet on this disk
+    /// and therefore not shown.
     pub(super) awaited: BTreeSet<Slot>,
-    /// How often running the owner was outvoted.
+    /// How many times in a row this node was outvoted.
     pub(super) outvoted: BTreeMap<Slot, u8>,
-    /// When people were last told that votes are lacking.
+    /// When a missing quorum was last logged.
     told_lacking: Option<Time>,
     /// Statuses without a definition, since when.
     pub(super) undefined: BTreeMap<Arc<str>, Time>,
-    /// Statuses that the disk kept beside the store, until their targets are defined.
+    /// Statuses in an older release's format, kept during boot until their targets are defined.
     pub(super) earlier: BTreeMap<Arc<str>, Status>,
 }
 
 impl Node {
-    /// What a conclusive outcome means on a node among others.
+    /// Acts on a conclusive outcome. `before` are the counters before it, `next` the new state that
+    /// they call for, if any.
     ///
-    /// `is_answered`: a failure is an answer of the target, or no uplink lies between.
+    /// `is_answered`: the target responded or is local, so the uplink cannot explain a failure.
     pub(super) fn conclude(
         &mut self,
         slot: Slot,
@@ -71,14 +72,17 @@ impl Node {
         let rule = hot.rule;
         match (hot.role, next) {
             (Role::None, _) => {}
+            // A standby counts but never writes, so it stops one step short of a verdict.
             (Role::ActiveStandby, Some(State::Down)) => hot.counters = before.held(rule),
             (Role::ActiveStandby, Some(_)) => hot.counters = before,
             (Role::ActiveStandby, None) => {}
             (Role::Owner | Role::HandingOver, Some(State::Down)) if self.must_ask(slot) => {
+                // The state must not change before the votes are in, so undo the transition.
                 self.hot[slot.index()].counters = before.held(rule);
                 self.mark_dirty(slot);
                 self.accuse(slot, why, is_answered);
             }
+            // One node of a pair declared it down alone, and the partner is back to confirm it.
             (Role::Owner | Role::HandingOver, None)
                 if why.0 != Reason::None && self.can_be_confirmed_now(slot) =>
             {
@@ -103,10 +107,11 @@ impl Node {
         self.rest(slot);
     }
 
-    /// A check has left the target at rest, perhaps: the owner's round goes on.
+    /// Counts the last check towards the watermark, unless a verdict is pending.
     pub(super) fn rest(&mut self, slot: Slot) {
         let now = self.now;
         let hot = &self.hot[slot.index()];
+        // An unconfirmed outage keeps its failure count, but its status has been written.
         let said = hot.counters.state == State::Unknown && self.is_unconfirmed(slot);
         let ignores = Defect::WatermarkIgnoresPending.is_in(self.config.defect);
         if hot.role != Role::Owner || !(hot.counters.is_at_rest() || said || ignores) {
@@ -114,6 +119,7 @@ impl Node {
         }
         let (interval, began, stamp) = (hot.interval, hot.last_start, hot.stamp);
         if self.verdicts.awaited.contains(&slot) {
+            // The watermark would vouch for a status that is not shown yet.
             return;
         }
         let rounds = &mut self.cluster.rounds;
@@ -124,9 +130,8 @@ impl Node {
         self.newest(slot).is_unconfirmed()
     }
 
-    /// The status that the next one follows: the newest that this node wrote, on disk or not, or
-    /// that the store holds, shown or not. A write supersedes all that the store holds, so it must
-    /// not be made of what is older.
+    /// The newest known status, including those not yet on disk or shown. The next status must be
+    /// derived from it, because a write supersedes everything that the store holds.
     pub(super) fn newest(&self, slot: Slot) -> Status {
         let ahead = self.verdicts.ahead.get(&slot).cloned();
         let known = ahead.unwrap_or_else(|| self.row(slot).status());
@@ -147,18 +152,18 @@ impl Node {
         self.verdicts.outvoted.remove(&slot);
     }
 
-    /// Whether a target is down on one node's word.
+    /// Whether the target was declared down by one node of a pair alone.
     fn rests_on_one_word(&self, slot: Slot) -> bool {
         let row = self.row(slot);
         row.state() == State::Down && row.entry().only_witness().is_some()
     }
 
-    /// The same, and there is somebody again who can be asked.
+    /// Whether such a target can now be confirmed because a peer is alive again.
     fn can_be_confirmed_now(&self, slot: Slot) -> bool {
         self.cluster.membership.living() > 1 && self.rests_on_one_word(slot)
     }
 
-    /// Asks the next in the target's order what they see.
+    /// Opens a vote round and asks the next nodes in the target's ownership order to probe it.
     fn accuse(&mut self, slot: Slot, (reason, detail): Why, is_answered: bool) {
         let now = self.now;
         let checked = self.hot[slot.index()].last_start;
@@ -172,6 +177,7 @@ impl Node {
         if open.is_some_and(|vote_round| vote_round.stage != Stage::Overdue) {
             return;
         }
+        // Dead members count too: losing voters must not shrink the majority.
         let seats = usize::from(definition.confirm).min(cluster.others());
         let members: Vec<ownership::Member> = cluster.ownership.members().cloned().collect();
         let order = ownership::order(&definition.name, &members);
@@ -181,9 +187,10 @@ impl Node {
         let mut voters: Vec<NodeId> = others
             .filter_map(|member| cluster.living(&member.name))
             .collect();
-        // Those of whom nothing can be heard now come last: they may be dead, or cut off.
+        // Unresponsive members go last. The sort is stable, so ownership order is otherwise kept.
         voters.sort_by_key(|id| !cluster.may_answer(*id, open));
         voters.truncate(seats);
+        // The time of the streak's first failure is not stored; derive it from the rule.
         let beats = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
         let since = now
             .0
@@ -212,6 +219,7 @@ impl Node {
             sum: hash64(&definition::encode(&definition)),
         };
         let vote_round = cluster.vote_rounds.of(slot).expect("it was opened above");
+        // A reopened round keeps its recent votes, so ask only for the missing ones.
         let silent = vote_round.voters.iter().filter(|(_, word)| word.is_none());
         for voter in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
             cluster.say(voter, &Section::Ask(ask.clone()));
@@ -224,7 +232,7 @@ impl Node {
         });
     }
 
-    /// Rules every vote round that can be ruled, and reminds who has not answered.
+    /// Ends the vote rounds that can be decided, and repeats unanswered requests.
     pub(super) fn rule(&mut self) {
         let now = self.now;
         let cluster = &mut self.cluster;
@@ -253,12 +261,13 @@ impl Node {
         let silent = vote_round.voters.iter().filter(|(_, word)| word.is_none());
         for (id, _) in silent {
             self.cluster.say(*id, &Section::Ask(ask.clone()));
-            // Who has much to do says at least that it is there.
+            // A voter with a long probe queue can still answer a call, which counts for the quorum.
             self.cluster.say(*id, &Section::Call);
         }
     }
 
-    /// Of two members the other is gone: what this one has seen without doubt is written on its word.
+    /// In a pair whose other member is gone, writes `down` for failures that the uplink cannot
+    /// explain.
     pub(super) fn decide_alone(&mut self) {
         let heard = self.uplink.heard();
         if self.cluster.lost_partner().is_none() {
@@ -290,7 +299,7 @@ impl Node {
                     let why = (Reason::Unconfirmed, Some(reason.words().into()));
                     self.declare_with(slot, State::Unknown, why, Some(votes));
                 }
-                // The vote round stays open for late word; the next failure asks again.
+                // The round stays open for late votes; the next failure asks again.
                 let hot = &mut self.hot[slot.index()];
                 hot.counters.failures = hot.rule.fall;
                 self.rest(slot);
@@ -298,7 +307,7 @@ impl Node {
         }
     }
 
-    /// What a ruling comes to, by what this node knows of itself and has written before.
+    /// Adjusts a ruling for a target that is down on a single vote, or for a suspect uplink.
     fn weighed(&mut self, vote_round: &VoteRound, ruling: Ruling) -> Ruling {
         let slot = vote_round.slot;
         let is_down = self.rests_on_one_word(slot);
@@ -306,11 +315,11 @@ impl Node {
         let agrees = Defect::SilenceAgrees.is_in(self.config.defect);
         match ruling {
             Ruling::Unconfirmed if agrees => Ruling::Down,
-            // On one node's word it is down already, and nobody has said anything against it.
+            // Already down on a single vote, and no peer contradicts it.
             Ruling::Unconfirmed if is_down && !vote_round.passes_elsewhere() => Ruling::Alone,
-            // Against that word others count at once.
+            // A contradicted single vote must not leave the target down.
             Ruling::Outvoted if is_down => Ruling::Unconfirmed,
-            // Where nothing answers, who fails to see says little against one who sees.
+            // The uplink is suspect, so only the peers' votes are compared.
             Ruling::Unconfirmed if !is_down && sees_little && vote_round.rather_passes() => {
                 self.cluster.vote_rounds.drop(slot);
                 Ruling::Outvoted
@@ -326,7 +335,7 @@ impl Node {
         is_pair && !vote_round.is_answered && self.uplink.heard() <= vote_round.checked
     }
 
-    /// Enough have seen it fail: it is down; or it was, and now others have said so, too.
+    /// Writes `down`, or only updates the votes if the target is already down on a single vote.
     fn falls(&mut self, slot: Slot, why: Why, votes: Votes) {
         self.cluster.vote_rounds.drop(slot);
         self.verdicts.outvoted.remove(&slot);
@@ -338,7 +347,7 @@ impl Node {
         }
     }
 
-    /// Tells people once a minute that outages lack votes, and of whom.
+    /// Logs, at most once a minute, which members are missing from the quorum.
     fn tell_what_lacks(&mut self, vote_round: &VoteRound) {
         let now = self.now;
         let cluster = &self.cluster;
@@ -378,7 +387,7 @@ impl Node {
         });
         let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
         if ruling == Ruling::Alone && votes.len() == 1 {
-            // Nobody was left to ask: people read who is missing.
+            // No voter was left. List the partner as silent so that readers see who is missing.
             let partner = self.cluster.lost_partner();
             votes.extend(partner.map(|node| Vote { node, passed: None }));
         }
@@ -386,7 +395,7 @@ impl Node {
         Votes { votes, contested }
     }
 
-    /// Others see it answer: it stays as it is, and that is shown.
+    /// Keeps the status of a target that the peers see pass, and marks it as contested.
     fn outvoted(&mut self, slot: Slot, votes: Votes) {
         let hot = &mut self.hot[slot.index()];
         hot.counters = Counters::new(hot.counters.state);
@@ -419,10 +428,11 @@ impl Node {
         let newest = self.newest(slot);
         self.hot[slot.index()].counters = Counters::new(to);
         if self.streaks.is_kept(self.row(slot).name()) {
+            // The counters on disk belong to the previous status and must be removed.
             self.mark_dirty(slot);
         }
         if newest.state == to && newest.transition > self.row(slot).transition() {
-            // Somebody has said so already; it is shown once it is on disk.
+            // Another node wrote this transition already; it is shown once it is on disk.
             self.verdicts.awaited.insert(slot);
             return;
         }
@@ -450,7 +460,7 @@ impl Node {
         (best.map(|(entry, _)| entry), siblings)
     }
 
-    /// The same with the write that brought it.
+    /// Like [`Self::held_status`], with the version of the chosen write.
     fn held_write(&self, name: &str) -> (Option<(StatusEntry, Version)>, usize) {
         let held = self.cluster.store.entries(&status_key(name));
         let siblings = held.len();
@@ -463,7 +473,7 @@ impl Node {
         (best, siblings)
     }
 
-    /// A row with the status that the store holds, if it holds any; it then lies in memory once.
+    /// Gives `row` the stored status, if any, sharing the bytes with the store.
     pub(super) fn as_stored(&mut self, name: &str, row: Row) -> Row {
         match self.held_write(name).0 {
             Some((entry, version)) => {
@@ -480,8 +490,7 @@ impl Node {
         shared.expect("it was just read")
     }
 
-    /// The status of a target has changed in the store: readers see it, and what it says that is
-    /// new becomes events.
+    /// Applies a status change from the store to the row and emits events for new transitions.
     pub(super) fn adopt_status(&mut self, name: &Arc<str>) {
         let Some(slot) = self.known(name).map(|entry| entry.slot) else {
             return self.orphan(name);
@@ -506,7 +515,7 @@ impl Node {
         if shown.status != entry.status || shown.votes != entry.votes {
             self.show_status(&row, &entry, bytes);
         } else if !row.keeps_entry(&bytes.0) {
-            // Written anew, as when a node's writes are taken over.
+            // Same content in a new write, as after an origin is retired: release the old bytes.
             self.place(row.with_entry(bytes, entry.status.state));
         }
         if shown.status == entry.status {
@@ -515,11 +524,12 @@ impl Node {
             self.is_it_foreign(slot, &entry, version.origin);
         }
         let hot = &mut self.hot[slot.index()];
+        // While a newer local write is in flight, the counters already belong to that one.
         if !is_behind && hot.counters.state != entry.status.state {
             hot.counters = Counters::new(entry.status.state);
         }
         if row.transition() == 0 && !std::mem::replace(&mut hot.was_checked, true) {
-            // Others have asked it: the first check here is that of its beat.
+            // Another node has checked it, so cancel the early first check.
             hot.waits = false;
         }
         if self.hot[slot.index()].role == Role::Owner {
@@ -528,9 +538,9 @@ impl Node {
         }
     }
 
-    /// A status that somebody else than the target's owner found, or that was chosen among siblings,
-    /// or that its owner wrote in a former life that it may have forgotten: what the owner promises
-    /// may be of another one, until it knows this one; and an owner that learns it has to check again.
+    /// Stops older watermarks from covering a status that the owner may not know: one written by
+    /// another node, chosen among siblings, or written before the owner's restart. If this node is
+    /// the owner, it must check the target again before its watermark covers it.
     fn is_it_foreign(&mut self, slot: Slot, entry: &StatusEntry, origin: Origin) {
         let now = self.now;
         let epoch = self.recount(slot);
@@ -555,7 +565,7 @@ impl Node {
         }
     }
 
-    /// The status was deleted with a definition, and another definition stands: a new target.
+    /// Resets a target whose status was deleted while its name is defined again.
     fn begin_anew(&mut self, slot: Slot) {
         let row = self.row(slot).clone();
         if row.transition() == 0 || self.verdicts.ahead.contains_key(&slot) {
@@ -578,6 +588,7 @@ impl Node {
         let seen = row.transition();
         let newest = entry.status.transition;
         for transition in entry.status.recent.iter().filter(|t| t.number > seen) {
+            // Event numbers are local to each node, so the writer's number is replaced.
             self.version.seq += 1;
             let mut transition = *transition;
             transition.seq = self.version.seq;
@@ -594,8 +605,8 @@ impl Node {
         self.place(row.with_entry(bytes, entry.status.state));
     }
 
-    /// Owners that did not know of each other wrote siblings: one write makes them one again,
-    /// with number and `since` as they were.
+    /// Replaces concurrent status writes with the winner, keeping its transition number and
+    /// `since`.
     pub(super) fn collapse(&mut self, slot: Slot) {
         let name = self.row(slot).title();
         let (Some(entry), siblings) = self.held_status(&name) else {
@@ -628,20 +639,21 @@ impl Node {
         }
     }
 
-    /// Whoever checked a target until now may have written its status once more before it heard
-    /// that it is deleted: that must not be shown of another one under this name.
+    /// Deletes the status of a removed target. The owner may have written it concurrently with the
+    /// removal, and a later target of the same name must not inherit it.
     pub(super) fn unwrite_status(&mut self, name: &str) {
         let now = self.now;
         let store = &self.cluster.store;
         let mut sources = [Source::File, Source::Api].into_iter();
-        // A node of another release may read what this one does not.
+        // Ask the store, not the catalogue: it may hold a definition that only a newer release can
+        // read.
         let is_defined = sources.any(|source| store.get(&definition_key(source, name)).is_some());
         if !is_defined && store.get(&status_key(name)).is_some() {
             self.cluster.write(now, status_key(name), None);
         }
     }
 
-    /// Statuses without a definition, one by one: forgotten after a time by the first of all.
+    /// Tracks a status that has no definition. The first node by name deletes it after [`ORPHANS`].
     fn orphan(&mut self, name: &Arc<str>) {
         let now = self.now;
         let is_held = self.held_status(name).0.is_some();
@@ -673,5 +685,5 @@ impl Node {
     }
 }
 
-/// How long a status may stand without a definition: both may be on their way.
+/// How long a status may exist without a definition; the two replicate independently.
 const ORPHANS: Duration = Duration::from_secs(60);

@@ -1,11 +1,15 @@
-//! Opinions for others: what they ask, and the probes that answer them.
+//! The voter's side of a vote round: probes made at another owner's request.
 //!
-//! Opinions are probes like any other, at most a tenth of the own rate or 50 a second. When very
-//! many targets fail at once more is asked than that, so nothing is done in vain: who asks again
-//! about a target keeps its place and is answered in its newest vote round; what was ruled meanwhile is
-//! left out; and each node goes through what it is asked in an order of its own, so that of two who
-//! are asked the same one has often answered before the other comes to it.
-//! Drive it with [`Node::asked`] and [`Node::make_confirmation_probes`]. Does not know what a word leads to.
+//! They are limited to a tenth of the node's own check rate or 50 a second, whichever is more. A
+//! mass outage exceeds that, so the queue avoids wasted probes:
+//!
+//! - A repeated request keeps its position and is answered for its newest round.
+//! - Old requests for targets that are already down are dropped.
+//! - Each node works in a different order, so one voter has often settled a round before the other
+//!   gets to it.
+//!
+//! Drive it with [`Node::asked`] and [`Node::make_confirmation_probes`]. Does not know how votes
+//! are counted.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -22,16 +26,16 @@ use crate::outcome::{Doubt, Finding};
 use crate::status::State;
 use crate::verdict;
 
-/// Questions that wait at most; more are not answered.
+/// The most queued requests; further ones are dropped.
 const ASKED_MAX: usize = 10_000;
-/// Opinions a second, at least.
+/// The lower bound of the rate limit, in probes per second.
 const CONFIRMATION_PROBES: u64 = 50;
 /// A question that waited so long may have been answered by others.
 const OLD: Duration = Duration::from_millis(500);
-/// Watermarks a ticket as an opinion's.
+/// The ticket bit that distinguishes a confirmation probe from a regular check.
 const OPINION: u32 = 1 << 31;
 
-/// Where a question stands, who asks, and about what.
+/// Queue key: a node-specific hash of the target, the requester, and the target.
 type Place = (u64, NodeId, Arc<str>);
 
 /// What this node is asked by others.
@@ -39,12 +43,12 @@ type Place = (u64, NodeId, Arc<str>);
 pub(super) struct ConfirmationProbes {
     /// Questions that wait, each with when it was first asked.
     waiting: BTreeMap<Place, (Ask, Time)>,
-    /// The last one that was taken: the next one is behind it.
+    /// The cursor: the queue is served from just after this key.
     last_taken: Option<Place>,
-    /// Probes under way: who asked, and in which case.
+    /// Running probes, with the requester and its vote round.
     under_way: BTreeMap<(Slot, Ticket), (NodeId, u64)>,
     last: u32,
-    /// Opinions that may be probed now, and since when that grows.
+    /// Tokens left in the rate limiter, which was last refilled at `filled`.
     room: u64,
     filled: Time,
 }
@@ -57,6 +61,7 @@ impl ConfirmationProbes {
     }
 
     fn ask(&mut self, now: Time, me: NodeId, from: NodeId, ask: Ask) {
+        // Hashing in this node's id gives each voter a different order.
         let mut bytes = me.0.to_le_bytes().to_vec();
         bytes.extend_from_slice(ask.target.as_bytes());
         let place = (hash64(&bytes), from, Arc::clone(&ask.target));
@@ -67,7 +72,7 @@ impl ConfirmationProbes {
         }
     }
 
-    /// The next question in turn: round and round, so that everything comes up.
+    /// The next request after the cursor, wrapping around so that none starves.
     fn take(&mut self) -> Option<(NodeId, Ask, Time)> {
         let behind = self.last_taken.take().and_then(|last| {
             let mut rest = self
@@ -84,6 +89,7 @@ impl ConfirmationProbes {
 
     fn fill(&mut self, now: Time, rate: u64) {
         let gained = crate::clock::micros(now.since(self.filled)) * rate / 1_000_000;
+        // `filled` moves only with a whole token, or frequent calls would never gain one.
         if gained > 0 {
             (self.room, self.filled) = ((self.room + gained).min(rate), now);
         }
@@ -94,14 +100,14 @@ impl ConfirmationProbes {
             .range((slot, Ticket(0))..=(slot, Ticket(u32::MAX)))
     }
 
-    /// A slot means something else from now on.
+    /// Forgets the running probes of a slot that is being freed.
     pub(super) fn forget(&mut self, slot: Slot) {
         self.under_way.retain(|(of, _), _| *of != slot);
     }
 }
 
 impl Node {
-    /// Somebody wants to know what this node sees.
+    /// Queues a peer's request for a vote.
     pub(super) fn asked(&mut self, from: NodeId, ask: Ask) {
         let now = self.now;
         let slot = self.known(&ask.target).map(|entry| entry.slot);
@@ -115,7 +121,7 @@ impl Node {
         }
     }
 
-    /// Probes for others, as far as there is room.
+    /// Starts as many queued probes as the rate limit allows.
     pub(super) fn make_confirmation_probes(&mut self) {
         let now = self.now;
         let rate = CONFIRMATION_PROBES.max(self.pace.per_second() / 10);
@@ -151,6 +157,7 @@ impl Node {
             !row.is_paused() && hash64(&definition::encode(&row.definition())) == ask.sum
         });
         let Some(slot) = slot else {
+            // Abstain: the target is unknown, paused or defined differently here.
             let finding = Finding::Inconclusive(Doubt::Unable);
             return self.say_word(from, ask.vote_round, finding);
         };
@@ -160,6 +167,7 @@ impl Node {
     /// Probes a target once; `from`, perhaps this node itself, is told what comes of it.
     pub(super) fn probe_for(&mut self, from: NodeId, vote_round: u64, slot: Slot) {
         if self.hot[slot.index()].role == Role::None && !self.is_probed_for_others(slot) {
+            // The agent has prepared probes only for the targets that are checked here.
             let row = self.row(slot).clone();
             let definition = row.definition();
             self.outputs
@@ -210,7 +218,7 @@ impl Node {
         }
     }
 
-    /// Whether this outcome was asked for by another node, then it has been told.
+    /// Consumes the outcome if it belongs to a confirmation probe, and returns whether it did.
     pub(super) fn is_opinion(&mut self, probed: &Probed) -> bool {
         let key = (probed.slot, probed.ticket);
         let Some((from, vote_round)) = self.confirmation_probes.under_way.remove(&key) else {
@@ -219,6 +227,7 @@ impl Node {
         let is_own = from == self.cluster.me;
         let finding = verdict::judge(probed);
         if is_own {
+            // An isolated node uses the same path to probe its samples.
             self.saw(finding);
         } else {
             self.give_opinion(from, vote_round, probed.slot, finding);

@@ -1,7 +1,7 @@
-//! What ends every input: the rooms of the cluster have their turn, and what they want is done here.
+//! The step after every input: advances the cluster and executes its effects.
 //!
-//! Start reading at `Node::turn`, and at `Node::carry`, where each effect is one line. Ownership is in
-//! `ownership.rs`, verdicts in `confirm.rs`, definitions in `catalog.rs`.
+//! Start reading at `Node::turn`, and at `Node::carry`, where each effect is one line. Ownership is
+//! in `ownership.rs`, verdicts in `confirm.rs`, definitions in `catalog.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -13,25 +13,25 @@ use crate::cluster::{Effect, Kind, Notice, kind_of};
 use crate::input::{Answer, Batch, Diff, Key, Output, Request, Write};
 use crate::record;
 
-/// How often slow things are looked at.
+/// How often housekeeping runs.
 const BEAT: Duration = Duration::from_secs(1);
-/// A write that no peer confirms is answered after this all the same: the own disk has it.
+/// How long an answer waits for a peer to confirm the write before the local disk suffices.
 const ACK_PATIENCE: Duration = Duration::from_secs(2);
 
-/// What the store has on its way to disks.
+/// Writes that are not yet durable, and the answers that wait for them.
 #[derive(Debug, Default)]
 pub(super) struct Flushes {
     /// The store's flushes of the batches that the disk has not confirmed.
     at_disk: VecDeque<(Batch, store::FlushId)>,
-    /// The last one of the batch that is open.
+    /// The latest flush in the batch that is still open.
     open: Option<store::FlushId>,
-    /// What files have changed, told once this write is on disk and shown.
+    /// Results of config loads, each reported once its last write is on disk and shown.
     loaded: BTreeMap<Version, Diff>,
     /// Requests that wait for a second disk.
     acks: BTreeMap<Version, (Time, Request, Answer)>,
     /// The members, as the disk remembers them.
     remembered: Vec<u8>,
-    /// They are others now.
+    /// Membership has changed since `remembered` was encoded.
     are_members_old: bool,
 }
 
@@ -56,7 +56,7 @@ impl Node {
         }
     }
 
-    /// Ends every input: what the rooms want is done, and what is due.
+    /// Runs after every input: executes pending effects and expired timers.
     pub(super) fn turn(&mut self) {
         let now = self.now;
         let away = now.since(std::mem::replace(&mut self.last_turn, now));
@@ -80,19 +80,20 @@ impl Node {
             self.slow_things();
         }
         self.turn_alerts();
+        // The steps above write to the store, which produces further effects.
         self.carry_all();
         self.pass_empty_flushes();
         self.send_all();
     }
 
-    /// What the rooms have for other nodes.
+    /// Moves the cluster's outgoing packets to the output queue.
     pub(super) fn send_all(&mut self) {
         while let Some((to, way, bytes)) = self.cluster.send() {
             self.outputs.push_back(Output::Send(to, way, bytes));
         }
     }
 
-    /// A flush of the store that brings no writes is down as soon as those before it are.
+    /// Completes a flush without writes as soon as the flushes before it are on disk.
     fn pass_empty_flushes(&mut self) {
         while self.staging.open.writes.is_empty() {
             let Some(flush) = self.flushes.open.take() else {
@@ -147,8 +148,8 @@ impl Node {
         }
     }
 
-    /// Tells people something, however often; crowds go through [`Node::notify`]. Whoever is alone has
-    /// nothing to tell of others.
+    /// Emits a notice without a rate limit; use [`Node::notify`] for those that come in bursts.
+    /// Does nothing on a lone node.
     pub(super) fn say(&mut self, notice: Notice) {
         if !self.is_alone() {
             self.outputs.push_back(Output::Notice(Box::new(notice)));
@@ -188,7 +189,7 @@ impl Node {
         self.flushes.acks.insert(version, (until, request, answer));
     }
 
-    /// A file was taken in, and all that follows from it has been written by then.
+    /// Reports a config load once `last`, the final write that it caused, is confirmed.
     pub(super) fn say_loaded_after(&mut self, last: Version, diff: Diff) {
         self.flushes.loaded.insert(last, diff);
     }
@@ -202,9 +203,10 @@ impl Node {
         }
     }
 
-    /// Closes what is open: writes, the cluster as readers see it, the view.
+    /// Closes the open batch and hands its writes to the disk.
     pub(super) fn seal(&mut self) {
         if self.version != self.written && !self.staging.open.writes.is_empty() {
+            // The event counter is committed with the events, so no number is reused after a crash.
             let value = record::encode_version(self.version);
             let write = Write::Set(Key::Origin, value);
             self.staging.open.writes.push(write);
@@ -235,9 +237,10 @@ impl Node {
         self.go_when_nothing_is_left();
     }
 
-    /// What concerns other nodes, or those that there have been.
+    /// Housekeeping that only a node with present or past peers needs.
     fn mind_the_others(&mut self) {
         self.decide_alone();
+        // Must precede the watermarks, which make receivers wait for this write.
         self.tell_of_its_origins();
         self.mind_the_nodes();
         self.promise();

@@ -1,9 +1,9 @@
-//! This node's config file among those of the others: what of it takes effect, and when.
+//! Decides when this node's config file becomes the cluster's next revision.
 //!
-//! A reload with something new is the next revision at once. At a start what is new waits: the
-//! choice between files is `cluster/choice.rs`, and whoever has the chosen one writes it, the first
-//! by name first. What a file said last is written down together with the revision made of it, so
-//! that a crash leaves both or neither. Does not know how a revision takes effect (`catalog.rs`).
+//! A file has parts: the targets, and each other shared section. A reload writes changed parts at
+//! once. At boot they wait for `cluster/choice.rs` to pick a file, and the nodes that have it write
+//! it, staggered by name. The file's checksums are committed together with the revision, so a crash
+//! leaves both or neither. Does not know how a revision takes effect (`catalog.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,40 +17,41 @@ use crate::definition::Source;
 use crate::file::{Cause, File, TARGETS, Targets};
 use crate::input::{Diff, Output};
 
-/// How much later each next node writes what all of them have.
+/// The delay per rank among nodes that would all make the same write.
 pub(super) const RANK: Duration = Duration::from_millis(300);
 /// How often files are compared when nothing happens.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// A difference that goes away so soon is a rollout: nobody is told.
+/// A difference between files is logged only after this long, to keep rollouts quiet.
 const TELL_AFTER: Duration = Duration::from_secs(5);
-/// How soon the file is wanted once more if it did not come.
+/// How soon an unanswered [`Output::ReadFile`] is repeated.
 const WANT_AGAIN: Duration = Duration::from_secs(5);
-/// A section for which nobody vouches takes effect after this all the same.
+/// A section that matches no live node's file still takes effect after this long.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long the number of members must have stood before it is written down.
+/// How long the member count must be stable before it is recorded in the manifest.
 const SETTLED: Duration = Duration::from_secs(60);
-/// The same for revisions that stand side by side.
+/// The shorter wait for collapsing sibling manifests or assigning a cluster id.
 const COLLAPSE: Duration = Duration::from_secs(3);
 
 /// This node's config file.
 #[derive(Debug, Default)]
 pub(super) struct OwnFile {
-    /// What it says, in sums, as this disk read it last.
+    /// The checksums of the file as last read; they survive a restart.
     reading: Reading,
-    /// What it says, as long as it may have to be written soon.
+    /// The content, kept only while it may have to be written.
     targets: Option<Targets>,
     sections: BTreeMap<Arc<str>, Arc<[u8]>>,
-    /// Parts that this node writes, unless another has by then.
+    /// When this node will write each part, unless another node does so first.
     due: BTreeMap<Arc<str>, Time>,
     look_at: Time,
     wanted: Option<Time>,
-    /// The oldest status of a life without others: what was checked then is to be kept.
+    /// The time of the oldest status, if this node ran alone before. Such a node has an established
+    /// config to keep.
     past: Option<Wall>,
-    /// Whether people believe that a part is in effect, and since when that is wrong.
+    /// Per part: whether the log last called it in effect, and since when that has been wrong.
     told: BTreeMap<Arc<str>, (bool, Option<Time>)>,
     /// Sections as the cluster has them.
     held: BTreeMap<Arc<str>, Section>,
-    /// What is to be written down of the cluster, and since when that is so.
+    /// A pending update of the manifest's cluster identity, and since when it has been stable.
     description: Option<(Manifest, Time)>,
 }
 
@@ -59,7 +60,7 @@ pub(super) struct OwnFile {
 struct Section {
     newest: Manifest,
     since: Time,
-    /// The one in effect.
+    /// The rank of the manifest in effect.
     shown: (u64, u64),
 }
 
@@ -83,7 +84,7 @@ impl Node {
         held.map(|held| held.newest.clone()).unwrap_or_default()
     }
 
-    /// After the disk was read: what the file said last, in whatever life.
+    /// Restores the file's last checksums, also from a former identity of this data directory.
     pub(super) fn remember_the_file(&mut self, past: Option<Wall>) {
         let cluster = &self.cluster;
         let lives = std::iter::once(&cluster.me).chain(cluster.former_ids());
@@ -123,6 +124,7 @@ impl Node {
         let overrules = Defect::BootOverrules.is_in(self.config.defect);
         let takes_effect = |part: &&Arc<str>| match (cause, is_boot) {
             (Cause::Forced, _) => true,
+            // A restart must not override the cluster: the file may be an outdated one.
             (_, true) => overrules || was_alone && self.manifest(part).revision == 0,
             (_, false) => news.contains(*part) && !self.is_in_effect(part),
         };
@@ -145,7 +147,7 @@ impl Node {
         }
     }
 
-    /// Notes what the file says now; the names of parts that say something else than last time.
+    /// Records the file's checksums and returns the parts that changed since the last read.
     fn compare(&mut self, said: &BTreeMap<Arc<str>, (u64, u64)>) -> BTreeSet<Arc<str>> {
         let wall = self.wall_ms();
         let mut news = BTreeSet::new();
@@ -172,7 +174,7 @@ impl Node {
         news
     }
 
-    /// Writes down what the file says, if that is not written already.
+    /// Publishes the file's checksums if they have changed.
     fn write_reading(&mut self) {
         let now = self.now;
         let (me, reading) = (self.cluster.me, &self.own_file.reading);
@@ -212,7 +214,8 @@ impl Node {
         said.is_some_and(|said| said.is_in(&self.manifest(part)))
     }
 
-    /// The file that was wanted: if it still says what it said, it can be written.
+    /// Handles the answer to [`Output::ReadFile`]. The targets are used only if the file is
+    /// unchanged.
     fn see_again(&mut self, said: &BTreeMap<Arc<str>, (u64, u64)>, targets: Option<Targets>) {
         let now = self.now;
         let diff = self.nothing_changed();
@@ -256,7 +259,7 @@ impl Node {
         let Some(said) = chosen.filter(|said| mine.is_some_and(|mine| mine.is_same(said))) else {
             own.due.remove(part);
             if **part == *TARGETS && manifest.revision > 0 {
-                // Should it ever be needed, it can be read again.
+                // Free the memory; the file can be read again if it is chosen later.
                 own.targets = None;
             }
             return;
@@ -271,8 +274,7 @@ impl Node {
         }
     }
 
-    /// Makes what this node's file says of a part the next revision; `is_wish`: because somebody
-    /// has said so.
+    /// Writes a part of the local file as the next revision. `is_wish`: an operator reloaded it.
     fn write_part(&mut self, part: &Arc<str>, is_wish: bool) {
         let now = self.now;
         if **part == *TARGETS {
@@ -309,14 +311,15 @@ impl Node {
         is_wish: bool,
     ) -> Manifest {
         let wall = self.wall_ms();
-        // One that came a moment ago may still be on its way to the disk: this write supersedes
-        // it, and must not have its number.
+        // A peer's manifest may be in the store but not yet on disk. This write supersedes it and
+        // needs a higher number.
         self.manifest_stored(part, &manifest_key(part));
         let before = self.manifest(part);
         let by = Arc::clone(&self.cluster.name);
         let mut next = before.next(wall, written, sum, by);
         if next.root.id == 0 && before.revision == 0 {
             let past = self.own_file.past.map(|past| past.0.max(0).unsigned_abs());
+            // The id is made odd because 0 means that there is none.
             next.root = Root {
                 id: self.cluster.draw() | 1,
                 since: past.unwrap_or(wall),
@@ -324,13 +327,13 @@ impl Node {
             };
         }
         if is_wish && next.root.size == 0 {
-            // Somebody has said which file counts: from now on there is something to keep.
+            // An explicit reload ends the first minute, in which the majority's file would win.
             next.root.size = self.cluster.membership.living() as u64;
         }
         next
     }
 
-    /// A revision's manifest has come, or stands beside another.
+    /// Applies a changed manifest from the store, choosing among siblings.
     pub(super) fn manifest_stored(&mut self, part: &str, key: &[u8]) {
         let now = self.now;
         let held = self.cluster.store.entries(key);
@@ -374,7 +377,7 @@ impl Node {
         }
     }
 
-    /// What a node's file says has come.
+    /// Applies a change to a node's published file checksums.
     pub(super) fn reading_stored(&mut self, node: NodeId, key: &[u8]) {
         let held = self.cluster.store.get(key).map(Reading::decode);
         match held.and_then(Result::ok) {
@@ -415,8 +418,8 @@ impl Node {
         self.say(notice);
     }
 
-    /// Keeps written down what tells this cluster from others, and makes revisions that stand side
-    /// by side one. Only the first node does.
+    /// Keeps the cluster's id and size in the manifest current, and collapses sibling manifests.
+    /// Only the first node by name does this.
     pub(super) fn describe_the_cluster(&mut self) {
         let (now, wall) = (self.now, self.wall_ms());
         if !self.cluster.is_first() {
@@ -432,12 +435,13 @@ impl Node {
         let siblings = held.len();
         let manifest = self.cluster.catalog.manifest();
         let mut next = manifest.clone();
-        // A release before this one takes the latest, whatever cluster made it.
+        // Older releases pick the highest revision, whichever cluster wrote it.
         next.revision = next.revision.max(last);
         if next.root.id == 0 && next.revision == 0 {
             (next.root.id, next.root.since) = (self.cluster.me.0 | 1, wall);
         } else if next.root.id == 0 {
-            // A release before this one made it; on both sides of a cut it is the same cluster.
+            // An older release wrote it. Derive the id from the content, so that both sides of a
+            // partition get the same one.
             next.root.id = (next.revision.rotate_left(32) ^ next.sum) | 1;
         }
         if !next.root.is_young(wall) {

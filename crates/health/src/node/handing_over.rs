@@ -1,7 +1,6 @@
-//! Until when a node goes on checking targets that it has handed over.
+//! Deadlines until which a node keeps checking targets that it has handed over.
 //!
-//! One that is handed over once more, because it came back meanwhile, is kept until its new time.
-//! Does not know targets or owners.
+//! Handing a target over again replaces its deadline. Does not know targets or owners.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,12 +22,12 @@ impl HandingOver {
         self.due.insert((until, slot));
     }
 
-    /// When the first is let go.
+    /// The earliest deadline.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.due.first().map(|(until, _)| *until)
     }
 
-    /// One whose time has come.
+    /// Removes and returns a slot whose deadline has passed.
     pub(super) fn take_due(&mut self, now: Time) -> Option<Slot> {
         let (_, slot) = self
             .due

@@ -1,7 +1,7 @@
-//! Heartbeats of targets that tell by themselves how they are.
+//! Heartbeats of `push` targets.
 //!
-//! Whichever node takes one writes it to the store, so that a target's owner knows, whoever that is.
-//! Does not know when a heartbeat is due.
+//! Any node may receive one and writes it to the store, where the target's owner finds it. Does not
+//! know when a heartbeat is due.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use crate::alerts::Key;
 use crate::heartbeat::Heartbeat;
 use crate::input::{Answer, Output, Request};
 
-/// Of heartbeats that come faster than this only the first is written, unless it says otherwise.
+/// The least time between two stored heartbeats with the same result, in milliseconds.
 const WRITTEN_EVERY: i64 = 1_000;
 
 impl Node {
-    /// A target told something; answered once that is on two disks.
+    /// Stores a heartbeat and answers once it is on two disks.
     pub(super) fn take_heartbeat(
         &mut self,
         request: Request,
@@ -26,7 +26,7 @@ impl Node {
             .heartbeats
             .get(&target)
             .is_none_or(|(at, is_well)| {
-                // Of a clock that was set back the new one is earlier.
+                // The difference is negative if the clock was set back.
                 *is_well != heartbeat.is_well || (heartbeat.at.0 - at.0).abs() >= WRITTEN_EVERY
             });
         if !is_news {
@@ -36,7 +36,7 @@ impl Node {
         self.answer_when_safe(version, request, Answer::Accepted);
     }
 
-    /// The store says of a target's heartbeats. Two nodes may have taken one each: the last counts.
+    /// Applies a target's stored heartbeat. Among siblings the latest wins.
     pub(super) fn hear_heartbeat(&mut self, target: &Arc<str>, live: &[Vec<u8>]) {
         let read = live
             .iter()

@@ -1,9 +1,9 @@
-//! What an owner knows of a target, asked for by readers on any node.
+//! Fetches a target's account (recent outcomes and counters) from its owner, for a reader on any
+//! node.
 //!
-//! Recent outcomes are not in the node: [`Output::Inquired`] asks whoever probes for them, on the
-//! owner, and [`crate::Input::Tell`] brings them. A question to another node waits half a second, is asked
-//! again meanwhile, and so many wait at most; what was asked by others leaves nothing behind here.
-//! What is told has no part in any decision.
+//! Recent outcomes live in the agent: the owner requests them with [`Output::Inquired`] and gets
+//! them as [`crate::Input::Tell`]. Requests to peers are bounded in number and retried for half a
+//! second. The owner keeps no state per request, and accounts influence no decision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ const ANSWERS_MAX: u32 = 2_000;
 pub(super) struct Inquiries {
     waiting: BTreeMap<u64, Waiting>,
     last: u64,
-    /// Answers given since.
+    /// The count of answers in the current one-second window, and its start.
     answered: (u32, Time),
 }
 
@@ -68,7 +68,8 @@ impl Inquiries {
 }
 
 impl Inquiries {
-    /// Numbers of one life are not those of another: a late answer must not fit a new question.
+    /// The next request number. The first is random, so that a late answer from before a restart
+    /// matches no new request.
     fn number(&mut self, cluster: &mut Cluster) -> u64 {
         if self.last == 0 {
             self.last = cluster.draw() >> 1;
@@ -105,7 +106,7 @@ impl Node {
         self.outputs.push_back(Output::Told(request, Err(missing)));
     }
 
-    /// Tells another node's memory of months something; lost if that one does not live.
+    /// Sends a history message to a peer; dropped if the peer is not alive.
     pub(super) fn post(&mut self, to: &str, bytes: Vec<u8>) {
         if let Some(whom) = self.cluster.living(to) {
             let section = Section::History(bytes);
@@ -118,13 +119,12 @@ impl Node {
         self.outputs.push_back(Output::Posted(name, bytes));
     }
 
-    /// Whether this node owns the slot's target: its word on it is the one that counts.
+    /// Whether this node owns the slot's target.
     #[must_use]
     pub fn owns(&self, slot: Slot) -> bool {
         self.speaks_for(slot)
     }
 
-    /// Whether this node's word on a target is the owner's.
     fn speaks_for(&self, slot: Slot) -> bool {
         self.hot[slot.index()].role == Role::Owner
     }
@@ -160,7 +160,7 @@ impl Node {
         Ok(())
     }
 
-    /// Asks once more who has not answered, and gives up on who took too long.
+    /// Retries unanswered requests and fails those that have timed out.
     pub(super) fn ask_again(&mut self) {
         let now = self.now;
         if self.inquiries.deadline().is_none_or(|due| due > now) {
@@ -197,7 +197,7 @@ impl Node {
         }
     }
 
-    /// What was found, from whoever probes: with the counters it is the account.
+    /// Combines the agent's findings with the counters and answers the inquiry.
     pub(super) fn tell(&mut self, inquiry: Inquiry, findings: Findings) {
         let account = self.explain(inquiry.slot).map(|explanation| Account {
             by: self.own_name(),
@@ -214,7 +214,7 @@ impl Node {
         }
     }
 
-    /// Who is left out of a target's order for now.
+    /// The nodes that have currently yielded this target.
     fn unable_for(&self, slot: Slot) -> Vec<Arc<str>> {
         let nodes = self.yielding.unable.get(self.row(slot).name());
         nodes.into_iter().flatten().cloned().collect()
@@ -231,7 +231,7 @@ impl Node {
         self.cluster.say_at_length(to, &section);
     }
 
-    /// An account, or the word that there is none to give.
+    /// Handles a peer's answer: an account, or none if the peer does not own the target.
     pub(super) fn told(&mut self, from: NodeId, tell: &Tell) {
         let now = self.now;
         let waiting = &mut self.inquiries.waiting;

@@ -1,10 +1,10 @@
-//! A node that reaches no target, though others do, gives its targets to them until it sees again.
+//! A node that cannot reach targets which its peers can reach gives its targets away.
 //!
-//! When nothing answers, the samples (`uplink.rs`) are put to the votes of others, if those can be
-//! heard. If the others see most of them answer, this node is *isolated*: it drains itself, and looks
-//! at the samples every few seconds until one answers. If the others see them fail, too, the
-//! outage is real, and everything that was held counts. Source: none; the votes decide.
-//! Drive it with [`Node::testify`] and, once a second, [`Node::look`]. Does not know why a probe is silent.
+//! When no target responds, a few samples (`uplink.rs`) are put to the vote. If the peers reach
+//! them, this node is *isolated*: it drains itself and probes the samples every few seconds until
+//! one responds. If the peers fail too, the outage is real and the withheld failures count. Drive
+//! it with [`Node::testify`] and, once a second, [`Node::look`]. Does not know why a probe is
+//! silent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,22 +18,22 @@ use crate::outcome::{Doubt, Finding};
 use crate::status::State;
 use crate::uplink::Uplink;
 
-/// So many samples decide.
+/// How many samples must get the same ruling.
 const ENOUGH: usize = Uplink::AT_LEAST / 2;
-/// How often an isolated node looks whether it sees again, and at how many targets at a time.
+/// How often an isolated node probes, and how many targets at a time.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const LOOKS: usize = 3;
-/// So many targets are gone through at a time for others that are up.
+/// How many slots one search for substitute samples scans.
 const GONE_THROUGH: usize = 100;
-/// How long it gives its targets away at least; twice as long each time that follows within
-/// [`SPELL_MAX`], which is also the most.
+/// The shortest isolation. It doubles with each relapse within [`SPELL_MAX`], which is also the
+/// cap.
 const SPELL: Duration = Duration::from_secs(10);
 const SPELL_MAX: Duration = Duration::from_mins(10);
 
-/// What others said of the samples, and what became of it.
+/// The rulings on the samples, and the current isolation if any.
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
-    /// Since when nothing answers, as the words below were given.
+    /// The start of the uplink failure that `ruled` belongs to.
     cut: Option<Time>,
     /// Samples that were ruled on: whether others see them answer.
     ruled: BTreeMap<Arc<str>, bool>,
@@ -43,34 +43,34 @@ pub(super) struct Isolation {
     ended: Time,
 }
 
-/// A time of blindness.
+/// One period of isolation.
 #[derive(Debug)]
 struct Spell {
     began: Time,
-    /// Not over before.
+    /// The earliest end.
     until: Time,
     look_at: Time,
-    /// What others see answer.
+    /// The samples that the peers could reach.
     watched: Vec<Arc<str>>,
     next: usize,
-    /// How far it has gone through all targets for others that are up.
+    /// The cursor of the search for substitute samples.
     through: usize,
-    /// One of them answered here when it was last looked at.
+    /// One of the latest probes got a response.
     sees: bool,
 }
 
 impl Isolation {
-    /// Whether this node knows that it sees nothing.
+    /// Whether this node has given its targets away because it cannot reach them.
     pub(super) const fn is_isolated(&self) -> bool {
         self.spell.is_some()
     }
 
-    /// Whether it saw nothing when it last looked.
+    /// Whether it is isolated and its latest probes got no response.
     fn sees_nothing(&self) -> bool {
         self.spell.as_ref().is_some_and(|spell| !spell.sees)
     }
 
-    /// What it looks at.
+    /// The samples that it probes.
     #[cfg(test)]
     pub(super) fn watched(&self) -> Vec<Arc<str>> {
         let spell = self.spell.iter();
@@ -79,6 +79,7 @@ impl Isolation {
 
     fn hear(&mut self, cut: Time, name: Arc<str>, answers: bool) -> (usize, usize) {
         if self.cut.replace(cut) != Some(cut) {
+            // Rulings from an earlier uplink failure say nothing about this one.
             self.ruled.clear();
         }
         self.ruled.insert(name, answers);
@@ -106,7 +107,7 @@ impl Isolation {
         span
     }
 
-    /// What is to be looked at now.
+    /// The samples that are due for a probe, round robin.
     fn turn(&mut self, now: Time) -> Vec<Arc<str>> {
         let Some(spell) = self.spell.as_mut().filter(|spell| now >= spell.look_at) else {
             return Vec::new();
@@ -121,8 +122,8 @@ impl Isolation {
         now
     }
 
-    /// Whether it gives its targets away no longer. While nobody else takes any (`is_needed`), it
-    /// does not wait longer than the first time.
+    /// Whether the isolation can end. If no other node takes targets (`is_needed`), the back-off is
+    /// ignored.
     fn is_over(&self, now: Time, is_needed: bool) -> bool {
         self.spell.as_ref().is_some_and(|spell| {
             let until = if is_needed {
@@ -136,8 +137,8 @@ impl Isolation {
 }
 
 impl Node {
-    /// Whether a failure of this target would be put to others who can be heard, now that nothing
-    /// answers. Asked for each outcome.
+    /// Whether the uplink is suspect and this target could be put to a vote with a quorum. Called
+    /// for every outcome.
     #[inline]
     pub(super) fn is_heard(&self, slot: Slot) -> bool {
         let cut = self.uplink.cut_since();
@@ -149,7 +150,7 @@ impl Node {
         is_mine && self.cluster.quorum.is_met(cut, 0) && self.must_ask(slot)
     }
 
-    /// Others have said what they see of a target.
+    /// Counts the ruling on a sample towards isolation or a real outage.
     pub(super) fn testify(&mut self, slot: Slot, ruling: Ruling) {
         let Some(cut) = self.uplink.cut_since() else {
             return;
@@ -164,7 +165,7 @@ impl Node {
         }
         let name = self.row(slot).title();
         let (answering, failing) = self.isolation.hear(cut, name, answers);
-        // What others see answer tells more: others may be cut off together with this node.
+        // Passes take precedence: peers that fail may share this node's broken uplink.
         if answering >= ENOUGH && !self.isolation.is_isolated() {
             self.uplink.believe(false);
             self.be_isolated();
@@ -180,7 +181,7 @@ impl Node {
         self.notify(Notice::Isolation { span });
     }
 
-    /// Once a second: whether it sees again.
+    /// Once a second: ends the isolation or probes the next samples.
     pub(super) fn look(&mut self) {
         let now = self.now;
         let cut = self.uplink.cut_since();
@@ -208,7 +209,7 @@ impl Node {
         }
     }
 
-    /// Where all that it looks at went down meanwhile: a few others that are up.
+    /// A few other targets that are up, to probe when none of the samples is up any more.
     fn others_up(&mut self) -> Vec<Arc<str>> {
         let Some(spell) = &self.isolation.spell else {
             return Vec::new();
@@ -231,7 +232,7 @@ impl Node {
         names
     }
 
-    /// A sample that is gone or down, or another's now, or asks nobody, makes room for another.
+    /// Drops samples that can no longer be voted on, so that others replace them.
     fn renew_samples(&mut self) {
         let is_one = |slot: &Slot| {
             let is_mine = self.is_live(*slot) && self.hot[slot.index()].role == Role::Owner;
@@ -251,10 +252,11 @@ impl Node {
         }
     }
 
-    /// What this node sees of a target that it looked at for itself.
+    /// Records the result of an isolated node's own probe.
     pub(super) fn saw(&mut self, finding: Finding) {
         if let Some(spell) = &mut self.isolation.spell {
             spell.sees |= match finding {
+                // Even a refusal proves that the uplink works.
                 Finding::Failed(reason) => !reason.is_silent(),
                 Finding::Passed => true,
                 Finding::Inconclusive(_) => false,
@@ -262,7 +264,7 @@ impl Node {
         }
     }
 
-    /// What an isolated node may say to others of what it found: silence says more about itself.
+    /// Turns a silent failure into an abstention while this node is isolated.
     pub(super) fn as_told(&self, finding: Finding) -> Finding {
         let is_isolated = self.isolation.sees_nothing();
         match finding {

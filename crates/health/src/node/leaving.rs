@@ -1,4 +1,4 @@
-//! How a node gives its targets away and goes, and how one that is gone is taken out for good.
+//! Draining, leaving gracefully, and forgetting a member for good.
 
 use base::{Duration, Slot};
 
@@ -8,11 +8,11 @@ use crate::input::{Answer, Output, Request};
 
 /// How long a node that leaves waits for anybody who could take its targets.
 const HEIR_PATIENCE: Duration = Duration::from_secs(2);
-/// How often it looks whether they have them.
+/// How often a leaving node checks whether the handover is complete.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Node {
-    /// Whether nobody else is looked for or missed.
+    /// Whether the node is configured to run without peers.
     pub(super) const fn is_alone(&self) -> bool {
         self.config.cluster.is_alone
     }
@@ -53,7 +53,7 @@ impl Node {
         self.beat_at = now + LOOK_EVERY;
     }
 
-    /// A node that leaves says farewell once others have its targets, or its time is over.
+    /// Announces the leave once the handover is complete, impossible or out of time.
     pub(super) fn go_when_nothing_is_left(&mut self) {
         let now = self.now;
         let Some((since, until)) = self.leaving else {
@@ -62,7 +62,7 @@ impl Node {
         self.beat_at = now + LOOK_EVERY;
         let is_held = |(_, hot): (Slot, &Hot)| matches!(hot.role, Role::Owner | Role::HandingOver);
         let is_alone = self.cluster.membership.living() <= 1;
-        // All are told to stop at once: nobody takes anything over. One that is just starting may yet.
+        // If all nodes stop together, none takes over. Wait briefly for one that is just starting.
         let is_last = now >= since + HEIR_PATIENCE && !self.cluster.is_anybody_usable();
         if is_alone || is_last || now >= until || !self.hot.iter().any(is_held) {
             self.leaving = None;

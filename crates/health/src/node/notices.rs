@@ -1,8 +1,7 @@
-//! What the node tells people of its decisions, so that a run can be understood from all logs:
-//! who was asked and what was ruled, who took what over and why, whose promises are late.
+//! Notices for the log: vote rounds, ownership moves and late watermarks.
 //!
-//! Bounded: of what may come in crowds at most [`TOLD_MAX`] a second are told, the others are
-//! counted; targets that move are told together. Does not know log lines.
+//! Kinds that come in bursts are limited to [`TOLD_MAX`] a second and the rest is counted. Moves
+//! are aggregated per second. Does not know log lines.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,35 +14,35 @@ use crate::cluster::Notice;
 use crate::fleet::is_stale;
 use crate::input::Output;
 
-/// Notices a second of the kinds that may come in crowds.
+/// The most rate-limited notices per second.
 const TOLD_MAX: u32 = 20;
 /// How many targets that moved are named.
 const NAMED_MAX: usize = 5;
 
-/// Whether targets came, the other node, and why.
+/// Whether this node gained the targets, the other node, and the reason.
 type Move = (bool, Arc<str>, &'static str);
 
 /// What has not been told yet.
 #[derive(Debug, Default)]
 pub(super) struct Untold {
-    /// Told in this second, and what was too much.
+    /// Notices emitted and suppressed in the current second.
     told: u32,
     left_out: u32,
     /// By direction, the other node and why: how many, and some of their names.
     moved: BTreeMap<Move, (usize, Vec<Arc<str>>)>,
-    /// Whose promises are late.
+    /// Owners and intervals whose watermark is late.
     late: BTreeSet<(NodeId, Duration)>,
 }
 
 impl Untold {
-    /// Who promises too little of its targets.
+    /// Owners with a late watermark.
     pub(super) fn late_owners(&self) -> impl Iterator<Item = NodeId> {
         self.late.iter().map(|(owner, _)| *owner)
     }
 }
 
 impl Node {
-    /// Tells people something that may come in crowds.
+    /// Emits a notice, subject to the rate limit.
     pub(super) fn notify(&mut self, notice: Notice) {
         let untold = &mut self.untold;
         if untold.told < TOLD_MAX {
@@ -54,7 +53,7 @@ impl Node {
         }
     }
 
-    /// A target's first owner is another: noted, to be told with the others of this second.
+    /// Records a change of owner for this second's summary.
     pub(super) fn note_move(&mut self, change: &Change) {
         let (Some(before), Some(after)) = (change.before.first(), change.after.first()) else {
             return;
@@ -126,11 +125,11 @@ impl Node {
             let name = self.cluster.name_of(owner);
             let (count, _) = self.cluster.assignments.of(&name, interval);
             if count == 0 {
-                // It has none of this interval any more, and promises nothing of them.
+                // The owner has no targets at this interval any more, so no watermark is expected.
                 continue;
             }
             let age = now.since(held.at);
-            // Of all its targets none is fresh any more, whatever its timeout.
+            // The interval is the longest possible timeout, so late means that all are stale.
             let is_late = is_stale(Some(age), (interval, interval), spacing);
             let was_late = late.remove(&place);
             if is_late {

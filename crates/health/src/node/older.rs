@@ -1,8 +1,8 @@
-//! Members of an older release, which do not know every kind of probe.
+//! Keeps new kinds of probe away from members that run an older release.
 //!
-//! They drop such a target, so whoever of them owned it would never check it. The first of the newer
-//! members says in their name that they can't probe it, and the next in its order takes it. After its
-//! upgrade a node takes back by itself what was said of it (`catalog.rs`).
+//! Such a member cannot decode the target and would never check it. The first upgraded member by
+//! name yields the target on its behalf. The member removes those entries when it restarts
+//! (`restore.rs`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::Node;
 use crate::cluster::unable_key;
 use crate::definition::PROBES_SINCE;
 
-/// How many targets are looked at in a second: a million take 10 ms of each for 20 s.
+/// Targets scanned per second: a million take 20 s, at 10 ms of work a second.
 const LOOKED_AT: usize = 50_000;
 
 impl Node {

@@ -1,12 +1,13 @@
-//! Whose the writes in the store are: so that those of a node that is gone for good are taken over,
-//! and that a watermark holds of what its owner found before it restarted.
+//! Maps store origins to nodes.
 //!
-//! The store knows origins and no nodes. So each node writes down under which origins its data
-//! directory has written; who is forgotten leaves that list to everybody as a request to retire them
-//! (`docs/store.md`). What it could not probe goes with it. Beside it stands up to where a reader
-//! must have got each other origin to have all statuses that this node found in former lives: its
-//! watermarks cover only what it writes in this one, and wait for those. Does not know how an origin is
-//! closed, or what a watermark is.
+//! The store knows only origins, one per process lifetime. Each node therefore publishes:
+//!
+//! - The origins of its data directory. When the node is forgotten, this list becomes a request to
+//!   all nodes to retire them (`docs/store.md`).
+//! - Its last status write under each earlier origin. A watermark names only the current origin, so
+//!   receivers also wait for these writes.
+//!
+//! Does not know how an origin is closed, or what a watermark is.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,26 +16,26 @@ use base::{NodeId, Origin, Version};
 use super::Node;
 use crate::cluster::{NodeOrigins, gone_key, origins_key, reading_key, unable_key};
 
-/// Open origins of this node's earlier lives, beside the present one, that are left alone; of more
-/// the smallest are retired: what they hold is written anew under the present one.
+/// How many earlier origins of this node stay open. Beyond that the smallest are retired, and their
+/// entries rewritten under the current origin.
 const EARLIER_MAX: usize = 8;
 
-/// What a node has said of its lives, and has to say.
+/// What this node has published about its origins, and what it still has to.
 #[derive(Debug, Default)]
 pub(super) struct Origins {
-    /// The whole, as it was written; of this life, with all that it writes under.
+    /// The encoded entry as this process last wrote it.
     said: Option<Vec<u8>>,
     origin: Option<Origin>,
-    /// Statuses that it found in former lives: the last of each origin, and whether it is told.
+    /// Per earlier origin: this node's last status write, and whether that is published.
     found: BTreeMap<Origin, (u64, bool)>,
-    /// Somebody else has changed what it said, in a former life perhaps.
+    /// The stored entry differs from `said` and must be rewritten.
     is_lost: bool,
-    /// Nodes that are gone for good, until all that they wrote under is closed.
+    /// Forgotten nodes whose origins are not all closed yet.
     gone: BTreeSet<NodeId>,
 }
 
 impl Origins {
-    /// The store has a status that this node found and did not write in this life.
+    /// Records a status of this node that is stored under an origin other than the current one.
     pub(super) fn found(&mut self, version: Version) {
         let (last, is_told) = self.found.entry(version.origin).or_default();
         if version.seq > *last {
@@ -42,8 +43,8 @@ impl Origins {
         }
     }
 
-    /// What is not told and can be: here is all that its origin wrote before it. Beyond a gap that
-    /// nobody can fill nobody waits for it.
+    /// Unpublished versions whose whole prefix is here. A version beyond a gap is held back: the
+    /// gap may never be filled, and receivers would wait for ever.
     fn due(&self, store: &store::Store) -> Vec<Version> {
         let untold = self.found.iter().filter(|(_, (_, is_told))| !is_told);
         let untold = untold.map(|(&origin, &(seq, _))| Version { origin, seq });
@@ -61,7 +62,7 @@ impl Origins {
 }
 
 impl Node {
-    /// The store has a status that was found by this node; by which of its lives?
+    /// Records a stored status if this node wrote it before a restart.
     pub(super) fn note_found(&mut self, by: &str, version: Version) {
         let cluster = &self.cluster;
         if *by == *cluster.name && cluster.store.origin() != Some(version.origin) {
@@ -69,8 +70,8 @@ impl Node {
         }
     }
 
-    /// Says under what this node writes, after its first write, and what it found in former lives,
-    /// once it has caught up. Comes before each promise, which waits for what was written before it.
+    /// Publishes this node's origins after its first write, and its earlier statuses once it has
+    /// caught up. Call it before publishing watermarks, so that they cover this write.
     pub(super) fn tell_of_its_origins(&mut self) {
         let now = self.now;
         let store = &self.cluster.store;
@@ -97,7 +98,7 @@ impl Node {
         }
     }
 
-    /// What this disk has written under in earlier lives and is not closed; the surplus will be.
+    /// Returns the open earlier origins of this data directory, and retires those over the limit.
     fn earlier_lives(&mut self) -> Vec<Origin> {
         let store = &self.cluster.store;
         let mut earlier = store.own_origins();
@@ -109,7 +110,7 @@ impl Node {
         earlier.into_iter().map(|(other, _)| other).collect()
     }
 
-    /// Where nobody is told of earlier lives, they are closed all the same.
+    /// Retires surplus origins on a sole node, which never publishes its origins.
     pub(super) fn retire_earlier_lives(&mut self) {
         let origin = self.cluster.store.origin();
         if self.cluster.is_sole && std::mem::replace(&mut self.origins.origin, origin) != origin {
@@ -117,7 +118,8 @@ impl Node {
         }
     }
 
-    /// What stands under identities that disks have given up is said by their new ones.
+    /// Deletes the entries of this node's former identities; the first node also forgets such
+    /// members.
     pub(super) fn bury_the_succeeded(&mut self) {
         let now = self.now;
         if !self.cluster.is_ready() {
@@ -136,8 +138,8 @@ impl Node {
         }
     }
 
-    /// A node's list has come or changed; who is forgotten by mistake says it again, and so does
-    /// who has said something else in a life that it does not know.
+    /// Applies a node's origin list. This node rewrites its own if it differs, as after being
+    /// forgotten by mistake or restored from an old disk.
     pub(super) fn origins_stored(&mut self, node: NodeId, key: &[u8]) {
         let held = self.cluster.store.get(key).map(NodeOrigins::decode);
         match held.and_then(Result::ok) {
@@ -153,8 +155,7 @@ impl Node {
         }
     }
 
-    /// A member is out for good, by an operator's word or because it was dead for too long: the
-    /// first of all sees to what it wrote.
+    /// A member was forgotten, by an operator or by timeout. The first node by name cleans up.
     pub(super) fn forgotten(&mut self, node: NodeId, name: &str) {
         if self.cluster.is_first() {
             self.give_up(node);
@@ -162,10 +163,11 @@ impl Node {
         }
     }
 
-    /// What a node that is gone for good could not probe is of no use to anybody.
+    /// Deletes the entries with which a forgotten node yielded targets.
     pub(super) fn enable_the_gone(&mut self, name: &str) {
         let now = self.now;
         if self.cluster.knows(name) {
+            // The entries are keyed by name, and another member still has this one.
             return;
         }
         let unable = self.yielding.unable.iter();
@@ -176,7 +178,7 @@ impl Node {
         }
     }
 
-    /// Asks everybody to take over what a node wrote.
+    /// Asks all nodes to retire the origins of `node`.
     pub(super) fn give_up(&mut self, node: NodeId) {
         let now = self.now;
         let key = origins_key(node);
@@ -202,7 +204,7 @@ impl Node {
         }
     }
 
-    /// Once all that a node wrote under is closed here, the request has done its work.
+    /// Deletes a retirement request once all its origins are closed.
     pub(super) fn close_the_gone(&mut self) {
         let now = self.now;
         if self.origins.gone.is_empty() || !self.cluster.is_first() {

@@ -1,7 +1,7 @@
-//! A target that is down and begins to fail in another way, such as a certificate that ended and then
-//! a server that is gone: people hear of the first, and must learn of the second.
+//! Reports when a target that is down starts to fail for a different kind of reason, for example an
+//! expired certificate followed by a refused connection.
 //!
-//! Does not know who is told.
+//! Does not know who is notified.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::fleet::Vote;
 use crate::outcome::Reason;
 use crate::status::State;
 
-/// In so long nearly every other node is heard, however many there are.
+/// Nearly every peer is heard from within this time, whatever the size of the cluster.
 const HEARD: Duration = Duration::from_mins(1);
 
 impl Node {
@@ -39,18 +39,19 @@ impl Node {
         *count >= fall && self.hears_most()
     }
 
-    /// Whether most nodes are heard: whoever is cut off from them must not outnumber what they write.
+    /// Whether a quorum was heard recently. A node in a minority must not raise the transition
+    /// number, or its status would win over the majority's.
     fn hears_most(&self) -> bool {
         let since = Time(self.now.0.saturating_sub(crate::clock::micros(HEARD)));
         self.cluster.quorum.is_met(since, 0)
     }
 
-    /// It is down as before, and for this reason from now on.
+    /// Writes a transition from `down` to `down` with the new reason.
     pub(super) fn tell_otherwise(&mut self, slot: Slot, reason: Reason, detail: Option<Arc<str>>) {
         self.otherwise.remove(&slot);
         let mut votes = self.row(slot).votes().map(|votes| (*votes).clone());
         if let Some(votes) = &mut votes {
-            // Who says it comes first, and may be another than who saw it go down.
+            // The writer's vote comes first, and the owner may have changed since the outage began.
             let node = Arc::clone(&self.cluster.name);
             votes.votes.retain(|vote| vote.node != node);
             let passed = Some(false);

@@ -1,10 +1,9 @@
-//! Which targets are checked here, and why: owners, standbys and those who hand over.
+//! This node's role for each target: owner, active standby, or handing over.
 //!
-//! A target's beat is a function of its name, so whoever takes over goes on in the old one's
-//! beat. Who loses a target to somebody who lives goes on for one interval and a second, because
-//! the new owner may not know it yet; the first standby of a suspect checks along at once.
-//! A beat that nobody can have had, because who had the target before was gone by then, is caught up
-//! with at once ([`Lapse`]).
+//! A target's beat depends on its name, so a new owner continues the old owner's schedule. A node
+//! that loses a target keeps checking it for one interval plus a second, because the new owner may
+//! not know yet. The first standby of a suspected owner starts checking at once. A beat that fell
+//! between an owner's death and the takeover is made up for immediately ([`Lapse`]).
 
 use std::sync::Arc;
 
@@ -22,16 +21,16 @@ use crate::schedule::{Schedule, phase};
 use crate::status::State;
 use crate::verdict::Counters;
 
-/// How many slots are left behind in a round at most; more hold the watermark back.
+/// The most hanging slots collected per round. Too many hold the watermark back.
 const HANGING_MAX: usize = 64;
 
-/// How long before its boot a node may have lived last without having been taken for dead.
+/// How long a node can have been down before its boot without being declared dead.
 const AWAY: Duration = Duration::from_secs(10);
 /// After its boot, others know within this that a node has its targets no longer.
 const NOTICED: Duration = Duration::from_secs(1);
-/// Who was heard longer ago than this, or never, is taken to have lived until then.
+/// The longest lapse assumed for a previous owner that was last heard long ago, or never.
 const SILENT_MAX: Duration = Duration::from_secs(30);
-/// What is missed is not caught up with so shortly before the next beat.
+/// A missed beat is not made up for if the next one is this close.
 const SOON: Duration = Duration::from_secs(1);
 
 /// A span in which nobody may have checked a target, on the node clock: beats after `from` and not
@@ -53,7 +52,7 @@ impl Lapse {
 }
 
 impl Node {
-    /// A target's owners are others now.
+    /// Applies a change of a target's owner or standbys.
     pub(super) fn owners_changed(&mut self, change: &Change) {
         let slot = change.slot;
         let is_live = self.is_live(slot);
@@ -77,8 +76,8 @@ impl Node {
         }
     }
 
-    /// Whether this node checks a target, or may have to from now on; of a thousand nodes hardly
-    /// any does.
+    /// Whether this node checks the target or is among its first two owners. In a large cluster
+    /// this filters out nearly all changes.
     fn is_concerned(&mut self, slot: Slot) -> bool {
         let me = Arc::clone(&self.cluster.name);
         let me = self.cluster.assignments.place(&me);
@@ -94,25 +93,25 @@ impl Node {
             && change.before.first().is_some_and(|name| !lives(name))
     }
 
-    /// When nobody may have checked the targets of who owned them before.
-    ///
-    /// Who lives goes on until its successor does; but if this is the successor's first life for
-    /// long, it may have had them itself and died without being missed. Who is gone or silent
-    /// checked no more than it was last heard after.
+    /// The period in which targets taken over from `former` may have gone unchecked.
     fn lapse_of(&self, former: Option<&Arc<str>>) -> Lapse {
         let cluster = &self.cluster;
         let (now, began) = (self.clock.node(self.now), self.clock.node(cluster.began()));
         let before = |at: NodeTime, span| NodeTime(at.0.saturating_sub(micros(span)));
         let is_me = |name: &&Arc<str>| **name == cluster.name;
         let Some(former) = former.filter(|name| !is_me(name)) else {
+            // No other node had them, so they are unchecked since this node went down.
             let from = before(began, AWAY);
             return Lapse { from, until: now };
         };
         if cluster.living(former).is_some() && !self.suspects.contains(former) {
+            // A live owner keeps checking during the handover. The only possible gap is around this
+            // node's own restart, when peers still took it for the owner.
             let until = NodeTime(began.0 + micros(NOTICED));
             let from = before(began, AWAY);
             return Lapse { from, until };
         }
+        // A dead or suspected owner may have stopped right after it was last heard.
         let long_ago = before(now, SILENT_MAX);
         let heard = cluster.heard(former).map(|at| self.clock.node(at));
         Lapse {
@@ -121,8 +120,8 @@ impl Node {
         }
     }
 
-    /// Makes a slot's role what the order says; if it is checked from now on, what was missed in
-    /// the lapse is caught up with.
+    /// Sets a slot's role from the ownership order. A newly checked target makes up for a beat
+    /// missed in `lapse`.
     fn take_or_give(&mut self, slot: Slot, lapse: Option<Lapse>) {
         let now = self.now;
         if !self.cluster.is_ready() {
@@ -141,6 +140,8 @@ impl Node {
         match role {
             _ if first == me => self.take_up(slot, Role::Owner, lapse),
             Role::Owner => {
+                // The new owner may learn of the change later; a duplicate check beats a missed
+                // one.
                 let until = now + interval + Duration::from_secs(1);
                 self.handing_over.insert(slot, until);
                 self.take_up(slot, Role::HandingOver, None);
@@ -165,7 +166,7 @@ impl Node {
         self.rows.iter().map(|(slot, _)| slot).collect()
     }
 
-    /// A member is suspected, or not any more: its first standbys check along.
+    /// Starts or stops checking the targets of a suspect for which this node is first standby.
     pub(super) fn suspect(&mut self, name: &Arc<str>, is_suspect: bool) {
         let is_news = if is_suspect {
             self.suspects.insert(Arc::clone(name))
@@ -187,7 +188,7 @@ impl Node {
         }
     }
 
-    /// Checks a target from now on, or for another reason than before.
+    /// Gives this node a role for the target, starting its checks if necessary.
     fn take_up(&mut self, slot: Slot, role: Role, lapse: Option<Lapse>) {
         let was = self.hot[slot.index()].role;
         if was == role {
@@ -220,8 +221,8 @@ impl Node {
         }
     }
 
-    /// Who has this target at which interval, as this node believes, is counted; a watermark that does
-    /// not know it so holds not of it.
+    /// Updates the assignment checksum for a target. If it changed, older watermarks stop covering
+    /// the target.
     pub(super) fn count_assignment(&mut self, slot: Slot) {
         if let Some(epoch) = self.recount(slot) {
             let owned = self.staging.owned(slot);
@@ -229,8 +230,8 @@ impl Node {
         }
     }
 
-    /// Counts a target and its status among what its owner is assigned; since which epoch it is so, if it was
-    /// not before.
+    /// Updates the target's term in its owner's assignment checksum; returns the new epoch if it
+    /// changed.
     pub(super) fn recount(&mut self, slot: Slot) -> Option<u32> {
         let now = self.now;
         let row = self.rows.get(slot)?;
@@ -252,7 +253,7 @@ impl Node {
         assignments.count(now, slot, row.name(), None, 0);
     }
 
-    /// An owner's target was defined anew: what it promised of it begins anew.
+    /// Enters an owned target into the watermark rounds as not yet checked.
     pub(super) fn own_again(&mut self, slot: Slot) {
         let now = self.now;
         let interval = self.hot[slot.index()].interval;
@@ -269,6 +270,7 @@ impl Node {
         let streak = self.streak_of(&row);
         let hot = &mut self.hot[slot.index()];
         let fall = hot.rule.fall;
+        // An inherited streak is capped, so a verdict needs at least one check by this node.
         hot.counters = Counters {
             failures: streak.as_ref().map_or(0, |s| s.failures.min(fall - 1)),
             successes: streak
@@ -280,8 +282,8 @@ impl Node {
         hot.ticket.0 = hot.ticket.0.wrapping_add(1);
         hot.in_flight = false;
         hot.owed = false;
-        // Who was asked before by somebody is asked at its beat, not at once; while a node alone was away,
-        // nobody has asked.
+        // A target with a status waits for its beat. A lone node checks early, because no peer
+        // covered its downtime.
         hot.was_checked = row.transition() > 0
             && !self.config.cluster.is_alone
             && !Defect::TakeoverWithoutPhase.is_in(self.config.defect);
@@ -313,7 +315,7 @@ impl Node {
         self.missed.extend(missed.map(|at| (at, slot)));
     }
 
-    /// What was missed longest ago is caught up with first.
+    /// Queues the missed beats, oldest first.
     pub(super) fn catch_up(&mut self) {
         let mut missed = std::mem::take(&mut self.missed);
         missed.sort_unstable();
@@ -339,7 +341,7 @@ impl Node {
         let definition = self.row(slot).definition();
         self.leave_beat(slot, &definition);
         self.hot.cool(slot);
-        // A probe for another node is still under way: its end takes the definition away.
+        // A running confirmation probe still needs the definition and removes it when it ends.
         if !self.is_probed_for_others(slot) {
             self.outputs.push_back(Output::Undefine(slot));
         }
@@ -360,7 +362,7 @@ impl Node {
         self.verdicts.awaited.remove(&slot);
     }
 
-    /// Who handed over stops when its time has come.
+    /// Stops checking targets whose handover period has ended.
     pub(super) fn end_handovers(&mut self) {
         let now = self.now;
         loop {
@@ -369,12 +371,13 @@ impl Node {
             };
             if self.hot[slot.index()].role == Role::HandingOver {
                 self.lay_down(slot);
+                // This node may now be the first standby of a suspected owner.
                 self.take_or_give(slot, None);
             }
         }
     }
 
-    /// A target is new here: who owns it follows.
+    /// Registers a new target with ownership, including the nodes that have yielded it.
     pub(super) fn enter_order(&mut self, slot: Slot, name: &Arc<str>) {
         let now = self.now;
         let key = ownership::KeyHash::of(name);
@@ -386,7 +389,7 @@ impl Node {
         }
     }
 
-    /// A round that takes too long goes on without the few that hang.
+    /// Lets overdue watermark rounds complete by listing their hanging targets as exceptions.
     pub(super) fn leave_the_hanging_behind(&mut self) {
         let now = self.now;
         for (interval, round) in self.cluster.rounds.overdue(now) {
@@ -406,7 +409,7 @@ impl Node {
         }
     }
 
-    /// What this node may promise of its targets.
+    /// Publishes this node's watermarks, one per interval.
     pub(super) fn promise(&mut self) {
         let now = self.now;
         if !self.cluster.is_ready() {

@@ -1,4 +1,4 @@
-//! The cluster as readers see it: made anew when something in it has changed, a few times a second.
+//! Builds the [`Fleet`] snapshot for the view, a few times a second while the cluster changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,23 +9,23 @@ use super::{Defect, Node};
 use crate::cluster::Cluster;
 use crate::fleet::{Fleet, Promised, Seat};
 
-/// How often readers see another state of the cluster.
+/// The least time between two snapshots, unless an answer waits for one.
 const EVERY: Duration = Duration::from_millis(200);
 
-/// What is not made anew each time.
+/// Cached parts of the snapshot.
 #[derive(Debug)]
 pub(super) struct Readers {
     /// Something has changed since it was last shown.
     pub(super) is_old: bool,
-    /// Who is there, or who has how much, has changed.
+    /// The members or their target counts have changed.
     pub(super) are_seats_old: bool,
-    /// Not before.
+    /// The earliest time for the next snapshot.
     due: Time,
     seats: Arc<[Seat]>,
     promised: BTreeMap<(u16, Duration), Promised>,
-    /// How much the store had seen when readers were last told.
+    /// The store's change counter when it was last polled.
     growths: u64,
-    /// What readers were told then that it had seen, and how much that was.
+    /// The cached version vector, with the change counter that it was built at.
     shown: (u64, Arc<store::Vector>),
 }
 
@@ -48,8 +48,7 @@ impl Readers {
         self.is_old.then_some(self.due)
     }
 
-    /// What is in this node's rows, or will be with the view that this goes into: writes that
-    /// have come and are not on disk are not yet.
+    /// The writes that the next view reflects. Those not yet on disk are excluded.
     fn seen(&mut self, store: &store::Store, defect: Option<Defect>) -> Arc<store::Vector> {
         let vector = match defect {
             Some(Defect::SeenBeforeShown) => store.vector(),
@@ -67,7 +66,7 @@ impl Readers {
         Arc::clone(&self.shown.1)
     }
 
-    /// The promises that are new since they were last looked at, by place and interval.
+    /// Takes in the watermarks accepted since the last call.
     fn hear_promises(&mut self, cluster: &mut Cluster) {
         let mut news = Vec::new();
         if std::mem::take(&mut self.are_seats_old) {
@@ -86,7 +85,7 @@ impl Readers {
                 epoch: held.epoch,
                 except: held.except,
             };
-            // Of two lives of one name the newer word counts.
+            // Two node ids may share a name; the newer watermark wins.
             let known = self.promised.get(&(place, interval));
             if known.is_none_or(|known| known.at <= promise.at) {
                 self.promised.insert((place, interval), promise);
@@ -99,7 +98,7 @@ impl Node {
     /// Puts the cluster as it is now into the next view, if it has changed.
     pub(super) fn show_the_cluster(&mut self) {
         let (now, readers) = (self.now, &mut self.readers);
-        // Also writes that change nothing, because later ones came first, are waited for.
+        // A superseded write changes no row, but a reader may be waiting for its version.
         let growths = self.cluster.store.growths();
         readers.is_old |= std::mem::replace(&mut readers.growths, growths) != growths;
         if !readers.is_old || now < readers.due && !self.staging.open.is_awaited() {

@@ -1,8 +1,7 @@
-//! What a node takes from its disk at boot, and from the disks of earlier releases.
+//! Restores a node from its disk, including the formats of older releases.
 //!
-//! Nearly all of it lies in the replicated store. In releases before this one a node alone had statuses,
-//! definitions, events and alerts in records of their own: they go into the store, and events into
-//! their ring.
+//! Nearly everything is in the replicated store. Older lone nodes kept statuses, definitions,
+//! events and alerts in separate records; these are migrated to the store and the event ring.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use crate::record;
 use crate::status::Status;
 use crate::verdict::Counters;
 
-/// The records of a disk, by what they are of.
+/// The records of a disk, by kind.
 #[derive(Debug, Default)]
 struct Records {
     known: Option<Known>,
@@ -27,7 +26,7 @@ struct Records {
     events: Vec<Event>,
     /// Whether all events lie in the ring; of an earlier release some lie with the statuses.
     is_ring_whole: bool,
-    /// Counters; of an earlier release, of all targets, and their statuses are nowhere else.
+    /// Saved counters. On an older release's disk these are also the only copy of the statuses.
     statuses: BTreeMap<Arc<str>, (Status, Counters)>,
     definitions: Vec<Arc<Definition>>,
     alerts: Vec<(Vec<u8>, Vec<u8>)>,
@@ -104,7 +103,7 @@ impl Node {
         let mut config = self.config.cluster.clone();
         let mut known = known.unwrap_or_else(|| Known::nobody(config.fresh_id));
         if config.is_alone {
-            // It keeps its identity, and where that lived, for the day when it is back.
+            // Keep the stored address, and with it the identity, in case the node rejoins later.
             let home = known.home.as_ref();
             config.address = home.map_or(config.address, |home| home.address);
             config.join.clear();
@@ -123,7 +122,7 @@ impl Node {
         self.cluster.defect = self.config.defect;
     }
 
-    /// Since when something is checked here, in a life without others.
+    /// The oldest `since` of any status: how long this node has been checking on its own.
     fn oldest_status(&self, earlier: &BTreeMap<Arc<str>, (Status, Counters)>) -> Option<Wall> {
         let held = self.cluster.names_with_status();
         let held = held.filter_map(|name| self.held_status(&name).0);
@@ -193,7 +192,7 @@ impl Node {
         self.set_all(Source::Api, &api);
     }
 
-    /// What this node could not probe before its restart it may be able to now.
+    /// Takes back a target that this node had yielded; the restart may have fixed the cause.
     fn able_again(&mut self, node: &Arc<str>, target: &Arc<str>) {
         if *node == self.cluster.name {
             let key = unable_key(node, target);
@@ -201,8 +200,8 @@ impl Node {
         }
     }
 
-    /// Every name has its definition: only now it is said who is paused. An API definition that
-    /// the file shadows must not touch the status before.
+    /// Applies `paused` once all definitions are known. Any earlier, an API definition that the
+    /// file shadows could change the status.
     pub(super) fn end_boot(&mut self) {
         if std::mem::take(&mut self.is_booting) {
             for slot in self.live_slots() {

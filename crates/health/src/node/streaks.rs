@@ -1,7 +1,8 @@
-//! Counters of verdicts in the making, where they outlive whoever counts.
+//! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and
+//! restarts.
 //!
-//! An owner tells its standbys, one of which may take over; a node alone tells its own disk. Neither
-//! makes a verdict: who goes on needs at least one check of its own. Does not know what is counted.
+//! An owner sends them to its standbys; a lone node writes them to disk. An inherited streak never
+//! makes a verdict without at least one new check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,15 +18,15 @@ use crate::row::Row;
 use crate::status::Status;
 use crate::verdict::Counters;
 
-/// Streaks that are remembered for others at most.
+/// The most streaks remembered for other owners.
 const MOST: usize = 100_000;
 
-/// How long a streak counts for whoever takes a target over: a check more has told its owner more.
+/// How long a received streak stays valid; after that, later checks have outdated it.
 fn counts_for(interval: Duration) -> Duration {
     Duration::from_secs(60).max(interval * 2)
 }
 
-/// Verdicts in the making of which this node was told.
+/// Streaks received from owners or restored from disk.
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
     heard: BTreeMap<Arc<str>, (Time, Streak)>,
@@ -45,7 +46,7 @@ impl Streaks {
         self.heard.contains_key(name)
     }
 
-    /// Whether counters lie on the disk that are of another time now.
+    /// Whether the disk holds counters for this target.
     pub(super) fn is_kept(&self, name: &str) -> bool {
         self.kept.contains(name)
     }
@@ -74,7 +75,7 @@ impl Node {
         self.is_alone() && self.streaks.kept.insert(Arc::clone(name))
     }
 
-    /// Counters that changed are told of, so that nobody who goes on need start anew.
+    /// Sends dirty counters to the standbys, or on a lone node to the disk.
     pub(super) fn flush_counters(&mut self) {
         if self.soft.is_empty() || self.now < self.soft_at {
             return;
@@ -105,7 +106,7 @@ impl Node {
         self.staging.open.writes.push(write);
     }
 
-    /// What the disk has of a target's counters holds no longer.
+    /// Removes a target's counters from the disk.
     pub(super) fn drop_counters(&mut self, name: &str) {
         if let Some(name) = self.streaks.kept.take(name) {
             let write = Write::Remove(Key::Status(name));
@@ -113,7 +114,7 @@ impl Node {
         }
     }
 
-    /// The same of all targets that nobody defines any more.
+    /// Removes the saved counters of all targets that are no longer defined.
     pub(super) fn drop_counters_of_the_gone(&mut self) {
         let kept = self.streaks.kept.iter();
         let gone = kept.filter(|name| self.known(name).is_none());
@@ -147,7 +148,7 @@ impl Node {
         }
     }
 
-    /// Once a second: what came to nothing, and was not told so, makes room.
+    /// Once a second: drops expired streaks if the table is at least half full.
     pub(super) fn forget_old_streaks(&mut self) {
         let now = self.now;
         if self.streaks.heard.len() < MOST / 2 {
@@ -169,6 +170,7 @@ impl Node {
         let (at, streak) = self.streaks.heard.remove(row.name())?;
         let (interval, _) = row.pace();
         let is_news = self.now.since(at) < counts_for(interval);
+        // A streak counts from one particular status and is void after a transition.
         (is_news && streak.transition == row.transition()).then_some(streak)
     }
 }

@@ -21,7 +21,7 @@ use crate::verdict::Counters;
 
 /// Targets whose first beat would be further away than this get a first check before it.
 const FIRST_CHECK_AFTER: base::Duration = base::Duration::from_secs(1);
-/// From how many removals on the rings are swept once instead of searched for each.
+/// Above this many removals, one sweep of the schedule replaces a search for each.
 const SWEEP: usize = 64;
 
 /// What a change of one definition did.
@@ -34,7 +34,7 @@ pub(super) enum Effect {
 }
 
 impl Node {
-    /// Where nobody else has ever had anything, a file is in effect at once and lies nowhere else.
+    /// Loads a file on a sole node: it takes effect at once and is not copied to the store.
     pub(super) fn load_at_once(&mut self, file: File) {
         let (is_boot, written) = (self.is_booting, self.cluster.store.version());
         let sections = file.sections.into_iter();
@@ -42,14 +42,15 @@ impl Node {
         self.outputs.extend(sections);
         let diff = match file.targets {
             Some(targets) => self.load_targets(&targets.definitions),
-            // It says nothing of them: what is checked stays.
+            // A file without a targets part leaves the targets unchanged.
             None => self.nothing_changed(),
         };
         if is_boot {
             self.drop_statuses_of_the_gone();
         }
         self.end_boot();
-        // Whoever hears that it is loaded also finds paused what it pauses.
+        // Run the effects first, so that the load is reported only after its `paused` statuses are
+        // written.
         self.carry_all();
         let last = self.cluster.store.version();
         match last.filter(|_| last != written) {
@@ -58,7 +59,7 @@ impl Node {
         }
     }
 
-    /// Nothing of what is checked has changed.
+    /// The diff of a load that changes no target.
     pub(super) fn nothing_changed(&self) -> Diff {
         let names = |_: &str| false;
         let in_file = self
@@ -92,7 +93,7 @@ impl Node {
         diff
     }
 
-    /// Statuses on disk whose targets nobody defines any more go at once: nobody else may define them.
+    /// Deletes statuses without a definition. A sole node need not wait for one to arrive.
     fn drop_statuses_of_the_gone(&mut self) {
         let held = self.cluster.names_with_status();
         let names = held.chain(self.verdicts.earlier.keys().cloned());
@@ -107,8 +108,8 @@ impl Node {
         }
     }
 
-    /// Sets many definitions. Slots are given in the order of the beat, so that the node walks
-    /// through its memory as it walks through time.
+    /// Sets many definitions. Slots are assigned in schedule order, so that consecutive checks
+    /// touch adjacent memory.
     pub(super) fn set_all(
         &mut self,
         source: Source,
@@ -129,7 +130,7 @@ impl Node {
         effects
     }
 
-    /// Who defines a name, and where it lies.
+    /// The slot of a name, and which sources define it.
     pub(super) fn known(&self, name: &str) -> Option<Entry> {
         self.catalogue.get(name, &self.rows)
     }
@@ -146,7 +147,7 @@ impl Node {
         self.settle(slot, before, after)
     }
 
-    /// Takes what left the beat off it and puts what joined on, all at once.
+    /// Applies the schedule changes of the current input as one batch.
     pub(super) fn retime(&mut self) {
         if self.off_beat.is_empty() && self.on_beat.is_empty() {
             return;
@@ -156,7 +157,7 @@ impl Node {
             std::mem::take(&mut self.on_beat),
         );
         off.sort_unstable();
-        // What joined and left with one input was never on the beat, and is not put on it now.
+        // Cancel additions that a later removal in the same input has undone.
         on.retain(|&(beat, joined)| {
             let next = off.partition_point(|&of| of <= (beat, joined));
             off.get(next).is_none_or(|&(of, _)| of != beat)
@@ -249,7 +250,7 @@ impl Node {
         if role == Role::Owner {
             self.disown(slot);
         } else if role == Role::HandingOver {
-            // Who hands over may have asked others about the old one.
+            // A vote round may still be open for the old definition.
             self.drop_vote_round(slot);
         }
         let kept = self.kept(&after);
@@ -262,16 +263,17 @@ impl Node {
             || before.definition.rule != definition.rule;
         if asked_otherwise && !self.is_booting {
             hot.counters = Counters::new(hot.counters.state);
+            // A new ticket discards the outcome of a probe that is still running.
             hot.ticket.0 = hot.ticket.0.wrapping_add(1);
             hot.in_flight = false;
-            // Whoever changed it wants to see soon whether it works.
+            // Check early, so that the operator sees soon whether the change works.
             hot.was_checked = false;
             // The old counters must not come back after a crash.
             self.mark_dirty(slot);
         }
         if definition.paused {
-            // What is under way belongs to no round of the owner's any more, and says nothing; and
-            // nothing that waits may start, though it was resumed a moment ago.
+            // Discard the running probe, which belongs to no watermark round any more. Setting the
+            // state also stops a queued check from starting.
             let hot = &mut self.hot[slot.index()];
             hot.ticket.0 = hot.ticket.0.wrapping_add(1);
             hot.in_flight = false;
@@ -321,7 +323,7 @@ impl Node {
             self.outputs.push_back(Output::Undefine(slot));
         }
         let now = self.now;
-        // Who hands over may have asked others about it.
+        // A node that is handing over may have a vote round open too.
         self.cluster.vote_rounds.drop(slot);
         self.verdicts.outvoted.remove(&slot);
         self.verdicts.ahead.remove(&slot);
@@ -331,7 +333,7 @@ impl Node {
         self.cluster.own_target(now, gone);
     }
 
-    /// A target is checked from now on: it has a hot part.
+    /// Creates the counters and timers of a target that is checked from now on.
     pub(super) fn warm(&mut self, slot: Slot, definition: &Definition, counters: Counters) {
         let hot = Hot {
             counters,
@@ -348,27 +350,26 @@ impl Node {
         self.rows.get(slot).is_some()
     }
 
-    /// Whether the shell was told what this slot means.
+    /// Whether the agent holds a prepared probe for this slot.
     fn is_defined(&self, slot: Slot) -> bool {
         self.hot[slot.index()].role != Role::None || self.is_probed_for_others(slot)
     }
 
-    /// How a definition is kept in its row: as bytes, because of most targets nobody here needs more, and
-    /// those of the store. Where the store holds another under the name, because a write came a moment
-    /// ago, or none, the row has what is checked to itself.
+    /// The encoded definition for a row. It shares the store's bytes if they are equal, and is a
+    /// separate copy if the store has none or already a newer one.
     fn kept(&mut self, winner: &Winner) -> Arc<[u8]> {
         let key = definition_key(winner.source, &winner.definition.name);
         let content = definition::encode(&winner.definition);
         let store = &mut self.cluster.store;
         let is_held = store.get(&key) == Some(&content);
         let shared = is_held.then(|| store.share(&key)).flatten();
-        // The store keeps no key before it, because the definition repeats it.
+        // The value starts at offset 0, because the store omits a key that the value repeats.
         let shared = shared.filter(|(_, from)| *from == 0);
         shared.map_or_else(|| content.into(), |(bytes, _)| bytes)
     }
 
-    /// The same content was written anew, as when a node's writes are taken over: the row lets go
-    /// of the former bytes.
+    /// Points the row at the store's new bytes after the same content was rewritten, as when an
+    /// origin is retired, so that the old bytes are freed.
     fn count_again(&mut self, slot: Slot, winner: &Winner) {
         let key = definition_key(winner.source, &winner.definition.name);
         if self.cluster.store.get(&key).is_none() {
@@ -421,7 +422,7 @@ impl Node {
         }
     }
 
-    /// How many have joined or left the beat with the input in hand.
+    /// The number of schedule changes during the current input.
     fn beats_changed(&self) -> usize {
         self.off_beat.len() + self.on_beat.len()
     }

@@ -1,8 +1,8 @@
-//! What readers of events are told, and told again after a restart: each keeps its place.
+//! The event log, whose numbers survive a restart.
 //!
-//! Events are numbered as this node tells them. The last of them lie on its disk, in a ring of
-//! [`KEPT`], written with the change itself: whoever reads on after a restart misses none and hears
-//! none twice. Does not know readers.
+//! Each node numbers the events that it emits and keeps the last [`KEPT`] in a ring on disk. A
+//! reader that resumes after a restart therefore sees each event exactly once. Does not know
+//! readers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const fn place(seq: u64) -> Key {
     Key::Event(seq % KEPT)
 }
 
-/// What happened in a status's past that it still tells.
+/// The recent transitions stored in a status, as events.
 fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
     let event = |transition: &Transition| Event {
         target: Arc::clone(name),
@@ -39,7 +39,7 @@ fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
 }
 
 impl Node {
-    /// Readers are told this once the disk has it, and again after a restart if they missed it.
+    /// Appends an event to the ring. Readers see it once it is on disk.
     pub(super) fn tell_readers(&mut self, event: Event) {
         let key = place(event.transition.seq);
         let open = &mut self.staging.open;
@@ -48,7 +48,7 @@ impl Node {
         open.events.push(event);
     }
 
-    /// A target is gone, or its name means another: whoever heard of its outage hears that it is over.
+    /// Emits a closing event if the target is deleted or replaced during an outage.
     pub(super) fn close_outage(&mut self, row: &Row) {
         if row.is_outage() {
             self.close_outage_of(&row.title(), &row.status());
@@ -63,7 +63,8 @@ impl Node {
         self.tell_readers(event.expect("a change is among the recent ones"));
     }
 
-    /// The number on the disk says nothing of what was told: an early release among others wrote it.
+    /// Restarts the numbering under a new origin. Early clustered releases stored a counter that
+    /// does not match their events.
     pub(super) fn number_anew(&mut self, told: Vec<Event>) {
         let stale = told.into_iter().map(|event| place(event.transition.seq));
         self.staging.open.writes.extend(stale.map(Write::Remove));
@@ -73,21 +74,22 @@ impl Node {
         };
     }
 
-    /// On a new disk the numbers begin. In releases before this one a node alone kept most events with
-    /// their statuses only; from now on they lie in the ring. Returns what lies there.
+    /// Initialises the ring and returns its events, migrating those that an older lone node kept
+    /// only in its statuses.
     pub(super) fn begin_the_ring(
         &mut self,
         told: Vec<Event>,
         statuses: &BTreeMap<Arc<str>, (Status, Counters)>,
     ) -> Vec<Event> {
         if self.version.seq == 0 && !self.cluster.is_sole {
-            // Below are numbers for what happened before, as others tell.
+            // Reserve the lower numbers for earlier events learned from peers.
             self.version.seq = KEPT;
         }
         let of = |event: Event| (event.transition.seq, event);
         let mut past: BTreeMap<u64, Event> = told.into_iter().map(of).collect();
         let mut complete_after = self.version.seq.saturating_sub(KEPT);
         for (name, (status, _)) in statuses {
+            // A status keeps only its last transitions, so the log is incomplete before those.
             let lost = usize::try_from(status.transition).is_ok_and(|n| n > status.recent.len());
             if let Some(oldest) = status.recent.first().filter(|_| lost) {
                 complete_after = complete_after.max(oldest.seq.saturating_sub(1));
@@ -103,8 +105,8 @@ impl Node {
         kept.into_values().collect()
     }
 
-    /// Gives readers what happened in earlier lives. What this node has told itself keeps its number;
-    /// what else the statuses know of the past comes before that.
+    /// Replays past events at boot. Those from the ring keep their numbers; other transitions found
+    /// in statuses are numbered before them.
     pub(super) fn tell_the_past(&mut self, mut told: Vec<Event>) {
         told.sort_unstable_by_key(|event| event.transition.seq);
         let untold = self.untold_beside(&told);
@@ -131,8 +133,8 @@ impl Node {
         }
     }
 
-    /// A status is on disk before its event. What a life that ended in between has not told is told now:
-    /// what followed the last event of its target, and is no older than the ring.
+    /// Events lost to a crash between a status write and its event write: transitions after their
+    /// target's last event that are no older than the ring.
     fn untold_beside(&self, told: &[Event]) -> Vec<Event> {
         let is_whole = self.cluster.is_sole && self.version.seq == told.len() as u64;
         let Some(since) = (match told.first() {
@@ -161,7 +163,7 @@ impl Node {
         untold
     }
 
-    /// What the statuses know beside this, oldest first, and the newest if it is too much.
+    /// The newest `most` transitions in statuses that are not in `told`, oldest first.
     fn older_than<'a>(&self, told: impl Iterator<Item = &'a Event>, most: usize) -> Vec<Event> {
         if most == 0 {
             return Vec::new();

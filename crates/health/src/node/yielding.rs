@@ -1,7 +1,6 @@
-//! Targets that a node leaves to the next in their order, because it can't probe them or alone sees them
-//! fail.
+//! A node yields a target to the next in its order if it cannot probe it or keeps being outvoted.
 //!
-//! It says so in the store, and ownership passes them over there. Does not know who takes them.
+//! It records that in the store, and ownership on every node then skips it for that target.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,8 +10,7 @@ use base::{Duration, Slot, Time};
 use super::Node;
 use crate::cluster::unable_key;
 
-/// How long a target that this node can't probe, or alone sees fail, is left to the next in its
-/// order; and how long at least where it has nobody then.
+/// How long a target stays yielded, and the minimum if no other node can take it.
 const YIELD: Duration = Duration::from_mins(10);
 const YIELD_LEAST: Duration = Duration::from_secs(10);
 
@@ -21,7 +19,7 @@ const YIELD_LEAST: Duration = Duration::from_secs(10);
 pub(super) enum Unable {
     /// No probe of it can be made here.
     CannotProbe,
-    /// It alone sees it fail.
+    /// Only this node sees it fail.
     Outvoted,
 }
 
@@ -51,7 +49,7 @@ impl Node {
             self.yielding.unable.remove(target);
         }
         if !is_unable && *node == self.cluster.name {
-            // Whoever is forgotten by mistake says it again.
+            // A peer deletes the entry if this node is forgotten by mistake; allow yielding again.
             self.yielding.yielded.remove(target);
         }
         if let Some(entry) = self.catalogue.get(target, &self.rows) {
@@ -61,7 +59,7 @@ impl Node {
         }
     }
 
-    /// Ownership forgets with a member what it can't probe; the store does not.
+    /// Re-applies a returning member's yields, which ownership dropped when the member left.
     pub(super) fn seated(&mut self, name: &Arc<str>) {
         let now = self.now;
         let concerned = self
@@ -90,7 +88,7 @@ impl Node {
         self.cluster.write(now, key, Some(Vec::new()));
     }
 
-    /// What this node yielded was another definition, which says nothing of the one that stands now.
+    /// Takes a yielded target back, for example because its definition has changed.
     pub(super) fn try_again(&mut self, name: &str) {
         let now = self.now;
         if self.yielding.yielded.remove(name).is_some() {
@@ -99,7 +97,8 @@ impl Node {
         }
     }
 
-    /// A person has the config read again: what could not be probed may have come with it.
+    /// Takes back the targets that could not be probed; a reload may have supplied what was
+    /// missing.
     pub(super) fn try_all_again(&mut self) {
         let yielded = self.yielding.yielded.iter();
         let cannot = yielded.filter(|(_, (_, why))| *why == Unable::CannotProbe);

@@ -1,4 +1,4 @@
-//! What alerts hear of nodes: who is in trouble, and who knows which sink.
+//! Alerts about nodes, and publication of the sinks that this node knows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,11 +8,11 @@ use base::{Duration, Time};
 use super::Node;
 use crate::alerts::{self, Able, Key, Subject, node_id};
 
-/// A node that restarts is back within this: nobody is told.
+/// The grace period before a node alert, long enough for a restart.
 const NODE_IS_LOST: Duration = Duration::from_secs(20);
 
 impl Node {
-    /// Once a second: people hear of nodes that are in trouble for a while, like of targets.
+    /// Once a second: raises and resolves alerts about nodes.
     pub(in crate::node) fn mind_the_nodes(&mut self) {
         self.say_which_sinks_it_knows();
         if !self.alerting.is_watching {
@@ -25,7 +25,7 @@ impl Node {
         let wall = self.clock.wall(self.now);
         let troubles = self.nodes_in_trouble();
         let before = std::mem::take(&mut self.alerting.lost);
-        // What others told before this process could know of it.
+        // Alerts that were raised before this process started need no grace period.
         let told = self.alerting.core.unknown_nodes();
         for (name, why) in &troubles {
             let since = before.get(name).copied().unwrap_or(wall);
@@ -44,7 +44,8 @@ impl Node {
         for name in gone.iter().filter(|name| !troubles.contains_key(*name)) {
             let cluster = &self.cluster;
             let is_back = cluster.living(name).is_some();
-            // A few that are cut off from all others say nothing of them.
+            // A minority does not list dead members as in trouble, but must not resolve their
+            // alerts either.
             let is_it = |m: &membership::Member| m.name == *name;
             let is_dead = |m: &membership::Member| m.state == membership::State::Dead;
             let is_missing = cluster.membership.members().any(|m| is_it(m) && is_dead(m));
@@ -82,8 +83,7 @@ impl Node {
         }
     }
 
-    /// The dead, as long as most nodes are here (a few that are cut off say nothing of the others),
-    /// and the living that check nothing.
+    /// Live members that are late or isolated, and dead members unless this node is in a minority.
     fn nodes_in_trouble(&self) -> BTreeMap<Arc<str>, &'static str> {
         let cluster = &self.cluster;
         let lives = |name: &Arc<str>| cluster.living(name).is_some();
