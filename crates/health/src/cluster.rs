@@ -1,11 +1,10 @@
-//! One node among others: membership, store and ownership, and what they say to each other.
+//! Connects membership, store and ownership, which do not know each other.
 //!
-//! The three rooms of floor 1 do not know each other; here a member that dies stops owning, the
-//! living are whom the store exchanges with, and whatever they send shares one packet. What
-//! concerns targets is told to the node as [`Effect`]s; drive it like every core: inputs in,
-//! [`Cluster::poll`] until `None`, wait until [`Cluster::deadline`].
-//! The rules stand in docs/ownership.md and docs/freshness.md. Does not know definitions, statuses
-//! or the schedule.
+//! A member that dies stops owning targets, the store syncs with the live members, and their
+//! messages share packets. Anything about targets goes to the node as an [`Effect`]. Drive it like
+//! every core: feed inputs, [`Cluster::poll`] until `None`, wait until [`Cluster::deadline`]. The
+//! rules are in docs/ownership.md and docs/freshness.md. Does not know definitions, statuses or the
+//! schedule.
 
 mod assignments;
 mod choice;
@@ -68,16 +67,16 @@ use packet::{PacketError, ROOM, unpack};
 use peers::{Other, Peers};
 use wire::PeerVersions;
 
-/// How often watermarks go out and slow things are looked at.
+/// How often watermarks go out and housekeeping runs.
 const BEAT: Duration = Duration::from_secs(1);
-/// Who does so that much too late has stood still, or could not follow.
+/// Housekeeping that is this late means that the process was stalled or overloaded.
 const STOOD_STILL: Duration = Duration::from_millis(100);
-/// One node among others.
+/// This node's state as a member of the cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(crate) me: NodeId,
     pub(crate) name: Arc<str>,
-    /// No other node has ever had anything of what this disk holds, and none is looked for.
+    /// The node runs alone and its data directory has never been part of a cluster.
     pub(crate) is_sole: bool,
     pub(crate) membership: Membership,
     pub(crate) store: Store,
@@ -85,7 +84,7 @@ pub(crate) struct Cluster {
     pub(crate) watermarks: Watermarks,
     pub(crate) rounds: Rounds,
     pub(crate) assignments: Assignments,
-    /// What members have found in former lives, as they say: see [`NodeOrigins`].
+    /// Each member's last status writes under earlier origins: see [`NodeOrigins`].
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
     pub(crate) vote_rounds: VoteRounds,
     pub(crate) quorum: Quorum,
@@ -99,54 +98,54 @@ pub(crate) struct Cluster {
     began: Option<Time>,
     is_ready: bool,
     is_draining: bool,
-    /// It reaches nothing, which others do: they have its targets meanwhile.
+    /// This node cannot reach targets that its peers can, and has given its own away.
     is_isolated: bool,
-    /// Since when others must be heard for something else than a vote round.
+    /// The start of a suspected uplink failure; a quorum must be heard after it.
     pub(crate) wanted: Option<Time>,
     has_company: bool,
-    /// Where others may be; asked from the first tick on, when time begins.
+    /// Addresses to join, contacted from the first tick on.
     join: Vec<SocketAddr>,
-    /// Those of them that the config names, where no member has ever been met.
+    /// Join addresses at which no member has ever been met.
     unmet: BTreeSet<SocketAddr>,
-    /// Where members live.
+    /// The addresses of live members.
     places: BTreeMap<SocketAddr, NodeId>,
-    /// Where other clusters were found, as far as people know.
+    /// Addresses of foreign clusters that have been logged.
     apart: BTreeSet<SocketAddr>,
     greeted_at: Time,
     beat_at: Time,
-    /// When this process last had a turn; and for how long it then had stood still, until when what
-    /// comes may have waited for it.
+    /// The time of the last tick or packet. `stood` describes the last stall: until when packets
+    /// may have been delayed by it, and its length.
     turned: Time,
     stood: (Time, Duration),
-    /// Since when it has had its turns: who was not heard before may have spoken.
+    /// The end of the last long stall. A peer's silence counts only from then on.
     awake: Time,
     pass_at: Time,
     call_at: Time,
     seek_at: Time,
     is_leaving: bool,
-    /// How many members there are, dead ones included, without those of whom only addresses are known.
+    /// The number of members, including dead ones but not unmet join addresses.
     total: usize,
-    /// Who counts has changed since it was counted.
+    /// Membership has changed since the last `count_members`.
     is_count_old: bool,
     outbox: BTreeMap<SocketAddr, Vec<u8>>,
     effects: VecDeque<Effect>,
-    /// Who is suspected, or not any more: told after the owners that follow from the same news, so
-    /// that who has checked along for a suspect goes straight on as the owner.
+    /// Changes of suspicion, emitted after the ownership changes with the same cause, so that an
+    /// active standby becomes the owner without stopping in between.
     suspicions: VecDeque<Effect>,
-    /// Members that ownership is to be told of, all that a packet names at once.
+    /// Members to pass to ownership as one batch.
     joining: Vec<ownership::Member>,
     sends: VecDeque<(SocketAddr, Way, Vec<u8>)>,
     pub(crate) dropped: Dropped,
-    /// The last ones that were heard of, the newest last.
+    /// Recent accusations, newest last.
     pub(crate) accusations: VecDeque<Accusation>,
     /// A rule that is broken on purpose.
     pub(crate) defect: Option<Defect>,
-    /// Where each was first, if that rule is [`Mutation::FormerAddress`].
+    /// Each member's first address; filled only under [`Defect::FormerAddress`].
     former: BTreeMap<Arc<str>, SocketAddr>,
 }
 
 impl Cluster {
-    /// A node as its disk knew it.
+    /// Restores the cluster state from the disk's records.
     pub(crate) fn new(
         config: &ClusterConfig,
         known: Known,
@@ -255,8 +254,8 @@ impl Cluster {
         }
     }
 
-    /// Whether this process stood still, or could not follow, until now: what it reads then may have
-    /// lain in the socket for as long.
+    /// Detects a stall of this process. Packets read after one may have waited in the socket for as
+    /// long.
     fn turn(&mut self, now: Time) {
         let away = now.since(std::mem::replace(&mut self.turned, now));
         let is_late = self.began.is_some() && now > self.beat_at + STOOD_STILL;
@@ -293,7 +292,7 @@ impl Cluster {
         }
         self.peer_versions.understood(from);
         if self.membership.member(sender).is_none() {
-            // Another node than the one that was known there, perhaps of another release.
+            // A new node is at this address, and may run another release than the previous one.
             self.peer_versions.forget(from);
         }
         self.quorum.hear(sender, now);
@@ -306,8 +305,8 @@ impl Cluster {
 
     fn too_new(&mut self, from: SocketAddr, version: u8) {
         self.dropped.too_new += 1;
-        // It takes this node for its forerunner at this address, and speaks as to that one until it
-        // hears otherwise.
+        // The sender still uses the version of this address's previous process. Joining it tells it
+        // ours.
         if self.has_company && self.membership.living() == 1 {
             self.find_at(from);
         }
@@ -336,6 +335,7 @@ impl Cluster {
             Section::Ask(ask) => self.effects.push_back(Effect::Ask(sender, ask)),
             Section::Word(word) => self.vote_rounds.word(now, sender, word),
             Section::Call => self.say(sender, &Section::Here),
+            // `received` has handled these already: any packet counts for the quorum.
             Section::Here | Section::Greeting(_) => {}
             Section::Streak(streak) => self.effects.push_back(Effect::Streak(streak)),
             Section::Inquire(inquire) => {
@@ -344,6 +344,7 @@ impl Cluster {
             Section::Tell(tell) => self.effects.push_back(Effect::Tell(sender, tell)),
             Section::History(bytes) => self.effects.push_back(Effect::History(sender, bytes)),
             Section::Watermarks(watermarks) => {
+                // Time spent in the socket during a stall is part of a watermark's age.
                 let (until, span) = self.stood;
                 let waited = if now < until { span } else { Duration::ZERO };
                 for mut watermark in watermarks
@@ -358,14 +359,14 @@ impl Cluster {
         }
     }
 
-    /// What concerns the node; drain until `None`.
+    /// The next effect for the node; drain until `None`.
     pub(crate) fn poll(&mut self) -> Option<Effect> {
         if self.effects.is_empty() {
             self.drain();
         }
         let first = self.effects.pop_front();
         if first.is_none() {
-            // A load of many targets is over: its room is given back.
+            // Release the memory that a bulk load left in the queue.
             self.effects.shrink_to(ROOM_KEPT);
         }
         first
@@ -384,7 +385,7 @@ impl Cluster {
     /// When [`Self::tick`] is due.
     pub(crate) fn deadline(&self) -> Time {
         let mut first = self.beat_at;
-        // By hand: it is asked for after every input.
+        // No iterator chain: this runs after every input.
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| due.min(first));
         or(self.membership.deadline());
         or(self.store.deadline());
@@ -403,7 +404,7 @@ impl Cluster {
         self.drain();
     }
 
-    /// Writes to the store; the write's name.
+    /// Puts a value, or deletes the key for `None`, and returns the write's version.
     pub(crate) fn write(&mut self, now: Time, key: Vec<u8>, value: Option<Vec<u8>>) -> Version {
         let input = match value {
             Some(value) => store::Input::Put(key, value),
@@ -421,7 +422,7 @@ impl Cluster {
         }
     }
 
-    /// The same for what may be too long for a datagram: it goes over a stream then.
+    /// Like [`Self::say`], but uses a stream if the section does not fit a datagram.
     pub(crate) fn say_at_length(&mut self, to: NodeId, section: &Section) {
         if let Some(address) = self.address_of(to) {
             let is_long = section.encode().len() > ROOM;
@@ -491,8 +492,8 @@ impl Cluster {
         self.peers.living(name)
     }
 
-    /// Whether a member may be expected to answer: it is not suspected, and it was not asked in
-    /// this vote round with nothing whatever coming from it since.
+    /// Whether a member is likely to vote: it is not suspected, and has not been completely silent
+    /// since it was asked in `last`.
     pub(crate) fn may_answer(&self, id: NodeId, last: Option<&VoteRound>) -> bool {
         let member = self.membership.member(id);
         let is_alive = member.is_some_and(|member| member.state == State::Alive);
@@ -501,7 +502,7 @@ impl Cluster {
             && silent.is_none_or(|vote_round| self.peers.heard_from(id) > Some(vote_round.opened))
     }
 
-    /// Whether any life of this name is known, if only as dead.
+    /// Whether any member has this name, alive or dead.
     pub(crate) fn knows(&self, name: &str) -> bool {
         self.peers.knows(name)
     }
@@ -516,7 +517,7 @@ impl Cluster {
         self.began.unwrap_or_default()
     }
 
-    /// What people call a node.
+    /// A node's name, or its id if the name is unknown.
     pub(crate) fn name_of(&self, id: NodeId) -> Arc<str> {
         let member = self.membership.member(id);
         let name = member.map(|member| Arc::clone(&member.name));
@@ -552,7 +553,7 @@ impl Cluster {
         }
     }
 
-    /// What is remembered of the members over a restart.
+    /// The encoded member list for the disk.
     pub(crate) fn remembered(&self) -> Vec<u8> {
         let home = Other {
             name: Arc::clone(&self.name),
@@ -573,12 +574,13 @@ impl Cluster {
         u32::try_from(before.count()).unwrap_or(u32::MAX)
     }
 
-    /// Whether this node is the first of the living: what only one should do is its work.
+    /// Whether this node is the first live member by name, which does the work that only one node
+    /// should do.
     pub(crate) fn is_first(&self) -> bool {
         self.is_ready && self.rank() == 0
     }
 
-    /// The living that read no wire version as new as this one.
+    /// Live members whose newest wire version is below `wire`.
     pub(crate) fn older_than(&self, wire: u8) -> Vec<Arc<str>> {
         let older = self.living_members().filter(|m| m.meta.wire.1 < wire);
         older.map(|m| Arc::clone(&m.name)).collect()
@@ -632,14 +634,14 @@ impl Cluster {
         seats
     }
 
-    /// Nobody writes under this origin any more: what it wrote is taken over.
+    /// Retires an origin that is no longer written to; its entries move to a live origin.
     pub(crate) fn retire(&mut self, now: Time, origin: base::Origin) {
         self.now = now;
         self.store.handle(now, store::Input::Retire(origin));
         self.drain();
     }
 
-    /// Everything that the rooms want, until they want nothing more.
+    /// Routes the outputs of membership, store and ownership until none is left.
     fn drain(&mut self) {
         loop {
             if let Some(output) = self.membership.poll() {
@@ -647,7 +649,7 @@ impl Cluster {
             } else if !self.joining.is_empty() {
                 self.seat_the_joining();
             } else if std::mem::take(&mut self.is_count_old) {
-                // Once for all that a packet told of: a thousand may join with one.
+                // Counted once per batch: one packet may add a thousand members.
                 self.count_members();
             } else if let Some(output) = self.store.poll() {
                 self.store_says(output);
@@ -687,15 +689,15 @@ impl Cluster {
     }
 }
 
-/// What a queue keeps of its room once it is empty.
+/// Capacity that the effect queue keeps once it is drained.
 const ROOM_KEPT: usize = 64;
 
-/// Among so many others, an owner tells all of them.
+/// Up to this many peers, an owner sends its watermarks to each directly.
 const DIRECT_MAX: usize = 12;
-/// How often then: a dozen hops must not take a dozen seconds.
+/// The relay interval in larger clusters, short because a watermark may need a dozen hops.
 const PASS_EVERY: Duration = Duration::from_millis(250);
 
-/// A member's state in people's words.
+/// A member's state as logs and the API spell it.
 pub(crate) const fn state_name(state: State) -> &'static str {
     match state {
         State::Alive => "alive",

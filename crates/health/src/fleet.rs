@@ -13,9 +13,9 @@ use crate::status::State;
 /// One member as readers see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seat {
-    /// Its identity; 0 for one that is only remembered from an earlier life.
+    /// Its id; 0 if it is only remembered from before this node's restart.
     pub id: NodeId,
-    /// What people call it.
+    /// Its name.
     pub name: Arc<str>,
     /// Where its cluster port is.
     pub address: SocketAddr,
@@ -23,7 +23,7 @@ pub struct Seat {
     pub state: &'static str,
     /// The newest incarnation heard of.
     pub incarnation: u64,
-    /// Where it stands.
+    /// Its failure zone.
     pub zone: Arc<str>,
     /// Its share relative to others.
     pub weight: u16,
@@ -49,7 +49,7 @@ pub struct Accusation {
     pub at: Time,
 }
 
-/// An owner's promise that counts here.
+/// An accepted watermark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Promised {
     pub(crate) at: Time,
@@ -57,18 +57,19 @@ pub(crate) struct Promised {
     pub(crate) except: Vec<u64>,
 }
 
-/// Who owns a target: places in the list of names, and of what watermarks the first can mean it.
+/// A target's owner and standbys, as indexes into the list of names, and which watermarks can cover
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
     pub(crate) three: [u16; 3],
-    /// Since when this is the owner, at this interval, with this status if somebody else wrote it.
+    /// The epoch of the last change of owner, interval or foreign status.
     pub(crate) epoch: u32,
-    /// When a status came that the owner wrote in a former life. Rounded up; in tenths of a second.
+    /// When a status from before the owner's restart arrived, in tenths of a second, rounded up.
     pub(crate) since: u32,
 }
 
 impl Owned {
-    /// The owner has written the status in a former life, which it may have forgotten.
+    /// Notes the arrival of a status that the owner wrote before a restart and may have lost.
     pub(crate) fn anew(&mut self, now: Time) {
         self.since = u32::try_from(now.0.div_ceil(TENTH)).unwrap_or(u32::MAX);
     }
@@ -94,7 +95,7 @@ impl Default for Owned {
 pub struct Fleet {
     /// This node.
     pub me: Arc<str>,
-    /// Nobody else is looked for or missed.
+    /// The node is configured to run without peers.
     pub(crate) is_alone: bool,
     /// Everybody who is known, this node included, by name.
     pub members: Arc<[Seat]>,
@@ -103,15 +104,14 @@ pub struct Fleet {
     /// Who said of whom that it does not answer: the last 64 that this node heard of, oldest first.
     pub accusations: Vec<Accusation>,
     pub(crate) names: Arc<Vec<Arc<str>>>,
-    /// By place in the list of names and by interval, in this order.
+    /// Sorted by the owner's index and the interval.
     pub(crate) promised: Vec<((u16, Duration), Promised)>,
-    /// How far apart owners offer their watermarks; zero in a fleet of up to a hundred watermarks.
+    /// The time between an owner's watermarks; zero in small clusters.
     pub(crate) spacing: Duration,
     pub(crate) seen: Arc<store::Vector>,
     /// The version that answers of this node carry.
     pub(crate) version: Version,
-    /// How far this node has counted by itself: under this name stand the writes of a release before this
-    /// one, when it was alone.
+    /// This node's event counter. Older lone nodes issued their write versions from it.
     pub(crate) own: Version,
 }
 
@@ -120,7 +120,7 @@ pub struct Fleet {
 pub struct Vote {
     /// Who.
     pub node: Arc<str>,
-    /// `None`: it has not said anything.
+    /// `None` if it abstained or did not answer.
     pub passed: Option<bool>,
 }
 
@@ -129,13 +129,13 @@ pub struct Vote {
 pub struct Votes {
     /// Everybody who was asked, the owner first.
     pub votes: Vec<Vote>,
-    /// More saw it answer than not, against the owner.
+    /// The owner was outvoted.
     pub contested: bool,
 }
 
 impl Votes {
-    /// The node that alone saw it fail, if `down` was written on its word only: of two members the
-    /// other was gone. Any other `down` has a majority of the votes.
+    /// The only node that saw the failure, if one of a pair wrote `down` while the other was gone.
+    /// Any other `down` has a majority.
     #[must_use]
     pub fn only_witness(&self, state: State) -> Option<&Arc<str>> {
         let [mine, other] = &self.votes[..] else {
@@ -149,11 +149,11 @@ impl Votes {
 /// How fresh what is said of a target is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freshness {
-    /// It was checked at or after this, on this node's clock; `None`: nobody has promised anything.
+    /// It was checked at or after this time on this node's clock; `None` if no watermark covers it.
     pub checked: Option<Time>,
     /// That is too long ago, or unknown.
     pub is_stale: bool,
-    /// Somebody who lives owns it.
+    /// Its owner is alive.
     pub is_owned: bool,
 }
 
@@ -162,7 +162,7 @@ impl Fleet {
         self.names.get(usize::from(at))
     }
 
-    /// Whether a member is alive or suspect, in any life of its. O(log n).
+    /// Whether any member with this name is alive or suspect. O(log n).
     #[must_use]
     pub fn lives(&self, name: &str) -> bool {
         let from = self.members.partition_point(|seat| &*seat.name < name);
@@ -180,6 +180,7 @@ impl Fleet {
         (seen.count(), known.count())
     }
 
+    /// The owner's watermark, if it covers this target.
     pub(crate) fn promise(
         &self,
         owned: Owned,
@@ -198,11 +199,11 @@ impl Fleet {
     }
 }
 
-/// What an owner has written in a former life is known to it after this. Until then it may be
-/// promising something else than is shown.
+/// The time allowed for an owner to relearn a status that it wrote before a restart. Earlier
+/// watermarks may refer to a different status.
 const SPREAD: Duration = Duration::from_secs(2);
-/// Whether a target is stale that was last checked so long ago, if ever. The one rule for answers,
-/// page, metrics and log. `spacing`: how far apart owners offer their watermarks.
+/// Whether a target last checked `age` ago (`None`: never) is stale. API, page, metrics and log all
+/// use this rule. `spacing` is the time between an owner's watermarks.
 pub(crate) fn is_stale(
     age: Option<Duration>,
     (interval, timeout): (Duration, Duration),

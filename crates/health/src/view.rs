@@ -76,7 +76,7 @@ pub struct View {
     rows: Rows,
     by_name: Arc<[Slot]>,
     counts: Counts,
-    /// Empty on a node alone.
+    /// Owner and standbys by slot, in chunks.
     owners: Vec<Arc<[Owned; CHUNK]>>,
     fleet: Option<Arc<Fleet>>,
 }
@@ -142,7 +142,7 @@ impl View {
         three.into_iter().filter_map(move |at| fleet?.name(at))
     }
 
-    /// How fresh what this view says of a target is; `None` on a node alone, which knows itself.
+    /// How fresh a target's status is; `None` on a lone node, which needs no watermarks.
     #[must_use]
     pub fn freshness(&self, row: &Row, now: Time) -> Option<Freshness> {
         let fleet = self.fleet()?;
@@ -169,7 +169,7 @@ impl View {
         })
     }
 
-    /// Whether a target is stale that was last checked so long ago, if ever. A paused one never is.
+    /// Whether a target last checked `age` ago (`None`: never) is stale. A paused one never is.
     #[must_use]
     pub fn is_stale(&self, row: &Row, age: Option<Duration>) -> bool {
         let fleet = self.fleet();
@@ -248,8 +248,8 @@ impl View {
         self.settled(version, changes, &Rows::default(), &BTreeSet::new())
     }
 
-    /// The same, where these chunks of the node's rows hold nothing else that is new: they are
-    /// taken as they are.
+    /// Like [`Self::with`], but shares `chunks` with the node's `rows` instead of copying them.
+    /// They must contain no change that readers may not see yet.
     pub(crate) fn settled(
         &self,
         version: Version,
@@ -281,12 +281,13 @@ impl View {
             next.rows.take_chunk(chunk, rows);
         }
         if !renamed.is_empty() {
+            // The name index costs O(n), so a mere status change must not rebuild it.
             next.by_name = next.merged(renamed);
         }
         next
     }
 
-    /// How many chunks lie in memory once for this view and the node's rows.
+    /// How many chunks this view shares with the node's rows.
     #[cfg(test)]
     pub(crate) fn shared_with(&self, rows: &Rows) -> usize {
         self.rows.shared_with(rows)

@@ -1,11 +1,10 @@
-//! Which targets each owner has, as this node believes: a sum for every owner and interval.
+//! Assignment checksums: this node's view of each owner's targets, per interval.
 //!
-//! A watermark says of which targets it holds by the sum of their names, and of those statuses that
-//! another than the owner wrote. Whoever believes the same now, or has a moment ago, may let it
-//! count; a node that still shows a target which the owner has already lost, or was never told of,
-//! may not, nor one that shows what another wrote and the owner does not know, or the other way
-//! round. (The owner's own writes come before its watermark.) O(1) for each change of one target.
-//! Does not know watermarks, members, definitions or the wire.
+//! A checksum sums the hashes of the targets' names and of any statuses that the owner did not
+//! write itself. (The owner's own writes are covered by the watermark's version.) A receiver
+//! accepts a watermark only if its checksum equals a current or recent local one, so both sides
+//! mean the same targets and statuses. An *epoch* counts local changes. O(1) per change. Does not
+//! know watermarks, members, definitions or the wire.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use crate::fleet::NOBODY;
 
 /// How many former sums of an owner and interval are remembered.
 const FORMER: usize = 16;
-/// Intervals that are told apart at most; targets of more are covered by no watermark.
+/// The most distinct intervals. Targets with further intervals get no watermark.
 const INTERVALS_MAX: u16 = u16::MAX;
 
 /// An owner's targets of one interval.
@@ -29,10 +28,10 @@ struct Assignment {
     at: Time,
 }
 
-/// A place in the list of names, and one in the list of intervals.
+/// The indexes of an owner's name and of an interval.
 type Class = (u16, u16);
 
-/// Who has what, in sums.
+/// The checksums of all owners.
 #[derive(Debug, Default)]
 pub(crate) struct Assignments {
     names: Arc<Vec<Arc<str>>>,
@@ -49,7 +48,7 @@ pub(crate) struct Assignments {
 const NONE: Class = (NOBODY, 0);
 
 impl Assignments {
-    /// A member's place in the list of names.
+    /// Interns a member's name and returns its index.
     pub(crate) fn place(&mut self, name: &Arc<str>) -> u16 {
         if let Some(&place) = self.places.get(name) {
             return place;
@@ -67,9 +66,8 @@ impl Assignments {
         &self.names
     }
 
-    /// The target in `slot` is this owner's at this interval now, or nobody's, and its status has
-    /// this hash if another wrote it, else 0. Returns the epoch in which that became so; `None` if
-    /// it was so before.
+    /// Assigns the target in `slot` to an owner and interval, or to none. `foreign` is the hash of
+    /// its status if the owner did not write it, else 0. Returns the new epoch if anything changed.
     pub(crate) fn count(
         &mut self,
         now: Time,
@@ -81,6 +79,7 @@ impl Assignments {
         let class = self.class(of);
         if self.counted.len() <= slot.index() {
             if self.counted.capacity() <= slot.index() {
+                // Grow by an eighth instead of doubling: there is one entry for every target.
                 let room = slot.index() + 1 - self.counted.len();
                 self.counted.reserve_exact(room + slot.index() / 8);
             }
@@ -146,8 +145,7 @@ impl Assignments {
             .get(&(place, *self.intervals.get(&interval)?))
     }
 
-    /// Since which epoch a sum is what this node believes of an owner; `None` if it never was, or
-    /// too many changes ago.
+    /// The latest epoch at which the local checksum was `sum`, if that is still remembered.
     pub(crate) fn epoch(&self, owner: &str, interval: Duration, sum: u64) -> Option<u32> {
         let former = &self.assignment(owner, interval)?.former;
         let known = former.iter().rev().find(|(_, former)| *former == sum);
@@ -157,13 +155,14 @@ impl Assignments {
 
 /// What one target adds to a sum: the hash of its name, and that of a status that belongs to it.
 const fn together(name: u64, foreign: u64) -> u64 {
+    // The product ties the status to its name, so swapping two statuses changes the sum.
     name.wrapping_add(foreign.wrapping_mul(name | 1))
 }
 
 impl Assignment {
     fn turn(&mut self, now: Time, epoch: u32, sum: u64) {
         self.sum = sum;
-        // What changes at one moment is one change.
+        // Changes at the same instant share an entry, so a bulk move does not flush the history.
         if self.at == now && !self.former.is_empty() {
             self.former.pop_back();
         } else if self.former.len() == FORMER {

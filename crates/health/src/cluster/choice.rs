@@ -1,23 +1,22 @@
-//! Which config file counts, when nobody has said so by a reload.
+//! Chooses among the nodes' config files when no operator has reloaded one.
 //!
-//! What the living nodes' files say is what is checked; while they differ, what is in effect stays.
-//! So a file that is rolled out by restarts takes effect with the last node, and an odd or old one
-//! changes nothing. `docs/config.md` tells operators the same with a table of situations.
-//! Does not know how revisions travel or who writes them.
+//! The revision in effect stays as long as a live node's file matches it. A file rolled out by
+//! restarts therefore takes effect with the last node, and one stray or outdated file changes
+//! nothing. `docs/config.md` has a table of cases. Does not know how revisions travel or who writes
+//! them.
 
 use super::reading::Said;
 use super::revision::Manifest;
 
-/// A cluster that is younger has nothing to keep: what most files say counts. In milliseconds, as
-/// all times here.
+/// In a cluster younger than this, the most common file wins. In milliseconds, like all times here.
 pub(crate) const YOUNG: u64 = 60_000;
-/// A node that went away with the file in effect is waited for: it may only be restarting.
+/// How long to wait for an absent node that has the file in effect; it may only be restarting.
 pub(crate) const BACK_SOON: u64 = 600_000;
 
 /// What a living node's file says of a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Voice {
-    /// Not known: it has just come, or is of a release that does not tell.
+    /// The node has just joined, or its release does not publish file checksums.
     Unknown,
     /// It has no such part.
     Silent,
@@ -38,7 +37,7 @@ pub(crate) struct Scene<'a> {
     pub(crate) manifest: &'a Manifest,
     pub(crate) living: &'a [Voice],
     pub(crate) absent: &'a [Absent],
-    /// More than half of all members live: nobody is being outvoted from the wrong side of a cut.
+    /// More than half of all members are alive, so this is not the minority side of a partition.
     pub(crate) is_majority: bool,
     pub(crate) now: u64,
 }
@@ -63,7 +62,7 @@ pub(crate) fn choose(scene: &Scene<'_>) -> Option<Said> {
     if holders > 0 || scene.living.contains(&Voice::Unknown) || !scene.is_majority {
         return None;
     }
-    // Files that were there before this revision was made have lost to it.
+    // Only files changed after this revision can replace it; older ones have already lost.
     let news = said.iter().map(|said| said.since);
     let news = news.filter(|since| *since > manifest.revision).max()?;
     let may_come_back = |absent: &Absent| {
@@ -73,7 +72,7 @@ pub(crate) fn choose(scene: &Scene<'_>) -> Option<Said> {
     (!scene.absent.iter().any(may_come_back)).then_some(most)
 }
 
-/// What most of them say; among equals the newest.
+/// The most common content; the newest breaks a tie.
 fn most(said: &[Said]) -> Option<Said> {
     let votes = |one: &Said| said.iter().filter(|other| other.is_same(one)).count();
     let ranked = said.iter().map(|one| (votes(one), one.since, one.written));

@@ -1,4 +1,4 @@
-//! What a node among others is told once.
+//! A node's cluster settings, fixed at boot.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,23 +9,22 @@ use thiserror::Error;
 
 use super::wire::WIRE_OLDEST;
 
-/// A node's place among others.
+/// A node's identity and how it finds its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
-    /// What people call it; unique among the living. 1 to 128 bytes.
+    /// Unique among live members. 1 to 128 bytes.
     pub name: Arc<str>,
-    /// A cluster of one: nobody is looked for or missed, and nothing is sent.
+    /// Run as a cluster of one: expect no peers and send nothing.
     pub is_alone: bool,
-    /// Where its cluster port is, for others; no matter on a node alone.
+    /// The advertised address of the cluster port; unused on a lone node.
     pub address: SocketAddr,
-    /// Where it stands; empty when not said. At most 64 bytes.
+    /// The failure zone, or empty. At most 64 bytes.
     pub zone: Arc<str>,
     /// Its share of the targets relative to others; 1 to 1,000.
     pub weight: u16,
-    /// Where others may be; asked until they answer.
+    /// Addresses of possible peers, retried until they answer.
     pub join: Vec<SocketAddr>,
-    /// Others are to be found, also where it is not known yet at which addresses: names are looked
-    /// up while the node runs, and it waits for them as for those in `join`.
+    /// Expect peers even if `join` is empty, because host names are resolved at run time.
     pub seeks: bool,
     /// All randomness comes from here, fresh origins too: must differ between boots.
     pub seed: u64,
@@ -73,7 +72,7 @@ impl ClusterConfig {
         }
     }
 
-    /// Joining nodes first catch up: until then they are used only if nobody else can be.
+    /// A joining node starts as draining, so that it gets no targets before it has caught up.
     pub(super) fn membership(&self, me: NodeId, joins: bool) -> membership::Config {
         let standing = if joins {
             Standing::Draining

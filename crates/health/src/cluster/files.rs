@@ -68,7 +68,7 @@ impl Cluster {
         living * 2 > self.total || is_long_alone()
     }
 
-    /// Whether somebody's file says what this revision does.
+    /// Whether some live member's file matches this revision, or may do so.
     pub(crate) fn is_vouched(&self, part: &str, manifest: &Manifest) -> bool {
         if !self.is_ready || manifest.written == 0 {
             return true;

@@ -1,9 +1,9 @@
-//! Which cluster somebody belongs to who is not known: two clusters become one only if that is meant.
+//! Keeps separate clusters from merging by accident.
 //!
-//! An address of the config where no member has ever been met may lead to anybody: halves that
-//! started apart find each other so. At an address where a member was, that member is meant: who is
-//! there now may belong to other people. Whoever is alone and has nothing to keep is open to all.
-//! Does not know what is said after the greeting.
+//! Membership messages to an address without a live member carry a greeting with the cluster's id.
+//! A configured address where no member was ever met may lead to any cluster, so that halves which
+//! started apart can merge. The address of a former member may have been reused, so only the same
+//! cluster is accepted there. A single node without an established config accepts any cluster.
 
 use std::net::SocketAddr;
 
@@ -12,15 +12,15 @@ use base::{Duration, NodeId};
 use super::{Cluster, Greeting, Notice, Section};
 use crate::cluster::Effect;
 
-/// Who had members and has been alone for so long joins whoever is where they were.
+/// A node that once had peers and is alone this long after boot accepts any cluster.
 const LONG_ALONE: Duration = Duration::from_secs(10);
-/// How often a member that is not known is asked for the others.
+/// The least time between two joins triggered by greetings.
 const GREETED_EVERY: Duration = Duration::from_secs(1);
-/// Addresses of other clusters that are remembered, so that each is said once.
+/// How many foreign addresses are remembered, so that each is logged once.
 const APART_MAX: usize = 64;
 
 impl Cluster {
-    /// What tells this cluster from others; 0 while it has nothing in common.
+    /// The cluster's id; 0 until one is assigned.
     const fn root(&self) -> u64 {
         self.catalog.manifest().root.id
     }
@@ -43,7 +43,7 @@ impl Cluster {
         is_alone && (has_nothing || has_lost_all) || self.unmet.contains(&address)
     }
 
-    /// Whether what somebody says is listened to.
+    /// Whether to process a packet, or drop it as coming from another cluster.
     pub(super) fn is_welcome(
         &mut self,
         sender: NodeId,
@@ -77,7 +77,7 @@ impl Cluster {
         false
     }
 
-    /// A member of this cluster that is not known here asks for another, or for anybody.
+    /// Joins through an unknown sender that belongs to this cluster.
     fn meet_again(&mut self, from: SocketAddr) {
         if self.now.since(self.greeted_at) >= GREETED_EVERY && !self.is_leaving {
             self.greeted_at = self.now;
@@ -86,7 +86,7 @@ impl Cluster {
         }
     }
 
-    /// What this node sent somewhere has come back: the address is its own.
+    /// Drops a join address that turned out to be this node's own.
     pub(super) fn heard_myself(&mut self, said: &[Section]) {
         for section in said {
             if let Section::Greeting(greeting) = section {
@@ -97,7 +97,7 @@ impl Cluster {
         self.drain();
     }
 
-    /// A member lives somewhere, or does not any more.
+    /// Updates the map of live members' addresses.
     pub(super) fn note_place(&mut self, member: &membership::Member, lives: bool) {
         if member.id == self.me {
             return;

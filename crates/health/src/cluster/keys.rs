@@ -77,12 +77,12 @@ pub(crate) fn gone_key(node: NodeId) -> Vec<u8> {
     [&b"x"[..], &node.0.to_be_bytes()].concat()
 }
 
-/// What a node says of its lives.
+/// The origins and former identities that a node publishes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NodeOrigins {
-    /// Under what it writes, and under what it wrote and nobody has taken over yet.
+    /// The current origin and the earlier ones that are still open.
     pub(crate) origins: Vec<Origin>,
-    /// The last write of each origin but the present one that has a status which it found.
+    /// This node's last status write under each earlier origin.
     pub(crate) found: Vec<Version>,
     /// Identities that its disk has given up.
     pub(crate) former: Vec<NodeId>,
@@ -170,9 +170,9 @@ pub(crate) struct StatusEntry {
     pub(crate) status: Status,
     /// Which node wrote it.
     pub(crate) by: Arc<str>,
-    /// What was said when the last verdict was made.
+    /// The votes on the last verdict.
     pub(crate) votes: Option<Arc<Votes>>,
-    /// It was chosen among siblings: whoever wrote it now had found something else, perhaps.
+    /// Rewritten to collapse siblings, so the writer need not be the node that observed it.
     pub(crate) is_chosen: bool,
 }
 
@@ -231,12 +231,12 @@ impl StatusEntry {
         })
     }
 
-    /// The node that alone saw the target fail, if it is down on its word only.
+    /// The only node that saw the target fail, if it is down on a single vote.
     pub(crate) fn only_witness(&self) -> Option<&Arc<str>> {
         self.votes.as_ref()?.only_witness(self.status.state)
     }
 
-    /// Which node found what an entry says that was read before; nobody if it was chosen.
+    /// Reads only `by` from a valid encoded entry; `None` if the entry was chosen among siblings.
     pub(crate) fn finder_in(bytes: &[u8]) -> Option<&str> {
         let mut r = Reader::new(bytes);
         let mut by = "";
@@ -250,7 +250,7 @@ impl StatusEntry {
         Some(by)
     }
 
-    /// The greater knows more: what readers see of siblings, equally on every node.
+    /// The order among siblings: every node shows the greatest.
     pub(crate) fn rank(&self) -> (u32, base::Wall, u8, &str) {
         let status = &self.status;
         (

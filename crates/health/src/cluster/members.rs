@@ -1,7 +1,7 @@
-//! Who is there: joining, leaving, being found again, and who counts.
+//! Joining, leaving and rejoining.
 //!
-//! The membership says who lives; here it becomes owners, those who count for a quorum, and those
-//! whom the store talks to. Does not know targets or watermarks.
+//! Translates membership changes into owners, quorum members and store peers. Does not know targets
+//! or watermarks.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,23 +15,22 @@ use crate::fleet::Accusation;
 
 /// A node that should join others goes on alone after this, if nobody answers.
 const ALONE_AFTER: Duration = Duration::from_secs(5);
-/// How often members of an earlier life that were not seen in this one are looked for: a cut that
-/// heals is noticed by whoever booted within it, too.
+/// How often to contact members remembered on disk but not seen since boot. This is how a node that
+/// booted during a partition notices its end.
 pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
 /// The same among more than a dozen members.
 const SEEK_SLOWLY: Duration = Duration::from_secs(30);
-/// Addresses that others may be at, as they are told while the node runs; of more only the
-/// membership knows.
+/// The most join addresses kept for retries; further ones are only passed to membership.
 const JOIN_MAX: usize = 64;
 /// Accusations that are remembered at most.
 const ACCUSATIONS_MAX: usize = 64;
-/// How long the store waits for a dead member before it forgets traces.
+/// How long a dead member holds up the store's garbage collection.
 const FRONTIER: Duration = Duration::from_mins(10);
-/// How soon a member that must be heard is called again.
+/// How often silent members are called while a quorum is needed.
 const CALL_EVERY: Duration = Duration::from_millis(200);
 
 impl Cluster {
-    /// Looks for members of an earlier life, and, while alone, wherever others may be.
+    /// Contacts remembered members not seen since boot and, while alone, the join addresses.
     pub(super) fn seek(&mut self) {
         if self.now < self.seek_at || self.is_leaving {
             return;
@@ -67,7 +66,7 @@ impl Cluster {
         self.drain();
     }
 
-    /// Another may be found here, when this node is alone and looks for others.
+    /// Adds an address to retry while this node is alone.
     pub(super) fn find_at(&mut self, address: SocketAddr) {
         if self.join.len() < JOIN_MAX && !self.join.contains(&address) {
             self.join.push(address);
@@ -76,7 +75,7 @@ impl Cluster {
         }
     }
 
-    /// A node says which identities its disk has given up: nobody misses them.
+    /// Records a node's former identities, which stop counting as members.
     pub(crate) fn gives_up(&mut self, node: NodeId, former: Vec<NodeId>) {
         self.peers.gives_up(node, former);
         self.is_count_old = true;
@@ -102,7 +101,7 @@ impl Cluster {
         self.drain();
     }
 
-    /// Gives all targets away until it sees again.
+    /// Advertises this node as draining while it is isolated.
     pub(crate) fn isolation(&mut self, now: Time, is_isolated: bool) {
         self.now = now;
         self.is_isolated = is_isolated;
@@ -110,13 +109,13 @@ impl Cluster {
         self.drain();
     }
 
-    /// Whether anybody takes targets who does not give them away.
+    /// Whether any member is not draining.
     pub(crate) fn is_anybody_usable(&self) -> bool {
         let usable = |m: &ownership::Member| m.standing == ownership::Standing::Usable;
         self.ownership.members().any(usable)
     }
 
-    /// Says farewell.
+    /// Announces that this node leaves.
     pub(crate) fn leave(&mut self, now: Time) {
         self.now = now;
         self.is_leaving = true;
@@ -124,7 +123,7 @@ impl Cluster {
         self.drain();
     }
 
-    /// Takes the dead members of a name out for good; who that was.
+    /// Forgets the dead or departed members with this name and returns their ids.
     pub(crate) fn forget(&mut self, now: Time, name: &str) -> Vec<NodeId> {
         let is_it = |m: &&membership::Member| {
             &*m.name == name && matches!(m.state, State::Dead | State::Left)
@@ -146,6 +145,7 @@ impl Cluster {
         ids
     }
 
+    /// Advertises whether this node accepts targets, if that has changed.
     pub(super) fn describe(&mut self) {
         let mut meta = self.membership.me().meta.clone();
         meta.standing = if self.is_ready && !self.is_draining && !self.is_isolated {
@@ -159,7 +159,7 @@ impl Cluster {
         }
     }
 
-    /// A node that has caught up with one other, or has waited long enough, takes part.
+    /// Starts accepting targets once the store has synced with a peer, or no peer has turned up.
     pub(super) fn become_ready(&mut self) {
         if self.is_ready {
             return;
@@ -234,7 +234,7 @@ impl Cluster {
         }
         let change = self.peers.changed(self.now, member);
         self.note_place(member, matches!(state, State::Alive | State::Suspect));
-        // What is still said of an earlier life at the same place may be of another release.
+        // Gossip about a previous holder of the name may carry another release's versions.
         if change.bearer == Some(member.id) {
             let members = self.membership.known();
             let (peers, membership) = (&self.peers, &self.membership);
@@ -267,7 +267,7 @@ impl Cluster {
     pub(super) fn seat(&mut self, name: Arc<str>, bearer: Option<NodeId>) {
         let member = bearer.and_then(|id| self.membership.member(id));
         let is_suspect = member.is_some_and(|member| member.state == State::Suspect);
-        // Whoever bore the name before may have been suspected to the last.
+        // Always emitted, to clear a suspicion of the name's previous holder.
         let suspicion = Effect::Suspect(Arc::clone(&name), is_suspect);
         self.suspicions.push_back(suspicion);
         if member.is_some() {
@@ -284,6 +284,7 @@ impl Cluster {
                 },
             }),
             None => {
+                // Flush the batch first, so that ownership sees joins and leaves in order.
                 self.seat_the_joining();
                 self.own(ownership::Input::Left(name));
             }
@@ -315,6 +316,7 @@ impl Cluster {
         let unseen = self.peers.unseen(&self.membership);
         self.total = known.len() + unseen.len();
         let is_alone = known.iter().all(|id| *id == self.me);
+        // A node on a fresh disk counts its join addresses, or it would be a quorum by itself.
         let unmet = if self.peers.has_met_nobody(is_alone) {
             self.unmet.len()
         } else {
@@ -331,7 +333,7 @@ impl Cluster {
         }
     }
 
-    /// Members whose word is needed and that are silent are asked whether they are there.
+    /// Calls silent members while a quorum is needed and not met.
     pub(super) fn call_the_silent(&mut self) {
         let Some(since) = self.vote_rounds.oldest_needed().max(self.wanted) else {
             return;

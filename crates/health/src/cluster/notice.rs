@@ -1,6 +1,4 @@
-//! What the rooms of a cluster want of the node, and what people are told.
-//!
-//! Does not know how it came about, or how it is said.
+//! The cluster's outputs: effects for the node and notices for the log.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,34 +10,34 @@ use super::{Ask, Inquire, Streak, Tell};
 use crate::fleet::Vote;
 use crate::outcome::Finding;
 
-/// What concerns the node.
+/// Something that the node must act on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Write these, then say that this flush is down.
+    /// Write these records, then report the flush as persisted.
     Persist(store::FlushId, Vec<store::Record>),
-    /// A target's owners are others now.
+    /// A target's owner or standbys have changed.
     Owners(Change),
     /// A key of the store has changed, and is on disk.
     Stored(Vec<u8>),
     /// This write is on two disks, or on the only one.
     Confirmed(Version),
-    /// Somebody asks for an opinion.
+    /// A peer requests a vote.
     Ask(NodeId, Ask),
     /// A standby hears of counters.
     Streak(Streak),
     /// Somebody asks for an owner's account.
     Inquire(NodeId, Inquire),
-    /// Somebody gives one.
+    /// An owner answers an inquiry.
     Tell(NodeId, Tell),
-    /// Another memory of months says something.
+    /// A peer sent a history message.
     History(NodeId, Vec<u8>),
-    /// This member lives again, or for the first time: what it can't probe is to be said anew.
+    /// This member is alive; its yielded targets must be passed to ownership again.
     Seated(Arc<str>),
     /// This member is suspected (`true`), or not any more.
     Suspect(Arc<str>, bool),
     /// Who is a member, or what is known of them, has changed.
     Members,
-    /// An owner has promised something newer.
+    /// A newer watermark was accepted.
     Watermarks,
     /// This node may own targets from now on.
     Ready,
@@ -47,13 +45,13 @@ pub(crate) enum Effect {
     Forgotten(NodeId, Arc<str>),
     /// Another live node has this name; this one must end.
     Refused(Arc<str>, SocketAddr),
-    /// The farewell has been heard.
+    /// The leave is complete.
     Left,
     /// For the log.
     Notice(Notice),
 }
 
-/// What people should be told, once.
+/// An event for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// A member says that another does not answer.
@@ -69,10 +67,10 @@ pub enum Notice {
         member: Arc<str>,
         /// In which.
         state: &'static str,
-        /// Its life.
+        /// Its incarnation.
         incarnation: u64,
     },
-    /// More than a third of the members vanished at once: rather a broken network.
+    /// More than a third of the members vanished at once, which suggests a network failure.
     MassLoss {
         /// How many.
         lost: usize,
@@ -92,7 +90,7 @@ pub enum Notice {
         /// Where.
         at: SocketAddr,
     },
-    /// The store writes under another name.
+    /// The store has switched to a new origin, for this reason.
     Renamed(&'static str),
     /// Somebody speaks a wire version that this node does not read, and goes on doing so.
     TooNew {
@@ -111,7 +109,7 @@ pub enum Notice {
         revision: u64,
         /// Which node wrote it.
         by: Arc<str>,
-        /// Whether all of it had come; if not, it was waited for in vain.
+        /// `false` if it took effect after a timeout, with entries missing.
         complete: bool,
     },
     /// What this node's config file says of a part is not in effect, or is again.
@@ -129,7 +127,7 @@ pub enum Notice {
     Asked {
         /// The target.
         target: Arc<str>,
-        /// Counts this node's questions.
+        /// The round's number on this node.
         vote_round: u64,
         /// Who is asked.
         of: Vec<Arc<str>>,
@@ -138,18 +136,18 @@ pub enum Notice {
     Opinion {
         /// The target.
         target: Arc<str>,
-        /// As the owner counts its questions.
+        /// The owner's number for the round.
         vote_round: u64,
         /// The owner.
         to: Arc<str>,
         /// What it sees.
         finding: Finding,
     },
-    /// What came of a question.
+    /// A vote round was decided.
     Ruled {
         /// The target.
         target: Arc<str>,
-        /// Which question.
+        /// The round's number on this node.
         vote_round: u64,
         /// Down, unconfirmed or outvoted.
         ruling: &'static str,
@@ -165,15 +163,14 @@ pub enum Notice {
         /// How many are only known as addresses to join, and never answered.
         unmet: usize,
     },
-    /// Nothing that this node checks answers here, and others see it answer: it gives its targets
-    /// away for so long at least.
+    /// This node cannot reach targets that its peers can, and gives its targets away.
     Isolation {
-        /// How long.
+        /// The minimum duration.
         span: Duration,
     },
-    /// It sees again, and takes targets.
+    /// The isolation has ended.
     Sees,
-    /// Owners that did not know of each other had written statuses side by side; now there is one.
+    /// Concurrent status writes were collapsed into one.
     Collapsed {
         /// The target.
         target: Arc<str>,
@@ -191,8 +188,7 @@ pub enum Notice {
         /// The first few of them.
         first: Vec<Arc<str>>,
     },
-    /// An owner's promise for its targets of an interval is late, or in time again: what is shown of
-    /// them is stale, or fresh again.
+    /// An owner's watermark has become late, which makes its targets stale, or has recovered.
     Promise {
         /// Whose.
         owner: Arc<str>,
@@ -203,7 +199,7 @@ pub enum Notice {
         /// Late, or in time again.
         is_late: bool,
     },
-    /// What this node promises of its own targets of an interval, each second.
+    /// This node's own watermark, reported every second.
     Promised {
         /// Which targets.
         interval: Duration,
@@ -224,7 +220,7 @@ pub enum Notice {
 pub struct Dropped {
     /// Packets of a newer version.
     pub too_new: u64,
-    /// Packets that are none.
+    /// Packets that could not be decoded.
     pub malformed: u64,
     /// Packets that bear this node's own id.
     pub from_myself: u64,
@@ -239,6 +235,6 @@ pub struct Dropped {
     pub members: u64,
     /// Members that were not taken in because a living one bears their name.
     pub names: u64,
-    /// What stores said that names more lives of nodes than are remembered.
+    /// Store messages that would exceed the limit on origins.
     pub origins: u64,
 }

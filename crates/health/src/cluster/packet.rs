@@ -21,7 +21,7 @@ pub(crate) const DATAGRAM_MAX: usize = 1_300;
 const HEAD: usize = 9;
 /// The section of grouped watermarks.
 const GROUPS: u64 = 16;
-/// The section of the memory of months.
+/// The section of history messages.
 const HISTORY: u64 = 17;
 /// Exceptions that one watermark lists at most; with more there is no watermark.
 pub(crate) const EXCEPTIONS_MAX: usize = 32;
@@ -35,23 +35,23 @@ pub(crate) enum Section {
     Store(Vec<u8>),
     /// Probe this once and say what you find.
     Ask(Ask),
-    /// What was found.
+    /// A vote: the answer to an `Ask`.
     Word(Word),
-    /// Say that you are there.
+    /// A request for a sign of life, for the quorum.
     Call,
-    /// I am.
+    /// The answer to a `Call`.
     Here,
-    /// A verdict in the making, for the standbys.
+    /// An owner's counters, for the standbys.
     Streak(Streak),
     /// What owners have checked, and when.
     Watermarks(Vec<Watermark>),
-    /// What do you, its owner, know of this target?
+    /// A request for the owner's account of a target.
     Inquire(Inquire),
-    /// This; or nothing, for it is not mine.
+    /// The answer to an `Inquire`.
     Tell(Tell),
-    /// Who knocks, where no living member is known to be.
+    /// The sender's cluster, sent to addresses without a known live member.
     Greeting(Greeting),
-    /// Of the memory of months, as [`crate::history::Message`] encodes it.
+    /// An encoded [`crate::history::Message`].
     History(Vec<u8>),
 }
 
@@ -60,9 +60,9 @@ pub(crate) enum Section {
 pub(crate) struct Greeting {
     /// The sender's cluster; 0 if it has none yet.
     pub(crate) cluster: u64,
-    /// Whoever is there is meant, of whatever cluster. Otherwise a member is looked for.
+    /// The sender is willing to merge with any cluster at this address.
     pub(crate) is_open: bool,
-    /// Where it is sent to: who gets it back has that address, too.
+    /// The destination, by which a node recognises an address of its own.
     pub(crate) to: SocketAddr,
 }
 
@@ -81,23 +81,22 @@ pub(crate) struct Tell {
     pub(crate) account: Option<Vec<u8>>,
 }
 
-/// A question for an opinion.
+/// A request for a vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ask {
-    /// Comes back with the word.
+    /// Echoed in the vote.
     pub(crate) vote_round: u64,
     pub(crate) target: Arc<str>,
-    /// Of the definition, so that nobody judges another one.
+    /// The definition's hash. A voter with a different definition abstains.
     pub(crate) sum: u64,
 }
 
-/// An opinion.
+/// A vote as it is sent to the owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Word {
     pub(crate) vote_round: u64,
     pub(crate) finding: Finding,
-    /// How many members count for who says so, itself included; a version before this one did not
-    /// say it: 0.
+    /// The voter's member count, itself included; 0 from older releases.
     pub(crate) members: u16,
 }
 
@@ -105,7 +104,7 @@ pub(crate) struct Word {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Streak {
     pub(crate) target: Arc<str>,
-    /// Of the status that it counts from.
+    /// The transition number of the status that the streak counts from.
     pub(crate) transition: u32,
     pub(crate) failures: u16,
     pub(crate) successes: u16,
@@ -113,7 +112,7 @@ pub(crate) struct Streak {
 }
 
 impl Streak {
-    /// Whether nothing is in the making any more.
+    /// Whether all counters are zero.
     pub(crate) const fn is_at_rest(&self) -> bool {
         self.failures == 0 && self.successes == 0 && self.window == 0
     }
@@ -126,11 +125,11 @@ pub(crate) struct Watermark {
     pub(crate) interval: Duration,
     /// How long ago that moment is, relays included.
     pub(crate) age: Duration,
-    /// The sum of the targets of which it holds, by their names.
+    /// The assignment checksum of the targets covered.
     pub(crate) sum: u64,
-    /// Everything that the owner had written by then.
+    /// The owner's latest write, which a receiver must have before it accepts the watermark.
     pub(crate) version: Version,
-    /// Targets (their names' hashes) of which it does not hold.
+    /// Name hashes of the targets that are not covered.
     pub(crate) except: Vec<u64>,
 }
 
@@ -237,7 +236,7 @@ pub(crate) fn unpack(newest: u8, bytes: &[u8]) -> Result<(NodeId, Vec<Section>),
     let sender = NodeId(fixed(&mut r)?);
     let mut sections = Vec::new();
     while let Some((tag, field)) = r.field()? {
-        // A node that is taken back reads what the older release did.
+        // A node pinned to an older version skips this section, as the older release would.
         if tag != GROUPS || newest >= GROUPED {
             sections.extend(section(tag, field)?);
         }
@@ -245,10 +244,11 @@ pub(crate) fn unpack(newest: u8, bytes: &[u8]) -> Result<(NodeId, Vec<Section>),
     Ok((sender, sections))
 }
 
-/// What a packet carries, for accounting: each section's kind, and its bytes with their head.
+/// The kind and size of each section in a packet, for traffic accounting.
 ///
-/// Kinds are `membership`, `store`, `votes` (asked and answered, also whether somebody is there),
-/// `streaks`, `watermarks`, `accounts`, `history` and `other` (of a newer version); what can't be read is left out.
+/// Kinds are `membership`, `store`, `votes` (including quorum calls), `streaks`, `marks`
+/// (watermarks), `accounts`, `history` and `other` (from a newer version). Stops at undecodable
+/// bytes.
 pub fn contents(packet: &[u8]) -> impl Iterator<Item = (&'static str, usize)> {
     let mut r = Reader::new(packet.get(HEAD..).unwrap_or_default());
     std::iter::from_fn(move || {
@@ -355,7 +355,7 @@ fn get_finding(r: &mut Reader<'_>) -> Result<Finding, DecodeError> {
 pub(crate) fn put_watermark(w: &mut Writer, watermark: &Watermark) {
     w.raw(&watermark.owner.0.to_le_bytes());
     w.number(crate::clock::micros(watermark.interval) / 1_000);
-    // Never younger than it is, however often it is passed on.
+    // Round up, so that relaying never makes a watermark look younger.
     w.number(crate::clock::micros(watermark.age).div_ceil(1_000));
     w.raw(&watermark.sum.to_le_bytes());
     w.raw(&watermark.version.origin.0.to_le_bytes());
@@ -373,7 +373,7 @@ pub(crate) fn watermarks_in_sections(watermarks: Vec<Watermark>) -> Vec<Section>
     for watermark in watermarks {
         let mut w = Writer::new();
         put_watermark(&mut w, &watermark);
-        // Whether grouped or not: a group of one takes a byte more.
+        // The extra byte covers the worst case of the grouped encoding, a group of one.
         let size = w.finish().len() + 1;
         if size > left {
             sections.push(Vec::new());
@@ -411,7 +411,7 @@ fn get_watermark(r: &mut Reader<'_>) -> Result<Watermark, DecodeError> {
     })
 }
 
-/// Older watermarks are as old as this.
+/// Decoded ages are clamped to this.
 pub(super) const AGE_MAX_MS: u64 = 30 * 24 * 3_600_000;
 
 #[cfg(test)]

@@ -14,21 +14,20 @@ use membership::{Incarnation, Member, Membership, State};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Known {
     pub(crate) me: NodeId,
-    /// Under which name and where the node that has this id lives; a version before this one did
-    /// not write it.
+    /// The name and address that this id was last used with; `None` from older releases.
     pub(crate) home: Option<Other>,
     pub(crate) others: BTreeMap<NodeId, Other>,
-    /// Identities that this disk has given up, because the node has another name or address since.
+    /// Ids that this data directory had before its node changed name or address.
     pub(crate) former: BTreeMap<NodeId, Other>,
-    /// Members of the time before the node was alone: neither missed nor looked for.
+    /// Members from before the node ran alone. They stay on disk but are not counted or contacted.
     pub(crate) aside: BTreeMap<NodeId, Other>,
     /// Addresses of the config where a member has been met.
     pub(crate) met: BTreeSet<SocketAddr>,
-    /// In no life of this disk has there been anybody else.
+    /// This data directory has never seen another member.
     pub(crate) met_nobody: bool,
 }
 
-/// A member of an earlier life.
+/// A member as remembered on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Other {
     pub(crate) name: Arc<str>,
@@ -49,12 +48,12 @@ impl Known {
         }
     }
 
-    /// The same for a node of this name at this address; and whose disk it was, if another's.
+    /// Takes the id `fresh` if the disk was written under another name or address, and returns
+    /// those.
     ///
-    /// A copy of a data directory must not bring two nodes with one id to life: whoever finds that
-    /// the disk was written under another name or elsewhere takes a fresh id. A node that has
-    /// only moved is then taken for one that has lost its disk; what the disk holds it keeps. Its
-    /// former id is looked for, in case it was a copy, and is no member that is missing.
+    /// A copied data directory must not produce two nodes with one id. A node that merely moved
+    /// keeps its data but looks like a new member. The former address is still contacted, in case
+    /// the original is alive, but the former id does not count as a missing member.
     pub(crate) fn at_home(
         mut self,
         name: &str,
@@ -74,13 +73,13 @@ impl Known {
         (self, Some(home))
     }
 
-    /// Whether the disk has never been among others, nor meant to be.
+    /// Whether this data directory has never been used with a cluster config.
     pub(crate) fn is_nobody(&self) -> bool {
         let is_empty = self.others.is_empty() && self.former.is_empty() && self.aside.is_empty();
         is_empty && self.home.is_none() && self.met_nobody
     }
 
-    /// The same for a node that is alone from now on.
+    /// Sets the remembered members aside, for a node that now runs alone.
     pub(crate) fn alone(mut self) -> Self {
         self.aside.append(&mut self.others);
         self
@@ -142,9 +141,9 @@ fn remembered(field: &mut Reader<'_>) -> Result<(NodeId, Other), DecodeError> {
 pub(super) struct Changed {
     /// It is another state than before.
     pub(super) state: bool,
-    /// Who bears its name now: the newest life of those alive or suspect.
+    /// The current holder of its name: the live member with the highest incarnation.
     pub(super) bearer: Option<NodeId>,
-    /// Somebody else bore the name until now, or nobody does any more.
+    /// The holder of the name has changed.
     pub(super) is_other: bool,
 }
 
@@ -154,13 +153,13 @@ pub(super) struct Peers {
     by_name: BTreeMap<Arc<str>, NodeId>,
     states: BTreeMap<NodeId, (State, Incarnation)>,
     names: BTreeMap<NodeId, Arc<str>>,
-    /// All lives of a name.
+    /// All node ids known under each name.
     lives: BTreeMap<Arc<str>, BTreeSet<NodeId>>,
     dead_since: BTreeMap<NodeId, Time>,
     /// When something last came from each.
     heard: BTreeMap<NodeId, Time>,
     remembered: BTreeMap<NodeId, Other>,
-    /// What this disk has given up; and what all disks have, as their nodes say.
+    /// This node's former ids; `given_up` has those that each node has published.
     former: BTreeMap<NodeId, Other>,
     given_up: BTreeMap<NodeId, Vec<NodeId>>,
     aside: BTreeMap<NodeId, Other>,
@@ -200,7 +199,7 @@ impl Peers {
         lives.insert(id);
         self.remembered.remove(&id);
         if is_living(member.state) {
-            // The disk was a copy: whose it was lives on.
+            // If a former id of ours is alive, this disk is a copy and the original still runs.
             self.former.remove(&id);
         }
         // A node that lost its disk comes back with another id under its name.
@@ -223,7 +222,7 @@ impl Peers {
         self.met.insert(address);
     }
 
-    /// Something came from a node; of strangers nothing is kept.
+    /// Records the time of a packet from a known member.
     pub(super) fn hear(&mut self, now: Time, id: NodeId) {
         if self.states.contains_key(&id) {
             self.heard.insert(id, now);
@@ -257,8 +256,8 @@ impl Peers {
         }
     }
 
-    /// Settles who bears a name: of several lives the newest, so that what is still said of an
-    /// earlier one takes nothing from it. Whether that is another than before.
+    /// Picks the live member with the highest incarnation as a name's holder, so that gossip about
+    /// a predecessor cannot displace it. Also returns whether the holder changed.
     fn bear(&mut self, name: &Arc<str>) -> (Option<NodeId>, bool) {
         let lives = |id: &NodeId| {
             let (state, incarnation) = self.states.get(id)?;
@@ -274,7 +273,7 @@ impl Peers {
         (bearer, bearer != before)
     }
 
-    /// Whether there has been anybody else in some life of this disk.
+    /// Whether this data directory has ever seen another member.
     pub(super) const fn has_met_somebody(&self) -> bool {
         !self.met_nobody
     }
@@ -289,7 +288,7 @@ impl Peers {
         self.names.get(&id).cloned()
     }
 
-    /// The same of one that has not been seen since this node began.
+    /// The name of a remembered member that has not been seen since boot.
     pub(super) fn former_name(&self, id: NodeId) -> Option<Arc<str>> {
         let other = self.remembered.get(&id)?;
         Some(Arc::clone(&other.name))
@@ -301,7 +300,7 @@ impl Peers {
         self.lives.contains_key(name) || remembered.any(|other| *other.name == *name)
     }
 
-    /// Nobody remembers this member any more; its name, and who bears that now, if it bore it.
+    /// Removes a forgotten member. If it held its name, returns the name and the new holder.
     pub(super) fn gone(&mut self, id: NodeId) -> Option<(Arc<str>, Option<NodeId>)> {
         self.states.remove(&id);
         self.dead_since.remove(&id);
@@ -312,7 +311,7 @@ impl Peers {
         is_other.then_some((name, bearer))
     }
 
-    /// Whether this life of a node is over: a newer one bears its name, or has its disk.
+    /// Whether another node id has taken over this member's name or data directory.
     pub(super) fn is_succeeded(&self, member: &Member) -> bool {
         let bearer = self.by_name.get(&member.name);
         bearer.is_some_and(|bearer| *bearer != member.id) || self.is_given_up(member.id)
@@ -341,13 +340,13 @@ impl Peers {
         self.by_name.get(name).copied()
     }
 
-    /// Members of earlier lives that have not been seen in this one.
+    /// Remembered members that have not been seen since boot.
     pub(super) fn unseen(&self, membership: &Membership) -> Vec<NodeId> {
         let ids = self.remembered.keys().copied();
         ids.filter(|id| membership.member(*id).is_none()).collect()
     }
 
-    /// Where members of earlier lives were that have not been seen in this one.
+    /// The addresses of unseen members and of this node's former identities.
     pub(super) fn unseen_at(&self, membership: &Membership) -> Vec<SocketAddr> {
         let unseen = self.remembered.iter();
         let unseen = unseen.chain(&self.former);
@@ -355,7 +354,7 @@ impl Peers {
         unseen.map(|(_, other)| other.address).collect()
     }
 
-    /// Members of earlier lives that have not been seen in this one, with their names.
+    /// Names and addresses of the remembered members not seen since boot.
     pub(super) fn remembered(&self) -> impl Iterator<Item = &Other> {
         self.remembered.values()
     }
@@ -373,7 +372,7 @@ impl Peers {
         membership.members().filter(lives).map(|m| m.id).collect()
     }
 
-    /// Whom the store talks to, and for whom it waits before it forgets.
+    /// The store's live peers, and its frontier: the members that garbage collection waits for.
     pub(super) fn whom(
         &self,
         me: NodeId,
@@ -395,6 +394,7 @@ impl Peers {
         (live, frontier.into_iter().collect())
     }
 
+    /// Whether the lists differ from those of the previous call.
     pub(super) fn are_others(&mut self, live: &[NodeId], frontier: &[NodeId]) -> bool {
         if self.told.0 == live && self.told.1 == frontier {
             return false;

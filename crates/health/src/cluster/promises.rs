@@ -1,7 +1,7 @@
-//! Promises on their way: offered by this node, let count, passed on.
+//! Publishes this node's watermarks, and accepts and relays those of others.
 //!
-//! Source: `docs/freshness.md`. Does not know what a promise is made from (`rounds.rs`) or who
-//! reads it.
+//! See `docs/freshness.md`. Does not know how a watermark is computed (`rounds.rs`) or who reads
+//! it.
 
 use base::{Duration, NodeId, Origin, Rng, Time, Version};
 
@@ -9,27 +9,27 @@ use super::watermarks::Look;
 use super::{Cluster, DIRECT_MAX, Effect, Watermark, packet};
 use crate::defect::Defect;
 
-/// Beyond that, so many at a time, and each watermark so often by each node.
+/// In a large cluster, each node relays a watermark to `FAN_OUT` peers, `COPIES` times.
 const FAN_OUT: usize = 2;
 const COPIES: u8 = 3;
-/// So many at once and to each: two or three datagrams.
+/// The most watermarks per relay step and peer: two or three datagrams.
 const WATERMARKS_AT_ONCE: usize = 64;
-/// What an owner may say of all its targets of one interval.
+/// This node's watermark for one interval, before checksum and version are added.
 #[derive(Clone, Debug)]
 pub(crate) struct Promise {
     pub(crate) interval: Duration,
-    /// All were checked at or after this, and are at rest.
+    /// All targets were checked at or after this time, with no verdict pending.
     pub(crate) at: Time,
     /// How many they are, exceptions included.
     pub(crate) total: usize,
-    /// Those of which it does not hold, by the hashes of their names.
+    /// Name hashes of the targets that are not covered.
     pub(crate) except: Vec<u64>,
 }
 
 impl Cluster {
     pub(super) fn settle_watermarks(&mut self, look: Look) {
         let (store, assignments, membership) = (&self.store, &self.assignments, &self.membership);
-        // What has come and is not on disk is not shown yet either.
+        // Only writes on disk count, because readers do not see the others yet.
         let defect = Defect::of(self.defect);
         let is_here = |version: Version| match defect {
             _ if version.seq == 0 => true,
@@ -42,6 +42,8 @@ impl Cluster {
         };
         let found = &self.found;
         let is_seen = |owner: NodeId, version: Version| {
+            // The version covers only the owner's current origin, not statuses from before a
+            // restart.
             let former = found.get(&owner).into_iter().flatten();
             is_here(version) && former.copied().all(is_here)
         };
@@ -54,7 +56,7 @@ impl Cluster {
         }
     }
 
-    /// New watermarks go on: to all where they are few, else to some at random.
+    /// Sends new watermarks to all peers in a small cluster, else to a few at random.
     pub(super) fn pass_watermarks_on(&mut self) {
         let living = self.membership.others();
         if living.is_empty() || !self.watermarks.has_news() {
@@ -73,7 +75,7 @@ impl Cluster {
         };
         let mut news = self.watermarks.news(self.now, times, most);
         if few {
-            // Everybody hears it from its owner.
+            // No relaying is needed: every owner reaches all peers itself.
             news.retain(|watermark| watermark.owner == self.me);
         }
         for section in packet::watermarks_in_sections(news) {
@@ -90,7 +92,7 @@ impl Cluster {
             .spacing((others <= DIRECT_MAX).then_some(others))
     }
 
-    /// This node's own watermarks, as it promises them now.
+    /// Publishes this node's watermarks.
     pub(crate) fn promise(&mut self, now: Time, watermarks: Vec<Promise>) {
         let version = self.store.version().unwrap_or_default();
         let spacing = self.spacing();
@@ -103,7 +105,7 @@ impl Cluster {
         {
             let (count, sum) = self.assignments.of(&self.name, interval);
             if count != total {
-                // It is between two owners' beliefs of itself; the next one will do.
+                // Rounds and checksum disagree while ownership changes; skip this watermark.
                 continue;
             }
             let watermark = Watermark {
@@ -119,8 +121,7 @@ impl Cluster {
         self.settle_watermarks(Look::All);
     }
 
-    /// Whether the node of this name writes under this origin in its present life, as far as it
-    /// has said.
+    /// Whether `origin` is the named node's current origin, judging by its watermarks.
     pub(crate) fn writes_as(&self, name: &str, origin: Origin) -> bool {
         if *name == *self.name {
             return self.store.origin() == Some(origin);
@@ -130,7 +131,7 @@ impl Cluster {
     }
 }
 
-/// So many of all, at random; all if there are no more.
+/// Up to `count` distinct random elements.
 fn some_of(all: &[NodeId], count: usize, rng: &mut Rng) -> Vec<NodeId> {
     let mut some = Vec::new();
     while some.len() < count.min(all.len()) {

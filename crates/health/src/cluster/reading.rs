@@ -1,8 +1,8 @@
-//! What each node's config file says, as that node read it last.
+//! The checksums of each node's config file, per part, as that node last read it.
 //!
-//! Every node writes this down for all: so everybody knows whose file is in effect, and a node
-//! knows after a restart whether its file has changed since. A part that a file does not have is not
-//! there. Does not know what a part says, or which file counts (`choice.rs`).
+//! Every node publishes them in the store. They show whose file is in effect, and tell a restarted
+//! node whether its file has changed. Does not know what a part contains, or which file wins
+//! (`choice.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use super::revision::Manifest;
 /// Parts of a file that are read at most.
 const PARTS_MAX: usize = 32;
 
-/// What a file says of one part.
+/// The checksums of one part of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Said {
     /// The hash of the text as written.
     pub(crate) written: u64,
-    /// The sum over what it was read as, which a release before this one goes by.
+    /// The checksum of the parsed content, which older releases compare.
     pub(crate) sum: u64,
     /// When the node's disk first held it, in milliseconds of the wall clock; later than the
     /// revision that was in effect then, whatever the clocks say.
@@ -27,12 +27,12 @@ pub(crate) struct Said {
 }
 
 impl Said {
-    /// Whether both say the same: as written, or as read.
+    /// Whether the text or the parsed content is equal.
     pub(crate) const fn is_same(&self, other: &Self) -> bool {
         self.written == other.written || self.sum == other.sum
     }
 
-    /// Whether a revision says this.
+    /// Whether the revision has this content.
     pub(crate) const fn is_in(&self, manifest: &Manifest) -> bool {
         manifest.revision > 0 && (self.written == manifest.written || self.sum == manifest.sum)
     }

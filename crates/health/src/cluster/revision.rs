@@ -1,10 +1,9 @@
-//! The config file of all nodes: revisions that take effect when they are complete.
+//! Revisions of the shared config file, which take effect atomically.
 //!
-//! A revision is a manifest (when it was made, and a sum over the hashes of its definitions) and one
-//! entry for each definition. Entries come in any order; once those that are here add up to the
-//! manifest's sum, all that changed takes effect together. The later revision wins; of those of two
-//! clusters that never knew each other, the larger cluster's. When a revision is made stands in
-//! `choice.rs`. Does not know definitions, files or the store.
+//! A revision is a manifest (a timestamp and the sum of its definitions' hashes) plus one store
+//! entry per definition. Entries arrive in any order and take effect together once they add up to
+//! the manifest's sum. The later revision wins; when two clusters merge, the larger cluster's does.
+//! `choice.rs` decides when a revision is made. Does not know definitions, files or the store.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,44 +16,43 @@ use super::choice::YOUNG;
 
 /// How many earlier contents are remembered.
 const PAST: usize = 100;
-/// A revision whose rest does not come is used as it stands after this.
+/// An incomplete revision takes effect anyway after this long without progress.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a revision is.
+/// The header of a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
-    /// When it was made, in milliseconds of the wall clock, and more than the one before; releases
-    /// before this one count on from there. 0: nobody has said anything yet.
+    /// Wall-clock milliseconds at creation, and always above the previous revision. Older releases
+    /// just increment it. 0 means that there is no revision yet.
     pub(crate) revision: u64,
     /// The sum of its entries' hashes.
     pub(crate) sum: u64,
     pub(crate) count: u64,
     /// Which node wrote it.
     pub(crate) by: Arc<str>,
-    /// The sums of earlier revisions, newest last: a release before this one goes by them.
+    /// The sums of earlier revisions, newest last; kept for older releases.
     pub(crate) past: VecDeque<u64>,
     /// The hash of the text as written; 0 from a release before this one.
     pub(crate) written: u64,
     /// Which cluster made it.
     pub(crate) root: Root,
-    /// What it says, unless that lies in entries of its own.
+    /// A section's content; `None` for targets, which have entries of their own.
     pub(crate) content: Option<Arc<[u8]>>,
 }
 
-/// What tells a cluster from others.
+/// A cluster's identity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Root {
     /// Random; 0 where a release before this one wrote.
     pub(crate) id: u64,
     /// When its first file took effect, in milliseconds of the wall clock.
     pub(crate) since: u64,
-    /// How many members it has; 0 in its first minute, when there is nothing to keep, unless somebody
-    /// has reloaded a file since.
+    /// The member count. It stays 0 during the first minute, unless an operator reloads a file.
     pub(crate) size: u64,
 }
 
 impl Root {
-    /// Whether there is nothing to keep yet.
+    /// Whether the cluster is too new to have an established config.
     pub(crate) const fn is_young(&self, now: u64) -> bool {
         self.id != 0 && self.size == 0 && now.saturating_sub(self.since) < YOUNG
     }
@@ -115,12 +113,12 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Which of two of one cluster counts.
+    /// The order of revisions within one cluster.
     pub(crate) const fn rank(&self) -> (u64, u64) {
         (self.revision, self.sum)
     }
 
-    /// Whether this one counts rather than another that was written without knowing of it.
+    /// Whether this manifest wins over a concurrent one.
     pub(crate) fn outranks(&self, other: &Self) -> bool {
         let (ours, theirs) = (self.root, other.root);
         if ours.id != theirs.id && ours.id != 0 && theirs.id != 0 {
@@ -129,8 +127,8 @@ impl Manifest {
         self.rank() > other.rank()
     }
 
-    /// The one that counts of those that were written without knowing of each other; what the
-    /// others held is a part of its past, as if it had replaced them.
+    /// The winner among concurrent manifests. The losers' sums are added to its `past`, as if it
+    /// had replaced them.
     pub(crate) fn of_siblings(mut all: Vec<Self>) -> Option<Self> {
         all.sort_unstable_by_key(Self::rank);
         let root = all.iter().map(|one| one.root).filter(|root| root.id != 0);
@@ -185,13 +183,12 @@ pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) 
     })
 }
 
-/// The file's entries as far as they have come.
+/// Tracks the stored entries of the file against the newest manifest.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
     manifest: Manifest,
-    /// The hash of each entry that is here and of which the rows say otherwise, because it has not
-    /// taken effect yet or can't be read; `None` for one that is gone. The hashes of all others are
-    /// those of what the rows keep.
+    /// Hashes of stored entries that differ from their rows, being pending or unreadable; `None`
+    /// for a deleted entry. All other hashes are computed from the rows.
     aside: BTreeMap<Arc<str>, Option<u64>>,
     /// How many entries are here, and what their hashes add up to.
     count: u64,
@@ -217,7 +214,7 @@ impl Catalog {
         &self.manifest
     }
 
-    /// An entry has come, changed or gone; `row` is the hash of what its row keeps of the file.
+    /// Records a changed entry. `row` is the hash of the file definition in effect for the name.
     pub(crate) fn entry(
         &mut self,
         now: Time,
@@ -262,8 +259,8 @@ impl Catalog {
         is_news && self.manifest.revision > 0
     }
 
-    /// What takes effect now, if anything. A revision for which no living node's file vouches may
-    /// have been taken back already by whoever made it: it waits a little.
+    /// The revision that takes effect now, if any. One that matches no live node's file
+    /// (`is_vouched`) waits, because its author may already have reverted it.
     pub(crate) fn take(&mut self, now: Time, is_vouched: bool) -> Option<Effective> {
         if !self.has_news() {
             return None;
@@ -305,7 +302,7 @@ impl Catalog {
         self.count
     }
 
-    /// What the entries that are here add up to: another number when one has come.
+    /// The sum of the stored entries' hashes.
     pub(crate) const fn sum(&self) -> u64 {
         self.sum
     }

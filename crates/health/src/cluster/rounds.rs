@@ -1,10 +1,10 @@
-//! What an owner may promise: when all its targets of one interval were last checked.
+//! Computes an owner's watermarks, one per interval.
 //!
-//! Targets of one interval go through rounds. A target is done once a check that began within the
-//! round has left it at rest: passed or failed, and no verdict pending. When all are done, all
-//! were checked at or after the round's beginning, and that is the watermark. O(1) for each outcome.
-//! A few that hang are listed as exceptions; with too many there is no watermark, and its age grows.
-//! Does not know targets, other nodes or the wire.
+//! The targets of an interval go through rounds. A target is done once a check that started within
+//! the round leaves it *at rest*: passed or failed, with no verdict pending. When all are done, the
+//! round's start becomes the watermark. O(1) per outcome. A few hanging targets are listed as
+//! exceptions; with too many the watermark stops advancing. Does not know targets, other nodes or
+//! the wire.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ struct Class {
     remaining: usize,
     /// The beginning of the last round that was completed.
     watermark: Option<Time>,
-    /// Not at rest since the watermark.
+    /// The exceptions: targets that have not been at rest since the watermark.
     behind: BTreeSet<Slot>,
 }
 
@@ -48,6 +48,7 @@ impl Rounds {
             watermark: None,
             behind: BTreeSet::new(),
         });
+        // The current watermark does not cover a new target, so it starts as an exception.
         if class.behind.insert(slot) {
             class.total += 1;
         }
@@ -90,6 +91,7 @@ impl Rounds {
             }
             class.behind.remove(&slot);
             if !in_round {
+                // The check is recent enough for the current watermark but not for the next one.
                 class.remaining += 1;
                 return Stamp(0);
             }
@@ -134,7 +136,7 @@ impl Rounds {
         class.complete(now);
     }
 
-    /// Every interval's watermark: of how many targets it holds, and those it does not hold of.
+    /// Per interval: the watermark, the number of targets, and the exceptions.
     pub(crate) fn watermarks(
         &self,
     ) -> impl Iterator<Item = (Duration, Time, usize, &BTreeSet<Slot>)> {
@@ -145,7 +147,7 @@ impl Rounds {
         })
     }
 
-    /// What was known of a target does not hold any more: its next rest counts, none before.
+    /// Makes a target an exception until it is next at rest.
     pub(crate) fn unsettle(&mut self, now: Time, slot: Slot, interval: Duration, stamp: Stamp) {
         self.leave(now, slot, interval, stamp);
         self.join(now, slot, interval);

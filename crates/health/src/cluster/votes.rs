@@ -1,12 +1,14 @@
-//! Before `down` is written: what others see of a target, and whether enough of them were heard.
+//! Vote rounds and the quorum that must precede a `down`.
 //!
-//! A vote round is opened at the failure that would make a target down. It ends with the first of:
-//! a strict majority of all asked and the owner itself that failed, together with word newer than
-//! the first failure from more than half of the members (down); a strict majority that passed
-//! (outvoted). At the end of patience it is unconfirmed, and stays open for late word until the
-//! target answers or fails again. Silence abstains and shrinks nothing. Of exactly two members
-//! one may have to decide alone ([`Quorum::lost`]).
-//! Does not know how anybody is asked.
+//! A round opens at the failure that would make a target down. Its ruling is:
+//!
+//! - *Down* if a strict majority of the voters and the owner saw a failure, and more than half of
+//!   all members were heard since the first failure.
+//! - *Outvoted* if a strict majority saw the target pass.
+//! - *Unconfirmed* at the deadline. The round then stays open for late votes.
+//!
+//! A missing vote does not lower the majority. One member of a pair may have to decide alone
+//! ([`Quorum::lost`]). Does not know how voters are asked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use super::packet::Word;
 use crate::fleet::Vote;
 use crate::outcome::{Finding, Reason};
 
-/// Cases open at a time; beyond, a verdict goes on without being confirmed, as unconfirmed.
+/// The most open rounds. Beyond that none is opened, and the target's next failure tries again.
 const VOTE_ROUNDS_MAX: usize = 100_000;
 
 /// What a vote round ended with.
@@ -27,14 +29,14 @@ pub(crate) enum Ruling {
     Down,
     /// A majority passed.
     Outvoted,
-    /// Neither, and the patience is over.
+    /// Neither, and the deadline has passed.
     Unconfirmed,
-    /// Of two members the other is gone, and this one's own view is beyond doubt.
+    /// The other member of a pair is gone, and this node's uplink is known to work.
     Alone,
 }
 
 impl Ruling {
-    /// In people's words.
+    /// The name in logs.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Down => "down",
@@ -64,7 +66,7 @@ pub fn votes_in_words(votes: &[Vote]) -> String {
 pub(crate) struct VoteRound {
     pub(crate) id: u64,
     pub(crate) slot: Slot,
-    /// The first failure of the streak: only newer word counts.
+    /// The first failure of the streak; only later votes and packets count.
     pub(crate) since: Time,
     pub(crate) opened: Time,
     pub(crate) until: Time,
@@ -76,9 +78,9 @@ pub(crate) struct VoteRound {
     pub(crate) is_answered: bool,
     /// Who was asked, what they found, and when that was heard.
     pub(crate) voters: BTreeMap<NodeId, Option<(Finding, Time)>>,
-    /// How many votes there would be if everybody who should be asked could be: at least those.
+    /// The number of voters there should be, even if fewer are alive.
     pub(crate) seats: usize,
-    /// How many members there are by the word of those who have answered.
+    /// The highest member count that a voter has reported.
     pub(crate) members: usize,
     pub(crate) stage: Stage,
 }
@@ -88,10 +90,10 @@ pub(crate) struct VoteRound {
 pub(crate) enum Stage {
     /// Everybody was asked.
     Asked,
-    /// Who had not answered was asked again.
+    /// The request was repeated to voters that had not answered.
     Reminded,
-    /// The patience is over. Word that comes later still counts: where very many targets fail at
-    /// once opinions queue for longer than anybody waits.
+    /// The deadline has passed. Late votes still count, because in a mass outage confirmation
+    /// probes queue for longer than the deadline.
     Overdue,
 }
 
@@ -104,16 +106,16 @@ pub(crate) struct VoteRounds {
     due: BTreeSet<(Time, u64)>,
     /// The first failures of the same vote rounds.
     since: BTreeSet<(Time, u64)>,
-    /// Cases in which something was said since they were looked at.
+    /// Rounds that were opened or got a vote since they were last evaluated.
     fresh: BTreeSet<u64>,
-    /// Cases with enough failures that wait for a quorum, by their first failure.
+    /// Rounds with enough failures that wait for a quorum, by their first failure.
     ripe: BTreeSet<(Time, u64)>,
     last: u64,
 }
 
 impl VoteRounds {
-    /// Cases whose numbers follow this one. Those of a node's two lives must not be the same: who
-    /// was asked by the one may answer to the other, about another target.
+    /// Numbers rounds from `last + 1`. The start must differ between boots, or a late vote could
+    /// match a new round about another target.
     pub(crate) fn beginning_at(last: u64) -> Self {
         Self {
             last,
@@ -121,8 +123,8 @@ impl VoteRounds {
         }
     }
 
-    /// Opens a vote round, or asks anew in one that is overdue: word that is newer than its first failure
-    /// is kept. `None` when one is under way for the slot, or too many are open.
+    /// Opens a round, or reopens an overdue one and keeps its votes newer than `since`. Returns
+    /// `None` if one is running for the slot or too many are open.
     pub(crate) fn open(&mut self, mut vote_round: VoteRound) -> Option<u64> {
         match self.of(vote_round.slot) {
             Some(old) if old.stage != Stage::Overdue => return None,
@@ -131,6 +133,7 @@ impl VoteRounds {
                     let said = old.voters.get(voter).copied().flatten();
                     *word = said.filter(|(_, heard)| *heard > vote_round.since);
                 }
+                // Keep the id, so that votes still on their way match.
                 (vote_round.id, vote_round.members) = (old.id, old.members);
                 self.drop(vote_round.slot);
             }
@@ -165,12 +168,12 @@ impl VoteRounds {
         self.open.get(self.of_slot.get(&slot)?)
     }
 
-    /// Whether nobody is waited for.
+    /// Whether no round is running; overdue ones do not count.
     pub(crate) fn is_empty(&self) -> bool {
         self.due.is_empty()
     }
 
-    /// Somebody's word; from one who was not asked, or twice, it counts nothing.
+    /// Records a vote. Duplicates and votes from nodes that were not asked are ignored.
     pub(crate) fn word(&mut self, now: Time, from: NodeId, word: Word) {
         let Some(vote_round) = self.open.get_mut(&word.vote_round) else {
             return;
@@ -182,8 +185,8 @@ impl VoteRounds {
         }
     }
 
-    /// Every vote round that can be ruled now, in the order in which they were opened. Those that are
-    /// decided are taken out; those whose patience is over are told once and stay.
+    /// Returns the rounds that can be ruled now, oldest first. Decided ones are removed; expired
+    /// ones are reported once and stay open.
     pub(crate) fn rule(
         &mut self,
         now: Time,
@@ -195,7 +198,7 @@ impl VoteRounds {
         let mut look = std::mem::take(&mut self.fresh);
         let expired = self.due.iter().take_while(|(due, _)| *due <= now);
         look.extend(expired.map(|(_, id)| *id));
-        // A quorum since one moment is one since any moment before.
+        // A quorum since T is also one since any earlier time, so stop at the first miss.
         let ripe = self.ripe.iter();
         look.extend(
             ripe.take_while(|(since, _)| is_quorate(*since, 0))
@@ -219,8 +222,8 @@ impl VoteRounds {
                     let vote_round = self.drop(slot).expect("it was just looked at");
                     ruled.push((vote_round, ruling));
                 }
-                // One that is overdue is decided by word, not by who is heard of again: those who
-                // said so may have been cut off together.
+                // An overdue round needs a new vote, not just a regained quorum: its voters may
+                // have been cut off together with this node.
                 None if vote_round.stage != Stage::Overdue && vote_round.has_enough_failures() => {
                     self.ripe.insert((vote_round.since, id));
                 }
@@ -230,9 +233,8 @@ impl VoteRounds {
         ruled
     }
 
-    /// Takes out every vote round that one node may decide alone: what failed has answered, or something
-    /// else beyond this machine has at `heard`, after the last failing check had begun. Otherwise
-    /// it may be this node that is cut off.
+    /// Removes and returns the rounds whose failure the uplink cannot explain: the target
+    /// responded, or another remote target did (at `heard`) after the failing check started.
     pub(crate) fn decide_alone(&mut self, heard: Time) -> Vec<VoteRound> {
         let is_plain =
             |vote_round: &&VoteRound| vote_round.is_answered || heard > vote_round.checked;
@@ -244,7 +246,7 @@ impl VoteRounds {
             .collect()
     }
 
-    /// Cases that have waited a third of their time: who has not answered is asked once more.
+    /// Rounds that have used a third of their time and whose requests should be repeated.
     pub(crate) fn remind(&mut self, now: Time) -> Vec<VoteRound> {
         let mut reminded = Vec::new();
         let due = self.due.iter().take_while(|(due, _)| *due <= now);
@@ -265,15 +267,15 @@ impl VoteRounds {
         self.since.last().map(|(since, _)| *since)
     }
 
-    /// When the first patience ends.
+    /// The next reminder or expiry.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.due.first().map(|(due, _)| *due)
     }
 }
 
 impl VoteRound {
-    /// When something is to be done about it. In whole microseconds, as time is: a deadline must
-    /// be reached when it has come.
+    /// When the reminder or the expiry is due. Computed in whole microseconds like [`Time`], so
+    /// that a tick at the deadline finds it due.
     const fn due(&self) -> Time {
         match self.stage {
             Stage::Asked => Time(self.opened.0 + self.until.0.saturating_sub(self.opened.0) / 3),
@@ -301,6 +303,7 @@ impl VoteRound {
     }
 
     fn has_enough_failures(&self) -> bool {
+        // The owner adds one failure and one seat.
         (self.count(false) + 1) * 2 > self.seats + 1
     }
 
@@ -325,13 +328,13 @@ pub(crate) struct Quorum {
     heard: BTreeMap<NodeId, Time>,
     /// Everybody who counts, this node not included: alive, suspect and dead.
     known: BTreeSet<NodeId>,
-    /// How many there should be of whom this node knows only where they are.
+    /// Join addresses that count as members although none has been met there.
     unmet: usize,
 }
 
-/// A member of two is gone for the other after this silence; they exchange something every second.
+/// In a pair, the peer counts as gone after this much silence. It normally sends every second.
 const GONE_AFTER: Duration = Duration::from_secs(10);
-/// How many stand for all.
+/// The most members that the quorum is computed over.
 const DEPUTIES: usize = 50;
 
 impl Quorum {
@@ -342,7 +345,7 @@ impl Quorum {
         }
     }
 
-    /// Who counts, `me` not among them, and how many more there should be.
+    /// Sets the members that count, and the number of unmet join addresses.
     pub(crate) fn count(&mut self, me: NodeId, all: impl Iterator<Item = NodeId>, unmet: usize) {
         self.unmet = unmet.min(DEPUTIES - 1);
         let mut all: Vec<NodeId> = all.filter(|id| *id != me).collect();
@@ -354,7 +357,7 @@ impl Quorum {
         self.heard.retain(|id, _| self.known.contains(id));
     }
 
-    /// How many there should be of whom this node knows only where they are.
+    /// The number of unmet join addresses that count as members.
     pub(crate) const fn unmet(&self) -> usize {
         self.unmet
     }
@@ -369,8 +372,8 @@ impl Quorum {
         self.others() + 1
     }
 
-    /// Whether enough were heard after `since`, of at least so many `members`: others may know of
-    /// more, whom this node has not met since it lost its disk.
+    /// Whether a majority was heard after `since`. `members` is the count that voters report, which
+    /// may be higher if this node has lost its disk.
     pub(crate) fn is_met(&self, since: Time, members: usize) -> bool {
         let heard = self.heard.values().filter(|at| **at > since).count();
         (heard + 1) * 2 > self.members().max(members.min(DEPUTIES))

@@ -1,10 +1,8 @@
-//! What other owners promise: their watermarks as they came, the newest of each owner and interval.
+//! The newest watermark of each owner and interval.
 //!
-//! A watermark counts once this node has all that the owner had written by then, and holds of the
-//! targets that both believe to be the owner's, with the same statuses where others wrote them;
-//! until then it waits, and the older one stays. Ages add up along the way, so that no two clocks
-//! are compared (docs/freshness.md).
-//! Does not know targets or the wire.
+//! A watermark is accepted once this node has the owner's writes up to its version and a matching
+//! assignment checksum. Until then it is pending and the previous one stays valid. Each hop adds to
+//! its age, so clocks are never compared (docs/freshness.md). Does not know targets or the wire.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,12 +13,12 @@ use super::packet::Watermark;
 /// Owners and intervals that are remembered at most; more are counted and dropped.
 const WATERMARKS_MAX: usize = 16_384;
 
-/// A watermark that counts.
+/// An accepted watermark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     /// On this node's clock.
     pub(crate) at: Time,
-    /// It holds of targets that have had this owner since this epoch or longer.
+    /// It covers targets whose assignment has not changed after this epoch.
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
 }
@@ -28,7 +26,7 @@ pub(crate) struct Held {
 #[derive(Clone, Debug)]
 struct Waiting {
     at: Time,
-    /// Of all targets of this owner and interval.
+    /// The assignment checksum.
     sum: u64,
     version: Version,
     except: Vec<u64>,
@@ -38,13 +36,13 @@ struct Waiting {
     queued: bool,
 }
 
-/// Which watermarks are looked at, of those that do not count yet. Among a thousand owners many wait for
-/// something that takes its time; to look at them with each packet would be all that a node does.
+/// Which pending watermarks to evaluate. With a thousand owners, evaluating all of them on every
+/// packet would saturate the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Look {
-    /// Each and all: once or twice a second.
+    /// All of them; used once or twice a second.
     All,
-    /// What came since the last look, unless they are few.
+    /// Only new arrivals, or all if few are pending.
     New,
 }
 
@@ -56,11 +54,11 @@ pub(crate) type Place = (NodeId, Duration);
 pub(crate) struct Watermarks {
     newest: BTreeMap<Place, Waiting>,
     held: BTreeMap<Place, Held>,
-    /// Those that began to count since they were last asked for.
+    /// Accepted since the last call of `fresh`.
     fresh: BTreeSet<Place>,
-    /// Those that do not count yet.
+    /// Pending.
     unsettled: BTreeSet<Place>,
-    /// Of these, those that were never looked at.
+    /// Pending and not yet evaluated.
     unseen: Vec<Place>,
     /// What is to be passed on, in turn.
     queue: VecDeque<Place>,
@@ -75,9 +73,9 @@ impl Watermarks {
         self.dropped
     }
 
-    /// How far apart an owner offers its watermarks, so that they cost a node little however many there
-    /// are: 125 ms for each of `listeners` whom it tells itself; where watermarks are passed on
-    /// (`None`), 300 ms times the square root of how many there are. Nothing below a second.
+    /// The time between an owner's watermarks, which bounds traffic in large clusters: 125 ms per
+    /// direct listener or, when relaying (`None`), 300 ms times the square root of the number of
+    /// watermarks. Zero if that is at most a second.
     pub(crate) fn spacing(&self, listeners: Option<usize>) -> Duration {
         let (each, count) = match listeners {
             Some(listeners) => (FOR_A_LISTENER, listeners),
@@ -87,8 +85,8 @@ impl Watermarks {
         if span > SECOND { span } else { Duration::ZERO }
     }
 
-    /// This node's own watermark, as it is now: it counts here at once, and goes out when the last is
-    /// `spacing` ago.
+    /// Records this node's own watermark, and queues it if the last was sent at least `spacing`
+    /// ago.
     pub(crate) fn offer(&mut self, now: Time, watermark: Watermark, spacing: Duration) {
         let place = (watermark.owner, watermark.interval);
         self.take(now, watermark);
@@ -124,14 +122,15 @@ impl Watermarks {
     /// Takes a watermark in; whether it was news.
     fn take(&mut self, now: Time, watermark: Watermark) -> bool {
         let place = (watermark.owner, watermark.interval);
-        // What is older than this process has no time on its clock; the next one will.
+        // A time before this process started cannot be represented; wait for the next watermark.
         let Some(at) = now.0.checked_sub(crate::clock::micros(watermark.age)) else {
             return false;
         };
         let at = Time(at);
         let known = self.newest.get(&place);
         let is_news = |known: &Waiting| match known.sum == watermark.sum && at <= known.at + SLACK {
-            // What was checked for the first time waits for no new round, which may take an hour.
+            // Same round: news only with fewer exceptions. A newly checked target must not wait for
+            // the next round, which may take an hour.
             true => at + SLACK >= known.at && holds_of_more(&watermark.except, &known.except),
             false => at >= known.at,
         };
@@ -160,7 +159,8 @@ impl Watermarks {
         true
     }
 
-    /// Owners that have nothing left at an interval say no more of it: such watermarks make room.
+    /// Evicts watermarks that are no longer renewed because the owner has no targets at that
+    /// interval.
     fn sweep(&mut self, now: Time) {
         let is_over = |at: Time, (_, interval): &Place| now.since(at) > *interval * 4 + FORSAKEN;
         self.newest
@@ -171,8 +171,8 @@ impl Watermarks {
         self.unsettled.retain(|place| newest.contains_key(place));
     }
 
-    /// Lets those count whose time has come; whether any did. `epoch_of` tells since when a sum is
-    /// what this node believes of an owner's targets.
+    /// Accepts the pending watermarks whose conditions hold, and returns whether there were any.
+    /// `epoch_of` finds the local epoch with a matching checksum.
     pub(crate) fn settle(
         &mut self,
         look: Look,
@@ -185,7 +185,7 @@ impl Watermarks {
             places = self.unsettled.iter().copied().collect();
         }
         for place in &places {
-            // Two may have come of the same place.
+            // `unseen` may list a key twice.
             let is_open = self.unsettled.contains(place);
             let Some(waiting) = self.newest.get_mut(place).filter(|_| is_open) else {
                 continue;
@@ -216,13 +216,13 @@ impl Watermarks {
         self.unsettled.retain(|(of, _)| *of != owner);
     }
 
-    /// Those that began to count since the last call.
+    /// The watermarks accepted since the last call.
     pub(crate) fn fresh(&mut self) -> impl Iterator<Item = (Place, &Held)> {
         let fresh = std::mem::take(&mut self.fresh).into_iter();
         fresh.filter_map(|place| Some((place, self.held.get(&place)?)))
     }
 
-    /// All that count.
+    /// All accepted watermarks.
     pub(crate) fn held(&self) -> impl Iterator<Item = (&Place, &Held)> {
         self.held.iter()
     }
@@ -234,7 +234,7 @@ impl Watermarks {
         watermarks.any(|(_, watermark)| watermark.version.origin == origin)
     }
 
-    /// What is to be passed on now, at most so many, each so often in all.
+    /// Up to `most` watermarks to send now. Each is requeued until it has been sent `times` times.
     pub(crate) fn news(&mut self, now: Time, times: u8, most: usize) -> Vec<Watermark> {
         let mut news = Vec::new();
         for _ in 0..most.min(self.queue.len()) {
@@ -260,20 +260,19 @@ impl Watermarks {
     }
 }
 
-/// Whether some exceptions have gone and none has come. Only so are two watermarks of one round in an
-/// order, and none goes round for ever.
+/// Whether `except` is a strict subset of `before`. This orders the watermarks of one round, so
+/// none is relayed for ever.
 fn holds_of_more(except: &[u64], before: &[u64]) -> bool {
     except.len() < before.len() && except.iter().all(|hash| before.contains(hash))
 }
 
-/// The same watermark over another way comes back a little younger, because what it spent on the wires
-/// is not counted; it would be news to everybody again, and go round for ever. Two watermarks of one
-/// owner and interval are further apart: they are made once a second at most, of rounds that
-/// begin at least half a second after each other.
+/// Watermarks this close together are the same one. Transit time is not counted, so a copy that
+/// took another path looks slightly newer and would otherwise circulate for ever. Distinct rounds
+/// start at least half a second apart.
 const SLACK: Duration = Duration::from_millis(400);
-/// A watermark of which no newer one came for so long, and four intervals, will have none.
+/// A watermark older than this plus four intervals may be evicted.
 const FORSAKEN: Duration = Duration::from_mins(10);
-/// So many watermarks are looked at with each packet.
+/// Up to this many pending watermarks are all evaluated on every packet.
 const FEW: usize = 32;
 /// See [`Watermarks::spacing`].
 const FOR_A_ROOT: Duration = Duration::from_millis(300);

@@ -28,15 +28,15 @@ pub const WIRE_OLDEST: u8 = 1;
 /// Watermarks are grouped from this version on.
 pub(super) const GROUPED: u8 = 2;
 
-/// An address may send what is too new for so long before people are told: a node that has just
-/// been taken back is spoken to as before until everybody knows.
+/// How long too-new packets must persist before they are logged. After a downgrade, peers use the
+/// newer version until gossip reaches them.
 const TOO_NEW_FOR: Duration = Duration::from_secs(3);
-/// It is said again after so long.
+/// How often that is logged again.
 const SAID_AGAIN: Duration = Duration::from_secs(3_600);
-/// So many addresses are remembered for it.
+/// The most addresses tracked for it.
 const REFUSED_MAX: usize = 256;
 
-/// Who speaks what.
+/// The wire version to use for each address.
 #[derive(Debug)]
 pub(super) struct PeerVersions {
     /// The newest that this node speaks and reads.
@@ -60,7 +60,7 @@ impl PeerVersions {
         }
     }
 
-    /// What this node reads: the oldest and the newest.
+    /// The newest version that this node reads.
     pub(super) const fn newest(&self) -> u8 {
         self.newest
     }
@@ -71,10 +71,9 @@ impl PeerVersions {
         known.map_or(WIRE_OLDEST, |(_, common)| *common)
     }
 
-    /// A member at this address reads these. Where another is taken to live too, one of them has
-    /// moved or ended, and nobody knows yet which: both must be able to read what goes there. Of
-    /// addresses, at most twice as many are kept as there are members and 64 more; then all are
-    /// learned anew.
+    /// Records the versions that the member at an address reads. If another live member claims the
+    /// same address, it is unclear which is there, so a version that both read is used. The table
+    /// is cleared when it reaches twice the member count plus 64.
     pub(super) fn learn(
         &mut self,
         (address, id): (SocketAddr, NodeId),
@@ -85,7 +84,7 @@ impl PeerVersions {
         if self.others.len() >= members * 2 + 64 {
             self.others.clear();
         }
-        // Where nothing is common, the oldest is as wrong as anything; the other will say so.
+        // Without a common version any choice fails, and the peer logs it.
         let mut common = self.newest.min(reads.1).max(WIRE_OLDEST);
         let other = self.others.get(&address);
         if let Some((_, theirs)) = other.filter(|(of, _)| *of != id && lives_there(*of)) {
@@ -133,7 +132,7 @@ pub(super) fn put_groups(w: &mut Writer, watermarks: &[Watermark]) {
         w.number(group.len() as u64);
         for watermark in group {
             w.number(micros(watermark.interval) / 1_000);
-            // Never younger than it is, however often it is passed on.
+            // Round up, so that relaying never makes a watermark look younger.
             w.number(micros(watermark.age).div_ceil(1_000));
             w.raw(&watermark.sum.to_le_bytes());
             w.number(watermark.except.len() as u64);
