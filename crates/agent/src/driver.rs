@@ -68,7 +68,7 @@ pub(crate) enum Message {
     Ask(Ask),
     /// Bytes came from another node.
     Arrived(Arrival),
-    /// The memory of months has something for that of another node.
+    /// A history message to send to another node.
     Post(Arc<str>, Vec<u8>),
     /// Other nodes may be found here.
     Found(Vec<SocketAddr>),
@@ -106,14 +106,14 @@ pub(crate) struct Driver {
     disk: Disk,
     /// The way to other nodes; none for a node alone.
     cluster: Option<Transport>,
-    /// Why the loop ends, where it is neither asked to nor broken.
+    /// Set when the node has left the cluster or its name was refused.
     ending: Option<Ending>,
     /// What is checked here, by slot: in a cluster a part of all.
     defined: HashMap<Slot, Defined>,
     preparer: Preparer,
     is_leaving: bool,
     jobs: Vec<Job>,
-    /// Checks that can't be made come back at once.
+    /// Outcomes of checks that could not be started, fed back in the same turn.
     unable: Vec<Finished>,
     in_hand: Option<Finished>,
     waiting: BTreeMap<Request, Reply>,
@@ -128,7 +128,7 @@ pub(crate) struct Driver {
     is_reloading: bool,
     /// Why the file is being read.
     cause: Option<Cause>,
-    /// Somebody asked while the file was being read: what was read may be older than that.
+    /// Another reload was requested during a read, which may have missed the change.
     read_again: bool,
     /// The node's own target when there is no config file.
     own: Vec<Arc<Definition>>,
@@ -165,8 +165,8 @@ pub(crate) enum Ending {
     },
 }
 
-/// How long a node that leaves goes on for others to take over: what comes after must fit into the
-/// 10 s that containers are given, too.
+/// The longest handover. With the rest of the shutdown it must fit the 10 s that container runtimes
+/// allow.
 const DRAIN: Duration = Duration::from_secs(6);
 
 /// What a driver is made of.
@@ -185,7 +185,7 @@ pub(crate) struct Parts {
     pub(crate) disk: Disk,
     /// The way to other nodes.
     pub(crate) cluster: Option<Transport>,
-    /// The way of alerts.
+    /// Delivers alerts.
     pub(crate) courier: Courier,
     /// What the config says of them.
     pub(crate) alerting: Alerting,
@@ -285,6 +285,7 @@ impl Driver {
                 Err(RecvTimeoutError::Disconnected) => true,
             };
             let mut taken = 1;
+            // Bounded, so that a busy queue cannot delay the probes that `turn` submits.
             while taken < BATCH && !stopping {
                 let Ok(message) = messages.try_recv() else {
                     break;
@@ -292,7 +293,7 @@ impl Driver {
                 stopping = self.take(message);
                 taken += 1;
             }
-            // What waited when the driver looked; at the bound it is that much or more.
+            // The channel has no length, so report how many were drained: a lower bound.
             self.front.meters.queue_driver.set(taken as u64 - 1);
             self.turn();
             stopping |= self.ending.is_some();
@@ -308,7 +309,7 @@ impl Driver {
             .node
             .deadline()
             .map_or(self.wall_at, |due| due.min(self.wall_at));
-        // Never sooner than a tick from now: what is due by then starts together.
+        // Sleep at least one tick, so that due checks start in groups.
         wake.since(now).max(TICK)
     }
 
@@ -321,6 +322,7 @@ impl Driver {
             self.tell_wall_clock();
         }
         self.give(Input::Tick);
+        // A loop, because each outcome frees capacity and may start another such check.
         while !self.unable.is_empty() {
             let finished = std::mem::take(&mut self.unable);
             self.finished(finished);
@@ -372,7 +374,7 @@ impl Driver {
         self.give(Input::Persisted(batch));
     }
 
-    /// A disk that hangs must hide an outage as little as one that fails: readers go on.
+    /// Treats the writes of a hanging disk as done, so that it cannot hide outages from readers.
     fn mind_the_disk(&mut self) {
         let now = self.front.clock.now();
         if self
@@ -402,6 +404,7 @@ impl Driver {
                     _ => finished.outcome.detail.clone(),
                 },
             });
+            // The node gets only the finding; `judged` needs the timings too.
             self.in_hand = Some(finished);
             self.give(input);
         }
@@ -485,7 +488,7 @@ impl Driver {
             }
             Output::Posted(from, bytes) => self.front.memory.heard(from, bytes),
             Output::Loaded(diff) => {
-                // Among others it must have caught up with them, too.
+                // A clustered node is ready only once it has also caught up with its peers.
                 if self.cluster.is_none() && !self.is_leaving {
                     self.front.ready.store(true, Relaxed);
                 }
@@ -497,7 +500,7 @@ impl Driver {
     }
 
     fn send(&self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
-        // Closed already when the node ends.
+        // The transport is already closed during shutdown.
         if let Some(transport) = &self.cluster {
             transport.sender().send(to, way, bytes);
         }
@@ -524,7 +527,7 @@ impl Driver {
     }
 
     fn ask(&mut self, ask: Ask) {
-        // A reply that is dropped reads as "nothing is promised"; and nothing is done either.
+        // While the disk fails, writes are refused by dropping the reply channel.
         let is_write = matches!(
             ask,
             Ask::Put(..) | Ask::Delete(..) | Ask::Silence(..) | Ask::Heartbeat(..)
@@ -594,7 +597,7 @@ impl Driver {
     }
 
     fn reply(&mut self, request: Request, answer: Answer) {
-        // A reply that is dropped reads as "nothing is promised".
+        // The write may not be on disk. Dropping the reply tells the client that it is unconfirmed.
         let is_failing = self.disk.state().is_failing.load(Relaxed);
         self.front.meters.store_failing.set(u64::from(is_failing));
         if is_failing {
@@ -615,7 +618,7 @@ impl Driver {
         self.hand_over();
         self.front.memory.stop();
         if let Some(transport) = self.cluster.take() {
-            // The farewell may still be on its way.
+            // Give the leave message time to go out.
             transport.close(Duration::from_millis(300));
         }
         let end = self.front.clock.now() + Duration::from_secs(1);

@@ -1,11 +1,13 @@
-//! Who is told of what, and by whom: the core of alerts.
+//! The alerts state machine: decides what to send to each sink, when, and from which node.
 //!
-//! Every sink hears at least once of each outage that still lasts when its turn comes, and of the end
-//! of each that it may have heard of. There is no queue of messages: for each sink the store holds
-//! what it may have heard (written before the request) and what it has heard (after the answer), and
-//! what is sent is the difference between the present state and these (`due.rs`). One node sends to a
-//! sink, and the next when it fails (`sender.rs`). Start reading at [`Alerts::turn`].
-//! Does not know how a message looks or where it goes.
+//! Every sink is notified at least once of each outage that lasts until it can be sent, and of the
+//! end of each outage that it may have received. There is no message queue. For each sink the store
+//! records what may have been delivered (written before the request) and what was delivered
+//! (written after the response). A message is the difference between those records and the current
+//! state (`due.rs`). One node sends to a sink; the next takes over if it fails (`sender.rs`).
+//!
+//! A *subject* is a target or a node, and a *trouble* is one thing that is wrong with it. Start
+//! reading at [`Alerts::turn`]. Does not know how a message looks or where it goes.
 
 mod able;
 mod due;
@@ -43,14 +45,14 @@ pub use warning::{STEPS, Warning};
 
 use crate::defect::Defect;
 
-/// Who stood still first hears what others did meanwhile.
+/// After a stall, sending pauses this long so that the node learns what its peers have sent.
 const CATCH_UP: Duration = Duration::from_secs(4);
 /// How long a silence can be read after its end.
 const KEPT: Duration = Duration::from_hours(5 * 24);
-/// Between two looks, and more where there is much to look at.
+/// The least time between two evaluations; it grows with the number of subjects.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const LOOK_PER_SUBJECT: Duration = Duration::from_micros(20);
-/// For so long it is remembered that something is well again: it explains what returns a little later.
+/// How long a recovery is remembered, to suppress alerts for dependents that recover later.
 const RETURNED: Duration = Duration::from_mins(5);
 
 /// What concerns alerts.
@@ -64,13 +66,13 @@ pub(crate) enum Input {
     Subject(Arc<str>, Option<Arc<Subject>>),
     /// Every subject with troubles has been given.
     Complete,
-    /// What lives under a key of the store, one of several where writers did not know of each other.
+    /// The live values under a store key; several if they were written concurrently.
     Stored(Key, Vec<Vec<u8>>),
     /// This write is on two disks, or on the only one.
     Safe(u64),
     /// What became of a message.
     Answered(u64, Answer),
-    /// This process stood still.
+    /// This process was stalled.
     StoodStill,
 }
 
@@ -81,11 +83,11 @@ pub(crate) enum Output {
     Write(u64, Key, Option<Vec<u8>>),
     /// Send this.
     Send(Box<Message>),
-    /// What people may see has changed.
+    /// The state shown to readers has changed.
     Board(Arc<Board>),
 }
 
-/// What people may see of alerts.
+/// The state of alerting as API and page show it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Board {
     /// What holds alerts back.
@@ -94,7 +96,7 @@ pub struct Board {
     pub sinks: Vec<Standing>,
 }
 
-/// How it stands with a sink.
+/// The delivery state of a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
     /// Its name.
@@ -105,7 +107,7 @@ pub struct Standing {
     pub failure: Option<Failure>,
 }
 
-/// The state: see the head of this file.
+/// One node's alerting state; see the module documentation.
 #[derive(Debug)]
 pub(crate) struct Alerts {
     me: Arc<str>,
@@ -117,7 +119,7 @@ pub(crate) struct Alerts {
     lines: BTreeMap<Arc<str>, Line>,
     is_complete: bool,
     hold_until: Time,
-    /// Something may have to be told that had not when it was last looked.
+    /// An input has arrived since the last evaluation.
     is_news: bool,
     looked: Time,
     wake: Option<Time>,
@@ -155,12 +157,12 @@ impl Alerts {
         }
     }
 
-    /// Whether anybody is to be told anything: if not, subjects are of no interest.
+    /// Whether any sink is configured.
     pub(crate) fn has_sinks(&self) -> bool {
         self.lines.values().any(|line| line.sink.is_some())
     }
 
-    /// Whether a subject is of interest: it is in trouble, or somebody may have heard so.
+    /// Whether a subject is tracked: it is in trouble, or a sink has a delivery record for it.
     pub(crate) fn knows(&self, id: &str) -> bool {
         let mut lines = self.lines.values();
         self.subjects.contains_key(id) || lines.any(|line| line.told.contains_key(id))
@@ -172,14 +174,14 @@ impl Alerts {
         subject.is_some_and(|subject| !subject.troubles.is_empty())
     }
 
-    /// Nodes that somebody may have heard of and of which nothing is known here, by their ids.
+    /// Ids of nodes that have a delivery record but no local subject.
     pub(crate) fn unknown_nodes(&self) -> BTreeSet<Arc<str>> {
         let told = self.lines.values().flat_map(|line| line.told.keys());
         let nodes = told.filter(|id| is_node(id) && !self.subjects.contains_key(*id));
         nodes.cloned().collect()
     }
 
-    /// All of them.
+    /// The ids of all tracked subjects, possibly repeated.
     pub(crate) fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
         let told = self.lines.values().flat_map(|line| line.told.keys());
         self.subjects.keys().chain(told)
@@ -203,7 +205,7 @@ impl Alerts {
         }
     }
 
-    /// What flapped is calm when it has not changed for long: nothing else would say so.
+    /// Ends flapping for subjects that have been stable long enough; no input would signal that.
     fn calm_down(&mut self, now: Time, wall: Wall) {
         let mut next = None;
         for subject in self.subjects.values_mut() {
@@ -225,7 +227,7 @@ impl Alerts {
         }
     }
 
-    /// What is well and was told to nobody, or heard by all, is of no interest any more.
+    /// Drops subjects that have neither a trouble nor a delivery record.
     fn forget_the_well(&mut self) {
         let lines = &self.lines;
         self.subjects.retain(|id, subject| {
@@ -234,7 +236,7 @@ impl Alerts {
         });
     }
 
-    /// What is over can be read for some days; then one node takes it away.
+    /// Deletes silences that ended more than [`KEPT`] ago. Only one node does this.
     fn forget_old_silences(&mut self, wall: Wall) {
         let is_old = |silence: &Silence| after(silence.until, KEPT) < wall;
         let silences = self.quiet.silences.iter();
@@ -281,7 +283,7 @@ impl Alerts {
         [news, self.wake].into_iter().flatten().min()
     }
 
-    /// A look goes over all that is wrong: the more that is, the rarer.
+    /// The least time between evaluations, each of which visits every subject.
     fn pause(&self) -> Duration {
         let count = u32::try_from(self.subjects.len()).unwrap_or(u32::MAX);
         LOOK_EVERY.max(LOOK_PER_SUBJECT * count)
@@ -289,6 +291,7 @@ impl Alerts {
 
     fn plan(&mut self, plan: &Plan) {
         for line in self.lines.values_mut() {
+            // The entry stays: its delivery records mirror the store, whatever the config says.
             line.sink = None;
         }
         for sink in &plan.sinks {
@@ -311,7 +314,7 @@ impl Alerts {
         self.lines = lines;
     }
 
-    /// Whose turn it is at something, the first of them unless it fails.
+    /// The eligible nodes in rendezvous order for the key `of`.
     fn order(&self, of: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
         let Some(members) = &self.members else {
             return vec![Arc::clone(&self.me)];
@@ -379,8 +382,8 @@ impl Alerts {
         }
     }
 
-    /// Looks what there is to tell, and who tells it; `fails` says whether any target of this node is
-    /// failing without a verdict.
+    /// Evaluates all sinks if that is due. `fails` returns whether any target is failing but has no
+    /// verdict yet.
     pub(crate) fn turn(&mut self, now: Time, wall: Wall, fails: &dyn Fn() -> bool) {
         if self.deadline().is_none_or(|due| due > now) {
             return;
@@ -390,6 +393,7 @@ impl Alerts {
         self.returned.retain(|_, at| now.since(*at) < RETURNED);
         let names: Vec<Arc<str>> = self.lines.keys().cloned().collect();
         for name in &names {
+            // Taken out of the map so that it can be borrowed mutably alongside `self`.
             let mut line = self.lines.remove(name).expect("it was just there");
             if let Some(sink) = line.sink.clone() {
                 self.look(&sink, &mut line, (now, wall), fails);
@@ -410,7 +414,7 @@ impl Alerts {
 
     fn wake_at(&mut self, now: Time, wall: Wall, at: Wall) {
         let millis = u64::try_from(at.0.saturating_sub(wall.0)).unwrap_or(0);
-        // Clocks are slewed: who is a little early looks again.
+        // The wall clock is slewed, so the timer may fire early; it is then set again.
         self.wake(now + Duration::from_millis(millis.clamp(10, 3_600_000)));
     }
 

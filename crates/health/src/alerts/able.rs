@@ -1,15 +1,16 @@
-//! Which nodes can send to a sink: an entry of the store that each writes of itself.
+//! The store entry in which each node lists the sinks that it can send to.
 //!
-//! During an upgrade some nodes know no alerts, and while a new config is rolled out some don't know a
-//! new sink: they are passed over. An entry is of one life of a process, for the next may be an older
-//! release that takes nothing back.
+//! During an upgrade or a config rollout, nodes that do not know a sink are skipped as its senders.
+//! An entry is valid for one process only, because the next may be an older release that would
+//! never remove it.
 
 use std::collections::BTreeSet;
 
 use base::hash64;
 use base::wire::{DecodeError, Reader, Writer};
 
-/// Incarnations rise by one when a node defends itself, and by milliseconds when it is started anew.
+/// Incarnations closer than this belong to one process: a refutation adds one, a restart adds the
+/// elapsed milliseconds.
 const ONE_LIFE: u64 = 1_000;
 
 /// The sinks that a node knows.
@@ -32,7 +33,7 @@ impl Able {
         self.life <= incarnation && incarnation - self.life < ONE_LIFE
     }
 
-    /// Whether it says the same, and will be believed for long.
+    /// Whether it lists the same sinks and is far from expiring.
     pub(crate) fn says(&self, wanted: &Self) -> bool {
         let is_fresh = self.life <= wanted.life && wanted.life - self.life < ONE_LIFE / 2;
         is_fresh && self.sinks == wanted.sinks

@@ -20,10 +20,10 @@ const STAYS: Duration = Duration::from_mins(2);
 /// Clocks of nodes differ by less.
 const AHEAD: Duration = Duration::from_mins(10);
 
-/// How things are.
+/// The current state that delivery records are compared with.
 pub(super) struct Sight<'a> {
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
-    /// What was out and is well again, since when.
+    /// Recently recovered subjects, with the time of recovery.
     pub(super) returned: &'a BTreeMap<Arc<str>, Time>,
     pub(super) quiet: &'a Quiet,
     pub(super) now: Time,
@@ -36,7 +36,7 @@ pub(super) struct Begins {
     pub(super) items: Vec<(Arc<str>, Told)>,
     /// What silences hold back: of which subject, and what the silence is called.
     pub(super) held: Vec<(Arc<str>, Arc<str>)>,
-    /// When there may be more though nothing happens.
+    /// When more becomes due without further input.
     pub(super) next: Option<Wall>,
 }
 
@@ -47,7 +47,7 @@ impl Begins {
 }
 
 impl Sight<'_> {
-    /// What lasts and was not told, not heard, or is to be told again.
+    /// Current troubles that are unsent, unacknowledged, escalated or due for a reminder.
     pub(super) fn begins(&self, sink: &Sink, line: &Line) -> Begins {
         let mut begins = Begins::default();
         for (id, subject) in self.subjects {
@@ -65,7 +65,7 @@ impl Sight<'_> {
         (id, subject, trouble): (&Arc<str>, &Subject, &Trouble),
         begins: &mut Begins,
     ) {
-        // Both sides of a cut may have told it, each as it saw it.
+        // Both sides of a partition may have left a record; use the most advanced.
         let told = line.told.get(id).into_iter().flatten();
         let told = told.copied().filter(|told| told.is(trouble));
         let told = told.max_by_key(|told| (told.is_heard, told.level, told.at));
@@ -79,13 +79,13 @@ impl Sight<'_> {
         let due = match told {
             Some(told) if !told.is_heard || trouble.level > told.level => Wall(i64::MIN),
             Some(told) => match sink.remind {
-                // A certificate is told again at its steps.
+                // Certificates have their own reminder schedule, `STEPS`.
                 Some(remind) if trouble.kind != Kind::Certificate => after(told.at, remind),
                 _ => return,
             },
             None if sink.after.is_zero() => Wall(i64::MIN),
             None if trouble.kind == Kind::Certificate => after(step(trouble), sink.after),
-            // Whose clock was that far ahead can't say how long it has lasted.
+            // The start is far in the future, so the writer's clock was wrong: do not wait for it.
             None if trouble.began > after(self.wall, AHEAD) => Wall(i64::MIN),
             None => after(trouble.began, sink.after),
         };
@@ -124,8 +124,8 @@ impl Sight<'_> {
         begins.items.push((Arc::clone(id), told));
     }
 
-    /// Until when something else explains a trouble, which is then not told: the subject flaps, or
-    /// what it depends on is out or returned a moment ago.
+    /// Until when an outage is suppressed because the subject flaps, or a dependency is down or has
+    /// just recovered.
     fn explained_until(&self, sink: &Sink, subject: &Subject, trouble: &Trouble) -> Option<Wall> {
         if trouble.kind != Kind::Outage {
             return None;
@@ -137,10 +137,11 @@ impl Sight<'_> {
         let mut until = None;
         for parent in &subject.depends_on {
             let is_out = self.subjects.get(parent).is_some_and(|parent| {
+                // Two targets that depend on each other must not suppress each other.
                 parent.trouble(Kind::Outage).is_some() && !parent.depends_on.contains(&subject.name)
             });
             if is_out {
-                // Its return is news by itself.
+                // No timer is needed: the dependency's recovery triggers an evaluation.
                 return Some(Wall(i64::MAX));
             }
             if let Some(at) = self.returned.get(parent) {
@@ -153,13 +154,13 @@ impl Sight<'_> {
         until
     }
 
-    /// What may have been heard of and is over.
+    /// Delivery records whose trouble has ended.
     pub(super) fn ends(&self, sink: &Sink, line: &Line) -> Vec<(Arc<str>, Told)> {
         let mut ends = Vec::new();
         for (id, all) in &line.told {
             let subject = self.subjects.get(id);
             for told in all {
-                // Who was just started learns a little later which nodes are missing.
+                // A node that has just started does not know yet which nodes are missing.
                 let is_open = subject.is_none() && is_node(id);
                 let lasts = is_open
                     || subject.is_some_and(|subject| {
@@ -191,7 +192,7 @@ fn step(trouble: &Trouble) -> Wall {
     )
 }
 
-/// An outage is certain that nobody could confirm when it was told: that is news, and no reminder.
+/// Whether an outage sent as unconfirmed is now confirmed, which is not counted as a reminder.
 fn is_worse(trouble: &Trouble, told: &Told) -> bool {
     trouble.kind == Kind::Outage && trouble.level > told.level
 }

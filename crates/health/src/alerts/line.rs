@@ -1,4 +1,4 @@
-//! The way to one sink: what it may have heard, what is under way, and who could not reach it.
+//! The delivery state of one sink: its records, the message in flight, and failures.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,23 +19,23 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 /// One sink, as this node sees it.
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// As the config has it; a sink that is gone from it is told nothing.
+    /// The sink's config; `None` if it is not configured on this node.
     pub(super) sink: Option<Arc<Sink>>,
-    /// Who sends, the first of them unless it fails.
+    /// The candidate senders, best first.
     pub(super) order: Vec<Arc<str>>,
     pub(super) told: BTreeMap<Arc<str>, Vec<Told>>,
     pub(super) failures: BTreeMap<Arc<str>, Failure>,
     pub(super) attempt: Option<Attempt>,
     late: VecDeque<Attempt>,
-    /// What was offered here for the first time, and has not been heard for certain.
+    /// Troubles whose first message came from this node and was definitely not delivered.
     pub(super) refused: BTreeSet<(Arc<str>, Kind, Wall)>,
     /// By which silence a subject was held back last.
     pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
     pub(super) failed: u32,
     pub(super) not_before: Time,
-    /// The sink wants to be left alone for a time.
+    /// The sink has asked for a retry later.
     pub(super) postponed: Option<Failure>,
-    /// Since when something waits for company.
+    /// Since when a message has been delayed for batching.
     pub(super) begins_since: Option<Time>,
     pub(super) ends_since: Option<Time>,
     pub(super) repeat_at: Time,
@@ -45,19 +45,19 @@ pub(super) struct Line {
 #[derive(Debug)]
 pub(super) struct Attempt {
     pub(super) message: Message,
-    /// The same as the records have it.
+    /// The message's items as delivery records.
     pub(super) items: Vec<(Arc<str>, Told)>,
     /// Writes that must be safe before it goes out.
     pub(super) waits: BTreeSet<u64>,
     pub(super) is_sent: bool,
     /// When this is given up: waiting for the writes, or for an answer.
     pub(super) until: Time,
-    /// What of it had never been offered before.
+    /// The troubles that it reports for the first time.
     pub(super) fresh: BTreeSet<(Arc<str>, Kind, Wall)>,
 }
 
 impl Line {
-    /// Nobody waits for this answer any longer; if it comes all the same, it counts.
+    /// Stops waiting for the current attempt, but keeps it in case the answer still comes.
     pub(super) fn give_up(&mut self) {
         if self.late.len() == LATE_MAX {
             self.late.pop_front();

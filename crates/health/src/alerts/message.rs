@@ -26,7 +26,7 @@ pub enum Act {
     Begins,
     /// Something is well again.
     Ends,
-    /// All that is wrong, for a sink that forgets.
+    /// All current troubles, for a sink that expires alerts unless they are repeated.
     Repeats,
 }
 
@@ -41,7 +41,7 @@ pub struct Item {
     pub began: Wall,
     /// How often this was told before.
     pub times: u16,
-    /// With what it was told first: the same number for all that was in that message.
+    /// Identifies the message that first reported it.
     pub group: u64,
     /// Nothing else of that message still lasts.
     pub closes_group: bool,
@@ -91,12 +91,12 @@ impl End {
 /// What a sink said.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It has heard.
+    /// Delivered.
     Heard,
-    /// It has not heard, for certain: it refused the message or could not be reached.
+    /// Definitely not delivered: the sink refused the message or was unreachable.
     Refused(Arc<str>),
-    /// It may have heard.
+    /// Possibly delivered.
     Lost(Arc<str>),
-    /// It has not heard, and wants to be asked again after so long.
+    /// Not delivered; the sink asks for a retry after this long.
     Later(base::Duration, Arc<str>),
 }

@@ -1,4 +1,4 @@
-//! What became of a message, and what is written down of it.
+//! Updates the delivery records from a sink's answer.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl Alerts {
                     self.write(key, None);
                 }
             }
-            // Whoever asks next would be refused, too: the turn stays here.
+            // Another node would be throttled too, so this is not recorded as a failure.
             Answer::Later(wait, why) => {
                 line.refused.extend(attempt.fresh);
                 line.not_before = now + wait;
@@ -65,6 +65,7 @@ impl Alerts {
             Answer::Lost(why) => {
                 self.may_have_heard(sink, line, &attempt);
                 if !is_late {
+                    // A late attempt was already counted as failed when it timed out.
                     self.fail(sink, line, (now, wall), why);
                 }
             }
@@ -81,10 +82,10 @@ impl Alerts {
                     line.take(id, told);
                     self.tell_the_newest_again(line, id, told);
                 }
-                // It hears all the time: nothing is to be noted.
+                // Routine repeats cause no store writes.
                 Act::Repeats if known.is_some_and(|known| known.is_heard) => continue,
-                // If somebody else has told the end meanwhile, this is older than that, and came
-                // later: with the record the end is told again.
+                // If another node has sent the end meanwhile, this message arrived after it.
+                // Restoring the record makes the end go out again.
                 Act::Begins | Act::Repeats => line.put(
                     id,
                     Told {
@@ -99,8 +100,8 @@ impl Alerts {
         }
     }
 
-    /// An end has just been heard while another trouble of the same kind lasts, of which somebody
-    /// else told meanwhile: the sink may take it for the end of that one.
+    /// After an end is delivered, resends other troubles of the same kind and subject: the sink may
+    /// have taken the end for theirs.
     fn tell_the_newest_again(&self, line: &mut Line, id: &Arc<str>, ended: &Told) {
         if Defect::LateAnswersAreForgotten.is_in(self.defect) {
             return;
@@ -110,7 +111,7 @@ impl Alerts {
         }
     }
 
-    /// No answer, or a late one: what began may have been heard whatever others wrote meanwhile.
+    /// Restores the records of a message that may have been delivered, even if peers removed them.
     pub(super) fn may_have_heard(&mut self, sink: &Sink, line: &mut Line, attempt: &Attempt) {
         for fresh in &attempt.fresh {
             line.refused.remove(fresh);
@@ -127,7 +128,7 @@ impl Alerts {
         }
     }
 
-    /// This node can't reach the sink now: the next one's turn has come.
+    /// Publishes that this node cannot reach the sink, so that the next node takes over.
     pub(super) fn fail(
         &mut self,
         sink: &Sink,
@@ -153,7 +154,7 @@ impl Alerts {
         self.last
     }
 
-    /// Writes down what a sink may have heard of a subject, as the line has it.
+    /// Writes a subject's delivery records for this sink to the store.
     pub(super) fn write_told(&mut self, sink: &Sink, line: &Line, id: &Arc<str>) -> u64 {
         let told = line.told.get(id).map(|all| Told::encode_all(all));
         let key = Key::Told(Arc::clone(&sink.name), Arc::clone(id));

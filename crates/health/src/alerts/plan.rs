@@ -16,8 +16,7 @@ pub struct Plan {
     pub sinks: Vec<Sink>,
     /// The maintenance windows that are open or come next.
     pub windows: Vec<Silence>,
-    /// Somebody has just changed the config: sinks that failed or wanted to be left alone are tried
-    /// at once, for that may have been mended.
+    /// The config has just changed and may have fixed a sink, so back-offs are reset.
     pub is_new: bool,
 }
 

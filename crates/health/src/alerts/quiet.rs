@@ -1,8 +1,8 @@
-//! When nobody is told: silences, acknowledgements and maintenance windows, judged in one place.
+//! Silences, acknowledgements and maintenance windows.
 //!
-//! Start reading at [`Quiet::over`]. Silences and acknowledgements are entries of the store, so
-//! that any node takes them and all obey; windows come from the config. They hold back what is new;
-//! the end of what was told is told all the same.
+//! Start reading at [`Quiet::over`]. Silences and acknowledgements are store entries, so any node
+//! accepts them and all nodes apply them; windows come from the config. They suppress new alerts,
+//! but not the end of one that was already sent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use base::wire::{DecodeError, Reader, Writer};
 
 use super::subject::{Kind, Subject};
 
-/// For a time, nobody is told of some targets.
+/// Suppresses the alerts of matching targets for a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Silence {
     /// Names it; of a window, the window's name.
@@ -38,7 +38,7 @@ pub struct Silence {
 pub enum Quieting {
     /// Somebody asked for silence.
     Silence,
-    /// Somebody has this outage in hand; it ends with the outage that began then.
+    /// An operator has acknowledged the outage that began at this time; it ends with that outage.
     Acknowledgement(Wall),
     /// A window of the config, with its time zone.
     Window(Arc<str>),
@@ -57,8 +57,8 @@ pub struct Matcher {
     pub is_equal: bool,
 }
 
-/// Whether a regular expression fits the whole of a text: the shell's work, for the cores have no
-/// engine. A pattern that is none fits nothing.
+/// Matches a regular expression against a whole text. The agent supplies it, because the pure
+/// crates have no regex engine. An invalid pattern matches nothing.
 #[derive(Clone, Copy)]
 pub struct Patterns(pub fn(&str, &str) -> bool);
 
@@ -246,7 +246,7 @@ pub struct Quiet {
 }
 
 impl Quiet {
-    /// What holds back what is told of this trouble now; of several the one that ends last.
+    /// The silence that suppresses this trouble now; of several, the one that ends last.
     #[must_use]
     pub fn over(&self, subject: &Subject, kind: Kind, now: Wall) -> Option<&Arc<Silence>> {
         let all = self.silences.values().chain(&self.windows);

@@ -1,8 +1,8 @@
-//! Whose turn it is to send to a sink.
+//! Chooses the node that sends to a sink.
 //!
-//! Every node knows the same order for a sink: rendezvous by the sink's name. Who could not reach it
-//! says so in the store and stands behind all others for a time; so the turn goes on to the next,
-//! and when nobody reaches it, round and round. The dead and those who left are in no order.
+//! All nodes order the live members by rendezvous hashing on the sink's name. A node that fails to
+//! reach the sink records that in the store and moves to the back for a while. If all fail, they
+//! take turns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,7 +55,8 @@ pub(crate) fn order(sink: &str, members: &[Member]) -> Vec<Arc<str>> {
     order.iter().map(|m| Arc::clone(&m.name)).collect()
 }
 
-/// Who sends now: who failed longest ago or not at all, and of these the first in order.
+/// The current sender: the first node without a recent failure, or else the one that failed longest
+/// ago.
 pub(crate) fn turn<'a>(
     order: &'a [Arc<str>],
     failures: &BTreeMap<Arc<str>, Failure>,

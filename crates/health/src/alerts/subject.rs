@@ -1,7 +1,7 @@
-//! What may be told of: a target or a node, and what is wrong with it now.
+//! Subjects of alerts (targets and nodes) and their current troubles.
 //!
-//! A trouble is named by its kind and the moment it began, which all nodes know alike: so a
-//! message has the same key whoever sends it. Does not know who has heard of it.
+//! A trouble is identified by its kind and start time, so it has the same key whichever node sends
+//! it. Does not know what was delivered.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::outcome::Reason;
 use crate::row::OpenRow;
 use crate::status::{State, Status, Transition};
 
-/// Something that people hear of.
+/// A target or node that alerts are about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     /// The target's name, or the node's.
@@ -39,11 +39,11 @@ pub struct Subject {
     pub slow: Option<(Duration, Duration)>,
     /// What is wrong with it, the worst first.
     pub troubles: Box<[Trouble]>,
-    /// What fails with it is known within this: one interval and a probe.
+    /// Targets that fail from the same cause are detected within this: an interval plus a probe.
     pub(crate) falls_in: Duration,
-    /// After its network returns, it needs so long to be up again.
+    /// How long it takes to be up again once it is reachable.
     pub(crate) rises_in: Duration,
-    /// When it will be looked at anew though nothing happens.
+    /// When it stops flapping unless it changes again.
     pub(crate) look_at: Option<Wall>,
     /// Nobody defines it any more.
     pub(crate) is_gone: bool,
@@ -56,9 +56,9 @@ pub struct Trouble {
     pub kind: Kind,
     /// Since when; of a certificate, until when it holds.
     pub began: Wall,
-    /// What was told with a lower level is told again.
+    /// Severity. A rise is sent as a new message.
     pub level: u8,
-    /// What was told of this kind before this moment is another trouble.
+    /// Delivery records of this kind that began earlier belong to another trouble.
     pub(crate) floor: Wall,
 }
 
@@ -199,7 +199,7 @@ impl Subject {
         }
     }
 
-    /// The same when nobody defines it any more.
+    /// This subject after its definition was deleted.
     pub(crate) fn gone(self, now: Wall) -> Self {
         Self {
             troubles: Box::default(),
@@ -227,7 +227,7 @@ impl Subject {
     }
 }
 
-/// Under which name records keep a node: a target's has no control characters.
+/// A node's subject id. The prefix is a control character, which no target name contains.
 pub(crate) fn node_id(name: &str) -> Arc<str> {
     format!("\u{1}{name}").into()
 }
@@ -242,12 +242,11 @@ pub(crate) fn after(at: Wall, span: Duration) -> Wall {
     Wall(at.0.saturating_add(i64::try_from(span.as_millis()).unwrap_or(i64::MAX)))
 }
 
-/// Two nodes that don't know of each other yet write the first status of a target within this, by their
-/// clocks; in milliseconds.
+/// The tolerance, in milliseconds, between the timestamps of two concurrent first statuses of a
+/// target.
 const TOGETHER: i64 = 10 * 60_000;
 
-/// The outage that a status is in: it began when the target was last well, whatever it was called
-/// since.
+/// The current outage, if any. It spans all consecutive `down` and unconfirmed statuses.
 pub(super) fn outage(status: &Status) -> Option<Trouble> {
     let is_out = |t: &Transition| match t.to {
         State::Down => true,
@@ -262,14 +261,14 @@ pub(super) fn outage(status: &Status) -> Option<Trouble> {
     let first = recent.get(began)?;
     let floor = match began.checked_sub(1) {
         Some(well) => recent[well].at,
-        // Two nodes may have ruled so at once, each by its clock: one status is left of theirs.
+        // Two nodes may have written the first status concurrently, with different clocks.
         None if first.number == 1 => Wall(first.at.0.saturating_sub(TOGETHER)),
-        // All that is remembered is one outage: what was told before is the same.
+        // The outage is older than the stored transitions, so any earlier record belongs to it.
         None => Wall(i64::MIN),
     };
     Some(Trouble {
         kind: Kind::Outage,
-        // By a clock that was set back it may have begun before the target was last well.
+        // A clock that was set back could put the start before the floor.
         began: first.at.max(floor),
         level: match status.state {
             State::Down => CERTAIN,

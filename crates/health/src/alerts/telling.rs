@@ -1,7 +1,7 @@
-//! A node's turn at one sink: what goes into a message, and when it goes out.
+//! Builds and sends the messages for one sink.
 //!
-//! What happens together is one message: the first to be down waits for those that are failing at this
-//! moment, and what went down together comes back together, as far as it does.
+//! Related events are batched: the first target to go down waits for others that are failing, and
+//! the first to recover waits for those that were reported with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,15 +18,15 @@ use super::{Alerts, Output, sender};
 use crate::defect::Defect;
 use crate::status::State;
 
-/// A message waits so long at most for others that are failing now.
+/// The longest delay for batching.
 const COMPANY: Duration = Duration::from_secs(15);
-/// What others decided in this moment may still be on its way.
+/// How long to wait for peers' verdicts after the last target was seen failing.
 const ECHO: Duration = Duration::from_millis(500);
-/// While something waits, it is looked at so often.
+/// The polling interval while a message is delayed.
 const WATCH: Duration = Duration::from_millis(250);
 /// A write that no peer confirms is taken as safe after this: the own disk has it.
 const SAFE_AFTER: Duration = Duration::from_secs(1);
-/// The shell says within its deadline what came of a message; after so much more it never will.
+/// How long past the sink's deadline to wait for the agent's answer.
 const GRACE: Duration = Duration::from_secs(5);
 /// So many troubles are told in one message at most.
 const ITEMS_MAX: usize = 10_000;
@@ -44,18 +44,20 @@ impl Alerts {
                 return self.wake(attempt.until);
             }
             if !attempt.is_sent {
+                // No peer confirmed the records in time, which must not block the alert.
                 return self.send(sink, line, now);
             }
             line.give_up();
             self.fail(sink, line, (now, wall), "no answer came".into());
         }
         if !self.is_complete || now < self.hold_until {
+            // With incomplete state, a missing subject would look like a recovery.
             return self.wake(self.hold_until.max(now + WATCH));
         }
         if !self.is_sender(line, wall) {
             (line.begins_since, line.ends_since) = (None, None);
             line.repeat_at = now;
-            // Its turn may come with time alone.
+            // Failure records expire, so this node can become the sender without any input.
             return self.wake(now + COMPANY);
         }
         if now < line.not_before {
@@ -118,7 +120,7 @@ impl Alerts {
         self.repeat(sink, line, (now, wall));
     }
 
-    /// Some ends are not told: nobody can have heard of the beginning, or wants to hear.
+    /// Drops the ends that the sink does not want, or whose beginning was definitely not delivered.
     fn worth_telling(
         &mut self,
         sink: &Sink,
@@ -141,7 +143,7 @@ impl Alerts {
         worth
     }
 
-    /// What went together comes back together: until when the first waits for the others.
+    /// Until when recoveries wait for the other troubles that were reported in the same message.
     fn waits_for_its_group(
         &self,
         line: &mut Line,
@@ -164,9 +166,8 @@ impl Alerts {
         (misses_some && now < until).then_some(until)
     }
 
-    /// Whether others are failing at this moment, so that the first to be down waits for them: what
-    /// happens together is one message. Not every node sees all that fail; but where two went down
-    /// together, a third shows within one of its intervals.
+    /// Whether to delay a message because more targets are about to go down. This node does not see
+    /// all failures, so two fresh outages are reason enough to wait one interval.
     fn has_company(
         &mut self,
         line: &mut Line,
@@ -193,7 +194,7 @@ impl Alerts {
         self.failing.is_some_and(|at| now.since(at) < ECHO)
     }
 
-    /// A sink that forgets hears all that lasts from time to time.
+    /// Periodically resends all current troubles to a sink that expires them.
     fn repeat(&mut self, sink: &Sink, line: &mut Line, (now, wall): (Time, Wall)) {
         let Some(every) = sink.repeat else {
             return;
@@ -211,7 +212,7 @@ impl Alerts {
         }
     }
 
-    /// Makes a message, and writes down what will perhaps be heard for the first time.
+    /// Builds a message and writes delivery records for the troubles that are new.
     fn attempt(
         &mut self,
         sink: &Sink,
@@ -234,6 +235,8 @@ impl Alerts {
             told.group = group;
             fresh.insert((Arc::clone(id), told.kind, told.began));
             if !Defect::TellsBeforeWriting.is_in(self.defect) {
+                // Record before sending: if this node dies, its successor must know to send the
+                // end.
                 line.put(id, *told);
                 waits.insert(self.write_told(sink, line, id));
             }
@@ -308,7 +311,7 @@ impl Alerts {
     }
 }
 
-/// Whether a sink that hears late will have more to hear in a moment: what began together.
+/// Whether a sink with an `after` delay has more troubles coming due within the batching window.
 fn has_followers(sink: &Sink, line: &Line, next: Option<Wall>, (now, wall): (Time, Wall)) -> bool {
     let waited = line.begins_since.map_or(COMPANY, |since| now.since(since));
     let is_soon = |next: Wall| next <= after(wall, COMPANY.saturating_sub(waited));

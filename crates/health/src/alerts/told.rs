@@ -1,32 +1,32 @@
-//! What a sink may have heard of a subject, and what it has heard: an entry of the store.
+//! Delivery records: what a sink has or may have received about a subject.
 //!
-//! It is written before a message goes out, and again once the answer is there; when the end has
-//! been heard it goes. So whoever sends next knows what is left to tell.
+//! A record is written to the store before a message is sent, updated when it is acknowledged, and
+//! deleted when the trouble's end is delivered. Any node can therefore take over as sender.
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
 use super::subject::{Kind, Trouble};
 
-/// One trouble that a sink may have heard of.
+/// The delivery record of one trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Told {
     pub(crate) kind: Kind,
     /// Since when, as [`Trouble::began`].
     pub(crate) began: Wall,
     pub(crate) level: u8,
-    /// An answer came: it has heard, and not only may have.
+    /// The sink acknowledged the message.
     pub(crate) is_heard: bool,
     /// When it was last told.
     pub(crate) at: Wall,
     /// How often it was told.
     pub(crate) times: u16,
-    /// With what it was told first.
+    /// Identifies the message that first reported it.
     pub(crate) group: u64,
 }
 
 impl Told {
-    /// Whether this is still what it was told of.
+    /// Whether this record is about `trouble`.
     pub(crate) fn is(&self, trouble: &Trouble) -> bool {
         self.kind == trouble.kind && self.began >= trouble.floor
     }
@@ -49,7 +49,7 @@ impl Told {
 
     fn decode(mut r: Reader<'_>) -> Result<Option<Self>, DecodeError> {
         let Some(kind) = Kind::from_number(r.number()?) else {
-            // Of a later release, which sees to it.
+            // A kind from a newer release; skip it.
             return Ok(None);
         };
         Ok(Some(Self {
@@ -63,8 +63,7 @@ impl Told {
         }))
     }
 
-    /// What entries hold that were written without knowing of each other: whatever one of them says
-    /// may have been heard.
+    /// Decodes and merges sibling entries, keeping every record that any of them has.
     pub(crate) fn decode_all<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
         for entry in entries {

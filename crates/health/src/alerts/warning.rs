@@ -1,7 +1,7 @@
-//! Warnings beside the state: what will be an outage, or makes one hard to see.
+//! Warnings: expiring certificates, slow responses and flapping.
 //!
-//! A certificate and the latency are known where the target is checked; its owner writes them for
-//! all nodes, and only when they change. That a target flaps all nodes read from its status.
+//! Only the owner knows certificate and latency, and writes those warnings to the store when they
+//! change. Every node derives flapping from the status.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ const FLAPS: usize = 3;
 pub(crate) const FLAPS_FOR: Duration = Duration::from_mins(10);
 
 impl Warning {
-    /// The warning that a certificate deserves which ends then, if it should hold for so long.
+    /// The warning for a certificate that expires at `ends`, if that is less than `valid_for` away.
     #[must_use]
     pub fn of_certificate(ends: Wall, now: Wall, valid_for: Duration) -> Option<Self> {
         let left = u64::try_from(ends.0.saturating_sub(now.0)).unwrap_or(0);
