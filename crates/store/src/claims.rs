@@ -1,26 +1,24 @@
-//! What a peer claims to have on disk, by slot; a byte for each, for most.
+//! A compact encoding of the dots that a peer claims to have on disk.
 //!
-//! A node keeps this of every peer and every origin, so that in a fleet of a thousand there are a
-//! million of them. Peers that were heard of at about the same time claim about the same: each
-//! number is how far it lies below a row of numbers that many of them share. Peers that claim
-//! exactly the same share all of it, and have only what they have said since.
-//! Does not know what a claim is used for.
+//! A node keeps one claim per peer and origin: a million in a cluster of a thousand. Peers claim
+//! similar prefixes, so each is stored as one byte, its distance below a shared baseline ([`Row`]).
+//! Peers with identical claims share the whole array and keep only their later updates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::{Seen, Slot};
 
-/// Nothing was said of a slot.
+/// The peer claims nothing for this slot.
 const UNSAID: u8 = u8::MAX - 1;
-/// What was said of a slot stands apart: it is too far away, or more than a prefix.
+/// The claim is stored separately: it is too far from the baseline, or has gaps.
 const APART: u8 = u8::MAX;
-/// The shared row lies so far above the claims that it was made of.
+/// The headroom of a new baseline above the claims that it is built from.
 const ABOVE: u64 = 64;
-/// Of so many claims one may stand apart before another row is made.
+/// A new baseline is tried when more than about one claim in this many is stored separately.
 const FIT: usize = 16;
 
-/// Numbers above most of what peers claim, by slot.
+/// The baseline, by slot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Row(Arc<[u64]>);
 
@@ -37,13 +35,13 @@ impl Row {
 /// One peer's claims.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claims {
-    /// Nothing before the first word: most peers of a large fleet have not said one yet.
+    /// The last full vector; `None` until one arrives.
     said: Option<Arc<Said>>,
-    /// Said later; goes before the rest.
+    /// Later updates, which take precedence.
     since: BTreeMap<Slot, Seen>,
 }
 
-/// What was said at once.
+/// One encoded vector.
 #[derive(Clone, Debug, Default)]
 struct Said {
     row: Row,
@@ -53,8 +51,7 @@ struct Said {
 }
 
 impl Claims {
-    /// Claims that were made at once; `row` is the one that fitted last, and becomes another if it
-    /// does not fit any more.
+    /// Encodes a vector against `row`, replacing `row` if it no longer fits.
     pub(crate) fn of(seen: &BTreeMap<Slot, Seen>, row: &mut Row) -> Self {
         let mut said = Said::of(seen, row);
         if said.apart.len() * FIT > seen.len() + FIT * FIT {
@@ -93,7 +90,7 @@ impl Claims {
         self.since.is_empty() && self.said.as_ref().is_none_or(|said| said.below.is_empty())
     }
 
-    /// Whether both are the same, known without a look at each.
+    /// Whether both are equal by pointer. May be false for equal claims.
     pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
         let are_same = match (&self.said, &other.said) {
             (Some(one), Some(two)) => Arc::ptr_eq(one, two),

@@ -3,7 +3,7 @@
 use base::{Duration, NodeId, Origin};
 use thiserror::Error;
 
-/// What a store is told once.
+/// Settings that are fixed for the lifetime of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// This node.
@@ -13,8 +13,7 @@ pub struct Config {
     pub origin: Origin,
     /// All randomness comes from here, fresh origins too: must differ between boots.
     pub seed: u64,
-    /// No other store has, or ever had, anything of what is here: earlier lives leave no trace. Default
-    /// false.
+    /// The store has never had a peer, so closed origins need not be remembered. Default false.
     pub is_sole: bool,
     /// Bytes of one datagram of the store at most. Default 1,200; 200 to 65,000.
     pub packet_size: usize,
@@ -24,7 +23,7 @@ pub struct Config {
     pub push: bool,
     /// How many peers get news in one round. Default 3; 1 to 1,000.
     pub fan_out: usize,
-    /// News that is not alone waits this long for company. Default 100 ms; 5 ms to 10 s.
+    /// The least time between two rounds of pushes. Default 100 ms; 5 ms to 10 s.
     pub round: Duration,
     /// How often one node sends one piece of news, at most; 0 for 7 + ⌈log10(n + 1)⌉. Default 0.
     pub transmissions: usize,
@@ -116,7 +115,7 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// Whether this is what was put in. Never in the product: only tests build with the feature `defects`.
+    /// Whether this defect is planted. Always false outside tests and the feature `defects`.
     pub(crate) fn is_in(self, planted: Option<Self>) -> bool {
         cfg!(any(test, feature = "defects")) && planted == Some(self)
     }

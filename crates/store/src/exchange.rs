@@ -1,11 +1,10 @@
-//! Comparing with a peer, and sending whole what it lacks.
+//! Anti-entropy: compares state with a peer and sends everything that it lacks.
 //!
-//! A pull is a hash of what is claimed; a peer whose hash differs answers with its vector, and
-//! whoever has more sends all of it: every live entry that the vector does not cover, then those
-//! that came meanwhile, then the marker with the own vector. Only the marker of an exchange whose
-//! every part arrived moves the receiver's vector. Moving it with each part would be
-//! Scuttlebutt's rule (van Renesse 2008), which loses writes: see docs/store.md.
-//! Does not know datagrams from streams, except for where they fit.
+//! A pull carries a hash of the sender's claims. If the hashes differ, the peers swap vectors. The
+//! one with more sends every live entry that the other's vector does not cover, then those that
+//! arrived meanwhile, then a *marker* with its own vector. The receiver adopts that vector only if
+//! every part arrived. Advancing it with each part, as Scuttlebutt does (van Renesse 2008), would
+//! lose writes here: see docs/store.md.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -26,7 +25,7 @@ const WINDOW: u32 = 8;
 const CONFIRM_EVERY: u32 = 4;
 /// An exchange that has not moved for so long is over.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// A peer is answered at most so often; what is asked between is asked again.
+/// The least time between two exchanges requested from one peer.
 const ANSWER_EVERY: Duration = Duration::from_millis(20);
 
 /// What is known of a peer.
@@ -34,22 +33,22 @@ const ANSWER_EVERY: Duration = Duration::from_millis(20);
 pub(crate) struct Peer {
     /// What it claims to have on disk, by slot.
     pub(crate) claims: Claims,
-    /// Whether, since it can be talked to, everything that it had was here once.
+    /// This node has caught up with the peer at least once since it became live.
     pub(crate) is_met: bool,
     sending: Option<Box<Sending>>,
     receiving: Option<Receiving>,
 }
 
-/// What news says of what was forgotten here.
+/// The state of garbage collection that every push carries.
 #[derive(Debug)]
 pub(crate) struct Forgotten {
-    /// One number over all that is closed; 0 for nothing.
+    /// A hash of all closed origins; 0 for none.
     pub(crate) closings: u64,
-    /// The highest number on which something was forgotten, of every origin that is not closed.
+    /// The floors of the open origins.
     pub(crate) floors: Vec<(Origin, u64)>,
 }
 
-/// What a peer said it has seen, and of which origins it has forgotten all but that.
+/// A peer's vector, indexed by local slots.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Has {
     pub(crate) seen: BTreeMap<Slot, Seen>,
@@ -72,7 +71,7 @@ struct Sending {
     has: Has,
     /// What is still to be sent.
     queue: VecDeque<(At, Slot, u64)>,
-    /// What was looked through so far: what comes later is sent before the marker.
+    /// The dots already scanned. Later arrivals are queued before the marker.
     looked: Vec<Seen>,
     number: u32,
     confirmed: u32,
@@ -86,7 +85,7 @@ struct Receiving {
     exchange: u32,
     next: u32,
     moved: Time,
-    /// What does not count before the marker.
+    /// Entries of a reset, buffered until the marker.
     kept_back: Vec<(Origin, Vec<Sent>)>,
 }
 
@@ -109,20 +108,21 @@ impl Store {
         for (id, peer) in &mut self.peers {
             peer.is_met &= self.alive.contains(id);
         }
-        // Whoever is new is asked at once: it may know what this node lacks, or lack it.
+        // Sync with new peers at once instead of waiting for their turn.
         let hash = self.hash();
         for id in fresh.into_iter().take(if is_first { 3 } else { 1 }) {
             self.send(id, Way::Datagram, &Message::Pull(hash));
         }
         if self.live.is_empty() {
+            // No peer is left to acknowledge these, so the local disk has to do.
             for seq in std::mem::take(&mut self.unconfirmed) {
                 self.confirm(seq);
             }
         }
     }
 
-    /// Compares with one live peer: every one in turn, in an order that is drawn anew each time, so
-    /// that nobody waits long to hear from anybody.
+    /// Pulls from the next peer in a shuffled round robin, which bounds the time between two syncs
+    /// of any pair.
     pub(crate) fn pull_one(&mut self) {
         let mut next = None;
         while let Some(peer) = self.turns.pop() {
@@ -148,7 +148,7 @@ impl Store {
             .push_back(Output::Send(to, way, message.encode()));
     }
 
-    /// One number over all that is claimed.
+    /// The hash of all claims, updated incrementally.
     pub(crate) fn hash(&mut self) -> u64 {
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
             for slot in 0..self.known.len() {
@@ -189,7 +189,7 @@ impl Store {
         hash64(&w.finish())
     }
 
-    /// What news says of what was forgotten here; made once for as long as it stays the same.
+    /// The floors and closed origins, cached until they change.
     pub(crate) fn forgotten(&mut self) -> Arc<Forgotten> {
         if let Some(forgotten) = &self.forgotten {
             return Arc::clone(forgotten);
@@ -261,6 +261,7 @@ impl Store {
             Message::Ack(origin, seen) => self.acknowledged(from, origin, seen),
         }
         if !self.is_live(from) && !self.frontier.contains(&from) {
+            // Unknown senders are served, but no state is kept for them.
             self.peers.remove(&from);
         }
     }
@@ -290,7 +291,7 @@ impl Store {
         }
     }
 
-    /// What this node claims, which has this hash; made once for all who claim the same.
+    /// This node's claims, built once and shared by all peers that report `hash`.
     fn claims_now(&mut self, hash: u64) -> Claims {
         // Origins of which nothing is claimed are not in the hash.
         let key = (hash, self.slots.len());
@@ -307,12 +308,12 @@ impl Store {
         claims
     }
 
-    /// Says what this node has, as the start of an exchange to here.
+    /// Requests an exchange by sending this node's vector.
     pub(crate) fn tell_vector(&mut self, to: NodeId, answer: bool) {
         let now = self.now;
         let fresh = u32::try_from(self.rng.word() >> 32).expect("the upper half");
         let receiving = &mut self.peers.entry(to).or_default().receiving;
-        // An exchange that moves is not begun anew, unless it has not even started.
+        // A new request would abandon the running exchange, so leave one that makes progress.
         if let Some(under_way) = receiving {
             let is_moving = under_way.next > 0 && now.since(under_way.moved) < PATIENCE;
             let is_fresh = now.since(under_way.moved) < ANSWER_EVERY;
@@ -355,6 +356,7 @@ impl Store {
             let theirs = theirs.map_or(&nothing, |(_, theirs)| theirs);
             let (covers, is_covered) = (known.seen.covers(theirs), theirs.covers(&known.seen));
             let (here, there) = (known.is_closed(), has.closed.contains(&slot));
+            // With equal dots, a closing that only one side knows still has to be exchanged.
             lacks |= !is_covered || (covers && here && !there);
             knows_more |= !covers || (is_covered && there && !here);
         }
@@ -372,7 +374,7 @@ impl Store {
     }
 
     pub(crate) fn by_slot(&mut self, vector: &Vector) -> Has {
-        // Peers send vectors in the order of the origins: most slots are found by walking along.
+        // Both lists are sorted by origin, so a merge join finds most slots.
         let mut held = self.slots.iter().peekable();
         let mut seen: Vec<(Slot, Seen)> = Vec::with_capacity(vector.seen.len());
         let mut not_found = Vec::new();
@@ -415,7 +417,7 @@ impl Store {
         self.continue_sending(to, sending);
     }
 
-    /// Whether who has seen only this has missed something that was forgotten here.
+    /// Whether the peer is below a local floor and needs a reset.
     fn has_missed(&self, has: &Has) -> bool {
         let is_missed =
             |(slot, known): (Slot, &Known)| known.floor > 0 && has.reach(slot) < known.floor;
@@ -455,7 +457,7 @@ impl Store {
                 lists.push_back(found);
             }
         }
-        // Turn by turn, so that no origin waits behind a long one.
+        // Interleave the origins, so that none waits behind a long one.
         let mut from = vec![0; lists.len()];
         let mut is_left = true;
         while is_left {
@@ -473,7 +475,8 @@ impl Store {
     /// Sends parts until the window is full or the marker is out.
     fn continue_sending(&mut self, to: NodeId, mut sending: Box<Sending>) {
         if !sending.resets && self.has_missed(&sending.has) {
-            // Something was forgotten meanwhile that the receiver lacks: it asks again.
+            // A floor rose past the receiver during the exchange. Abort; its next request gets a
+            // reset.
             self.peers.entry(to).or_default().sending = None;
             return;
         }
@@ -481,6 +484,8 @@ impl Store {
             let (entries, bytes) = self.fill(&mut sending);
             let mut is_last = sending.queue.is_empty();
             if is_last {
+                // The marker carries the current vector, so entries that arrived meanwhile go
+                // first.
                 self.look(&mut sending);
                 is_last = sending.queue.is_empty();
             }
@@ -501,6 +506,7 @@ impl Store {
                 }
             );
             let encoded = message.encode();
+            // Parts must arrive in order, so only a one-part exchange may use a datagram.
             let way = if sending.number == 0 && is_last && bytes <= self.config.packet_size {
                 self.way(encoded.len())
             } else {
@@ -521,7 +527,7 @@ impl Store {
         self.peers.entry(to).or_default().sending = Some(sending);
     }
 
-    /// Sends what tells of everything that is held now, once all of that is on disk.
+    /// Sends a marker once everything that its vector claims is on disk.
     fn send_from_disk(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
         let is_changed = !self.batch.learned.is_empty() || !self.batch.writes.is_empty();
         let flush = if is_changed {
@@ -529,7 +535,7 @@ impl Store {
         } else {
             self.at_disk.back().map(|(flush, _)| *flush)
         };
-        // The peer waits for the exchange that it asked for last, and only for that one.
+        // The peer accepts only its latest exchange, so an older marker is useless.
         self.held_out.retain(|(_, other, ..)| *other != to);
         match flush {
             Some(flush) => self.held_out.push_back((flush, to, way, bytes)),
@@ -543,6 +549,7 @@ impl Store {
         let mut bytes = 32;
         while let Some((at, slot, seq)) = sending.queue.pop_front() {
             if !self.table.is(at, slot, seq) {
+                // Superseded since it was queued.
                 continue;
             }
             let origin = self.known[usize::from(slot)].origin;
@@ -616,6 +623,7 @@ impl Store {
         let peer = self.peers.entry(from).or_default();
         let is_next = |r: &Receiving| r.exchange == exchange && r.next == number;
         let Some(receiving) = peer.receiving.as_mut().filter(|r| is_next(r)) else {
+            // After a missing part the marker must not be accepted either.
             return;
         };
         receiving.next += 1;

@@ -26,12 +26,12 @@ pub enum Input {
     Put(Vec<u8>, Vec<u8>),
     /// Take this key away, as a write.
     Delete(Vec<u8>),
-    /// Whom to exchange with, and whose knowledge must be waited for before anything is forgotten
-    /// (the living, the suspect and those dead for a short time only). Neither names this node.
+    /// The current peers. Neither list includes this node.
     Peers {
         /// Who can be talked to.
         live: Vec<NodeId>,
-        /// Who must have seen a write before its traces go.
+        /// Peers that must have a write before its metadata is collected: the live and the recently
+        /// dead.
         frontier: Vec<NodeId>,
     },
     /// Everything up to this flush is on disk. What goes out never claims more than the disk holds.

@@ -1,17 +1,21 @@
 //! A replicated map of keys to values that any node may write and every node holds.
 //!
-//! Dots per origin over one shared map, live dots only: a delta-state CRDT (Almeida, Shoker,
-//! Baquero 2018) with an optimised causal context, exchanged whole. Pure: no sockets, clocks or
-//! disk. Start reading at [`Store::handle`]. Does not know what keys and values mean, nor how
-//! peers are found.
+//! A delta-state CRDT (Almeida, Shoker, Baquero 2018) with an optimised causal context; only live
+//! entries are kept. Pure: no sockets, clocks or disk. Start reading at [`Store::handle`]. Does not
+//! know what keys and values mean, nor how peers are found.
 //!
-//! What holds, always:
-//! - no dot names two writes: every boot writes under an origin of its own;
-//! - a prefix is honest: who claims all of an origin up to n holds each of these writes or one
-//!   that superseded it;
-//! - what is claimed is on disk; own writes are sent only from there;
-//! - what was superseded or deleted and forgotten does not come back: whoever missed it is reset;
-//! - when nothing is written and peers can talk, all become equal and contexts empty.
+//! An *origin* is one process's identity as a writer, and a *dot* is an origin with a sequence
+//! number. A node *claims* the dots that it has seen and persisted. The *frontier* is the set of
+//! peers that garbage collection waits for, and an origin's *floor* is how far it has been
+//! collected.
+//!
+//! Invariants:
+//!
+//! - No dot names two writes, because every boot writes under a new origin.
+//! - A node that claims a write holds it or one that superseded it.
+//! - Claimed writes are on disk, and local writes are sent only from there.
+//! - Superseded and deleted entries never return: a node below a floor is reset.
+//! - Once writes stop and peers can talk, all replicas converge and contexts become empty.
 
 mod claims;
 mod config;
@@ -54,7 +58,7 @@ pub const KEY_MAX: usize = 1_024;
 /// The longest value, in bytes.
 pub const VALUE_MAX: usize = 64 << 10;
 
-/// What is held under a key, one of several when owners wrote without knowing of each other.
+/// An entry under a key. Concurrent writes leave several, called siblings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held<'a> {
     /// Which write it is.
@@ -82,11 +86,11 @@ pub struct Counters {
     pub new: u64,
     /// Times when news was dropped because an exchange carries it better.
     pub backlogs: u64,
-    /// News that was left alone because this node had missed what was forgotten.
+    /// Pushes that were ignored because this node needed an exchange first.
     pub late: u64,
     /// Exchanges that ended whole.
     pub exchanges: u64,
-    /// Exchanges in which a peer was reset.
+    /// Exchanges that reset this node.
     pub resets: u64,
     /// Messages that named more origins than there is room for.
     pub crowded: u64,
@@ -103,39 +107,37 @@ type Agreed = ((u64, usize), Claims);
 struct Known {
     origin: Origin,
     seen: Seen,
-    /// The same, as far as it is on disk.
+    /// The part of `seen` that is on disk.
     durable: Seen,
     /// The prefix as it was last given to the disk.
     written: u64,
-    /// Seen beyond the prefix and not held any more: no entry on the disk tells of it.
+    /// Seen dots beyond the prefix that have no entry on disk.
     gone: Seen,
-    /// The same as it was last given to the disk.
+    /// Whether the current `gone` has been given to the disk.
     gone_written: bool,
-    /// The highest number on which something was forgotten.
+    /// The highest number whose context or tombstone has been collected.
     floor: u64,
     /// All frontier members had seen everything up to here when they were last looked through.
     stable: u64,
     /// A member of the frontier that had seen the least then.
     laggard: NodeId,
-    /// Its part of the hash of all that is claimed, and whether that is to be made anew.
+    /// Its term in the hash of all claims; stale while `is_unhashed`.
     hash: u64,
     is_unhashed: bool,
-    /// All that was seen of it when it was closed, and is seen here too. A write beyond, held by
-    /// one who was away, opens it again.
+    /// The dots seen when it was closed. A further write, brought by a returning node, reopens it.
     retired: Option<Seen>,
-    /// The same, as far as it is on disk.
+    /// `retired`, once that is on disk.
     closed: Option<Seen>,
     /// It is closed once no entry carries it.
     retiring: bool,
-    /// Its entries are moved too, because its node is gone for good; an own origin of an earlier
-    /// life keeps its entries until they are written anew, and is closed when it has none left.
+    /// Its entries are moved to a live origin. Otherwise they stay until they are overwritten.
     moves: bool,
-    /// It was this node's in an earlier life.
+    /// This node wrote under it before a restart.
     was_mine: bool,
 }
 
 impl Known {
-    /// Whether nobody writes under it any more, no entry carries it, and all knew all of it.
+    /// Whether it was closed and no further write has been seen since.
     fn is_closed(&self) -> bool {
         let all = self.retired.as_ref();
         all.is_some_and(|all| all.covers(&self.seen))
@@ -156,13 +158,13 @@ pub struct Store {
     now: Time,
     table: Table,
     contexts: BTreeMap<At, Context>,
-    /// Entries with a context and deletes, until everybody has seen them: since when.
+    /// Tombstones and entries with a context that await collection, and since when.
     waiting: BTreeMap<(Slot, u64), (At, Time)>,
-    /// What is about to lose its traces.
+    /// The batch that is collected next.
     barrier: Option<Barrier>,
     known: Vec<Known>,
     slots: BTreeMap<Origin, Slot>,
-    /// The origin of this life; none before its first write.
+    /// This process's origin; `None` before its first write.
     mine: Option<Slot>,
     last_seq: u64,
     staged: Waits,
@@ -173,23 +175,23 @@ pub struct Store {
     held_out: VecDeque<(FlushId, NodeId, Way, Vec<u8>)>,
     unconfirmed: BTreeSet<u64>,
     peers: BTreeMap<NodeId, Peer>,
-    /// What this node claimed when a peer last claimed the same; its hash, and of how many origins.
+    /// A cache of this node's claims, shared by all peers that report the same hash.
     agreed: Option<Agreed>,
-    /// What claims are kept in relation to.
+    /// The baseline that peers' claims are encoded against.
     row: Row,
-    /// The hash of all that is claimed, but for the origins whose part is to be made anew.
+    /// The hash of all claims; the terms of `unhashed` origins are stale.
     hashed: u64,
     unhashed: Vec<Slot>,
     forgotten: Option<Arc<Forgotten>>,
     live: Vec<NodeId>,
-    /// The same, to be found.
+    /// `live` as a set.
     alive: BTreeSet<NodeId>,
     frontier: BTreeSet<NodeId>,
     /// A member of the frontier that may have claimed nothing yet.
     mute: Option<NodeId>,
     /// Whether the frontier was looked through in this sweep.
     is_settled: bool,
-    /// Who is compared with next, the last first.
+    /// The peers left in this round of pulls, taken from the end.
     turns: Vec<NodeId>,
     news: News,
     next_pull: Time,
@@ -268,7 +270,7 @@ impl Store {
     pub fn poll(&mut self) -> Option<Output> {
         let first = self.outputs.pop_front();
         if first.is_none() {
-            // A bulk load is over: its room is given back.
+            // Release the memory that a bulk load left in the queue.
             self.outputs.shrink_to(64);
         }
         first
@@ -315,22 +317,22 @@ impl Store {
         self.counters
     }
 
-    /// What a reader is shown under a key: what lives goes before what was deleted, then the
-    /// greater version. `None` when there is nothing, or it was deleted.
+    /// The value under a key. Among siblings a value beats a tombstone, then the greater version
+    /// wins.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         self.table.value(self.shown(key)?)
     }
 
-    /// The same to be kept, and where in the bytes it begins: as long as both hold it, it lies in
-    /// memory once. What a reader holds stays as it is, whatever is written.
+    /// Like [`Self::get`], but shares the bytes and returns the value's offset in them. Later
+    /// writes do not change them.
     pub fn share(&mut self, key: &[u8]) -> Option<(Arc<[u8]>, usize)> {
         let shown = self.shown(key)?;
         self.table.value(shown)?;
         Some(self.table.share(shown))
     }
 
-    /// The same of the write with this version.
+    /// Like [`Self::share`], for the sibling with this version.
     pub fn share_write(&mut self, key: &[u8], version: Version) -> Option<(Arc<[u8]>, usize)> {
         let is_it = |at: &At| self.version_of(*at) == version;
         let at = self.table.under(key).find(is_it)?;
@@ -364,7 +366,7 @@ impl Store {
         self.len() == 0
     }
 
-    /// This store as it will be once its own writes are on disk: what a writer reads of its own.
+    /// A clone of this store with its staged writes applied.
     #[must_use]
     pub fn ahead(&self) -> Self {
         let mut ahead = self.clone();
@@ -406,14 +408,13 @@ impl Store {
         self.vector_of(|known| self.claim(known), |known| known.closed.as_ref())
     }
 
-    /// How often [`Self::claimed`] has grown since the start: as long as this stays the same, so
-    /// does that.
+    /// A counter that changes whenever [`Self::claimed`] does.
     #[must_use]
     pub const fn growths(&self) -> u64 {
         self.growths
     }
 
-    /// The highest number of an origin on which something was forgotten here.
+    /// The highest number of an origin whose metadata has been collected here.
     #[must_use]
     pub fn floor(&self, origin: Origin) -> u64 {
         self.slots
@@ -421,7 +422,7 @@ impl Store {
             .map_or(0, |&slot| self.known[usize::from(slot)].floor)
     }
 
-    /// The last write of this life; `None` before the first. Not yet on disk, maybe.
+    /// This process's last write, which may not be on disk yet.
     #[must_use]
     pub fn version(&self) -> Option<Version> {
         let origin = self.known[usize::from(self.mine?)].origin;
@@ -429,14 +430,13 @@ impl Store {
         (seq > 0).then_some(Version { origin, seq })
     }
 
-    /// Under what this life writes; `None` before its first write.
+    /// This process's origin; `None` before its first write.
     #[must_use]
     pub fn origin(&self) -> Option<Origin> {
         Some(self.known[usize::from(self.mine?)].origin)
     }
 
-    /// The origins of this data directory that are not closed, this life's among them, each with
-    /// how many entries are held of it.
+    /// The open origins of this data directory, including the current one, with their entry counts.
     #[must_use]
     pub fn own_origins(&self) -> Vec<(Origin, usize)> {
         let slots = self.slots.iter();
@@ -473,7 +473,7 @@ impl Store {
         })
     }
 
-    /// The same of what is on disk here: see [`Self::claimed`].
+    /// Like [`Self::has_all_up_to`], counting only what is on disk.
     #[must_use]
     pub fn claims_all_up_to(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {
@@ -508,7 +508,7 @@ impl Store {
         Version { origin, seq }
     }
 
-    /// A dot as every node knows it.
+    /// Converts a dot from its local slot to its origin.
     fn named(&self, (slot, seq): (Slot, u64)) -> (Origin, u64) {
         (self.known[usize::from(slot)].origin, seq)
     }

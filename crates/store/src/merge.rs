@@ -1,9 +1,9 @@
-//! Writes and merges: what supersedes what, and what goes to the disk.
+//! Local writes, merges, and the rule for which entry supersedes which.
 //!
-//! A dot is accounted once (`Seen`), and that is the filter for everything that was merged before.
-//! An entry supersedes older ones of its own origin under its key, and the dots of others that its
-//! context names; a copy (a write that moved to another origin) is superseded by whatever
-//! supersedes the original. Own writes wait for the disk before they take part at all.
+//! A dot in `Seen` is never merged again. Under its key, an entry supersedes older entries of its
+//! own origin and the dots that its context names. A copy (an entry moved to another origin) is
+//! superseded by whatever supersedes the original. Local writes stay invisible until they are on
+//! disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,9 @@ use crate::{Defect, FlushId, KEY_MAX, Output, Record, Seen, Slot, Store, VALUE_M
 /// What an entry overrides, in slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Context {
-    /// At most one per origin: with all smaller numbers under the same key.
+    /// At most one dot per origin; it includes all lower numbers under the same key.
     pub(crate) over: Vec<(Slot, u64)>,
-    /// The dot of which this is only a copy, for good.
+    /// The original, if this entry is a copy. Never collected.
     pub(crate) copy_of: Option<Copied>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Batch {
     pub(crate) changed: BTreeSet<Vec<u8>>,
     /// Origins of which something has to be written down.
     pub(crate) touched: BTreeSet<Slot>,
-    /// To be pushed on: who it came from.
+    /// New entries to push, each with the peer that sent it.
     pub(crate) fresh: Vec<(Slot, u64, Option<NodeId>)>,
     /// Origins that are closed.
     pub(crate) closed: Vec<(Slot, Seen)>,
@@ -62,7 +62,7 @@ pub(crate) struct Batch {
 }
 
 impl Store {
-    /// Writes under this life's origin; the last one under a key counts.
+    /// Writes a value or a tombstone under this process's origin.
     pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
         let too_long = value.as_ref().is_some_and(|value| value.len() > VALUE_MAX);
         if key.is_empty() || key.len() > KEY_MAX || too_long {
@@ -93,6 +93,7 @@ impl Store {
         let mut over = old.over;
         raise(&mut over, slot, seq);
         if self.config.is_sole {
+            // Without peers there can be no concurrent write over the original.
             return Context {
                 over,
                 copy_of: None,
@@ -113,6 +114,7 @@ impl Store {
 
     fn stage(&mut self, key: Vec<u8>, value: Option<Vec<u8>>, mut context: Context) {
         let mine = self.own_slot();
+        // Older writes of the same origin are superseded implicitly.
         context.over.retain(|(slot, _)| *slot != mine);
         self.last_seq += 1;
         let seq = self.last_seq;
@@ -156,14 +158,13 @@ impl Store {
         }
     }
 
-    /// The origin of this life, drawn when the first write needs it.
+    /// This process's origin, created at its first write.
     fn own_slot(&mut self) -> Slot {
         if let Some(mine) = self.mine {
             return mine;
         }
-        // A counter that was read from a disk may lie: the disk may have gone back in time, or be
-        // a copy. Nobody can vouch for it, for whoever knows more may be away. A fresh origin is
-        // right in every case.
+        // Never continue a counter from disk: the disk may be rolled back or copied, and the peer
+        // that could tell may be away. A fresh origin cannot reuse a dot.
         let before = self.known.iter().rev().find(|known| known.was_mine);
         let keeps = Defect::CounterRolledBack.is_in(self.config.defect);
         let origin = match before {
@@ -219,8 +220,8 @@ impl Store {
         true
     }
 
-    /// Whether this is a copy of a write that was seen here, and neither it nor another copy of it
-    /// is left: it was superseded, though what did it may have forgotten that by now.
+    /// Whether this is a copy of a write that was seen here and has no live entry left. That write
+    /// was superseded, even if the context that said so has been collected.
     fn is_outdated(&self, key: &[u8], context: &Context) -> bool {
         let Some(copy) = context.copy_of else {
             return false;
@@ -241,8 +242,7 @@ impl Store {
             .expect("it was just put in")
     }
 
-    /// Puts an entry beside what is under its key, without what it supersedes; `false` when it is
-    /// superseded itself.
+    /// Inserts an entry and removes those that it supersedes; `false` if it is superseded itself.
     pub(crate) fn place(
         &mut self,
         slot: Slot,
@@ -277,7 +277,8 @@ impl Store {
         true
     }
 
-    /// What was seen beyond the prefix and is not held must be written down.
+    /// Records seen dots beyond the prefix that have no entry, which a restart would otherwise
+    /// lose.
     pub(crate) fn note_gone(&mut self, slot: Slot, first: u64, last: u64) {
         let known = &mut self.known[usize::from(slot)];
         let first = first.max(known.seen.prefix() + 1);
@@ -359,7 +360,7 @@ impl Store {
                 known.written = known.seen.prefix();
                 let (place, content) = record::prefix(known.origin, known.written);
                 self.batch.writes.insert(place, Some(content));
-                // What the prefix has reached needs no word of its own.
+                // Dots that the prefix now covers need no separate record.
                 if known.gone.last() > 0 {
                     known.gone.add(1, known.written);
                     known.gone_written = false;
@@ -393,8 +394,7 @@ impl Store {
         self.outputs.push_back(Output::Persist(flush, records));
     }
 
-    /// A copy that waits for the disk goes when its original does: the disk must not hold it
-    /// beside what superseded that.
+    /// Voids staged copies whose original was superseded, so that a restart does not revive them.
     fn take_back_copies(&mut self) {
         if !self.staged.has_copies() {
             return;
@@ -411,7 +411,7 @@ impl Store {
         self.staged = staged;
     }
 
-    /// Everything up to `flush` is down: it may be claimed, shown and sent.
+    /// Everything up to `flush` is on disk and may be claimed, shown and sent.
     pub(crate) fn persisted(&mut self, flush: FlushId) {
         let mut acks = BTreeSet::new();
         while let Some((_, mut batch)) = self.at_disk.pop_front_if(|(first, _)| *first <= flush) {
@@ -431,7 +431,7 @@ impl Store {
             self.announce(batch.fresh, batch.exchanged);
         }
         if self.at_disk.is_empty() {
-            // A long file was written: the room that it took is given back.
+            // Release the memory that a bulk write left in the queue.
             self.at_disk.shrink_to(16);
         }
         for (node, slot) in acks {
@@ -445,7 +445,7 @@ impl Store {
         }
     }
 
-    /// An own write is on disk: from here on it is like any other.
+    /// Applies a local write that has reached the disk.
     pub(crate) fn take_part(&mut self, staged: Staged) {
         let Staged {
             slot,
@@ -510,8 +510,8 @@ impl Store {
         let Some(copy) = theirs.copy_of else {
             return is_over(other);
         };
-        // Of two copies of one write the one that moved more often stays, on every node; a copy
-        // goes with its original.
+        // Copies of one write are ordered by move count, then by dot, so all nodes keep the same
+        // one.
         match context
             .copy_of
             .filter(|mine| mine.original == copy.original)

@@ -70,7 +70,7 @@ pub struct Sent {
 /// What a write copies: it is superseded by whatever supersedes the original.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyOf {
-    /// The write that somebody meant.
+    /// The dot of the original write.
     pub original: (Origin, u64),
     /// How many moves ago; of two copies the one that moved more often stays.
     pub times: u64,
@@ -81,9 +81,9 @@ pub struct CopyOf {
 pub struct Marker {
     /// What the sender has seen; the receiver, who now holds all of it, takes it over.
     pub vector: Vector,
-    /// The highest number per origin on which the sender has forgotten something.
+    /// Per origin, the highest number whose metadata the sender has collected.
     pub floors: Vec<(Origin, u64)>,
-    /// All that lives at the sender, where the receiver has missed what was forgotten.
+    /// The sender's live dots; present only in a reset.
     pub live: Option<Live>,
 }
 
@@ -118,7 +118,7 @@ pub enum Message {
         exchange: u32,
         /// From 0.
         number: u32,
-        /// The receiver has missed what was forgotten: nothing of this counts before the marker.
+        /// This is a reset: the receiver buffers all parts until the marker.
         whole: bool,
         /// Entries, by origin.
         entries: Vec<(Origin, Vec<Sent>)>,
@@ -131,10 +131,9 @@ pub enum Message {
     News {
         /// Tell me when the first group is on your disk.
         ack: bool,
-        /// A hash of the origins that the sender has closed, 0 for none: only for who has closed
-        /// the same.
+        /// A hash of the sender's closed origins, 0 for none. The receiver's must match.
         closings: u64,
-        /// Up to where the sender has forgotten things: only for who has seen all of that.
+        /// The sender's floors. The receiver must have seen everything up to them.
         floors: Vec<(Origin, u64)>,
         /// Entries, by origin.
         entries: Vec<(Origin, Vec<Sent>)>,
@@ -298,10 +297,10 @@ fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
     ))
 }
 
-/// No origin ever writes more: what is greater is no number of ours.
+/// The highest valid sequence number.
 pub(crate) const SEQ_MAX: u64 = 1 << 56;
 
-/// A number within an origin, so far behind `last`.
+/// Reads a sequence number encoded as a delta from `last`.
 fn seq(r: &mut Reader<'_>, last: u64) -> Result<u64, DecodeError> {
     let value = last.saturating_add(r.number()?);
     if value > SEQ_MAX {

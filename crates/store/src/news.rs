@@ -1,9 +1,9 @@
-//! News: what is new goes out at once when it is quiet, and in rounds when it is not.
+//! Pushes new entries (*news*) to peers: at once when idle, otherwise in rounds.
 //!
-//! Only what was new here goes on, and never back to where it came from (Enes and others 2019:
-//! without these two rules deltas cost as much as whole states). Each piece is sent a bounded
-//! number of times. When more waits than datagrams carry well, or waits too long, pushing stops
-//! and peers are asked to compare instead, which moves it over streams.
+//! Only entries that were new here are forwarded, and never to their sender (Enes and others 2019:
+//! without these two rules deltas cost as much as whole states). Each is sent a bounded number of
+//! times. If the backlog grows too large or too old, it is dropped in favour of exchanges, which
+//! use streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,9 @@ use crate::message::{Message, Sent, size_of};
 use crate::table::At;
 use crate::{Seen, Slot, Store};
 
-/// More than this does not wait for rounds.
+/// A larger backlog is left to exchanges.
 const BACKLOG_BYTES: usize = 32 << 10;
-/// What has waited longer is better compared.
+/// An older backlog is left to exchanges.
 const BACKLOG_AGE: Duration = Duration::from_secs(2);
 /// Bytes before the entries of one origin, at most.
 const GROUP_BYTES: usize = 11;
@@ -99,7 +99,7 @@ impl Store {
             .filter(|&at| self.table.is(at, slot, seq))
     }
 
-    /// Comparing carries it better.
+    /// Drops the backlog and prompts peers to start exchanges instead.
     fn fall_back(&mut self) {
         self.counters.backlogs += 1;
         self.news.clear();
@@ -133,10 +133,11 @@ impl Store {
         let forgotten = self.forgotten();
         let (closings, floors) = (forgotten.closings, &forgotten.floors);
         if floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {
-            // Too much was forgotten to tell of it in each datagram.
+            // Every datagram must carry all floors, and they would take over half of it.
             self.fall_back();
         }
         for (n, &peer) in peers.iter().enumerate() {
+            // A write needs one more disk, so only the first peer is asked for an ack.
             self.push_to(peer, n == 0, closings, floors);
         }
         self.tidy();
@@ -159,6 +160,7 @@ impl Store {
         let room = self.config.packet_size.saturating_sub(head);
         let mut packets: Vec<(Vec<(Slot, u64)>, bool)> = Vec::new();
         let mut origins = BTreeSet::new();
+        // Start as if a packet were full, so that the first entry opens one.
         let mut used = room;
         // What was sent least goes first.
         let mut order: Vec<((Slot, u64), Piece)> =
@@ -237,7 +239,7 @@ impl Store {
         let room = self.config.packet_size / 2 - 40;
         self.news.waiting.retain(|&(slot, seq), piece| {
             let stays = piece.left > 0 && table.is(piece.at, slot, seq);
-            // What no datagram holds is for the exchanges.
+            // Entries too large for a datagram must go by exchange.
             let fits = piece.size <= room;
             is_late |= stays && (!fits || now.since(piece.since) > BACKLOG_AGE);
             bytes += if stays { piece.size } else { 0 };
@@ -249,8 +251,8 @@ impl Store {
         }
     }
 
-    /// News from a peer. Whoever has not seen all that the sender has forgotten things about
-    /// would take entries without the contexts that they once had: it needs a whole exchange.
+    /// Merges pushed entries. If this node is below one of the sender's floors or has closed other
+    /// origins, the entries may lack contexts that it needs, so it requests an exchange instead.
     pub(crate) fn hear(
         &mut self,
         from: NodeId,
@@ -280,6 +282,7 @@ impl Store {
             if ack && n == 0 {
                 let slot = self.slot(*origin);
                 if is_new {
+                    // An ack means "on disk", so it waits for this batch.
                     self.batch.acks.insert((from, slot));
                 } else {
                     self.acknowledge(from, slot);

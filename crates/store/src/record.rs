@@ -1,7 +1,7 @@
-//! What lies on disk, and how a store is built from it.
+//! The disk records, and how a store is restored from them.
 //!
-//! One record an entry, one a prefix, one for what was seen beyond it and is not held any more, and
-//! a few for floors, closed origins and the own ones. Does not know transactions.
+//! There is one record per entry. Per origin there are records for its prefix, the superseded dots
+//! beyond that, its floor, its closing, and whether it is this node's. Does not know transactions.
 
 use base::Origin;
 use base::wire::{Reader, Writer};
@@ -16,7 +16,7 @@ const FLOOR: u8 = b'f';
 const RETIRED: u8 = b't';
 const OWN: u8 = b'o';
 
-/// A place and its content.
+/// A record's key and value.
 type Placed = (Vec<u8>, Vec<u8>);
 
 fn place(kind: u8, origin: Origin) -> Vec<u8> {
@@ -66,7 +66,7 @@ pub(crate) fn retired(origin: Origin, seen: &Seen) -> Placed {
     (place(RETIRED, origin), w.finish())
 }
 
-/// All places of an origin but those of its entries.
+/// The keys of all of an origin's records except its entries.
 pub(crate) fn places_of(origin: Origin) -> [Vec<u8>; 5] {
     [PREFIX, GONE, FLOOR, RETIRED, OWN].map(|kind| place(kind, origin))
 }
@@ -92,9 +92,10 @@ enum Said {
 }
 
 impl Record {
-    /// Whether a store can be built from it; one that says nothing is none.
+    /// Checks that the record can be decoded. One without content is valid.
     ///
     /// # Errors
+    ///
     /// Names the record and what is wrong with it.
     pub fn check(&self) -> Result<(), ConfigError> {
         self.read().map(drop)
@@ -186,6 +187,7 @@ impl Store {
             let context = self.context_of(&sent);
             self.known[usize::from(slot)].seen.add(sent.seq, sent.seq);
             if !self.place(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
+                // A local write reaches the disk before the entry that it supersedes is removed.
                 self.batch
                     .writes
                     .insert(entry_place(origin, sent.seq), None);

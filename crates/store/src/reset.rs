@@ -1,9 +1,9 @@
-//! The end of an exchange: what the sender has seen is taken over, and what it has dropped is dropped.
+//! The end of an exchange: adopts the sender's vector and, in a reset, its deletions.
 //!
-//! Below a floor contexts are gone, so entries can't tell what they replaced. There the sender names
-//! all that lives: what it has seen and does not name was superseded. The same goes for copies of
-//! what it has seen: whoever was cut off may have moved an entry that was superseded elsewhere.
-//! Does not know how an exchange is sent.
+//! Below a floor, contexts and tombstones are collected, so entries no longer show what they
+//! replaced. The sender then lists all its live dots: a dot that it has seen but does not list was
+//! superseded. So were copies of such a dot, which a partitioned node may have made. Does not know
+//! how an exchange is sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::table::At;
 use crate::{Seen, Slot, Store, record};
 
 impl Store {
-    /// All that lives here, for who has missed what was forgotten.
+    /// All live dots, for a peer that needs a reset.
     pub(crate) fn all_live(&self) -> Live {
         Live {
             entries: self.live_entries(),
@@ -54,7 +54,7 @@ impl Store {
             self.learn(slot, theirs);
         }
         if let (true, Some(&slot)) = (self.batch.learned.is_empty(), has.seen.keys().next()) {
-            // Nothing is new; what waits for this exchange goes its way all the same.
+            // An empty range forces a flush even though nothing is new.
             self.batch.learned.push((slot, 1, 0));
         }
         if let Some(live) = marker.live {
@@ -71,7 +71,7 @@ impl Store {
         self.met(from);
     }
 
-    /// All of this is seen here too.
+    /// Joins a peer's seen set for one origin into the local one.
     fn learn(&mut self, slot: Slot, theirs: &Seen) {
         let known = &mut self.known[usize::from(slot)];
         let prefix = known.seen.prefix();

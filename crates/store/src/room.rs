@@ -1,8 +1,8 @@
-//! How many origins are taken in.
+//! The limit on the number of origins.
 //!
-//! Every life that writes has an origin of its own, and a closed one is remembered so that nothing
-//! of it comes back. Their number is bounded: a message that would go over it is left alone as a
-//! whole and counted, and what is known already goes on. Does not know who sent it.
+//! Every process that writes has its own origin, and closed ones are remembered so that their
+//! writes cannot return. A message that would exceed the limit is dropped whole and counted; known
+//! origins keep working.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ use base::Origin;
 use crate::message::{Live, Marker, Message, Sent, Vector};
 use crate::{Slot, Store};
 
-/// Origins that are taken in from others; the places beyond are for this node's own lives.
+/// The most origins accepted from peers. The remaining slots are reserved for this node's restarts.
 pub(crate) const ORIGINS_MAX: usize = Slot::MAX as usize - 535;
 
 impl Store {
-    /// Whether the origins that a message of so many bytes names have a place.
+    /// Whether all origins in a message of `bytes` bytes fit within the limit.
     pub(crate) fn has_room_for(&self, message: &Message, bytes: usize) -> bool {
         // An origin takes eight bytes: far from the bound nothing needs to be counted.
         if self.known.len() + bytes / size_of::<Origin>() <= ORIGINS_MAX {

@@ -1,8 +1,8 @@
-//! What everybody has seen may lose its traces: contexts, deletes, origins.
+//! Garbage collection of contexts, tombstones and origins.
 //!
-//! Stable is the least prefix that all members of the frontier claim. Whoever is left out of the
-//! frontier, because it is away for long, may miss what was forgotten meanwhile; the floor tells,
-//! and its next exchange is a reset.
+//! A write is *stable* once every member of the frontier claims it. A node that is away long enough
+//! to drop out of the frontier may miss a delete whose tombstone is then collected. The floor
+//! reveals that, and its next exchange is a reset.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -14,16 +14,16 @@ use crate::exchange::Peer;
 use crate::table::At;
 use crate::{Defect, Known, Seen, Slot, Store, record};
 
-/// How often it is looked at.
+/// How often garbage is collected.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// A delete whose traces somebody in the frontier still needs is kept this long at most.
+/// A tombstone is collected after this long even if it is not stable.
 const DELETE_MAX: Duration = Duration::from_hours(1);
 /// Entries looked at in one sweep.
 const SWEEP: usize = 20_000;
 /// Entries that are copied to the own origin in one sweep.
 const COPIES: usize = 200;
 
-/// What is stable, and what must be here before its traces go.
+/// Stable entries, and the writes that must arrive before their metadata is collected.
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
     stable: Vec<(Slot, u64, At)>,
@@ -49,8 +49,8 @@ impl Store {
         self.move_and_close();
     }
 
-    /// Computes what is stable: of each origin what all of the frontier claim. O(n) in all claims,
-    /// and so done only when something may be stable, once a sweep.
+    /// Computes each origin's stable prefix. Linear in all peers' claims, so it runs on demand and
+    /// at most once per sweep.
     fn settle(&mut self) {
         if std::mem::replace(&mut self.is_settled, true) {
             return;
@@ -75,6 +75,7 @@ impl Store {
         if known.is_closed() {
             return true;
         }
+        // The peer that lagged last time usually still does, which saves the full scan.
         if !self.is_settled && (known.durable.prefix() < seq || self.lags(known.laggard, slot, seq))
         {
             return false;
@@ -106,9 +107,9 @@ impl Store {
         false
     }
 
-    /// In two steps: what is stable now waits until all that anybody claims now is here. A copy of
-    /// what a delete took away may have been made before its maker saw the delete; it must find
-    /// the delete still there.
+    /// Collects in two steps: entries that are stable now wait until everything that peers claim
+    /// now has arrived. A peer may have copied an entry before it saw the delete, and that copy
+    /// must still meet the tombstone.
     fn clear_contexts_and_deletes(&mut self) {
         if let Some(barrier) = self.barrier.take_if(|barrier| {
             let is_here = |(slot, seen): (&Slot, &Seen)| {
@@ -130,10 +131,11 @@ impl Store {
         }
     }
 
-    /// What has kept its traces for as long as anything may.
+    /// Collects tombstones older than [`DELETE_MAX`].
     fn forget_overdue(&mut self) {
         let late = |since| self.now.since(since) > DELETE_MAX;
         if !late(Time::ZERO) {
+            // Nothing can be overdue before the process has run that long.
             return;
         }
         let overdue: Vec<(Slot, u64, At)> = self
@@ -150,8 +152,7 @@ impl Store {
         }
     }
 
-    /// Whether something is waited for that nobody claims any more, because a disk went back in
-    /// time: it never comes.
+    /// Whether the barrier waits for writes that no peer claims any more, as after a disk rollback.
     fn is_lost(&self, barrier: &Barrier) -> bool {
         barrier.wanted.iter().any(|(&slot, wanted)| {
             let mut left = self.known[usize::from(slot)].durable.clone();
@@ -175,8 +176,8 @@ impl Store {
         })
     }
 
-    /// What waits and is stable, in the order of the dots. Of each origin the least is looked at
-    /// first: mostly it is not stable, and then nothing of that origin is.
+    /// The stable entries among those awaiting collection, in dot order. An origin is skipped if
+    /// its lowest one is not stable.
     fn stable_waiting(&mut self) -> Vec<(Slot, u64, At)> {
         let mut stable = Vec::new();
         if self.is_one_mute() && !self.known.iter().any(Known::is_closed) {
@@ -204,7 +205,7 @@ impl Store {
         stable
     }
 
-    /// What the frontier claims to have on disk, together, where this node has not all of it.
+    /// The union of the frontier's claims, for origins where this node lacks some.
     fn all_wanted(&self) -> BTreeMap<Slot, Seen> {
         let mut all: BTreeMap<Slot, Seen> = BTreeMap::new();
         let mut last: Option<&Claims> = None;
@@ -232,7 +233,7 @@ impl Store {
         let is_delete = self.table.value(at).is_none();
         let over = self.contexts.get(&at).map(|context| context.over.clone());
         if let Some(over) = over.filter(|over| !over.is_empty()) {
-            // What was overridden must be known to all as well: then it can't come back either.
+            // The overridden writes must be stable too, or one could still arrive and look new.
             let is_settled =
                 self.is_stable((slot, seq)) && over.iter().all(|&dot| self.is_stable(dot));
             let is_overdue = is_late && is_delete;
@@ -242,7 +243,7 @@ impl Store {
             self.clear_context(at);
             self.write_entry(at);
             self.raise_floor(origin, seq);
-            // Whoever lacks what was overridden would take it for news.
+            // A node that never saw the overridden writes would accept them, so it must be reset.
             for (over, most) in over {
                 let origin = self.known[usize::from(over)].origin;
                 self.raise_floor(origin, most);
@@ -252,13 +253,13 @@ impl Store {
             self.waiting.remove(&(slot, seq));
             return;
         }
-        // A write that did not know of the delete stays; it needs no delete beside it.
+        // A concurrent write survives the delete, so the tombstone can go even beside one.
         self.raise_floor(origin, seq);
         self.drop_entry(at);
     }
 
-    /// What an entry overrides is forgotten. What it copies is not: a write over the original may
-    /// come at any time, and must mean the same on every node.
+    /// Clears what an entry overrides but keeps `copy_of`: a write over the original may arrive at
+    /// any time and must supersede the copy on every node.
     fn clear_context(&mut self, at: At) {
         if let Some(context) = self.contexts.get_mut(&at) {
             context.over.clear();
@@ -290,9 +291,8 @@ impl Store {
         }
     }
 
-    /// Whether everything that the frontier had is here: what is not superseded here is then
-    /// superseded nowhere in it. Who is waited for and can't be asked may know more. Alone there
-    /// is no hurry.
+    /// Whether this node has caught up with every member of the frontier, so that an entry that is
+    /// live here is not superseded there. False with an empty frontier, unless the store is sole.
     fn is_up_to_date(&self) -> bool {
         let is_met =
             |id| self.alive.contains(id) && self.peers.get(id).is_some_and(|peer| peer.is_met);
@@ -301,7 +301,8 @@ impl Store {
     }
 
     fn move_entries(&mut self, slot: Slot) {
-        // A delete goes by itself once it is stable; beyond a gap that nobody can fill it never is.
+        // Tombstones are collected instead of moved, except beyond a gap, where they never become
+        // stable.
         let prefix = self.known[usize::from(slot)].seen.prefix();
         let stays = |at: &At| self.table.value(*at).is_some() || self.table.dot(*at).1 > prefix;
         let live: Vec<At> = self
@@ -317,15 +318,15 @@ impl Store {
         }
     }
 
-    /// An own write supersedes all own ones before it under its key: a copy must not do that to
-    /// a sibling, and one that waits for the disk may move or supersede the entry already.
+    /// Whether an entry can be copied safely. The copy would supersede a sibling from this node's
+    /// origin, and a staged write may already move or replace the entry.
     fn may_copy(&self, at: At) -> bool {
         let key = &self.table.key(at).whole();
         let is_mine = |other: At| Some(self.table.dot(other).0) == self.mine;
         !self.table.under(key).any(is_mine) && !self.staged.has(key)
     }
 
-    /// Whether all that matter have seen exactly what is seen here of an origin.
+    /// Whether the whole frontier claims exactly the same writes of this origin as this node.
     fn may_close(&self, slot: Slot) -> bool {
         let known = &self.known[usize::from(slot)];
         if Defect::RetireEarly.is_in(self.config.defect) {
@@ -339,7 +340,7 @@ impl Store {
             && self.frontier.iter().all(|id| is_equal(self.peers.get(id)))
     }
 
-    /// Nobody writes under it any more, and no entry carries what was seen of it.
+    /// Closes an origin that has no writer and no entries left.
     fn close(&mut self, slot: Slot, all: Seen) {
         let known = &mut self.known[usize::from(slot)];
         let origin = known.origin;
@@ -355,13 +356,14 @@ impl Store {
             self.batch.writes.insert(record::prefix_place(origin), None);
         }
         if self.config.is_sole {
+            // No peer can ever resend its writes, so nothing about it needs to stay on disk.
             let places = record::places_of(origin).map(|place| (place, None));
             self.batch.writes.extend(places);
         }
     }
 
-    /// A peer has closed an origin, and this node holds all that the peer holds. What was seen of
-    /// it beyond that is carried on, and it is closed once more.
+    /// Adopts a peer's closing of an origin after a complete exchange. Local writes beyond `all`
+    /// are moved later, and the origin is then closed again.
     pub(crate) fn adopt_retired(&mut self, origin: Origin, mut all: Seen) {
         let slot = self.slot(origin);
         let known = &mut self.known[usize::from(slot)];
@@ -370,10 +372,10 @@ impl Store {
         }
         if Some(slot) == self.mine {
             if !self.staged.is_empty() {
-                // Its own writes are still on their way to the disk: it will be told again.
+                // Writes are still staged under it; a later exchange repeats the closing.
                 return;
             }
-            // Closed by others while it lives: this node writes under a fresh one from now on.
+            // Peers closed this node's current origin, so the next write takes a fresh one.
             self.mine = None;
             known.was_mine = true;
             self.last_seq = 0;

@@ -1,13 +1,13 @@
-//! Own writes that wait for the disk, in their order, and counted by key.
+//! Local writes that wait for the disk, in order and counted by key.
 //!
-//! Thousands may wait at once, when a long config file is written: what is asked of them for each
-//! further write is answered without going through all. Does not know what a write means.
+//! A long config file stages thousands at once; the counts save each further write a scan of the
+//! queue. Does not know what a write means.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::merge::Staged;
 
-/// All of them.
+/// The queue of staged writes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Waits {
     queue: VecDeque<Staged>,

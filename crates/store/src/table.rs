@@ -1,10 +1,9 @@
-//! The entries: by key, and by origin in the order of their numbers.
+//! The entries, indexed by key and by origin.
 //!
-//! Forty-eight bytes an entry beside its key and value, four to eight of an index by hash, and
-//! whatever contexts there are (for seconds after a hand-over). What readers keep too lies in
-//! memory once, behind a counted pointer, and without its key where the value repeats that. Entries of one key form a chain; live entries of one
-//! origin form a list in the order of their numbers, so that what a peer lacks is found from its
-//! end. Does not know when an entry is superseded.
+//! An entry costs 48 bytes besides its key and value, plus 4 to 8 in the hash index. Values that
+//! readers also hold are shared through an `Arc`, without the key if the value contains it. The
+//! entries of a key form a chain. Those of an origin form a list ordered by sequence number, so
+//! what a peer lacks is found from the end. Does not know when an entry is superseded.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -14,10 +13,10 @@ use base::{hash64, hash64_of};
 /// No entry.
 const NONE: u32 = u32::MAX;
 const DELETED: u16 = 1 << 15;
-/// In how many places of a value its key is looked for.
+/// How many leading offsets of a value are searched for its key.
 const LOOK: usize = 16;
 
-/// Where an entry lies, while it lives.
+/// The index of an entry; reused after the entry is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct At(u32);
 
@@ -26,10 +25,10 @@ pub(crate) struct At(u32);
 enum Content {
     /// The key, then the value; only the table has them.
     Own(Box<[u8]>),
-    /// The same; a reader has been given them, too.
+    /// Key and value, shared with a reader.
     Shared(Arc<[u8]>),
-    /// The value, which a reader has been given, too; the first byte of the key, and where in the
-    /// value its other bytes are.
+    /// A shared value that contains its key: the value, the key's first byte, and the offset of the
+    /// key's other bytes.
     Inside(Arc<[u8]>, u8, u16),
 }
 
@@ -65,7 +64,7 @@ struct Entry {
     newer: u32,
 }
 
-/// One origin's live entries: first, last, and where the last one was put in.
+/// One origin's list of entries. `hint` is the position of the last insertion.
 #[derive(Clone, Copy, Debug)]
 struct List {
     newest: u32,
@@ -134,8 +133,7 @@ impl Table {
         })
     }
 
-    /// An entry's value, to be kept by a reader as well, and where in the bytes it begins; nothing
-    /// for a delete.
+    /// Shares an entry's bytes with a reader, and returns them with the offset of the value.
     pub(crate) fn share(&mut self, at: At) -> (Arc<[u8]>, usize) {
         let entry = self.entry_mut(at.0);
         let key_len = usize::from(entry.key_len & !DELETED);
@@ -249,6 +247,7 @@ impl Table {
         let free = self.free;
         let entry = self.entry_mut(at.0);
         entry.content = Content::Own(Box::default());
+        // Keys are never empty, so length 0 marks a free entry.
         entry.key_len = 0;
         entry.next = free;
         self.free = at.0;
@@ -405,8 +404,7 @@ impl Table {
         self.lists[origin].len += 1;
     }
 
-    /// Only asked for when everything in the list is newer: found by walking, or at once when the
-    /// list is empty.
+    /// The oldest entry of an origin, found by walking. Needed only to insert before all others.
     fn oldest(&self, origin: usize) -> u32 {
         let list = self.lists[origin];
         let mut at = if list.hint != NONE {
