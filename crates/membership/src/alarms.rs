@@ -13,7 +13,7 @@ pub(crate) enum Alarm {
     Answer(u32),
     /// The answer to a probe made for another node.
     IndirectProbe(u32),
-    /// The end of this member's time to object.
+    /// The end of this member's suspicion timeout.
     Objection(NodeId),
     /// The next round of news.
     Gossip,
@@ -56,15 +56,13 @@ impl Alarms {
     }
 }
 
-/// Later than this for an alarm, and the process did not run: it was stopped, or starved.
+/// An alarm that is this late means that the process was stopped or starved.
 const STALL: Duration = Duration::from_millis(250);
 /// After a stall everything waits this much longer, so that what lies in the socket is read first.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// The time for which this process has been running, as far as its alarms can tell.
-///
-/// Each stall is taken out, so that no span that the others had to answer in runs while this node
-/// could not have heard them.
+/// A clock that excludes stalls of this process, so that no timeout runs while this node could not
+/// have read the answer.
 #[derive(Debug, Default)]
 pub(crate) struct OwnClock {
     behind: Duration,

@@ -6,7 +6,7 @@ use thiserror::Error;
 use crate::Member;
 use crate::message::{MAX_NAME, MAX_ZONE};
 
-/// What a node is told once.
+/// Settings that are fixed for the lifetime of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// This node as others shall see it. The incarnation is its first: from the boot's wall time,
@@ -59,7 +59,7 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// Whether this is what was put in. Never in the product: only tests build with the feature `defects`.
+    /// Whether this defect is planted. Always false outside tests and the feature `defects`.
     pub(crate) fn is_in(self, planted: Self) -> bool {
         cfg!(any(test, feature = "defects")) && planted == self
     }

@@ -19,7 +19,7 @@ pub struct Counters {
     pub probes_rescued: u64,
     /// Probes not made because too many were under way.
     pub probes_skipped: u64,
-    /// Favours refused because too many were under way.
+    /// Indirect probes refused because too many were running.
     pub indirect_probes_refused: u64,
     /// Suspicions begun, by this node or others.
     pub suspicions: u64,
@@ -37,7 +37,7 @@ pub struct Counters {
     pub names_refused: u64,
     /// Members or tombstones not taken in because there are too many.
     pub over_bounds: u64,
-    /// Operators' wishes that could not be followed: a living member can't be forgotten.
+    /// Invalid requests, such as forgetting a live member.
     pub wishes_refused: u64,
     /// Times that more than a third of the members died at once.
     pub mass_losses: u64,

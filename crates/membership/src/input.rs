@@ -53,7 +53,7 @@ pub enum Output {
         member: NodeId,
         /// Who accuses; this node itself when its own probe failed.
         by: NodeId,
-        /// The life of the member that the accusation is about.
+        /// The incarnation that the accusation is about.
         incarnation: Incarnation,
     },
     /// More than a third of the members died within one suspicion time: rather a broken network

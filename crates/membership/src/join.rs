@@ -10,10 +10,10 @@ use crate::merge::How;
 use crate::message::{BUCKETS, Builder, Claim, Message};
 use crate::table::bucket;
 
-/// Addresses remembered at most; of these, so many are tried at a time.
+/// The most join addresses kept, and how many are tried at a time.
 const MOST_SEEDS: usize = 64;
 const TRIED: usize = 3;
-/// Who has tried so often and found nobody is alone: after a second.
+/// After this many failed attempts, about a second, a node considers itself alone.
 const IN_VAIN: u32 = 3;
 /// After so many attempts the wait between two grows no more.
 const SLOWEST: u32 = 5;
@@ -63,9 +63,9 @@ impl Membership {
         }
     }
 
-    /// Asks a few of the silent addresses for all they know, the next few the next time. While nobody has answered the wait
-    /// doubles from a quarter to eight probe intervals; after that it is thirty, for ever: an
-    /// address of the list may come up later and know nobody.
+    /// Requests a full sync from the next few unanswered addresses. Until one answers, the wait
+    /// doubles from a quarter to eight probe intervals. After that the rest are retried every
+    /// thirty, for ever, because a node may start there later and know no peers.
     fn try_to_join(&mut self, now: Time) {
         self.seeds.due = None;
         if !self.phase.is_running() {
@@ -100,9 +100,9 @@ impl Membership {
         self.alarms.set(due, Alarm::Join);
     }
 
-    /// Somebody asks here for the node that stood at this address before. Whoever has looked for
-    /// others in vain joins through it: the lists may all be out of date. Whoever has found some
-    /// does not, because the asker may belong to another cluster, which once had this address.
+    /// Handles a ping meant for this address's previous node. A node that has failed to join uses
+    /// the sender as a seed, since its own list may be outdated. A node with peers does not: the
+    /// sender may belong to another cluster.
     pub(crate) fn asked_for_another(&mut self, now: Time, from: SocketAddr, sender: NodeId) {
         let is_stranger = self.table.get(sender).is_none();
         let is_alone = self.table.size() == 1 && self.seeds.attempts >= IN_VAIN;
@@ -111,7 +111,7 @@ impl Membership {
         }
     }
 
-    /// A peer's hashes: it gets all that we know in the parts that differ.
+    /// Answers a peer's bucket hashes with all claims in the buckets that differ.
     pub(crate) fn compared(&mut self, now: Time, from: SocketAddr, theirs: &[u32; BUCKETS]) {
         let ours = self.table.buckets();
         let mut mask = 0;
@@ -147,6 +147,7 @@ impl Membership {
         );
         if !reply {
             if mask == u64::MAX {
+                // The answer to a join would have revealed any other holder of this name.
                 self.settle();
             }
             return;
@@ -160,9 +161,9 @@ impl Membership {
         self.send_table(now, from, mask, false, &lacks);
     }
 
-    /// Sends the claims in the parts of `mask` that are `wanted`: in one datagram if they fit.
+    /// Sends the `wanted` claims in the buckets of `mask`, in a datagram if they fit.
     ///
-    /// Who joins, and is answered, always hears something, and always by stream.
+    /// A join and its answer always go by stream, even if there are no claims.
     fn send_table(
         &mut self,
         now: Time,

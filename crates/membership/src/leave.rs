@@ -1,4 +1,4 @@
-//! Saying farewell, and coming back after it.
+//! Leaving gracefully, and rejoining afterwards.
 
 use base::{NodeId, Time};
 
@@ -6,20 +6,20 @@ use crate::alarms::Alarm;
 use crate::probe::Purpose;
 use crate::{Incarnation, Membership, Output, State};
 
-/// So many others must have heard the farewell.
+/// How many members must acknowledge a leave.
 const HEARERS: usize = 3;
-/// So many are told at each step, and so many steps are taken before nobody is waited for.
+/// How many members are notified per attempt, and how many attempts are made.
 const TOLD: usize = 5;
 const STEPS: u32 = 3;
 
-/// Where this node is in its own life.
+/// This node's lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// No time has come in yet.
+    /// Before the first input.
     New,
     /// A member like any other.
     Running,
-    /// Has said farewell to so many that it was heard by `heard` of `wanted`.
+    /// Announcing its leave; `heard` of `wanted` members have acknowledged.
     Leaving {
         heard: usize,
         wanted: usize,

@@ -61,7 +61,7 @@ pub struct Membership {
     alarms: Alarms,
     phase: Phase,
     awareness: Awareness,
-    /// Before this no pull makes it better.
+    /// The earliest time at which another pull can improve local health.
     better_at: Time,
     /// Pulls answered in time since one was not.
     pulls_answered: u8,
@@ -76,7 +76,7 @@ pub struct Membership {
     next_seq: u32,
     probes: BTreeMap<u32, Probe>,
     indirect_probes: BTreeMap<u32, IndirectProbe>,
-    /// Members that did not help, and when they were asked themselves for that.
+    /// Helpers that sent no nack, and when they were last probed for it.
     hushed: BTreeMap<NodeId, Time>,
     seeds: Seeds,
     is_settled: bool,
@@ -149,6 +149,7 @@ impl Membership {
             Input::Moved(address) => self.move_to(address),
             Input::Forget(id) => self.forget(now, id),
         }
+        // Alarms come after the input, so that an ack arriving at its deadline still counts.
         while let Some(alarm) = self.alarms.pop(now) {
             self.ring(now, alarm);
         }

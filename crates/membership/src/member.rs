@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use base::NodeId;
 
-/// How often a node has answered claims about itself; only that node raises it. Starts from the
-/// wall time of the boot in milliseconds, so that a restart without memory is still ahead.
+/// SWIM's incarnation number, raised only by the node itself. It starts at the boot's wall time in
+/// milliseconds, so a restarted node is ahead without stored state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 
@@ -15,9 +15,9 @@ pub struct Incarnation(pub u64);
 pub enum State {
     /// Answers, or nobody has said otherwise.
     Alive,
-    /// Did not answer somebody; has time to object.
+    /// Failed a probe, and may still refute that.
     Suspect,
-    /// Did not object in time. Remembered for a day and asked again.
+    /// Did not refute in time. Remembered and pinged for a day.
     Dead,
     /// Said that it goes.
     Left,
@@ -51,7 +51,7 @@ pub struct Meta {
 pub struct Member {
     /// Its identity; a data directory's lifetime.
     pub id: NodeId,
-    /// What people call it; unique among the living. 1 to 128 bytes.
+    /// Unique among live members. 1 to 128 bytes.
     pub name: Arc<str>,
     /// Where its cluster port is.
     pub address: SocketAddr,

@@ -12,7 +12,7 @@ use crate::suspicion::Suspicion;
 use crate::table::{Record, Tombstone};
 use crate::{Defect, Incarnation, Member, Membership, Meta, Output, State};
 
-/// An exchange of more claims than this brings what many know already.
+/// A sync with more claims than this is assumed to carry what most members know already.
 const BULK: usize = 16;
 
 /// How claims came.
@@ -35,7 +35,7 @@ impl Membership {
     /// Merges claims; those from an exchange of tables may be old.
     pub(crate) fn merge(&mut self, now: Time, by: NodeId, mut claims: Vec<Claim>, how: How) {
         self.push.in_bulk = how == How::Exchange && claims.len() > BULK;
-        // A name that became free in the same packet is free for its new bearer.
+        // Deaths first, so that a name freed in this packet is available to its new holder.
         claims.sort_by_key(|claim| std::cmp::Reverse(claim.rank().1));
         for claim in claims {
             if claim.id() == self.config.me.id {
@@ -95,8 +95,8 @@ impl Membership {
         if is_farewell && Defect::DeafToFarewells.is_in(self.config.defect) {
             return;
         }
-        // After a partition each side holds the other for dead. Whoever lives here is only
-        // suspected on such word, so that it can object first.
+        // After a partition each side lists the other as dead. Downgrade that to a suspicion, so
+        // that the member can refute it.
         if how != How::News && record.member.state == State::Dead && lives {
             record.member.state = State::Suspect;
             self.believe(now, by, record, &[by], 0, How::News);
@@ -162,7 +162,7 @@ impl Membership {
         self.count_the_rest();
     }
 
-    /// Where few are left that nobody suspects, no more than those are waited for.
+    /// Caps the confirmations that each suspicion waits for at the number of unsuspected peers.
     fn count_the_rest(&mut self) {
         let suspects = self.table.suspects();
         let rest = self.table.size() - suspects.len();
@@ -236,7 +236,7 @@ impl Membership {
         }
     }
 
-    /// The suspect had its time, unless the alarm is an old one.
+    /// Declares a suspect dead, unless the alarm is outdated.
     pub(crate) fn objection_ended(&mut self, now: Time, id: NodeId) {
         let Some(record) = self.table.get(id) else {
             return;
@@ -260,7 +260,7 @@ impl Membership {
         let Some(end) = self.end_of(now, age_s) else {
             return;
         };
-        // A name that lives on belongs to its new bearer alone.
+        // A live member has taken the name, so do not list a dead one under it.
         if self.living_named(&record.member.name, id).is_some() {
             self.drop_for_good(now, id, record.member.incarnation, age_s);
             return;
@@ -368,7 +368,7 @@ impl Membership {
         }
     }
 
-    /// A claim about this node: whatever is not what we say ourselves is answered by going past it.
+    /// Refutes a wrong claim about this node by raising its incarnation above the claim's.
     fn object(&mut self, claim: &Claim) {
         if Defect::NoRefutation.is_in(self.config.defect) || !self.phase.is_running() {
             return;
@@ -377,7 +377,7 @@ impl Membership {
         let said: Rank = claim.rank();
         let same = matches!(claim, Claim::About { member, .. } if member == me);
         if same || said < (me.incarnation, State::Alive as u8) {
-            // Older news of ourselves; whoever still believes worse hears the present.
+            // Already refuted, but the sender has not heard: gossip the current state again.
             if !same && said.1 != State::Alive as u8 {
                 self.push.add(me.id, self.table.size());
             }
@@ -389,13 +389,14 @@ impl Membership {
         }
         if said.1 != State::Alive as u8 {
             self.counters.refutations += 1;
+            // Lifeguard: being suspected is evidence that this node is slow.
             self.awareness.worse(1);
         }
         let past = Incarnation(said.0.0 + 1);
         self.present(past);
     }
 
-    /// This node, as it describes itself now, in a new incarnation.
+    /// Gossips this node's description under `incarnation`, or the next one if that is higher.
     pub(crate) fn present(&mut self, incarnation: Incarnation) {
         let me = &mut self.config.me;
         me.incarnation = incarnation.max(Incarnation(me.incarnation.0 + 1));
@@ -404,6 +405,7 @@ impl Membership {
             .get(me.id)
             .map_or(me.incarnation, |held| held.born);
         let record = Record::new(me.clone(), born);
+        // A refutation needs its full number of transmissions, even during a bulk sync.
         let in_bulk = std::mem::take(&mut self.push.in_bulk);
         self.enter(record, true);
         self.push.in_bulk = in_bulk;
@@ -435,7 +437,7 @@ impl Membership {
         }
     }
 
-    /// An operator's word that a dead or departed member will not come back.
+    /// Forgets a dead or departed member at an operator's request.
     pub(crate) fn forget(&mut self, now: Time, id: NodeId) {
         match self.table.get(id) {
             Some(held) if !held.is_living() => {

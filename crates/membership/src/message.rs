@@ -1,9 +1,8 @@
-//! What nodes say to each other, as a type and as bytes.
+//! Membership messages and their encoding.
 //!
 //! A packet is `version, checksum (4), kind, sender, head (with its length), claims (each with its
-//! length)`. Fields that a newer node adds at the end of a head or of a claim are skipped; a newer
-//! version is refused. Nothing is allocated on the word of a length.
-//! Does not know what follows from any of it.
+//! length)`. Fields that a newer node appends to a head or a claim are skipped; a newer version is
+//! refused. No allocation is sized by an unchecked length.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -24,7 +23,7 @@ pub const MAX_ACCUSERS: usize = 4;
 /// Parts that the members are hashed in, so that an exchange carries only what differs.
 pub const BUCKETS: usize = 64;
 
-/// An incarnation above this is no boot time of anybody: such a claim could not be answered.
+/// The highest valid incarnation. The bound leaves room to refute any plausible claim.
 pub(crate) const MAX_INCARNATION: u64 = 1 << 62;
 const PREFIX: usize = 5;
 
@@ -71,10 +70,10 @@ pub enum Message {
         seq: u32,
         /// The hash of all that the sender knows.
         digest: u64,
-        /// Whether the answering node has looked around for another bearer of its name.
+        /// Whether the answering node has already found its name free: see `names.rs`.
         settled: bool,
     },
-    /// Ask this one for me, please.
+    /// A request for an indirect probe: SWIM's ping-req.
     Ask {
         /// Which question.
         seq: u32,
@@ -85,7 +84,7 @@ pub enum Message {
         /// A nack is wanted if there is no answer after this long.
         patience_ms: u32,
     },
-    /// I asked, and had no answer.
+    /// The indirect probe got no answer.
     Nack {
         /// Which question.
         seq: u32,
@@ -121,7 +120,7 @@ pub enum Claim {
         /// hops makes it younger.
         age_s: u64,
     },
-    /// It shall be remembered no more, unless it lives in a later incarnation.
+    /// A tombstone: forget the member unless it has a later incarnation.
     Forgotten {
         /// Who.
         id: NodeId,
@@ -256,7 +255,8 @@ pub fn encode(packet: &Packet) -> Vec<u8> {
 /// Reads one packet.
 ///
 /// # Errors
-/// When the bytes are no packet of this version; nothing was allocated on the word of a length.
+///
+/// When the bytes are not a packet of this version.
 pub fn decode(bytes: &[u8]) -> Result<Packet, PacketError> {
     let Some((&version, rest)) = bytes.split_first() else {
         return Err(DecodeError::Truncated {

@@ -1,9 +1,9 @@
-//! One name, one living member.
+//! Keeps names unique among live members.
 //!
-//! Whoever finds its name borne by another member asks that one. If it does not answer it is
-//! forgotten, and the asker takes the name; if it does, one of the two ends. Who has looked around
-//! before stays; between two that start at once the one with the lower first incarnation, then the
-//! lower id. Nobody ends before the one that stays has answered it.
+//! A node that finds its name in use probes the other holder. Without an answer, the holder is
+//! forgotten and the name taken over. Otherwise one of the two exits. A *settled* node, which has
+//! already found its name free, stays. Between equals the lower first incarnation stays, then the
+//! lower id. A node exits only after the winner has answered it.
 
 use base::{NodeId, Time, Way};
 
@@ -14,7 +14,7 @@ use crate::table::Record;
 use crate::{Defect, Incarnation, Membership, Output, State};
 
 impl Membership {
-    /// Whether a living `newcomer` may be taken in under its name; makes room for it if so.
+    /// Whether a live `newcomer` may use its name. If so, other holders are forgotten.
     pub(crate) fn may_bear_its_name(&mut self, now: Time, newcomer: &Record, joins: bool) -> bool {
         let member = &newcomer.member;
         if Defect::SharedNames.is_in(self.config.defect) {
@@ -28,7 +28,7 @@ impl Membership {
                 self.contest(now, newcomer, is_senior);
                 return false;
             }
-            // Who joins here is not known anywhere yet: clocks do not decide, the holder stays.
+            // A joining node never displaces the holder, whatever its clock says.
             if !is_senior || joins {
                 self.counters.names_refused += 1;
                 return false;
@@ -41,12 +41,12 @@ impl Membership {
         true
     }
 
-    /// Another one bears our own name.
+    /// Handles another member with this node's name.
     fn contest(&mut self, now: Time, other: &Record, is_senior: bool) {
         let member = &other.member;
         let (id, address, incarnation) = (member.id, member.address, member.incarnation);
         if address == self.config.me.address {
-            // It stood where we stand: it can't be there any more.
+            // This node has its address now, so it cannot be running.
             self.name_is_free(now, id, incarnation);
             return;
         }
@@ -65,11 +65,10 @@ impl Membership {
         }
     }
 
-    /// The other bearer of our name has answered: one of us ends.
+    /// Decides a name conflict after the other holder has answered.
     ///
-    /// Whoever has looked around before stays; of two that have, or have not, the senior. Each
-    /// looks at what it is now and what the other was when it answered; whoever ends answers no
-    /// more, so that never both end.
+    /// A settled node beats an unsettled one; otherwise the senior stays. The loser stops
+    /// answering, so the two never both exit.
     pub(crate) fn namesake_answers(&mut self, now: Time, probe: &Probe, settled: bool) {
         let me = &self.config.me;
         let born = self
@@ -100,7 +99,7 @@ impl Membership {
         self.push.add(self.config.me.id, self.table.size());
     }
 
-    /// The name has been free of others where we joined.
+    /// Marks this node as settled, unless a name conflict is being probed.
     pub(crate) fn settle(&mut self) {
         self.is_settled |= !self.is_asking_for_its_name();
     }

@@ -13,17 +13,17 @@ use crate::message::{Claim, Message};
 use crate::table::Record;
 use crate::{Defect, Incarnation, Membership, State};
 
-/// Members asked to ask for us.
+/// How many members are asked for an indirect probe.
 const HELPERS: usize = 3;
 /// Probes under way at most, and indirect probes for others at most.
 const MOST_PROBES: usize = 256;
 /// About so many members confirm a suspicion, whatever the size of the cluster.
 const CONFIRMERS: u64 = 10;
-/// For so many probe intervals a member that did not help is not asked for that again.
+/// A silent helper is probed at most once in this many probe intervals.
 const HUSHED: u32 = 60;
-/// With so many under way, members that did not help wait for their turn.
+/// Silent helpers are not probed while this many probes are running.
 const MOST_WITH_SILENT: usize = 16;
-/// So many pulls in a row that are answered in time, a second apart, speak for this node's health.
+/// From this many timely pulls in a row on, each improves local health.
 const PULLS_IN_A_ROW: u8 = 3;
 /// Peers that are pulled from after a stall, at once.
 const PULLS_ON_WAKING: usize = 3;
@@ -31,7 +31,7 @@ const PULLS_ON_WAKING: usize = 3;
 /// Why a member is asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// It is its turn.
+    /// SWIM's regular round-robin probe.
     Turn,
     /// To compare digests. Without an answer it becomes a turn, if this node is healthy.
     Pull,
@@ -41,11 +41,11 @@ pub(crate) enum Purpose {
     Recontact,
     /// It has our name.
     Name,
-    /// To say farewell.
+    /// To announce that this node leaves.
     Farewell,
 }
 
-/// One question to one member.
+/// A running probe of one member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probe {
     pub(crate) target: NodeId,
@@ -56,8 +56,8 @@ pub(crate) struct Probe {
     pub(crate) born: Incarnation,
     sent: Time,
     patience: Duration,
-    /// Helpers asked, once the direct way has failed; those of them who have not said that it does
-    /// not answer them either.
+    /// The number of helpers, once the direct ping has failed. `silent` lists those that have sent
+    /// no nack.
     helpers: Option<usize>,
     silent: [Option<NodeId>; HELPERS],
 }
@@ -68,7 +68,7 @@ impl Probe {
     }
 }
 
-/// A question that we ask for another node.
+/// A ping sent on behalf of another node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IndirectProbe {
     target: NodeId,
@@ -107,7 +107,7 @@ impl Membership {
         }
     }
 
-    /// Something speaks for this node's health: it need not wait for so long any more.
+    /// Improves local health, and moves the next probe forward to match.
     fn better(&mut self, now: Time, by: usize) {
         for _ in 0..by {
             self.awareness.better();
@@ -121,13 +121,13 @@ impl Membership {
         }
     }
 
-    /// A member that was dead lives. What spoke against this node's health when it stopped
-    /// answering, and nobody answered who was to ask it, spoke of the network.
+    /// A dead member is back, so the missing nacks at its death were the network's fault. Refunds
+    /// their cost to local health.
     pub(crate) fn regained(&mut self, now: Time) {
         self.better(now, HELPERS);
     }
 
-    /// What we know differs from what others know: the next pull comes after a quarter.
+    /// Moves the next pull to within a quarter interval, after digests have differed.
     pub(crate) fn pull_soon(&mut self, now: Time) {
         let soon = now + self.config.probe_every / 4;
         if soon < self.pull_at {
@@ -137,8 +137,8 @@ impl Membership {
         }
     }
 
-    /// Each second every dead member is asked by about one living one, as long as the living have
-    /// to ask no more than one each; so halves of a cluster find each other at once.
+    /// Pings a dead member with probability dead / live. Each then gets about one ping a second
+    /// from the whole cluster, so a healed partition is noticed at once.
     pub(crate) fn recontact(&mut self, now: Time) {
         self.alarms
             .set(now + self.config.probe_every, Alarm::Recontact);
@@ -159,6 +159,7 @@ impl Membership {
         };
         let member = &record.member;
         let scale = match purpose {
+            // Unscaled, so that an answered pull is evidence of good local health.
             Purpose::Pull => 1,
             _ => self.awareness.scale(),
         };
@@ -176,10 +177,8 @@ impl Membership {
         self.begin(probe);
     }
 
-    /// Members are pulled from every second, however unhealthy this node believes itself to be; when
-    /// one after the other answers in the time that a healthy one has, it is not so any more.
-    /// Otherwise whoever believes the worst, as after a cut, would ask so rarely that it took 44 s to
-    /// believe the best.
+    /// Lets timely pulls improve local health. Regular probes slow down as health gets worse, so
+    /// with them alone recovery after a partition would take 44 s.
     fn pull_answered(&mut self, now: Time) {
         if now < self.better_at {
             return;
@@ -236,7 +235,8 @@ impl Membership {
         self.next_seq
     }
 
-    /// Lifeguard's buddy system: whoever is suspect hears so first, to object at once.
+    /// Sends a ping. A suspect is told of the suspicion in it, so that it can refute at once
+    /// (Lifeguard's buddy system).
     fn ping(&mut self, now: Time, seq: u32, to: NodeId, address: SocketAddr, way: Way) {
         let message = Message::Ping {
             seq,
@@ -251,7 +251,7 @@ impl Membership {
         self.send(now, address, way, &message, &must);
     }
 
-    /// What `id` must be told because it will object: that it is suspect, dead or gone.
+    /// The claim that `id` should get a chance to refute: that it is suspect, dead or gone.
     fn verdict_on(&self, now: Time, id: NodeId) -> Option<Claim> {
         let record = self.table.get(id);
         let is_fine = record.is_some_and(|record| record.member.state == State::Alive);
@@ -271,10 +271,11 @@ impl Membership {
     ) {
         let me = self.config.me.id;
         if to != me {
+            // The address was reused. An ack would keep its previous node alive.
             self.asked_for_another(now, from, sender);
             return;
         }
-        // What the asker believes of us, it must hear corrected in this very answer.
+        // If the ping carries a claim about this node, the ack must carry the refutation.
         let mentioned = claims.iter().any(|claim| claim.id() == me);
         self.take_in(now, sender, claims);
         let mut must = Vec::new();
@@ -315,6 +316,7 @@ impl Membership {
         };
         let is_direct = sender == probe.target;
         if is_direct && probe.helpers.is_none() {
+            // Only here is it certain which ping the ack answers, so only this is a valid sample.
             if let Some(rtt) = self.table.rtt(sender) {
                 rtt.learn(now.since(probe.sent));
             }
@@ -358,6 +360,7 @@ impl Membership {
         }
         let scale = self.awareness.scale();
         let every = self.config.probe_every;
+        // Both waits together must fit the probe interval, or probes would overlap.
         let rest = (every * scale).saturating_sub(probe.patience);
         let wait = (probe.patience * 4).max(every * scale * 2 / 5).min(rest);
         let helpers = self.ask_others(now, seq, &probe, wait);
@@ -365,6 +368,7 @@ impl Membership {
         for (silent, helper) in probe.silent.iter_mut().zip(helpers) {
             *silent = Some(helper);
         }
+        // A stream gets through where only datagrams are lost.
         self.ping(now, seq, probe.target, probe.address, Way::Stream);
         self.probes.insert(seq, probe);
         self.alarms.set(now + wait, Alarm::Answer(seq));
@@ -394,18 +398,19 @@ impl Membership {
             self.name_is_free(now, probe.target, probe.incarnation);
             return;
         }
-        // A dead target still yields nacks; silence all around says that we are the sick one.
+        // Helpers send nacks even for a dead target, so missing nacks point to a local fault.
         let helpers = probe.helpers.unwrap_or(0);
         self.awareness.worse(if helpers == 0 {
             1
         } else {
             probe.silent.iter().flatten().count()
         });
-        // Those may be dead, too: each would have its turn late, since we now take ourselves for sick.
+        // The helpers may be dead too, and worse local health has just delayed their regular
+        // probes.
         for helper in probe.silent.into_iter().flatten() {
             self.confirm_silence(now, helper);
         }
-        // Whoever has objected to something in the meantime was there.
+        // A higher incarnation shows that the target was alive during the probe.
         let unchanged = self.table.get(probe.target).is_some_and(|record| {
             record.is_living() && record.member.incarnation == probe.incarnation
         });
@@ -452,8 +457,8 @@ impl Membership {
         }
     }
 
-    /// Asks a member that did not help, unless it is suspected or asked already, or was so a moment
-    /// ago: who objects to others, and is not heard here, is not asked faster than in its turn.
+    /// Probes a helper that sent no nack. Rate-limited, so that a member which only this node
+    /// cannot hear is not accused over and over.
     fn confirm_silence(&mut self, now: Time, id: NodeId) {
         let is_alive = self
             .table
@@ -476,15 +481,15 @@ impl Membership {
         }
     }
 
-    /// Somebody is suspected for the first time: about ten members, chosen by chance, look at
-    /// once, so that a real death is confirmed within a second and a false one disproved.
+    /// On a new suspicion, about ten random members probe the suspect at once, so that it is
+    /// confirmed or refuted within a second.
     pub(crate) fn confirm(&mut self, now: Time, id: NodeId) {
         if self.rng.below(self.table.size() as u64) < CONFIRMERS {
             self.probe(now, id, Purpose::Confirm);
         }
     }
 
-    /// This process stood still for `span`: what went unanswered meanwhile says nothing.
+    /// Discards running probes after a stall of `span`, since their timeouts prove nothing.
     pub(crate) fn wake(&mut self, now: Time, span: Duration) {
         self.counters.stalls += 1;
         self.probes

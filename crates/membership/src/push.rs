@@ -1,6 +1,4 @@
-//! Telling news: at once when it is new, then in rounds, and along with everything that is sent.
-//!
-//! Does not know what the news is.
+//! Sends gossip: at once when an update is new, then in rounds, and piggybacked on every packet.
 
 use std::net::SocketAddr;
 
@@ -16,8 +14,8 @@ const FAN_OUT: usize = 3;
 /// Pieces of news looked at for one packet; more than fit into 1,200 bytes.
 const LOOKED_AT: usize = 48;
 
-/// What came with many others in an exchange of tables is told so often; pulls do the rest. Without
-/// this each of 1,000 nodes that start together would tell 1,000 pieces of news 16 times.
+/// Transmissions of an update that arrived in a large table sync; pulls spread the rest. Otherwise
+/// each of 1,000 nodes that start together would send 1,000 updates 16 times.
 const TOLD_IN_BULK: u32 = 2;
 
 /// News and when it was last told.
@@ -25,7 +23,7 @@ const TOLD_IN_BULK: u32 = 2;
 pub(crate) struct Push {
     pub(crate) rumours: Rumours,
     fresh: bool,
-    /// What is learned now is known to many: it is told a few times only.
+    /// A large table sync is being merged: see [`TOLD_IN_BULK`].
     pub(crate) in_bulk: bool,
     last: Time,
     due: Option<Time>,
@@ -149,14 +147,14 @@ impl Membership {
         })
     }
 
-    /// For how many seconds something has been remembered that ends at `end`, rounded up.
+    /// The age in seconds of an entry that expires at `end`, rounded up.
     pub(crate) fn age_s(&self, now: Time, end: Option<Time>) -> u64 {
         let left = end.map_or(self.config.remember_dead, |end| end.since(now));
         let age = self.config.remember_dead.saturating_sub(left);
         u64::try_from(age.as_micros().div_ceil(1_000_000)).unwrap_or(u64::MAX)
     }
 
-    /// When something is to be forgotten that is `age_s` old; `None` if it should be already.
+    /// When an entry of age `age_s` expires; `None` if it already has.
     pub(crate) fn end_of(&self, now: Time, age_s: u64) -> Option<Time> {
         let left = self
             .config

@@ -1,7 +1,7 @@
-//! News that still has to be told: each piece a bounded number of times, the least told first.
+//! The gossip queue: each update is sent a bounded number of times, the least sent first.
 //!
-//! SWIM's infection-style dissemination. News about a member replaces older news about it: only
-//! the member's id is queued, and what is told is what is believed when the packet is written.
+//! SWIM's infection-style dissemination. Only member ids are queued and the claim is built when the
+//! packet is, so a newer update replaces an older one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use base::NodeId;
 /// Times that each node tells a piece of news, per decimal digit of the cluster's size.
 const LAMBDA: u32 = 4;
 
-/// Who has to be talked about, and how often that was done.
+/// Members with a pending update, and its transmission count.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rumours {
     told: BTreeMap<NodeId, (u32, u64)>,
@@ -19,8 +19,7 @@ pub(crate) struct Rumours {
 }
 
 impl Rumours {
-    /// There is news about `id`, told `times` times already as far as the limit is concerned; what
-    /// was told of it before counts no more.
+    /// Queues an update about `id`, replacing any earlier one. Its count starts at `times`.
     pub(crate) fn add(&mut self, id: NodeId, times: u32) {
         self.drop_news(id);
         self.count += 1;

@@ -1,8 +1,7 @@
-//! How long a suspect has to object: long while one node alone accuses it, short once several do.
+//! The suspicion timeout: long with one accuser, short with several.
 //!
-//! Lifeguard's dogpile timer: it starts at the maximum and falls with
-//! `log(confirmations + 1) / log(wanted + 1)` to the minimum. Whole numbers only.
-//! Does not know who the accusers are, nor how their word came.
+//! Lifeguard's dogpile timer: it starts at the maximum and falls with `log(confirmations + 1) /
+//! log(wanted + 1)` to the minimum. Integers only. Does not know how accusations travel.
 
 use base::{Duration, NodeId, Time};
 
@@ -13,13 +12,13 @@ const WANTED: usize = MAX_ACCUSERS - 1;
 /// The maximum as a multiple of the minimum; the LAN default of the field.
 const MAX_TIMES: u32 = 6;
 
-/// One suspect's time to object.
+/// One suspect's time to refute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Suspicion {
     started: Time,
     accusers: Vec<NodeId>,
     wanted: usize,
-    /// How many others there are to confirm it: who is suspected itself can't.
+    /// How many members could confirm it; suspects cannot.
     rest: usize,
     least: Duration,
     most: Duration,
@@ -49,8 +48,8 @@ impl Suspicion {
         counts
     }
 
-    /// So many are left who could confirm it. When all of them have, nobody is waited for; but one
-    /// who is left alone may be the sick one.
+    /// Sets how many members could still confirm. At least one is always required, because a node
+    /// left alone may be the faulty one.
     pub(crate) fn left(&mut self, rest: usize) {
         self.rest = rest.max(1);
     }
@@ -79,19 +78,19 @@ const fn fallen(confirmed: usize, wanted: usize) -> u32 {
     }
 }
 
-/// The shortest suspicion in a cluster of `n`: twice the probe interval, and 0.45 × log2(n + 1)
+/// The shortest suspicion in a cluster of `n`: twice the probe interval, or 0.45 × log2(n + 1)
 /// times it above 20 nodes (2.2 s at 30, 3 s at 100, 4.5 s at 1,000).
 ///
-/// It must be longer than the way of the news to the suspect and of its objection to everybody:
-/// news reaches everybody in about log2(n) hops, at first without waiting, and whom it misses
-/// pulls it within a second. Serf's default is 6 s at 30 and 12 s at 1,000, because its
-/// confirmations come with its probes' turns and what push misses waits for half a minute.
+/// The accusation must reach the suspect, and its refutation all members, within this time. Gossip
+/// takes about log2(n) hops, and a node that it misses pulls within a second. Serf needs 6 s at 30
+/// and 12 s at 1,000, because its confirmations wait for regular probes and its full sync runs
+/// every half minute.
 fn least(n: usize, probe_every: Duration) -> Duration {
     let by_size = probe_every * log2_sixteenths(n + 1) * 45 / 1_600;
     by_size.max(probe_every * 2)
 }
 
-/// log2 in sixteenths, straight between powers of two.
+/// log2 in sixteenths, interpolated linearly between powers of two.
 fn log2_sixteenths(n: usize) -> u32 {
     let n = u64::try_from(n).unwrap_or(u64::MAX).clamp(1, 1 << 32);
     let whole = n.ilog2();

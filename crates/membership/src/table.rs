@@ -1,8 +1,7 @@
-//! Who is known: the members, those forgotten for good, and hashes over all of it.
+//! The member table, the tombstones of forgotten members, and digests of both.
 //!
-//! The hashes are sums of one hash for each entry, so that they do not depend on the order in
-//! which things were learned and each change costs the same at any size.
-//! Does not know time's flow, nor why anything changes.
+//! A digest is a sum of per-entry hashes, so it is independent of order and each change costs O(1).
+//! Does not know why anything changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +23,7 @@ pub(crate) struct Record {
     pub(crate) suspicion: Option<Suspicion>,
     /// When a dead or departed one is to be forgotten.
     pub(crate) forget_at: Option<Time>,
-    /// Where it stands in the list of its kind.
+    /// Its index in `living` or `dead`.
     place: usize,
 }
 
@@ -64,7 +63,7 @@ impl Record {
     }
 }
 
-/// One that is remembered no more, so that old news does not bring it back.
+/// Stands for a forgotten member, so that old gossip cannot bring it back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
     pub(crate) incarnation: Incarnation,
@@ -165,7 +164,7 @@ impl Table {
         self.records.insert(id, record);
     }
 
-    /// What was learned of `id`'s answers, to learn more.
+    /// The round-trip estimate for `id`.
     pub(crate) fn rtt(&mut self, id: NodeId) -> Option<&mut Rtt> {
         self.records.get_mut(&id).map(|record| &mut record.rtt)
     }
@@ -174,7 +173,7 @@ impl Table {
         self.records.get_mut(&id)?.suspicion.as_mut()
     }
 
-    /// Moves the moment at which `id` is to be forgotten forward, never back.
+    /// Makes the expiry of `id` earlier, never later.
     pub(crate) fn forget_sooner(&mut self, id: NodeId, end: Time) {
         let held = match self.records.get_mut(&id) {
             Some(record) => record.forget_at.as_mut(),
@@ -214,7 +213,7 @@ impl Table {
         Some(record)
     }
 
-    /// Remembers that `id` is to be remembered no more.
+    /// Adds or replaces a tombstone.
     pub(crate) fn bury(&mut self, id: NodeId, stone: Tombstone) {
         self.unbury(id);
         self.toggle(id, (stone.incarnation, FORGOTTEN), true);
@@ -235,7 +234,7 @@ impl Table {
         self.ends.first().copied()
     }
 
-    /// How many are remembered only to be forgotten one day.
+    /// The number of dead, departed and forgotten members.
     pub(crate) fn remembered(&self) -> usize {
         self.ends.len()
     }
@@ -261,6 +260,7 @@ impl Table {
         for attempt in 0..count * 8 {
             let at = rng.below(total as u64);
             let id = self.living[usize::try_from(at).expect("below a length")];
+            // Suspects are accepted only in the second half of the attempts.
             let patient = attempt < count * 4;
             if id == except || chosen.contains(&id) || (patient && self.is_suspect(id)) {
                 continue;
