@@ -36,23 +36,23 @@ pub enum Input {
     Delete(Request, Arc<str>),
     /// A probe came back.
     Probed(Probed),
-    /// Bytes came from another node, opened. For a stream, the address is the cluster address
-    /// that the peer named, not the port that it called from.
+    /// A decrypted packet from another node. For a stream, the address is the peer's cluster
+    /// address, not the connection's source port.
     Received(SocketAddr, Way, Vec<u8>),
     /// Other nodes may be found at these addresses too.
     Join(Vec<SocketAddr>),
     /// Give all targets to others, and go on checking until they have them.
     Drain(Request),
-    /// Drain, then say farewell; [`Output::Left`] follows, at the latest after so long.
+    /// Drain, then leave the cluster; [`Output::Left`] follows within this time.
     Leave(Duration),
     /// An operator takes a dead member out for good.
     Forget(Request, Arc<str>),
-    /// Somebody here wants to know what the owner of this target knows of it: [`Output::Told`]
-    /// follows within half a second.
+    /// A reader wants the owner's account of this target: [`Output::Told`] follows within half a
+    /// second.
     Inquire(Request, Arc<str>),
-    /// What was found of the target that [`Output::Inquired`] named; given at once.
+    /// The recent outcomes requested by [`Output::Inquired`]; given at once.
     Tell(Inquiry, Box<Findings>),
-    /// Something for the memory of months of the node with this name.
+    /// Send a history message to the node with this name.
     Post(Arc<str>, Vec<u8>),
     /// What the config says of alerts; given after the first load, and when it changes.
     Alerting(Arc<Plan>),
@@ -60,9 +60,9 @@ pub enum Input {
     Alerted(u64, alerts::Answer),
     /// Silence alerts; a silence with the same id is replaced, and ended if it is over.
     Silence(Request, Box<Silence>),
-    /// A target told by itself how it is.
+    /// A `push` target sent a heartbeat.
     Heartbeat(Request, Arc<str>, Box<Heartbeat>),
-    /// What is to be warned of this slot's target; given when it changes.
+    /// The current warnings of this slot's target; given when they change.
     Warn(Slot, Vec<Warning>),
     /// This batch, and with it all earlier ones, is on disk.
     Persisted(Batch),
@@ -80,7 +80,7 @@ pub enum Output {
     /// What the disk still knows of the past, oldest first; complete after this version. Given
     /// once, in answer to [`Input::Restored`].
     Past(Version, Vec<Event>),
-    /// The outcome in hand counts, and as this.
+    /// How the outcome that was just given was counted.
     Judged(Slot, Finding),
     /// From now on this slot means this target.
     Define(Slot, Arc<Definition>, Source),
@@ -95,11 +95,11 @@ pub enum Output {
     },
     /// A request through the API is done, and on disk where it changed anything.
     Answer(Request, Answer),
-    /// Say what was found of this slot's target lately: [`Input::Tell`].
+    /// Supply the recent outcomes of this slot's target with [`Input::Tell`].
     Inquired(Inquiry, Slot),
     /// What the owner of a target knows of it, or why that can't be said.
     Told(Request, Result<Box<Account>, Missing>),
-    /// What the memory of months of the node with this name says.
+    /// A history message arrived from the node with this name.
     Posted(Arc<str>, Vec<u8>),
     /// The config file was taken in, and what that changed.
     Loaded(Box<Diff>),
@@ -113,13 +113,13 @@ pub enum Output {
     View(Arc<View>),
     /// Send this to another node. A stream that can't be opened is no error.
     Send(SocketAddr, Way, Vec<u8>),
-    /// People should be told.
+    /// Log this.
     Notice(Box<Notice>),
     /// Tell a sink this, and say what became of it: [`Input::Alerted`].
     Alert(Box<Message>),
     /// The last heartbeat of a target, whichever node took it; `None` when the target is gone.
     Heartbeat(Arc<str>, Option<Heartbeat>),
-    /// What is to be warned of a target, whichever node found it; nothing any more if it is empty.
+    /// A target's current warnings, whichever node found them; empty if there are none.
     Warned(Arc<str>, Arc<[Warning]>),
     /// What holds alerts back, and how it stands with each sink.
     Board(Arc<Board>),
@@ -130,7 +130,7 @@ pub enum Output {
         /// Where the other one is.
         at: SocketAddr,
     },
-    /// The farewell was heard, or there was nobody to hear it: the process may end.
+    /// The leave is complete and the process may exit.
     Left,
 }
 

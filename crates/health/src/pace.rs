@@ -14,7 +14,7 @@ use crate::clock::micros;
 /// A check that starts this late counts as late, and must not add to a crowd.
 pub(crate) const ON_TIME: Duration = Duration::from_millis(10);
 
-/// Who could have let a check go so long ago was not busy but away.
+/// A release that is this late means that the process was stalled.
 const STOOD_STILL: Duration = Duration::from_secs(1);
 
 /// One check, in the bucket's unit.
@@ -22,8 +22,7 @@ const ONE: i64 = 1_000_000;
 /// What the bucket gains each second, and holds at most, even for very few targets.
 const LEAST: u64 = 2_000_000;
 
-/// What it gains at least while first checks wait: also of targets that are asked once a day people want
-/// to know soon.
+/// The minimum rate while first checks wait, so that rarely checked targets get a status soon.
 const FIRST: u64 = 20_000_000;
 
 /// Room for checks.
@@ -38,7 +37,7 @@ pub(crate) struct Pace {
     missed: VecDeque<Slot>,
     /// First checks; a long file must not hold up the targets that are already asked.
     first: VecDeque<Slot>,
-    /// Room ran out, and those who waited for it have not all been served: nobody overtakes.
+    /// The concurrency limit was hit and its queue is not drained, so new checks queue too.
     is_crowded: bool,
     /// Millionths of a check per second that the schedule asks for.
     steady: u64,
@@ -127,8 +126,8 @@ impl Pace {
         Some(self.filled + Duration::from_micros((lacking * 1_000_000).div_ceil(self.gain())))
     }
 
-    /// After this process has stood still nothing is made up for: those that waited for their turn
-    /// then wait no more. First checks do.
+    /// After a stall, drops and returns the queued checks instead of making up for them. First
+    /// checks stay.
     pub(crate) fn forget_if_late(&mut self, now: Time) -> Vec<Slot> {
         let could_have = self.deadline();
         if could_have.is_none_or(|at| now.since(at) < STOOD_STILL) {

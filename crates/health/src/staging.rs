@@ -107,7 +107,7 @@ impl Staging {
         *self.unseen.entry(place(slot).0).or_default() += 1;
     }
 
-    /// The chunks of these changes of which readers then see everything.
+    /// Counts these changes as shown, and returns the chunks that have no unshown change left.
     fn seen_whole(&mut self, changes: &[Change]) -> BTreeSet<usize> {
         let mut whole = BTreeSet::new();
         for (slot, _) in changes {
@@ -145,6 +145,7 @@ impl Staging {
         }
         let mut stage = std::mem::take(&mut self.open);
         if stage.writes.is_empty() {
+            // Nothing to write, but it must not become visible ahead of earlier batches.
             match self.at_disk.back_mut() {
                 Some((_, _, last)) => last.append(stage),
                 None => self.pass(version, stage),

@@ -7,26 +7,25 @@ use base::{Duration, Slot, Time};
 use crate::input::Probed;
 use crate::outcome::{Doubt, Finding, Reason};
 
-/// Notices when nothing at all answers any more: the checker is probably cut off.
+/// Detects that no target responds any more, which suggests that this node is cut off.
 ///
-/// Counts targets that answered last time and are silent now, since anything last answered. A
-/// silence is inconclusive once there are ten of them, and they are a quarter of all that are up
-/// or nothing has answered for a whole interval of the target in hand (which matters where a few
-/// are asked often and many rarely). When something answers again, checks that had started
-/// before it are still in doubt. So a cut uplink costs each target at most one failure, and a
-/// real outage is delayed only while nothing whatever answers. Targets on this machine are left
-/// out: no uplink lies between.
+/// It counts the targets that have fallen silent since anything last responded. Silence becomes
+/// inconclusive once there are ten, and either they are a quarter of all that are up or nothing has
+/// responded for a whole interval of the current target. (The latter matters when a few targets are
+/// checked often and many rarely.) Checks that started before the uplink came back stay
+/// inconclusive. A cut therefore costs each target at most one failure, and a real outage is
+/// delayed only while nothing at all responds. Targets on this machine are ignored.
 ///
-/// A node among others need not hold it for long: the first [`Uplink::AT_LEAST`] that fell silent
-/// are its *samples*; where one says nothing any more (it asks nobody, is gone, is another's now, is down)
-/// another takes its place. They go on being counted, and so are put to the others' votes. If those see
-/// the same, the outage is real ([`Uplink::believe`]), and what was held counts after all.
+/// In a cluster, the first [`Uplink::AT_LEAST`] silent targets are *samples*; one that can no
+/// longer be voted on is replaced. Their failures still count, so they are put to the vote. If the
+/// peers see them fail too, the outage is real ([`Uplink::believe`]) and the withheld failures
+/// count.
 #[derive(Debug, Default)]
 pub(crate) struct Uplink {
     newly_silent: usize,
     /// The first of those that fell silent since anything last answered.
     samples: Vec<Slot>,
-    /// Others see the same.
+    /// Peers have confirmed that the samples are down.
     is_real: bool,
     /// When anything last answered.
     heard: Time,
@@ -53,7 +52,7 @@ pub(crate) struct Balance {
     pub(crate) resumed: bool,
     /// How many targets are up.
     pub(crate) up: usize,
-    /// Its failures would be put to the votes of others, who are there.
+    /// Its failures would be put to a vote, and a quorum is reachable.
     pub(crate) asks: bool,
 }
 
@@ -81,7 +80,7 @@ impl Uplink {
         &self.samples
     }
 
-    /// Only these of the samples still say anything: others that fall silent follow.
+    /// Keeps only these samples; other silent targets fill the free places.
     pub(crate) fn keep(&mut self, samples: Vec<Slot>) {
         self.samples = samples;
     }
@@ -100,8 +99,8 @@ impl Uplink {
         }
     }
 
-    /// Whether checks of this target that were held count with this failure: others see the cut,
-    /// too. What was not silent, or is on this machine, was never held.
+    /// Whether the target's withheld failures count along with this one, because peers have
+    /// confirmed the outage.
     pub(crate) fn gives_back(&self, probed: &Probed, reason: Reason) -> bool {
         self.is_cut && self.is_real && reason.is_silent() && !probed.local
     }
@@ -113,7 +112,8 @@ impl Uplink {
             Finding::Inconclusive(_) => return judged,
             Finding::Passed => false,
             Finding::Failed(reason) if reason.is_silent() => true,
-            // Something was heard once, perhaps before the cut: says nothing of now.
+            // The target responded at first, perhaps before the cut, so this proves nothing either
+            // way.
             Finding::Failed(Reason::Timeout(_)) => return judged,
             Finding::Failed(_) => false,
         };
