@@ -33,7 +33,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 pub use address::{Address, FOUND_MAX, resolve, resolve_others};
 pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Place, length};
-pub use inbound::{CALLERS_MAX, FRAMES_MAX, STRANGERS_EACH, STRANGERS_MAX};
+pub use inbound::{CALLERS_MAX, FRAMES_MAX, UNAUTHENTICATED_PER_IP, UNAUTHENTICATED_MAX};
 pub use keyring::{KEYS_MAX, Keyring, KeyringError, fresh_key};
 pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Front, PACKET_MAX, Packet};
 pub use reason::Reason;
@@ -64,7 +64,7 @@ pub struct Settings {
 /// A message that came.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// The sender: where a datagram came from, or the cluster address that a caller says it has.
+    /// The sender: a datagram's source, or the cluster address in a stream's hello.
     pub from: SocketAddr,
     /// How it came.
     pub way: Way,

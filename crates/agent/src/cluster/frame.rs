@@ -22,14 +22,14 @@ pub const MESSAGE_MAX: usize = 1 << 20;
 pub const MESSAGE_EXTRA: usize = 4 + 1 + SEAL;
 /// Bytes of a sealed message at most.
 pub(super) const FRAME_MAX: usize = MESSAGE_MAX + 1 + SEAL;
-/// Bytes of a sealed hello at most: all that is read of a stranger.
+/// The largest sealed hello, which is all that is read before authentication.
 pub(super) const HELLO_MAX: usize = 256;
 /// Bytes of a greeting.
 pub(super) const GREETING: usize = 17;
 
 const HELLO: u8 = 1;
 const MESSAGE: u8 = 2;
-/// The field of a hello that holds the caller's cluster address.
+/// The field of a hello that holds the client's cluster address.
 const ADDRESS: u64 = 1;
 
 /// The place of the next frame: which connection, and how many came before.
@@ -80,7 +80,7 @@ impl Place {
 /// An opened frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
-    /// The caller's cluster address; the first frame and no other.
+    /// The client's cluster address; the first frame and no other.
     Hello(SocketAddr),
     /// A message of the node.
     Message(&'a [u8]),

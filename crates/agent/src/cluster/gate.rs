@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_of_peers_and_the_words_to_strangers_are_bounded() {
+    fn the_table_of_peers_and_the_refusals_sent_are_bounded() {
         let mut bob = Gate::new();
         for nth in 0..3 * PEERS_MAX as u64 {
             let host = u32::try_from(nth).unwrap().to_be_bytes();

@@ -1,10 +1,10 @@
-//! Streams from others: who calls is greeted, must show a seal at once, and is then heard in order.
+//! Inbound connections: each is greeted, must authenticate with a sealed hello, and is then read in
+//! order.
 //!
-//! A stranger costs one descriptor and [`HELLO_MAX`] bytes for [`HELLO`] at most; there are
-//! [`STRANGERS_MAX`], of one address [`STRANGERS_EACH`], and the newest takes the place of the oldest,
-//! so that a flood of calls that say nothing does not keep peers out. Frames of peers share
-//! [`FRAMES_MAX`]; one that has no room waits, and so does its caller. A full queue of the node makes
-//! callers wait, too. Does not know what is in a message.
+//! An unauthenticated connection costs one descriptor and [`HELLO_MAX`] bytes for at most
+//! [`HELLO`]. At the limit the newest evicts the oldest, so a flood of idle connections cannot keep
+//! peers out. Authenticated connections share [`FRAMES_MAX`] bytes of buffers, and get
+//! back-pressure when those or the node's queue are full. Does not know what is in a message.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -22,28 +22,28 @@ use super::frame::{FRAME_MAX, Frame, HELLO_MAX, Place, length};
 use super::port::{Port, canonical};
 use super::reason::Reason;
 
-/// Callers that have shown no seal yet, at most.
-pub const STRANGERS_MAX: usize = 64;
+/// The most inbound connections that have not authenticated yet.
+pub const UNAUTHENTICATED_MAX: usize = 64;
 /// Of these, from one address.
-pub const STRANGERS_EACH: usize = 16;
-/// Callers that have shown one, at most.
+pub const UNAUTHENTICATED_PER_IP: usize = 16;
+/// The most authenticated inbound connections.
 pub const CALLERS_MAX: usize = 256;
 /// Of these, those that say the same cluster address.
 const CALLERS_EACH: usize = 4;
 /// Bytes of frames that are being read or wait for the node, at most.
 pub const FRAMES_MAX: usize = 32 << 20;
-/// How long a stranger has to show a seal.
+/// How long a connection has to authenticate.
 const HELLO: Duration = Duration::from_secs(2);
 /// How long a frame may take, once it has begun.
 const FRAME: Duration = Duration::from_secs(10);
-/// A connection that carries nothing for so long is closed; callers close theirs sooner.
+/// An idle connection is closed after this long; the connecting side closes it sooner.
 const IDLE: Duration = Duration::from_secs(30);
-/// How long the node's queue may stay full before a caller is turned away.
+/// How long the node's queue may stay full before the connection is closed.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How often it is looked at meanwhile.
 const AGAIN: Duration = Duration::from_millis(5);
 
-/// Who calls.
+/// All inbound connections.
 #[derive(Debug)]
 struct Inbound {
     unauthenticated: Mutex<VecDeque<Unauthenticated>>,
@@ -58,7 +58,7 @@ struct Unauthenticated {
     task: AbortHandle,
 }
 
-/// Takes calls for ever.
+/// Accepts connections for ever.
 ///
 /// `room` has [`FRAMES_MAX`] permits, one for each byte of a frame that is held.
 pub(super) async fn take_calls(port: Arc<Port>, listener: TcpListener, room: Arc<Semaphore>) {
@@ -82,8 +82,8 @@ pub(super) async fn take_calls(port: Arc<Port>, listener: TcpListener, room: Arc
         let heard = hear(Arc::clone(&port), Arc::clone(&inbound), stream, peer, nth);
         let task = tokio::spawn(heard).abort_handle();
         let ip = peer.ip();
-        let stranger = Unauthenticated { nth, ip, task };
-        inbound.unauthenticated().push_back(stranger);
+        let connection = Unauthenticated { nth, ip, task };
+        inbound.unauthenticated().push_back(connection);
     }
 }
 
@@ -92,26 +92,27 @@ impl Inbound {
         self.unauthenticated.lock().expect("nobody panics here")
     }
 
-    /// Makes place for a stranger from `ip`; says whose call had to end for it.
+    /// Evicts an unauthenticated connection if one more from `ip` would exceed a limit, and returns
+    /// its address.
     fn make_place(&self, ip: IpAddr) -> Option<SocketAddr> {
         let mut unauthenticated = self.unauthenticated();
         let of_same = unauthenticated.iter().filter(|s| s.ip == ip).count();
-        let leaves = if of_same >= STRANGERS_EACH {
+        let leaves = if of_same >= UNAUTHENTICATED_PER_IP {
             unauthenticated.iter().position(|s| s.ip == ip)
         } else {
-            (unauthenticated.len() >= STRANGERS_MAX).then_some(0)
+            (unauthenticated.len() >= UNAUTHENTICATED_MAX).then_some(0)
         };
         let oldest = unauthenticated.remove(leaves?)?;
         oldest.task.abort();
         Some(SocketAddr::new(oldest.ip, 0))
     }
 
-    /// A call is over, or its caller no stranger any more.
-    fn no_stranger(&self, nth: u64) {
+    /// Stops counting a connection as unauthenticated, whether its handshake succeeded or not.
+    fn end_handshake(&self, nth: u64) {
         self.unauthenticated().retain(|s| s.nth != nth);
     }
 
-    /// A seat for a caller, if there is one.
+    /// Admits an authenticated connection if the limits allow it.
     fn seat(self: &Arc<Self>, from: SocketAddr) -> Result<Seat, Reason> {
         let mut seated = self.seated.lock().expect("nobody panics here");
         let own = seated.get(&from).copied().unwrap_or(0);
@@ -126,7 +127,7 @@ impl Inbound {
     }
 }
 
-/// The seat of one caller; free again when this is gone.
+/// Counts one authenticated connection until it is dropped.
 #[derive(Debug)]
 struct Seat {
     inbound: Arc<Inbound>,
@@ -145,7 +146,7 @@ impl Drop for Seat {
     }
 }
 
-/// Hears one caller until it hangs up or makes no sense.
+/// Serves one connection until it closes or sends something invalid.
 async fn hear(
     port: Arc<Port>,
     inbound: Arc<Inbound>,
@@ -154,7 +155,7 @@ async fn hear(
     nth: u64,
 ) {
     let met = timeout(HELLO, meet(&port, &mut stream, peer)).await;
-    inbound.no_stranger(nth);
+    inbound.end_handshake(nth);
     let end = match met {
         Ok(Ok((from, place))) => messages(&port, &inbound, &mut stream, from, place).await,
         Ok(Err(reason)) => Err(reason),
@@ -165,7 +166,7 @@ async fn hear(
     }
 }
 
-/// Greets a stranger and takes its hello: the caller's cluster address.
+/// Sends the greeting and reads the hello, which holds the peer's cluster address.
 async fn meet(
     port: &Port,
     stream: &mut TcpStream,
@@ -184,7 +185,7 @@ async fn meet(
     };
     let mut from = canonical(from);
     if from.ip().is_unspecified() {
-        // It listens on every address; the one that it calls from is one of them.
+        // The peer listens on all its addresses, so the source address is one of them.
         from.set_ip(peer.ip());
     }
     Ok((from, place))
@@ -217,8 +218,8 @@ async fn messages(
     Ok(())
 }
 
-/// One sealed frame and the share of `room` that it takes; `None` when the caller has hung up or
-/// says nothing.
+/// One sealed frame and the share of `room` that it takes; `None` if the connection is closed or
+/// idle.
 async fn read_frame(
     port: &Port,
     stream: &mut TcpStream,
@@ -226,6 +227,7 @@ async fn read_frame(
     room: Option<&Arc<Semaphore>>,
 ) -> Result<Option<(Vec<u8>, Option<OwnedSemaphorePermit>)>, Reason> {
     let mut front = [0; 4];
+    // The first byte is read alone: waiting for a frame and reading it have different timeouts.
     match timeout(IDLE, stream.read(&mut front[..1])).await {
         Ok(Ok(1)) => {}
         Ok(Ok(_) | Err(_)) | Err(_) => return Ok(None),
@@ -279,7 +281,7 @@ mod tests {
         IpAddr::from([127, 0, 0, host])
     }
 
-    /// A stranger whose task never ends by itself.
+    /// An unauthenticated connection whose task never ends by itself.
     fn arrives(inbound: &Inbound, nth: u64, host: u8) -> Option<SocketAddr> {
         let out = inbound.make_place(ip(host));
         let task = tokio::spawn(std::future::pending::<()>()).abort_handle();
@@ -297,11 +299,11 @@ mod tests {
         assert_eq!(arrives(&inbound, 0, 1), None);
         for nth in 1..200 {
             let out = arrives(&inbound, nth, 2);
-            let expected = (nth > STRANGERS_EACH as u64).then(|| SocketAddr::new(ip(2), 0));
+            let expected = (nth > UNAUTHENTICATED_PER_IP as u64).then(|| SocketAddr::new(ip(2), 0));
             assert_eq!(out, expected, "{nth}");
         }
         let unauthenticated = inbound.unauthenticated();
-        assert_eq!(unauthenticated.len(), STRANGERS_EACH + 1);
+        assert_eq!(unauthenticated.len(), UNAUTHENTICATED_PER_IP + 1);
         assert_eq!(unauthenticated[0].ip, ip(1));
     }
 
@@ -311,11 +313,11 @@ mod tests {
         for nth in 0..200 {
             let host = u8::try_from(nth).unwrap();
             arrives(&inbound, nth, host);
-            assert!(inbound.unauthenticated().len() <= STRANGERS_MAX);
+            assert!(inbound.unauthenticated().len() <= UNAUTHENTICATED_MAX);
         }
         assert_eq!(inbound.unauthenticated()[0].nth, 136);
-        inbound.no_stranger(136);
-        assert_eq!(inbound.unauthenticated().len(), STRANGERS_MAX - 1);
+        inbound.end_handshake(136);
+        assert_eq!(inbound.unauthenticated().len(), UNAUTHENTICATED_MAX - 1);
     }
 
     #[test]

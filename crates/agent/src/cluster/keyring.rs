@@ -315,8 +315,8 @@ mod tests {
             assert_eq!(open(&opening, b"bound"), (Some(true), true, false));
             assert_eq!(open(&opening, b"other"), (Some(false), false, true));
         }
-        let stranger = open(&ring(&[&new]), b"bound");
-        assert!(matches!(stranger, (None | Some(false), false, true)));
+        let unknown_key = open(&ring(&[&new]), b"bound");
+        assert!(matches!(unknown_key, (None | Some(false), false, true)));
         assert_eq!(open(&Keyring::plain(), b"bound"), (None, false, true));
     }
 }

@@ -3,7 +3,7 @@
 //! XChaCha20-Poly1305 with random nonces (draft-irtf-cfrg-xchacha-03). The head, the cluster's label
 //! and the context (datagram, or which frame of which connection) are bound to the content without
 //! being in it, so that nothing sealed can be used anywhere else. Without a key there is a checksum
-//! in place of nonce and proof: it tells accidents, not strangers, and only loopback is served so.
+//! in place of nonce and proof: it detects corruption, not forgery, so only loopback is served.
 //!
 //! ```text
 //! version 1 | key hint 1 | label 4 | nonce 24 | content, sealed | proof 16
@@ -77,10 +77,11 @@ impl Seal {
         out.extend_from_slice(&tag);
     }
 
-    /// Opens `sealed` in place, if it was closed for `context` in this cluster; its content.
+    /// Verifies and decrypts `sealed` in place for `context`, and returns its content.
     ///
     /// # Errors
-    /// What is wrong with it, as far as a stranger's bytes can tell.
+    ///
+    /// What is wrong with it, as far as unauthenticated bytes can tell.
     pub fn open<'a>(&self, context: &[u8], sealed: &'a mut [u8]) -> Result<&'a mut [u8], Reason> {
         if sealed.first().is_some_and(|&version| version != VERSION) {
             return Err(Reason::Version);
@@ -129,7 +130,7 @@ impl Seal {
     }
 }
 
-/// Tells accidents, not strangers.
+/// Detects corruption, not forgery.
 fn sum(bound: &[u8], content: &[u8]) -> [u8; SUM] {
     (hash64(content) ^ hash64(bound).rotate_left(1)).to_be_bytes()
 }
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_strangers_key_and_no_key_are_told_from_a_broken_seal() {
+    fn an_unknown_key_and_no_key_are_told_from_a_broken_seal() {
         let ours = Seal::new("", ring());
         let plain = Seal::new("", Keyring::plain());
         assert_eq!(opened(&ours, b"d", &closed(&plain, b"d")), Err(Reason::Key));

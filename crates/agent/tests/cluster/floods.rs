@@ -2,7 +2,7 @@
 
 use base::Way;
 use roundsman_agent::cluster::{
-    CALLERS_MAX, FRAMES_MAX, Frame, MESSAGE_MAX, Reason, STRANGERS_EACH, Seal,
+    CALLERS_MAX, FRAMES_MAX, Frame, MESSAGE_MAX, Reason, UNAUTHENTICATED_PER_IP, Seal,
 };
 
 use crate::stage::{Caller, Peer, key, ring, wait};
@@ -23,7 +23,7 @@ fn callers_that_say_nothing_push_out_each_other_and_not_the_peers() {
     for nth in 0..300_u64 {
         silent.push(Caller::call(node.address()));
         // All but the last few have been hung up on: no more than that is kept.
-        let over = (nth + 1).saturating_sub(STRANGERS_EACH as u64);
+        let over = (nth + 1).saturating_sub(UNAUTHENTICATED_PER_IP as u64);
         wait("the oldest go", || {
             let gone = node.dropped(Way::Stream, Reason::Crowded)
                 + node.dropped(Way::Stream, Reason::Slow);
