@@ -133,7 +133,7 @@ impl Transport {
             .enable_time()
             .build()
             .map_err(OpenError::Thread)?;
-        let lines = Arc::new(Outbound::new(runtime.handle().clone()));
+        let outbound = Arc::new(Outbound::new(runtime.handle().clone()));
         let port = Arc::new(Port::new(
             bound.address,
             bound.sending,
@@ -154,7 +154,7 @@ impl Transport {
             .spawn(move || ears.listen(&runtime, stopped))
             .map_err(OpenError::Thread)?;
         Ok(Self {
-            sender: Sender { port, lines },
+            sender: Sender { port, outbound },
             frames,
             stop: Some(stop),
             thread: Some(thread),
@@ -178,7 +178,7 @@ impl Transport {
     pub fn backlog(&self) -> Backlog {
         Backlog {
             incoming: FRAMES_MAX - self.frames.available_permits(),
-            outgoing: self.sender.lines.waiting(),
+            outgoing: self.sender.outbound.waiting(),
         }
     }
 
@@ -215,7 +215,7 @@ impl Drop for Transport {
 #[derive(Clone, Debug)]
 pub struct Sender {
     port: Arc<Port>,
-    lines: Arc<Outbound>,
+    outbound: Arc<Outbound>,
 }
 
 impl Sender {
@@ -224,7 +224,7 @@ impl Sender {
     pub fn send(&self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
         match way {
             Way::Datagram => self.port.send(to, bytes),
-            Way::Stream => self.lines.queue(&self.port, to, bytes),
+            Way::Stream => self.outbound.queue(&self.port, to, bytes),
         }
     }
 }

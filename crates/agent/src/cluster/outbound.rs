@@ -1,8 +1,8 @@
-//! Streams to others: one connection to each peer that has something to be sent, kept for a while.
+//! Outbound connections: one per peer with something to send, kept open for a while.
 //!
-//! [`Lines::queue`] never waits. What waits is bounded for each peer ([`WAITING_MAX`] messages,
-//! [`LINE_BYTES`]) and in all ([`BYTES`]); what goes beyond, and all that waits for a peer that can't
-//! be reached, is dropped and counted: the protocols ask again. Does not know what is in a message.
+//! [`Outbound::queue`] never waits. Queues are bounded per peer ([`WAITING_MAX`] messages,
+//! [`PEER_BYTES`]) and in total ([`BYTES`]). The excess, and everything queued for an unreachable
+//! peer, is dropped and counted; the protocols retry. Does not know what is in a message.
 
 use std::collections::HashMap;
 use std::io;
@@ -21,12 +21,12 @@ use super::frame::{Frame, GREETING, MESSAGE_MAX, Place};
 use super::port::Port;
 use super::reason::Reason;
 
-/// Peers that there can be a line to at once.
-const LINES_MAX: usize = 256;
+/// The most outbound connections.
+const CONNECTIONS_MAX: usize = 256;
 /// Messages that wait for one peer at most.
 const WAITING_MAX: usize = 64;
 /// Bytes that wait for one peer at most.
-const LINE_BYTES: usize = 4 << 20;
+const PEER_BYTES: usize = 4 << 20;
 /// Bytes that wait for all peers at most.
 const BYTES: usize = 32 << 20;
 /// How long a connection may take to be made, its greeting included.
@@ -49,19 +49,19 @@ struct OutboundConnection {
     room: Arc<Semaphore>,
 }
 
-/// All of them.
+/// All outbound connections.
 #[derive(Debug)]
 pub(super) struct Outbound {
-    lines: Mutex<HashMap<SocketAddr, OutboundConnection>>,
+    connections: Mutex<HashMap<SocketAddr, OutboundConnection>>,
     room: Arc<Semaphore>,
     runtime: Handle,
 }
 
 impl Outbound {
-    /// No line yet; connections will live on `runtime`.
+    /// Connections will be spawned on `runtime`.
     pub(super) fn new(runtime: Handle) -> Self {
         Self {
-            lines: Mutex::new(HashMap::new()),
+            connections: Mutex::new(HashMap::new()),
             room: Arc::new(Semaphore::new(BYTES)),
             runtime,
         }
@@ -92,17 +92,17 @@ impl Outbound {
     ) -> Result<(), Reason> {
         let need = u32::try_from(bytes.len()).expect("at most a MiB");
         let take = |room: &Arc<Semaphore>| Arc::clone(room).try_acquire_many_owned(need);
-        let mut lines = self.lines.lock().expect("nobody panics here");
-        // A line may end while it is looked at; the next one is new.
+        let mut connections = self.connections.lock().expect("nobody panics here");
+        // The connection may close between lookup and send; the retry opens a new one.
         for _ in 0..2 {
-            let line = self.line(&mut lines, port, to)?;
-            let own = take(&line.room).map_err(|_| Reason::Queue)?;
+            let connection = self.connection(&mut connections, port, to)?;
+            let own = take(&connection.room).map_err(|_| Reason::Queue)?;
             let shared = take(&self.room).map_err(|_| Reason::Queue)?;
             let message = Waiting {
                 bytes,
                 _room: [own, shared],
             };
-            match line.waiting.try_send(message) {
+            match connection.waiting.try_send(message) {
                 Ok(()) => return Ok(()),
                 Err(TrySendError::Full(_)) => return Err(Reason::Queue),
                 Err(TrySendError::Closed(back)) => bytes = back.bytes,
@@ -111,30 +111,30 @@ impl Outbound {
         Err(Reason::Unreachable)
     }
 
-    /// The line to `to`; a new one where there is none, or it has ended.
-    fn line<'a>(
+    /// The connection to `to`, opened if there is no live one.
+    fn connection<'a>(
         &self,
-        lines: &'a mut HashMap<SocketAddr, OutboundConnection>,
+        connections: &'a mut HashMap<SocketAddr, OutboundConnection>,
         port: &Arc<Port>,
         to: SocketAddr,
     ) -> Result<&'a OutboundConnection, Reason> {
-        if lines.get(&to).is_none_or(|line| line.waiting.is_closed()) {
-            lines.retain(|_, line| !line.waiting.is_closed());
-            if lines.len() >= LINES_MAX {
+        if connections.get(&to).is_none_or(|connection| connection.waiting.is_closed()) {
+            connections.retain(|_, connection| !connection.waiting.is_closed());
+            if connections.len() >= CONNECTIONS_MAX {
                 return Err(Reason::Crowded);
             }
             let (waiting, receiver) = mpsc::channel(WAITING_MAX);
-            let room = Arc::new(Semaphore::new(LINE_BYTES));
-            lines.insert(to, OutboundConnection { waiting, room });
+            let room = Arc::new(Semaphore::new(PEER_BYTES));
+            connections.insert(to, OutboundConnection { waiting, room });
             self.runtime.spawn(keep(Arc::clone(port), to, receiver));
         }
-        Ok(&lines[&to])
+        Ok(&connections[&to])
     }
 }
 
 /// Carries messages to one peer until nothing waits for long, or the connection fails.
 async fn keep(port: Arc<Port>, to: SocketAddr, mut waiting: mpsc::Receiver<Waiting>) {
-    let end = match timeout(CONNECT, call(&port, to)).await {
+    let end = match timeout(CONNECT, handshake(&port, to)).await {
         Ok(Ok((stream, place))) => carry(&port, stream, place, &mut waiting).await,
         Ok(Err(reason)) => Err(reason),
         Err(_) => Err(Reason::Unreachable),
@@ -146,8 +146,8 @@ async fn keep(port: Arc<Port>, to: SocketAddr, mut waiting: mpsc::Receiver<Waiti
     }
 }
 
-/// Connects and says who calls.
-async fn call(port: &Port, to: SocketAddr) -> Result<(TcpStream, Place), Reason> {
+/// Connects and authenticates.
+async fn handshake(port: &Port, to: SocketAddr) -> Result<(TcpStream, Place), Reason> {
     let unreachable = |_: io::Error| Reason::Unreachable;
     let mut stream = connect(port, to).await.map_err(unreachable)?;
     let mut greeting = [0; GREETING];
