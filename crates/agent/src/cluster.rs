@@ -33,7 +33,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 pub use address::{Address, FOUND_MAX, resolve, resolve_others};
 pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Place, length};
-pub use inbound::{CALLERS_MAX, FRAMES_MAX, UNAUTHENTICATED_PER_IP, UNAUTHENTICATED_MAX};
+pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_PER_IP, UNAUTHENTICATED_MAX};
 pub use keyring::{KEYS_MAX, Keyring, KeyringError, fresh_key};
 pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Front, PACKET_MAX, Packet};
 pub use reason::Reason;
@@ -143,15 +143,15 @@ impl Transport {
         ));
         let frames = Arc::new(Semaphore::new(FRAMES_MAX));
         let (stop, stopped) = oneshot::channel();
-        let ears = Ears {
+        let sockets = Sockets {
             port: Arc::clone(&port),
             datagrams: bound.datagrams,
-            calls: bound.calls,
+            listener: bound.listener,
             frames: Arc::clone(&frames),
         };
         let thread = std::thread::Builder::new()
             .name("cluster".into())
-            .spawn(move || ears.listen(&runtime, stopped))
+            .spawn(move || sockets.listen(&runtime, stopped))
             .map_err(OpenError::Thread)?;
         Ok(Self {
             sender: Sender { port, outbound },
@@ -238,25 +238,25 @@ fn check(address: SocketAddr, keyring: &Keyring) -> Result<(), OpenError> {
 }
 
 /// What listens.
-struct Ears {
+struct Sockets {
     port: Arc<Port>,
     datagrams: UdpSocket,
-    calls: TcpListener,
+    listener: TcpListener,
     frames: Arc<Semaphore>,
 }
 
-impl Ears {
+impl Sockets {
     /// Listens until `stopped`; connections end with `runtime`.
     fn listen(self, runtime: &Runtime, stopped: oneshot::Receiver<()>) {
         runtime.block_on(async {
             let datagrams = tokio::net::UdpSocket::from_std(self.datagrams);
-            let calls = tokio::net::TcpListener::from_std(self.calls);
-            let (Ok(datagrams), Ok(calls)) = (datagrams, calls) else {
+            let listener = tokio::net::TcpListener::from_std(self.listener);
+            let (Ok(datagrams), Ok(listener)) = (datagrams, listener) else {
                 unreachable!("both were set not to block, on a runtime with sockets");
             };
             tokio::select! {
                 () = take_datagrams(&self.port, datagrams) => {}
-                () = inbound::take_calls(Arc::clone(&self.port), calls, self.frames) => {}
+                () = inbound::accept_connections(Arc::clone(&self.port), listener, self.frames) => {}
                 _ = stopped => {}
             }
         });
@@ -283,7 +283,7 @@ struct Bound {
     datagrams: UdpSocket,
     /// The same socket as `datagrams`.
     sending: UdpSocket,
-    calls: TcpListener,
+    listener: TcpListener,
 }
 
 fn bind(address: SocketAddr) -> io::Result<Bound> {
@@ -306,12 +306,12 @@ fn bind_both(address: SocketAddr) -> io::Result<Bound> {
     socket.bind(&address.into())?;
     let datagrams = UdpSocket::from(socket);
     let address = datagrams.local_addr()?;
-    let calls = TcpListener::bind(address)?;
-    calls.set_nonblocking(true)?;
+    let listener = TcpListener::bind(address)?;
+    listener.set_nonblocking(true)?;
     Ok(Bound {
         address,
         sending: datagrams.try_clone()?,
         datagrams,
-        calls,
+        listener,
     })
 }

@@ -1,8 +1,8 @@
 //! What is said on a stream: the greeting, and frames, each with its length in front.
 //!
 //! ```text
-//! listener → caller   version 1 | random 16
-//! caller → listener   length 4 | sealed hello      then, as often as needed:   length 4 | sealed message
+//! listener → client   version 1 | random 16
+//! client → listener   length 4 | sealed hello      then, as often as needed:   length 4 | sealed message
 //! ```
 //! A frame is sealed for the listener's random bytes and its own place on the connection, so that no
 //! frame can be used a second time, left out, or moved to another connection. The listener says

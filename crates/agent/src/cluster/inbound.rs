@@ -27,9 +27,9 @@ pub const UNAUTHENTICATED_MAX: usize = 64;
 /// Of these, from one address.
 pub const UNAUTHENTICATED_PER_IP: usize = 16;
 /// The most authenticated inbound connections.
-pub const CALLERS_MAX: usize = 256;
+pub const AUTHENTICATED_MAX: usize = 256;
 /// Of these, those that say the same cluster address.
-const CALLERS_EACH: usize = 4;
+const AUTHENTICATED_PER_PEER: usize = 4;
 /// Bytes of frames that are being read or wait for the node, at most.
 pub const FRAMES_MAX: usize = 32 << 20;
 /// How long a connection has to authenticate.
@@ -47,7 +47,7 @@ const AGAIN: Duration = Duration::from_millis(5);
 #[derive(Debug)]
 struct Inbound {
     unauthenticated: Mutex<VecDeque<Unauthenticated>>,
-    seated: Mutex<HashMap<SocketAddr, usize>>,
+    authenticated: Mutex<HashMap<SocketAddr, usize>>,
     room: Arc<Semaphore>,
 }
 
@@ -61,10 +61,10 @@ struct Unauthenticated {
 /// Accepts connections for ever.
 ///
 /// `room` has [`FRAMES_MAX`] permits, one for each byte of a frame that is held.
-pub(super) async fn take_calls(port: Arc<Port>, listener: TcpListener, room: Arc<Semaphore>) {
+pub(super) async fn accept_connections(port: Arc<Port>, listener: TcpListener, room: Arc<Semaphore>) {
     let inbound = Arc::new(Inbound {
         unauthenticated: Mutex::default(),
-        seated: Mutex::default(),
+        authenticated: Mutex::default(),
         room,
     });
     let mut nth = 0;
@@ -113,14 +113,14 @@ impl Inbound {
     }
 
     /// Admits an authenticated connection if the limits allow it.
-    fn seat(self: &Arc<Self>, from: SocketAddr) -> Result<Seat, Reason> {
-        let mut seated = self.seated.lock().expect("nobody panics here");
-        let own = seated.get(&from).copied().unwrap_or(0);
-        if own >= CALLERS_EACH || seated.values().sum::<usize>() >= CALLERS_MAX {
+    fn admit(self: &Arc<Self>, from: SocketAddr) -> Result<Admission, Reason> {
+        let mut authenticated = self.authenticated.lock().expect("nobody panics here");
+        let own = authenticated.get(&from).copied().unwrap_or(0);
+        if own >= AUTHENTICATED_PER_PEER || authenticated.values().sum::<usize>() >= AUTHENTICATED_MAX {
             return Err(Reason::Crowded);
         }
-        seated.insert(from, own + 1);
-        Ok(Seat {
+        authenticated.insert(from, own + 1);
+        Ok(Admission {
             inbound: Arc::clone(self),
             from,
         })
@@ -129,18 +129,18 @@ impl Inbound {
 
 /// Counts one authenticated connection until it is dropped.
 #[derive(Debug)]
-struct Seat {
+struct Admission {
     inbound: Arc<Inbound>,
     from: SocketAddr,
 }
 
-impl Drop for Seat {
+impl Drop for Admission {
     fn drop(&mut self) {
-        let mut seated = self.inbound.seated.lock().expect("nobody panics here");
-        if let Some(own) = seated.get_mut(&self.from) {
+        let mut authenticated = self.inbound.authenticated.lock().expect("nobody panics here");
+        if let Some(own) = authenticated.get_mut(&self.from) {
             *own -= 1;
             if *own == 0 {
-                seated.remove(&self.from);
+                authenticated.remove(&self.from);
             }
         }
     }
@@ -199,7 +199,7 @@ async fn messages(
     from: SocketAddr,
     mut place: Place,
 ) -> Result<(), Reason> {
-    let _seat = inbound.seat(from)?;
+    let _admission = inbound.admit(from)?;
     let room = Some(&inbound.room);
     while let Some((mut sealed, _room)) = read_frame(port, stream, FRAME_MAX, room).await? {
         let content = port.seal.open(&place.step(), &mut sealed)?;
@@ -272,7 +272,7 @@ mod tests {
     fn inbound() -> Arc<Inbound> {
         Arc::new(Inbound {
             unauthenticated: Mutex::default(),
-            seated: Mutex::default(),
+            authenticated: Mutex::default(),
             room: Arc::new(Semaphore::new(FRAMES_MAX)),
         })
     }
@@ -328,16 +328,16 @@ mod tests {
             SocketAddr::new(ip(1), port)
         };
         let mut seats = Vec::new();
-        for nth in 0..CALLERS_EACH {
-            seats.push(inbound.seat(from(0)).unwrap_or_else(|_| panic!("{nth}")));
+        for nth in 0..AUTHENTICATED_PER_PEER {
+            seats.push(inbound.admit(from(0)).unwrap_or_else(|_| panic!("{nth}")));
         }
-        assert_eq!(inbound.seat(from(0)).unwrap_err(), Reason::Crowded);
-        for nth in 1..=CALLERS_MAX - CALLERS_EACH {
-            seats.push(inbound.seat(from(nth)).unwrap());
+        assert_eq!(inbound.admit(from(0)).unwrap_err(), Reason::Crowded);
+        for nth in 1..=AUTHENTICATED_MAX - AUTHENTICATED_PER_PEER {
+            seats.push(inbound.admit(from(nth)).unwrap());
         }
-        assert_eq!(inbound.seat(from(9_999)).unwrap_err(), Reason::Crowded);
+        assert_eq!(inbound.admit(from(9_999)).unwrap_err(), Reason::Crowded);
         drop(seats);
-        assert!(inbound.seat(from(0)).is_ok());
-        assert!(inbound.seated.lock().unwrap().is_empty());
+        assert!(inbound.admit(from(0)).is_ok());
+        assert!(inbound.authenticated.lock().unwrap().is_empty());
     }
 }

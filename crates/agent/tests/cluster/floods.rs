@@ -2,10 +2,10 @@
 
 use base::Way;
 use roundsman_agent::cluster::{
-    CALLERS_MAX, FRAMES_MAX, Frame, MESSAGE_MAX, Reason, UNAUTHENTICATED_PER_IP, Seal,
+    AUTHENTICATED_MAX, FRAMES_MAX, Frame, MESSAGE_MAX, Reason, UNAUTHENTICATED_PER_IP, Seal,
 };
 
-use crate::stage::{Caller, Peer, key, ring, wait};
+use crate::stage::{Client, Peer, key, ring, wait};
 
 fn node() -> (Peer, Peer, Seal) {
     let key = key();
@@ -21,7 +21,7 @@ fn callers_that_say_nothing_push_out_each_other_and_not_the_peers() {
     let (node, friend, _) = node();
     let mut silent = Vec::new();
     for nth in 0..300_u64 {
-        silent.push(Caller::call(node.address()));
+        silent.push(Client::call(node.address()));
         // All but the last few have been hung up on: no more than that is kept.
         let over = (nth + 1).saturating_sub(UNAUTHENTICATED_PER_IP as u64);
         wait("the oldest go", || {
@@ -49,18 +49,18 @@ fn callers_that_say_nothing_push_out_each_other_and_not_the_peers() {
 fn a_huge_length_costs_nothing_before_and_after_a_hello() {
     let (node, friend, seal) = node();
     for nth in 1..=200 {
-        let mut caller = Caller::call(node.address());
+        let mut client = Client::call(node.address());
         let mut said = Vec::new();
         let len = if nth % 2 == 0 {
             let hello = Frame::Hello(format!("127.0.0.1:{nth}").parse().expect("an address"));
-            said = caller.frame(&seal, &hello);
+            said = client.frame(&seal, &hello);
             u32::try_from(MESSAGE_MAX).expect("a MiB") + 1_000
         } else {
             1_000
         };
         said.extend(len.to_be_bytes());
         said.extend([1; 100]);
-        caller.say_last(&said);
+        client.say_last(&said);
         wait("refused at once", || {
             node.dropped(Way::Stream, Reason::Oversized) == nth
         });
@@ -75,18 +75,18 @@ fn peers_that_stall_in_long_frames_share_a_bounded_room_and_are_cut_off() {
     let (node, friend, seal) = node();
     let frame = u32::try_from(MESSAGE_MAX).expect("a MiB").to_be_bytes();
     let mut hellos = 0;
-    let stalled: Vec<Caller> = (1..=60)
+    let stalled: Vec<Client> = (1..=60)
         .map(|nth| {
-            let mut caller = Caller::call(node.address());
+            let mut client = Client::call(node.address());
             let hello = Frame::Hello(format!("127.0.0.1:{nth}").parse().expect("an address"));
-            let said = caller.frame(&seal, &hello);
-            caller.say(&said);
+            let said = client.frame(&seal, &hello);
+            client.say(&said);
             hellos += said.len() as u64;
             wait("no stranger any more", || {
                 node.traffic.of(Way::Stream).bytes_in.get() == hellos
             });
-            caller.say(&frame);
-            caller
+            client.say(&frame);
+            client
         })
         .collect();
     // 32 have room for their MiB, the others wait for it; datagrams are not held up.
@@ -111,26 +111,26 @@ fn connections_with_a_seal_are_bounded_too() {
     let (node, _, seal) = node();
     let mut inbound = Vec::new();
     let over = 20;
-    for nth in 1..=CALLERS_MAX + over {
-        let mut caller = Caller::call(node.address());
+    for nth in 1..=AUTHENTICATED_MAX + over {
+        let mut client = Client::call(node.address());
         let hello = Frame::Hello(format!("127.0.0.1:{nth}").parse().expect("an address"));
-        let mut said = caller.frame(&seal, &hello);
-        said.extend(caller.frame(&seal, &Frame::Message(b"in")));
-        caller.say(&said);
-        let expected = nth.min(CALLERS_MAX);
+        let mut said = client.frame(&seal, &hello);
+        said.extend(client.frame(&seal, &Frame::Message(b"in")));
+        client.say(&said);
+        let expected = nth.min(AUTHENTICATED_MAX);
         wait("taken or turned away", || {
             let out = node.dropped(Way::Stream, Reason::Crowded);
             node.inbox().len() == expected && out as usize == nth - expected
         });
-        inbound.push(caller);
+        inbound.push(client);
     }
     drop(inbound);
     wait("there is room again", || {
-        let mut caller = Caller::call(node.address());
+        let mut client = Client::call(node.address());
         let hello = Frame::Hello("127.0.0.1:1".parse().expect("an address"));
-        let mut said = caller.frame(&seal, &hello);
-        said.extend(caller.frame(&seal, &Frame::Message(b"in")));
-        caller.say_last(&said);
-        node.inbox().len() > CALLERS_MAX
+        let mut said = client.frame(&seal, &hello);
+        said.extend(client.frame(&seal, &Frame::Message(b"in")));
+        client.say_last(&said);
+        node.inbox().len() > AUTHENTICATED_MAX
     });
 }

@@ -7,7 +7,7 @@ use std::sync::{Mutex, OnceLock};
 use base::Way;
 use roundsman_agent::cluster::Reason;
 
-use crate::stage::{Caller, Peer, key, ring, wait};
+use crate::stage::{Client, Peer, key, ring, wait};
 
 static LINES: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
@@ -64,7 +64,7 @@ fn a_reason_is_said_once_with_its_sender_and_no_secret_or_content_is_said_ever()
     let raw = UdpSocket::bind("127.0.0.1:0").expect("a port");
     raw.send_to(content.as_bytes(), node.address())
         .expect("sent");
-    Caller::call(node.address()).say_last(content.as_bytes());
+    Client::call(node.address()).say_last(content.as_bytes());
     wait("all is said", || {
         node.inbox().len() >= 40
             && node.dropped(Way::Datagram, Reason::Label) == 20

@@ -4,7 +4,7 @@ use base::Way;
 use roundsman_agent::cluster::Reason;
 
 use crate::relay::Relay;
-use crate::stage::{Caller, Peer, key, ring, wait};
+use crate::stage::{Client, Peer, key, ring, wait};
 
 /// Alice and Bob, who have met through a relay; Alice says everything to the relay.
 fn met() -> (Peer, Peer, Relay, String) {
@@ -131,7 +131,7 @@ fn a_recorded_stream_opens_on_no_other_connection() {
     to_bob.write_all(&recorded[hello..]).expect("he listens");
     wait("refused", || bob.dropped(Way::Stream, Reason::Seal) == 1);
     for nth in 1..=10 {
-        Caller::call(bob.address()).say_last(&recorded);
+        Client::call(bob.address()).say_last(&recorded);
         wait("refused", || {
             bob.dropped(Way::Stream, Reason::Seal) == 1 + nth
         });

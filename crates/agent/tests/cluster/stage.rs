@@ -115,12 +115,12 @@ pub(crate) fn wait(what: &str, holds: impl Fn() -> bool) {
 }
 
 /// Somebody on a connection who has a key, or had one, and does what they like.
-pub(crate) struct Caller {
+pub(crate) struct Client {
     pub(crate) stream: TcpStream,
     pub(crate) place: Place,
 }
 
-impl Caller {
+impl Client {
     /// Calls and hears the greeting.
     pub(crate) fn call(to: SocketAddr) -> Self {
         let mut stream = TcpStream::connect(to).expect("it listens");

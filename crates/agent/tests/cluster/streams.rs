@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener};
 use base::{Rng, Way};
 use roundsman_agent::cluster::{Frame, Keyring, MESSAGE_MAX, Reason, Seal};
 
-use crate::stage::{Caller, Peer, key, ring, wait};
+use crate::stage::{Client, Peer, key, ring, wait};
 
 #[test]
 fn long_messages_arrive_whole_and_in_order_on_one_connection() {
@@ -126,27 +126,27 @@ impl Stage {
         }
     }
 
-    fn call(&self) -> (Caller, Vec<u8>) {
-        let mut caller = Caller::call(self.node.address());
+    fn call(&self) -> (Client, Vec<u8>) {
+        let mut client = Client::call(self.node.address());
         let hello = Frame::Hello("127.0.0.1:9".parse().expect("an address"));
-        let mut said = caller.frame(&self.seal, &hello);
-        said.extend(caller.frame(&self.seal, &Frame::Message(b"hello")));
-        (caller, said)
+        let mut said = client.frame(&self.seal, &hello);
+        said.extend(client.frame(&self.seal, &Frame::Message(b"hello")));
+        (client, said)
     }
 }
 
 #[test]
 fn a_stream_cut_at_any_length_is_dropped_and_the_whole_one_is_taken() {
     let stage = Stage::new();
-    let (caller, said) = stage.call();
-    caller.say_last(&said);
+    let (client, said) = stage.call();
+    client.say_last(&said);
     stage.node.wait_for(&["hello"]);
     assert_eq!(stage.node.drops(Way::Stream), []);
     let hello = 4 + usize::from(said[3]);
     for len in 0..said.len() {
         let before = stage.node.dropped(Way::Stream, Reason::Truncated);
-        let (caller, said) = stage.call();
-        caller.say_last(&said[..len]);
+        let (client, said) = stage.call();
+        client.say_last(&said[..len]);
         // After a whole hello a caller may hang up.
         let expected = before + u64::from(len != hello);
         wait(&format!("{len} bytes"), || {
@@ -164,9 +164,9 @@ fn a_stream_with_any_byte_changed_is_cut_off_and_counted_once() {
     wait("the first has hung up", || total() == 1);
     for at in 0..said.len() {
         let before = total();
-        let (caller, mut said) = stage.call();
+        let (client, mut said) = stage.call();
         said[at] ^= 1 << (at % 8);
-        caller.say_last(&said);
+        client.say_last(&said);
         wait(&format!("byte {at}"), || total() == before + 1);
     }
     assert_eq!(stage.node.inbox().len(), 0);
@@ -188,20 +188,20 @@ fn frames_out_of_turn_and_without_sense_end_the_stream() {
     let address = "127.0.0.1:9".parse().expect("an address");
     let count = |reason| stage.node.dropped(Way::Stream, reason);
     // A message in place of the hello; a second hello; a frame left out.
-    let mut caller = Caller::call(stage.node.address());
-    let message = caller.frame(&stage.seal, &Frame::Message(b"hello"));
-    caller.say_last(&message);
+    let mut client = Client::call(stage.node.address());
+    let message = client.frame(&stage.seal, &Frame::Message(b"hello"));
+    client.say_last(&message);
     wait("no hello", || count(Reason::Malformed) == 1);
-    let mut caller = Caller::call(stage.node.address());
-    let mut said = caller.frame(&stage.seal, &Frame::Hello(address));
-    said.extend(caller.frame(&stage.seal, &Frame::Hello(address)));
-    caller.say_last(&said);
+    let mut client = Client::call(stage.node.address());
+    let mut said = client.frame(&stage.seal, &Frame::Hello(address));
+    said.extend(client.frame(&stage.seal, &Frame::Hello(address)));
+    client.say_last(&said);
     wait("two hellos", || count(Reason::Malformed) == 2);
-    let mut caller = Caller::call(stage.node.address());
-    let mut said = caller.frame(&stage.seal, &Frame::Hello(address));
-    let _left_out = caller.place.step();
-    said.extend(caller.frame(&stage.seal, &Frame::Message(b"third")));
-    caller.say_last(&said);
+    let mut client = Client::call(stage.node.address());
+    let mut said = client.frame(&stage.seal, &Frame::Hello(address));
+    let _left_out = client.place.step();
+    said.extend(client.frame(&stage.seal, &Frame::Message(b"third")));
+    client.say_last(&said);
     wait("one left out", || count(Reason::Seal) == 1);
     assert_eq!(stage.node.inbox().len(), 0);
 }
@@ -215,14 +215,14 @@ fn random_callers_are_turned_away() {
         let bytes: Vec<u8> = (0..len)
             .map(|_| u8::try_from(rng.below(256)).expect("a byte"))
             .collect();
-        Caller::call(stage.node.address()).say_last(&bytes);
+        Client::call(stage.node.address()).say_last(&bytes);
         wait("counted", || {
             stage.node.dropped_in_all(Way::Stream) == nth + 1
         });
     }
     assert_eq!(stage.node.inbox().len(), 0);
     // One that speaks another protocol hears seventeen bytes and the end.
-    let mut http = Caller::call(stage.node.address());
+    let mut http = Client::call(stage.node.address());
     http.say(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     let mut answer = Vec::new();
     let _ = std::io::Read::read_to_end(&mut http.stream, &mut answer);
