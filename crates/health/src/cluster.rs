@@ -44,7 +44,7 @@ pub use notice::{Dropped, Notice};
 pub use packet::contents;
 #[cfg(test)]
 pub(crate) use packet::pack;
-pub(crate) use packet::{Ask, Greeting, Inquire, Section, Streak, Tell, Watermark, Word};
+pub(crate) use packet::{Ask, Greeting, Inquire, Section, Streak, Tell, Watermark, VoteReply};
 pub(crate) use peers::Known;
 pub(crate) use promises::Promise;
 pub(crate) use reading::{Reading, Said};
@@ -333,7 +333,7 @@ impl Cluster {
                 self.store.handle(now, input);
             }
             Section::Ask(ask) => self.effects.push_back(Effect::Ask(sender, ask)),
-            Section::Word(word) => self.vote_rounds.word(now, sender, word),
+            Section::VoteReply(reply) => self.vote_rounds.record(now, sender, reply),
             Section::Call => self.say(sender, &Section::Here),
             // `received` has handled these already: any packet counts for the quorum.
             Section::Here | Section::Greeting(_) => {}

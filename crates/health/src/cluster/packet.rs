@@ -36,7 +36,7 @@ pub(crate) enum Section {
     /// Probe this once and say what you find.
     Ask(Ask),
     /// A vote: the answer to an `Ask`.
-    Word(Word),
+    VoteReply(VoteReply),
     /// A request for a sign of life, for the quorum.
     Call,
     /// The answer to a `Call`.
@@ -93,7 +93,7 @@ pub(crate) struct Ask {
 
 /// A vote as it is sent to the owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Word {
+pub(crate) struct VoteReply {
     pub(crate) vote_round: u64,
     pub(crate) finding: Finding,
     /// The voter's member count, itself included; 0 from older releases.
@@ -172,10 +172,10 @@ impl Section {
                 w.raw(&ask.sum.to_le_bytes());
                 w.bytes(ask.target.as_bytes());
             }),
-            Self::Word(word) => w.field(4, |w| {
-                w.number(word.vote_round);
-                put_finding(w, word.finding);
-                w.number(u64::from(word.members));
+            Self::VoteReply(reply) => w.field(4, |w| {
+                w.number(reply.vote_round);
+                put_finding(w, reply.finding);
+                w.number(u64::from(reply.members));
             }),
             Self::Call => w.field_bytes(5, &[]),
             Self::Here => w.field_bytes(6, &[]),
@@ -282,7 +282,7 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
                 sum,
             })
         }
-        4 => Section::Word(Word {
+        4 => Section::VoteReply(VoteReply {
             vote_round: r.number()?,
             finding: get_finding(&mut r)?,
             members: match r.is_empty() {

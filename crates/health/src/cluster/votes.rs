@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time};
 
-use super::packet::Word;
+use super::packet::VoteReply;
 use crate::fleet::Vote;
 use crate::outcome::{Finding, Reason};
 
@@ -51,12 +51,12 @@ impl Ruling {
 #[must_use]
 pub fn votes_in_words(votes: &[Vote]) -> String {
     let words = votes.iter().map(|vote| {
-        let word = match vote.passed {
+        let finding = match vote.passed {
             Some(true) => "passed",
             Some(false) => "failed",
             None => "silent",
         };
-        format!("{} {word}", vote.node)
+        format!("{} {finding}", vote.node)
     });
     words.collect::<Vec<_>>().join(", ")
 }
@@ -129,9 +129,9 @@ impl VoteRounds {
         match self.of(vote_round.slot) {
             Some(old) if old.stage != Stage::Overdue => return None,
             Some(old) => {
-                for (voter, word) in &mut vote_round.voters {
+                for (voter, reply) in &mut vote_round.voters {
                     let said = old.voters.get(voter).copied().flatten();
-                    *word = said.filter(|(_, heard)| *heard > vote_round.since);
+                    *reply = said.filter(|(_, heard)| *heard > vote_round.since);
                 }
                 // Keep the id, so that votes still on their way match.
                 (vote_round.id, vote_round.members) = (old.id, old.members);
@@ -174,14 +174,14 @@ impl VoteRounds {
     }
 
     /// Records a vote. Duplicates and votes from nodes that were not asked are ignored.
-    pub(crate) fn word(&mut self, now: Time, from: NodeId, word: Word) {
-        let Some(vote_round) = self.open.get_mut(&word.vote_round) else {
+    pub(crate) fn record(&mut self, now: Time, from: NodeId, reply: VoteReply) {
+        let Some(vote_round) = self.open.get_mut(&reply.vote_round) else {
             return;
         };
         if let Some(vote) = vote_round.voters.get_mut(&from) {
-            vote.get_or_insert((word.finding, now));
-            vote_round.members = vote_round.members.max(usize::from(word.members));
-            self.fresh.insert(word.vote_round);
+            vote.get_or_insert((reply.finding, now));
+            vote_round.members = vote_round.members.max(usize::from(reply.members));
+            self.fresh.insert(reply.vote_round);
         }
     }
 
@@ -430,12 +430,12 @@ mod tests {
     }
 
     fn say(vote_rounds: &mut VoteRounds, now: u64, from: u64, vote_round: u64, finding: Finding) {
-        let word = Word {
+        let reply = VoteReply {
             vote_round,
             finding,
             members: 3,
         };
-        vote_rounds.word(Time(now), NodeId(from), word);
+        vote_rounds.record(Time(now), NodeId(from), reply);
     }
 
     #[test]
@@ -584,7 +584,7 @@ mod tests {
         assert!(!quorum.is_met(Time(5), 0));
         quorum.hear(NodeId(2), Time(11));
         assert!(quorum.is_met(Time(5), 0));
-        assert!(!quorum.is_met(Time(10), 0), "word as old as the failure");
+        assert!(!quorum.is_met(Time(10), 0), "a packet as old as the failure");
         assert_eq!(quorum.silent(Time(10)).count(), 3);
         quorum.hear(NodeId(77), Time(20));
         quorum.hear(NodeId(1), Time(20));

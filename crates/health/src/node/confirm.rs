@@ -153,14 +153,14 @@ impl Node {
     }
 
     /// Whether the target was declared down by one node of a pair alone.
-    fn rests_on_one_word(&self, slot: Slot) -> bool {
+    fn is_down_on_one_vote(&self, slot: Slot) -> bool {
         let row = self.row(slot);
         row.state() == State::Down && row.entry().only_witness().is_some()
     }
 
     /// Whether such a target can now be confirmed because a peer is alive again.
     fn can_be_confirmed_now(&self, slot: Slot) -> bool {
-        self.cluster.membership.living() > 1 && self.rests_on_one_word(slot)
+        self.cluster.membership.living() > 1 && self.is_down_on_one_vote(slot)
     }
 
     /// Opens a vote round and asks the next nodes in the target's ownership order to probe it.
@@ -220,7 +220,7 @@ impl Node {
         };
         let vote_round = cluster.vote_rounds.of(slot).expect("it was opened above");
         // A reopened round keeps its recent votes, so ask only for the missing ones.
-        let silent = vote_round.voters.iter().filter(|(_, word)| word.is_none());
+        let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
         for voter in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
             cluster.say(voter, &Section::Ask(ask.clone()));
         }
@@ -258,7 +258,7 @@ impl Node {
             target: Arc::clone(&definition.name),
             sum: hash64(&definition::encode(&definition)),
         };
-        let silent = vote_round.voters.iter().filter(|(_, word)| word.is_none());
+        let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
         for (id, _) in silent {
             self.cluster.say(*id, &Section::Ask(ask.clone()));
             // A voter with a long probe queue can still answer a call, which counts for the quorum.
@@ -310,7 +310,7 @@ impl Node {
     /// Adjusts a ruling for a target that is down on a single vote, or for a suspect uplink.
     fn weighed(&mut self, vote_round: &VoteRound, ruling: Ruling) -> Ruling {
         let slot = vote_round.slot;
-        let is_down = self.rests_on_one_word(slot);
+        let is_down = self.is_down_on_one_vote(slot);
         let sees_little = self.uplink.is_sample(slot) || self.may_see_nothing(vote_round);
         let agrees = Defect::SilenceAgrees.is_in(self.config.defect);
         match ruling {
@@ -340,7 +340,7 @@ impl Node {
         self.cluster.vote_rounds.drop(slot);
         self.verdicts.outvoted.remove(&slot);
         let newest = self.newest(slot);
-        if newest.state != State::Down || !self.rests_on_one_word(slot) {
+        if newest.state != State::Down || !self.is_down_on_one_vote(slot) {
             self.declare_with(slot, State::Down, why, Some(votes));
         } else if self.row(slot).votes().as_deref() != Some(&votes) {
             self.write_entry(slot, newest, Some(votes));
@@ -377,9 +377,9 @@ impl Node {
             node: Arc::clone(&self.cluster.name),
             passed: Some(false),
         };
-        let others = vote_round.voters.iter().map(|(id, word)| Vote {
+        let others = vote_round.voters.iter().map(|(id, vote)| Vote {
             node: self.cluster.name_of(*id),
-            passed: match word {
+            passed: match vote {
                 Some((Finding::Passed, _)) => Some(true),
                 Some((Finding::Failed(_), _)) => Some(false),
                 Some((Finding::Inconclusive(_), _)) | None => None,

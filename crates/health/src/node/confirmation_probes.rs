@@ -19,7 +19,7 @@ use base::{Duration, NodeId, Slot, Ticket, Time, hash64};
 
 use super::Node;
 use super::active_checks::Role;
-use crate::cluster::{Ask, Notice, Section, Word};
+use crate::cluster::{Ask, Notice, Section, VoteReply};
 use crate::definition;
 use crate::input::{Check, Output, Probed};
 use crate::outcome::{Doubt, Finding};
@@ -159,7 +159,7 @@ impl Node {
         let Some(slot) = slot else {
             // Abstain: the target is unknown, paused or defined differently here.
             let finding = Finding::Inconclusive(Doubt::Unable);
-            return self.say_word(from, ask.vote_round, finding);
+            return self.send_vote(from, ask.vote_round, finding);
         };
         self.probe_for(from, ask.vote_round, slot);
     }
@@ -193,19 +193,19 @@ impl Node {
         self.confirmation_probes.of(slot).next().is_some()
     }
 
-    fn say_word(&mut self, to: NodeId, vote_round: u64, finding: Finding) {
+    fn send_vote(&mut self, to: NodeId, vote_round: u64, finding: Finding) {
         let members = self.cluster.quorum.members();
-        let word = Section::Word(Word {
+        let reply = Section::VoteReply(VoteReply {
             vote_round,
             finding,
             members: u16::try_from(members).expect("fifty stand for all"),
         });
-        self.cluster.say(to, &word);
+        self.cluster.say(to, &reply);
     }
 
     fn give_opinion(&mut self, from: NodeId, vote_round: u64, slot: Slot, finding: Finding) {
         let finding = self.as_told(finding);
-        self.say_word(from, vote_round, finding);
+        self.send_vote(from, vote_round, finding);
         let to = self.cluster.name_of(from);
         if let Some(row) = self.rows.get(slot) {
             let target = row.title();

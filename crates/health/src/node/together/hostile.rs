@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster::{
-    Ask, Inquire, Manifest, Section, StatusEntry, Streak, Tell, Watermark, Word, definition_key,
+    Ask, Inquire, Manifest, Section, StatusEntry, Streak, Tell, Watermark, VoteReply, definition_key,
     gone_key, manifest_key, origins_key, pack, status_key, unable_key,
 };
 use crate::status::Status;
@@ -42,7 +42,7 @@ fn section(rng: &mut Rng, world: &World) -> Section {
                 sum,
             })
         }
-        1 => Section::Word(Word {
+        1 => Section::VoteReply(VoteReply {
             vote_round: number(rng),
             finding: REFUSED,
             members: small(rng),
