@@ -80,7 +80,7 @@ impl Node {
                 // The state must not change before the votes are in, so undo the transition.
                 self.hot[slot.index()].counters = before.held(rule);
                 self.mark_dirty(slot);
-                self.accuse(slot, why, is_answered);
+                self.ask_peers(slot, why, is_answered);
             }
             // One node of a pair declared it down alone, and the partner is back to confirm it.
             (Role::Owner | Role::HandingOver, None)
@@ -89,7 +89,7 @@ impl Node {
                 if self.hot[slot.index()].counters != before {
                     self.mark_dirty(slot);
                 }
-                self.accuse(slot, why, is_answered);
+                self.ask_peers(slot, why, is_answered);
             }
             (Role::Owner | Role::HandingOver, Some(state)) => {
                 self.drop_vote_round(slot);
@@ -164,7 +164,7 @@ impl Node {
     }
 
     /// Opens a vote round and asks the next nodes in the target's ownership order to probe it.
-    fn accuse(&mut self, slot: Slot, (reason, detail): Why, is_answered: bool) {
+    fn ask_peers(&mut self, slot: Slot, (reason, detail): Why, is_answered: bool) {
         let now = self.now;
         let checked = self.hot[slot.index()].last_start;
         let definition = self.row(slot).definition();
