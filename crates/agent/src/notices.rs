@@ -80,34 +80,34 @@ pub(crate) fn say(notice: &Notice) {
         ),
         Notice::Asked {
             target,
-            vote_round: case,
+            vote_round,
             of,
         } => tracing::info!(
             name = &**target,
-            case,
+            case = vote_round,
             of = of.join(" "),
             "asks others what they see"
         ),
         Notice::Opinion {
             target,
-            vote_round: case,
+            vote_round,
             to,
             finding,
         } => tracing::info!(
             name = &**target,
-            case,
+            case = vote_round,
             to = &**to,
             finding = found(*finding),
             "said what it sees"
         ),
         Notice::Ruled {
             target,
-            vote_round: case,
+            vote_round,
             ruling,
             votes,
         } => tracing::info!(
             name = &**target,
-            case,
+            case = vote_round,
             ruling,
             votes = health::votes_in_words(votes),
             "ruled"
