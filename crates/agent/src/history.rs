@@ -47,11 +47,11 @@ pub type Post = Box<dyn Fn(Arc<str>, Vec<u8>) + Send>;
 pub struct Memory(OnceLock<(Clock, SyncSender<Told>)>);
 
 /// What the thread is told, and when: it may hear of it much later, and time must run evenly there.
-type Told = (Wall, Word);
+type Told = (Wall, Command);
 
 /// What the thread is told.
 #[derive(Debug)]
-enum Word {
+enum Command {
     Notes(Vec<Note>),
     Heard(Arc<str>, Vec<u8>),
     Ask(
@@ -109,24 +109,24 @@ impl Memory {
     /// # Errors
     /// Gives back what there is no room for.
     pub fn note(&self, notes: Vec<Note>) -> Result<(), Vec<Note>> {
-        match self.tell(Word::Notes(notes)) {
-            Err(Word::Notes(notes)) => Err(notes),
+        match self.tell(Command::Notes(notes)) {
+            Err(Command::Notes(notes)) => Err(notes),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
     /// Something came from the memory of another node.
     pub fn heard(&self, from: Arc<str>, bytes: Vec<u8>) {
-        let _ = self.tell(Word::Heard(from, bytes));
+        let _ = self.tell(Command::Heard(from, bytes));
     }
 
     /// Gives back what there is no room for.
-    fn tell(&self, word: Word) -> Result<(), Word> {
+    fn tell(&self, command: Command) -> Result<(), Command> {
         let Some((clock, to)) = self.0.get() else {
             return Ok(());
         };
-        match to.try_send((clock.wall(), word)) {
-            Err(TrySendError::Full((_, word))) => Err(word),
+        match to.try_send((clock.wall(), command)) {
+            Err(TrySendError::Full((_, command))) => Err(command),
             Ok(()) | Err(TrySendError::Disconnected(_)) => Ok(()),
         }
     }
@@ -134,7 +134,7 @@ impl Memory {
     /// Writes what was seen so far; waits for it a moment.
     pub(crate) fn stop(&self) {
         let (done, is_done) = sync_channel(1);
-        if self.0.get().is_some() && self.tell(Word::Stop(done)).is_ok() {
+        if self.0.get().is_some() && self.tell(Command::Stop(done)).is_ok() {
             let _ = is_done.recv_timeout(Duration::from_millis(500));
         }
     }
@@ -167,7 +167,7 @@ impl Memory {
             pasts: vec![BTreeMap::new(); rows.len()],
             silent: vec![Arc::clone(me)],
         };
-        let ask = Word::Ask(targets.collect(), slices, reply);
+        let ask = Command::Ask(targets.collect(), slices, reply);
         if self.0.get().is_none() || self.tell(ask).is_err() {
             return nothing();
         }

@@ -12,7 +12,7 @@ use health::history::{History, Input, Message, Output, Question};
 use tokio::sync::oneshot;
 
 use super::sheet::Sheet;
-use super::{Post, Recalled, Surroundings, Told, Word, name_of};
+use super::{Post, Recalled, Surroundings, Told, Command, name_of};
 use crate::clock::Clock;
 
 /// How often what was written is synced.
@@ -68,10 +68,10 @@ impl Keeper {
                 Ok((at, _)) => *at,
                 Err(_) => self.clock.wall(),
             };
-            let input = match heard.map(|(_, word)| word) {
-                Ok(Word::Notes(notes)) => Input::Notes(notes),
-                Ok(Word::Heard(from, bytes)) => Input::Heard(from, bytes),
-                Ok(Word::Ask(targets, slices, reply)) => {
+            let input = match heard.map(|(_, command)| command) {
+                Ok(Command::Notes(notes)) => Input::Notes(notes),
+                Ok(Command::Heard(from, bytes)) => Input::Heard(from, bytes),
+                Ok(Command::Ask(targets, slices, reply)) => {
                     self.last += 1;
                     self.asked.insert(self.last, reply);
                     Input::Ask(Question {
@@ -80,7 +80,7 @@ impl Keeper {
                         slices,
                     })
                 }
-                Ok(Word::Stop(done)) => {
+                Ok(Command::Stop(done)) => {
                     self.give(wall, Input::Stop);
                     // A failure is said with the next write.
                     let _ = self.file.as_ref().map(File::sync_data);
