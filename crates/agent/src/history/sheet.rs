@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use health::history::{Broken, Pages, WORD};
+use health::history::{Broken, Pages, MAGIC};
 
 /// What a file says that was opened for reading only.
 const EBADF: i32 = 9;
@@ -64,13 +64,13 @@ fn open(path: &Path) -> std::io::Result<File> {
 
 /// Moves a file that is not ours out of the way: its bytes would read as cells.
 fn aside(path: &Path) -> std::io::Result<()> {
-    let mut word = [0; WORD.len()];
+    let mut magic = [0; MAGIC.len()];
     let is_ours = match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
-        Ok(file) => match file.read_exact_at(&mut word, 0) {
+        Ok(file) => match file.read_exact_at(&mut magic, 0) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => file.metadata()?.len() == 0,
-            read => read.map(|()| word == *WORD)?,
+            read => read.map(|()| magic == *MAGIC)?,
         },
     };
     if is_ours {
@@ -128,7 +128,7 @@ mod tests {
     fn what_was_never_written_reads_as_zeros_and_what_was_is_there_again() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut sheet = Sheet::open(directory.path());
-        sheet.write(0, WORD).expect("written");
+        sheet.write(0, MAGIC).expect("written");
         sheet.write(5_000_000, b"cell").expect("written");
         let mut sheet = Sheet::open(directory.path());
         let mut bytes = [7; 8];
@@ -144,9 +144,9 @@ mod tests {
         let path = directory.path().join("history");
         std::fs::write(&path, b"roundsman hist 2, from tomorrow").expect("written");
         let mut sheet = Sheet::open(directory.path());
-        let mut word = [1; 16];
-        sheet.read(0, &mut word).expect("read");
-        assert_eq!(word, [0; 16]);
+        let mut magic = [1; 16];
+        sheet.read(0, &mut magic).expect("read");
+        assert_eq!(magic, [0; 16]);
         let kept = std::fs::read(path.with_extension("other")).expect("kept");
         assert!(kept.ends_with(b"tomorrow"));
     }

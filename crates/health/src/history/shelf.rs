@@ -23,8 +23,8 @@ pub trait Pages: std::fmt::Debug + Send {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Broken;
 
-/// What the file begins with: another format has another word there.
-pub const WORD: &[u8; 16] = b"roundsman hist 1";
+/// What the file begins with: another format has other bytes there.
+pub const MAGIC: &[u8; 16] = b"roundsman hist 1";
 const HEAD: u64 = 4_096;
 const GROUP: u32 = 256;
 const GROUP_BYTES: u64 = 1 << 20;
@@ -54,8 +54,8 @@ pub(super) struct Shelf {
 impl Shelf {
     /// What lies there; nothing where the bytes are of another kind.
     pub(super) fn open(mut pages: Box<dyn Pages>) -> Self {
-        let mut word = [0; 16];
-        let is_ours = pages.read(0, &mut word).is_ok() && word == *WORD;
+        let mut magic = [0; 16];
+        let is_ours = pages.read(0, &mut magic).is_ok() && magic == *MAGIC;
         let mut shelf = Self {
             pages,
             places: BTreeMap::new(),
@@ -67,7 +67,7 @@ impl Shelf {
         if is_ours {
             shelf.read_names();
         } else {
-            shelf.write(0, WORD);
+            shelf.write(0, MAGIC);
         }
         shelf
     }
@@ -236,15 +236,15 @@ impl Shelf {
     /// The hour up to which all was folded; 0 if never.
     pub(super) fn folded(&mut self) -> u32 {
         let mut bytes = [0; 4];
-        self.read(WORD.len() as u64, &mut bytes);
+        self.read(MAGIC.len() as u64, &mut bytes);
         u32::from_le_bytes(bytes)
     }
 
-    /// With the format's word: when the file was made the disk may have been full.
+    /// With the magic bytes: when the file was made the disk may have been full.
     pub(super) fn set_folded(&mut self, hour: u32) {
-        let mut head = [0; WORD.len() + 4];
-        head[..WORD.len()].copy_from_slice(WORD);
-        head[WORD.len()..].copy_from_slice(&hour.to_le_bytes());
+        let mut head = [0; MAGIC.len() + 4];
+        head[..MAGIC.len()].copy_from_slice(MAGIC);
+        head[MAGIC.len()..].copy_from_slice(&hour.to_le_bytes());
         self.write(0, &head);
     }
 
