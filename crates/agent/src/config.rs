@@ -73,7 +73,7 @@ pub use crate::alerts::Alerting;
 use crate::cluster::{Address, Keyring};
 use crate::secret::Secret;
 use crate::secured::Secured;
-use fault::{Faults, Mark};
+use fault::{Faults, Position};
 use yaml::{Broken, Node as Tree, Reader};
 
 /// The longest config file, in bytes.
@@ -272,14 +272,14 @@ fn read_named(path: &Path) -> Result<(String, String), Vec<Fault>> {
     }
 }
 
-fn read(path: &Path) -> Result<String, (Mark, String)> {
-    let unreadable = |error| (Mark::START, format!("the file can't be read: {error}"));
+fn read(path: &Path) -> Result<String, (Position, String)> {
+    let unreadable = |error| (Position::START, format!("the file can't be read: {error}"));
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(unreadable)?;
     let length = file.take(FILE_MAX + 1).read_to_end(&mut bytes);
     if length.map_err(unreadable)? as u64 > FILE_MAX {
         let message = "the file is longer than 256 MiB; split it over several nodes or files";
-        return Err((Mark::START, message.to_owned()));
+        return Err((Position::START, message.to_owned()));
     }
     if let Some(text) = encoding::utf_16(&bytes) {
         return text;
@@ -288,7 +288,7 @@ fn read(path: &Path) -> Result<String, (Mark, String)> {
         let valid = error.utf8_error().valid_up_to();
         let before = String::from_utf8_lossy(&error.as_bytes()[..valid]).into_owned();
         let message = "not UTF-8 from here on; save the file as UTF-8";
-        (Mark::of_offset(&before), message.to_owned())
+        (Position::of_offset(&before), message.to_owned())
     })
 }
 
@@ -299,7 +299,7 @@ pub(crate) fn millis(text: &str) -> Option<u64> {
 
 /// Any file of YAML or JSON as values, for what other programs read: aliases are written out.
 pub(crate) fn tree(path: &Path) -> Result<serde_json::Value, Vec<Fault>> {
-    let fault = |(at, message): (Mark, String)| {
+    let fault = |(at, message): (Position, String)| {
         vec![Fault {
             file: path.display().to_string().into(),
             line: at.line,

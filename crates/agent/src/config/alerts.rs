@@ -13,7 +13,7 @@ use lettre::message::Mailboxes;
 use serde_json::Value;
 use url::Url;
 
-use super::fault::{Mark, shown};
+use super::fault::{Position, shown};
 use super::take::{Fields, Reading, is_empty, one_of};
 use super::yaml::{Kind, Node};
 use crate::alerts::{
@@ -215,7 +215,7 @@ fn matchers(reading: &mut Reading<'_>, node: Node<'_>) -> Box<[Matcher]> {
 fn channel(
     reading: &mut Reading<'_>,
     fields: &mut Fields<'_>,
-    at: Mark,
+    at: Position,
     timeout: Duration,
 ) -> Option<(Channel, Option<Duration>)> {
     let mut given = CHANNELS.into_iter().filter(|key| fields.has(key));
@@ -285,7 +285,7 @@ fn url(reading: &mut Reading<'_>, key: &str, node: &Node<'_>) -> Option<Url> {
 }
 
 /// Where the requests go, and the headers that go along.
-fn hook(reading: &mut Reading<'_>, kind: &str, fields: &mut Fields<'_>, at: Mark) -> Option<Hook> {
+fn hook(reading: &mut Reading<'_>, kind: &str, fields: &mut Fields<'_>, at: Position) -> Option<Hook> {
     let mut headers = Vec::new();
     if let Some(node) = fields.take("headers") {
         for (key, value) in reading.pairs("'headers'", node)? {
@@ -322,7 +322,7 @@ pub(super) fn secret(
     fields: &mut Fields<'_>,
     keys: (&'static str, &'static str),
 ) -> Option<Secret> {
-    let (source, at): (SecretSource, Mark) =
+    let (source, at): (SecretSource, Position) =
         super::connection::secret(reading, fields, keys.0, keys.1)?;
     reading.resolved(at, &source)
 }
@@ -333,7 +333,7 @@ fn service(
     kind: &str,
     mut hook: Hook,
     fields: Option<&mut Fields<'_>>,
-    at: Mark,
+    at: Position,
 ) -> Option<Channel> {
     let missing = |reading: &mut Reading<'_>, what: &str| {
         reading.fault(at, format!("'{kind}' needs {what}"));

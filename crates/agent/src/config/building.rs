@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::fault::{Fault, Mark, shown};
+use super::fault::{Fault, Position, shown};
 use super::sections::{self, Defaults, check_seat};
 use super::take::{self, Reading, unknown_key};
 use super::yaml::{Begin, Broken, Node as Tree, Reader, given_twice};
@@ -67,7 +67,7 @@ struct Building<'a> {
     /// Every target's name, its file and its line.
     lines: HashMap<Arc<str>, (u16, u32)>,
     /// The sections so far, in which file and where their keys stand.
-    seen: Vec<(&'static str, usize, Mark)>,
+    seen: Vec<(&'static str, usize, Position)>,
     /// The hashes of `defaults`, `discover` and every target as written, added up.
     written: u64,
     /// Mistakes in files that were read to their ends.
@@ -104,7 +104,7 @@ impl<'a> Building<'a> {
         self.discover();
         let mut faults = std::mem::take(&mut self.reading.faults).into_sorted(file);
         if let Some(first) = faults.first_mut() {
-            let at = Mark {
+            let at = Position {
                 line: first.line,
                 column: first.column,
             };

@@ -5,7 +5,7 @@ use health::{Close, Family, SecretSource, Tls, TlsVersion};
 
 use url::Url;
 
-use super::fault::Mark;
+use super::fault::Position;
 use super::take::{Fields, Reading};
 use super::verify::Check;
 use super::yaml::{Kind, Node};
@@ -132,7 +132,7 @@ pub(super) fn secret(
     fields: &mut Fields<'_>,
     text_key: &'static str,
     file_key: &'static str,
-) -> Option<(SecretSource, Mark)> {
+) -> Option<(SecretSource, Position)> {
     let (text, file) = (fields.take(text_key), fields.take(file_key));
     if let (Some(text), Some(file)) = (&text, &file) {
         let message = format!("'{text_key}' and '{file_key}' are both given; keep one");

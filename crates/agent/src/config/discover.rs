@@ -16,7 +16,7 @@ use base::Duration;
 use health::Auth;
 
 use super::connection;
-use super::fault::{Mark, shown};
+use super::fault::{Position, shown};
 use super::http::{self, Pairs};
 use super::sections::Defaults;
 use super::take::{Fields, Reading};
@@ -105,7 +105,7 @@ const KINDS: [(&str, RecordKind); 5] = [
 /// How targets are checked, as written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Template {
-    at: Mark,
+    at: Position,
     probe: Option<Probe>,
     /// By the target's label `module`.
     probes: BTreeMap<Box<str>, Probe>,

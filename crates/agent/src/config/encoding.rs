@@ -4,10 +4,10 @@
 
 use encoding_rs::{UTF_16BE, UTF_16LE};
 
-use super::fault::Mark;
+use super::fault::Position;
 
 /// The text of a file in UTF-16, with or without its mark; `None` if it is not in UTF-16.
-pub(super) fn utf_16(bytes: &[u8]) -> Option<Result<String, (Mark, String)>> {
+pub(super) fn utf_16(bytes: &[u8]) -> Option<Result<String, (Position, String)>> {
     // A config begins with a character of ASCII, half of which is zero.
     let (encoding, start) = match bytes {
         [0xff, 0xfe, ..] => (UTF_16LE, 2),
@@ -20,13 +20,13 @@ pub(super) fn utf_16(bytes: &[u8]) -> Option<Result<String, (Mark, String)>> {
     if is_broken {
         let valid = text.split('\u{fffd}').next().unwrap_or_default();
         let message = "not UTF-16 from here on, though the file begins so; save it as UTF-8";
-        return Some(Err((Mark::of_offset(valid), message.to_owned())));
+        return Some(Err((Position::of_offset(valid), message.to_owned())));
     }
     Some(Ok(text.into_owned()))
 }
 
 /// Says so where a mistake at `fault` may come from a blank that only looks like a space.
-pub(super) fn odd_blank(text: &str, fault: Mark) -> Option<String> {
+pub(super) fn odd_blank(text: &str, fault: Position) -> Option<String> {
     let is_odd = |c: char| c.is_whitespace() && !c.is_ascii();
     let line = usize::try_from(fault.line).unwrap_or(usize::MAX);
     // Where the parser stumbles is the line itself or the next.

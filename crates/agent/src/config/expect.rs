@@ -5,7 +5,7 @@
 use health::{BodyRule, Compare, Expect, HeaderCondition, HeaderRule, JsonRule};
 use serde_json::{Map, Value};
 
-use super::fault::{Mark, shown};
+use super::fault::{Position, shown};
 use super::http::header_name;
 use super::quantity;
 use super::take::{Fields, Reading, is_null, one_of};
@@ -26,7 +26,7 @@ pub(super) const COMPARES: [(&str, Compare); 9] = [
 ];
 
 /// A mapping of `expect`, and where `cert_valid_for` stands in it.
-pub(super) fn expect(reading: &mut Reading<'_>, node: Node<'_>) -> Option<(Expect, Option<Mark>)> {
+pub(super) fn expect(reading: &mut Reading<'_>, node: Node<'_>) -> Option<(Expect, Option<Position>)> {
     let mut fields = reading.fields("'expect'", node)?;
     let status = fields.take("status").and_then(|n| statuses(reading, n));
     let body = fields.take("body").and_then(|n| body(reading, n));

@@ -38,12 +38,12 @@ impl std::error::Error for Fault {}
 
 /// A place in a file; line and column from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Mark {
+pub(super) struct Position {
     pub(super) line: u32,
     pub(super) column: u32,
 }
 
-impl Mark {
+impl Position {
     /// Where a file begins.
     pub(super) const START: Self = Self { line: 1, column: 1 };
 
@@ -63,7 +63,7 @@ impl Mark {
     }
 }
 
-impl fmt::Display for Mark {
+impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.line, self.column)
     }
@@ -72,13 +72,13 @@ impl fmt::Display for Mark {
 /// The mistakes found so far.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
-    kept: Vec<(Mark, String)>,
+    kept: Vec<(Position, String)>,
     more: usize,
 }
 
 impl Faults {
     /// Keeps one more mistake, or counts it once [`FAULTS_MAX`] are kept.
-    pub(super) fn push(&mut self, at: Mark, message: String) {
+    pub(super) fn push(&mut self, at: Position, message: String) {
         if self.kept.len() < FAULTS_MAX {
             self.kept.push((at, message));
         } else {
@@ -95,11 +95,11 @@ impl Faults {
     pub(super) fn into_sorted(mut self, file: &str) -> Vec<Fault> {
         let file: Arc<str> = file.into();
         self.kept.sort_by_key(|&(at, _)| at);
-        let end = self.kept.last().map_or(Mark::START, |&(at, _)| at);
+        let end = self.kept.last().map_or(Position::START, |&(at, _)| at);
         if self.more > 0 {
             self.kept.push((end, format!("… and {} more", self.more)));
         }
-        let fault = |(at, message): (Mark, String)| Fault {
+        let fault = |(at, message): (Position, String)| Fault {
             file: Arc::clone(&file),
             line: at.line,
             column: at.column,
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn a_fault_prints_as_file_line_column_message() {
         let mut faults = Faults::default();
-        faults.push(Mark::new(3, 7), "no".to_owned());
+        faults.push(Position::new(3, 7), "no".to_owned());
         let faults = faults.into_sorted("a.yaml");
         assert_eq!(faults[0].to_string(), "a.yaml:3:7: no");
     }
@@ -139,7 +139,7 @@ mod tests {
     fn faults_come_in_the_order_of_the_file_and_the_rest_is_counted() {
         let mut faults = Faults::default();
         for line in (1..=FAULTS_MAX + 5).rev() {
-            faults.push(Mark::new(line, 1), format!("{line}"));
+            faults.push(Position::new(line, 1), format!("{line}"));
         }
         assert_eq!(faults.count(), FAULTS_MAX + 5);
         let faults = faults.into_sorted("f");
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn a_mark_counts_lines_and_characters_from_one() {
-        assert_eq!(Mark::of_offset(""), Mark::START);
-        assert_eq!(Mark::of_offset("ä\nöb"), Mark::new(2, 3));
+        assert_eq!(Position::of_offset(""), Position::START);
+        assert_eq!(Position::of_offset("ä\nöb"), Position::new(2, 3));
     }
 }

@@ -56,7 +56,7 @@ const BLANK: &str = "it is empty; a list without targets is []";
 
 fn in_yaml(text: &str, reading: &mut Reading<'_>) -> Result<BTreeSet<Found>, Broken> {
     let blank = || Broken {
-        at: super::Mark::START,
+        at: super::Position::START,
         message: BLANK.to_owned(),
     };
     let mut reader = Reader::open(text)?.ok_or_else(blank)?;

@@ -5,7 +5,7 @@ use health::{Auth, Http, Probe, Tls};
 use super::connection;
 use super::expect::expect;
 use super::export::{HIDDEN, is_stand_in};
-use super::fault::{Mark, shown};
+use super::fault::{Position, shown};
 use super::quantity;
 use super::sections::narrow;
 use super::take::{Fields, Reading};
@@ -85,7 +85,7 @@ fn https(reading: &Reading<'_>, url: &str) -> bool {
 }
 
 /// A redirect may lead to https; without redirects nothing does.
-fn needs_https(reading: &mut Reading<'_>, at: Option<Mark>, key: &str) {
+fn needs_https(reading: &mut Reading<'_>, at: Option<Position>, key: &str) {
     if let Some(at) = at {
         let message = format!(
             "'{key}' is not used: the URL is http:// and redirects are not followed; remove it or write https://"
@@ -186,7 +186,7 @@ pub(super) fn sent_text(reading: &mut Reading<'_>, key: &str, node: &Node<'_>) -
 }
 
 /// Reports a header that says where the request ends or what becomes of the connection.
-fn not_framing(reading: &mut Reading<'_>, name: &str, at: Mark) {
+fn not_framing(reading: &mut Reading<'_>, name: &str, at: Position) {
     const OURS: [&str; 7] = [
         "connection",
         "content-length",
@@ -204,7 +204,7 @@ fn not_framing(reading: &mut Reading<'_>, name: &str, at: Mark) {
 }
 
 /// Reports a name that no header can have.
-pub(super) fn header_name(reading: &mut Reading<'_>, name: &str, at: Mark) {
+pub(super) fn header_name(reading: &mut Reading<'_>, name: &str, at: Position) {
     if !is_token(name) {
         let name = shown(name);
         let message =
@@ -215,7 +215,7 @@ pub(super) fn header_name(reading: &mut Reading<'_>, name: &str, at: Mark) {
 
 fn one_authorization<'h>(
     reading: &mut Reading<'_>,
-    at: Mark,
+    at: Position,
     mut headers: impl Iterator<Item = &'h (Box<str>, Box<str>)>,
 ) {
     let both = headers.any(|(name, _)| name.eq_ignore_ascii_case("authorization"));

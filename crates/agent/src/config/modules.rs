@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use regex::bytes::Regex;
 
-use super::fault::{Fault, Mark};
+use super::fault::{Fault, Position};
 use super::take::Reading;
 use super::yaml::{Kind, Node, Reader};
 
@@ -268,7 +268,7 @@ fn parse(file: &str, text: String) -> Result<Modules, Vec<Fault>> {
         Ok(Some(node)) => all(&mut reading, node, &mut warnings),
         Ok(None) => {
             reading.fault(
-                Mark::START,
+                Position::START,
                 "the file is empty; blackbox_exporter refuses that",
             );
             BTreeMap::new()
@@ -297,7 +297,7 @@ fn parse(file: &str, text: String) -> Result<Modules, Vec<Fault>> {
 }
 
 /// Where something is not what it looks like, and what it is.
-type Warning = (Mark, String);
+type Warning = (Position, String);
 
 /// The first document; others are not looked at.
 fn tree<'a>(

@@ -9,7 +9,7 @@ use base::Duration;
 use health::{ClusterConfig, Definition, Rule, SecretSource};
 use ipnet::IpNet;
 
-use super::fault::{Mark, shown};
+use super::fault::{Position, shown};
 use super::take::{Env, Fields, Reading};
 use super::yaml::{Begin, Broken, Node as Tree, Reader};
 use super::{Api, Cluster, Metrics, Node, quantity};
@@ -297,8 +297,8 @@ fn find_defaults<'a>(text: &'a str, reading: &mut Reading<'_>) -> Result<Option<
 /// The keys that a target and `defaults` share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Beats {
-    pub(super) interval: Option<(Duration, Mark)>,
-    pub(super) timeout: Option<(Duration, Mark)>,
+    pub(super) interval: Option<(Duration, Position)>,
+    pub(super) timeout: Option<(Duration, Position)>,
     fall: Option<(u16, u16)>,
     rise: Option<u16>,
     confirm: Option<u8>,
@@ -380,7 +380,7 @@ pub(super) fn narrow<T: TryFrom<u64>>(number: u64) -> T {
 
 impl Reading<'_> {
     /// The secret that `source` names.
-    pub(super) fn resolved(&mut self, at: Mark, source: &SecretSource) -> Option<Secret> {
+    pub(super) fn resolved(&mut self, at: Position, source: &SecretSource) -> Option<Secret> {
         let env = self.env();
         let secret = resolve(source, env).map_err(|error| error.to_string());
         self.value(at, secret)

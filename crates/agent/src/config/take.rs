@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use base::Duration;
 
-use super::fault::{Faults, Mark, shown};
+use super::fault::{Faults, Position, shown};
 use super::quantity;
 use super::verify::{self, Check};
 use super::yaml::{Key, Kind, Node};
@@ -61,12 +61,12 @@ impl<'e> Reading<'e> {
     }
 
     /// Reports a mistake.
-    pub(super) fn fault(&mut self, at: Mark, message: impl Into<String>) {
+    pub(super) fn fault(&mut self, at: Position, message: impl Into<String>) {
         self.faults.push(at, message.into());
     }
 
     /// Reports a mistake unless there is none; the value of `result` otherwise.
-    pub(super) fn value<T>(&mut self, at: Mark, result: Result<T, String>) -> Option<T> {
+    pub(super) fn value<T>(&mut self, at: Position, result: Result<T, String>) -> Option<T> {
         result.map_err(|message| self.fault(at, message)).ok()
     }
 
@@ -118,7 +118,7 @@ impl<'e> Reading<'e> {
     }
 
     /// Whether `written` expands and passes `check`; reports what does not.
-    pub(super) fn passes(&mut self, at: Mark, written: &str, check: Check) -> Option<()> {
+    pub(super) fn passes(&mut self, at: Position, written: &str, check: Check) -> Option<()> {
         if check.reads_a_file() && !self.reads_files {
             return self.value(at, Err(NO_FILES.to_owned()));
         }
@@ -278,7 +278,7 @@ impl<'e> Reading<'e> {
 #[derive(Debug)]
 pub(super) struct Fields<'a> {
     /// Where the mapping begins.
-    pub(super) at: Mark,
+    pub(super) at: Position,
     place: &'static str,
     pairs: Vec<(Key<'a>, Node<'a>)>,
     known: Vec<&'static str>,
@@ -309,7 +309,7 @@ impl<'a> Fields<'a> {
         reading: &mut Reading<'e>,
         key: &'static str,
         how: impl FnOnce(&mut Reading<'e>, &str, &Node<'_>) -> Option<T>,
-    ) -> Option<(T, Mark)> {
+    ) -> Option<(T, Position)> {
         let node = self.take(key)?;
         Some((how(reading, key, &node)?, node.at))
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::Duration;
 use health::{Definition, Probe, check_name};
 
-use super::fault::{Fault, Mark, shown};
+use super::fault::{Fault, Position, shown};
 use super::sections::{Beats, Defaults, over_interval};
 use super::take::{Fields, Reading};
 use super::yaml::{Broken, Node, Reader};
@@ -47,7 +47,7 @@ pub fn parse_target(
 fn only_node<'a>(text: &'a str, reading: &mut Reading<'_>) -> Result<Node<'a>, Broken> {
     let Some(mut reader) = Reader::open(text)? else {
         return Err(Broken {
-            at: Mark::START,
+            at: Position::START,
             message: format!("the body is empty; a target needs {}", kinds()),
         });
     };
@@ -77,7 +77,7 @@ pub(super) fn item(
     reading: &mut Reading<'_>,
     node: Node<'_>,
     defaults: &Defaults,
-) -> (Option<(Arc<str>, Mark)>, Option<Definition>) {
+) -> (Option<(Arc<str>, Position)>, Option<Definition>) {
     let before = reading.faults.count();
     let Some(mut fields) = reading.fields("a target", node) else {
         return (None, None);
@@ -156,7 +156,7 @@ fn schedule(
     reading: &mut Reading<'_>,
     beats: &Beats,
     defaults: &Defaults,
-    at: Mark,
+    at: Position,
 ) -> Option<(Duration, Duration)> {
     let interval = beats.interval.map_or(defaults.interval, |(value, _)| value);
     let own = beats.timeout.map(|(value, _)| value);

@@ -14,7 +14,7 @@ use base::hash64;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 use serde_json::Value;
 
-use super::fault::{Faults, Mark, shown};
+use super::fault::{Faults, Position, shown};
 
 /// How deep lists and mappings may be nested.
 pub(super) const DEPTH_MAX: usize = 32;
@@ -24,7 +24,7 @@ pub(super) const NODES_MAX: usize = 100_000;
 /// A value and where it begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Node<'a> {
-    pub(super) at: Mark,
+    pub(super) at: Position,
     pub(super) kind: Kind<'a>,
 }
 
@@ -99,20 +99,20 @@ pub(super) enum Kind<'a> {
 /// A key of a mapping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Key<'a> {
-    pub(super) at: Mark,
+    pub(super) at: Position,
     pub(super) text: Cow<'a, str>,
 }
 
 /// The text can't be read any further. Everything before it was.
 #[derive(Debug)]
 pub(super) struct Broken {
-    pub(super) at: Mark,
+    pub(super) at: Position,
     pub(super) message: String,
 }
 
 impl From<ScanError> for Broken {
     fn from(error: ScanError) -> Self {
-        let at = Mark::new(error.marker().line(), error.marker().col() + 1);
+        let at = Position::new(error.marker().line(), error.marker().col() + 1);
         // The parser has a bound of its own, which its look-ahead reaches before ours.
         let message = match error.info() {
             "recursion limit exceeded" => too_deep(),
@@ -139,7 +139,7 @@ pub(super) enum Begin {
 /// Takes one part after another out of a text.
 pub(super) struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
-    held: Option<(Event<'a>, Mark)>,
+    held: Option<(Event<'a>, Position)>,
     budget: usize,
     /// What anchors stand for, in a text that may have them.
     anchors: Option<HashMap<usize, Node<'a>>>,
@@ -185,7 +185,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Steps into a mapping or list, or stays before anything else.
-    pub(super) fn begin(&mut self, faults: &mut Faults) -> Result<(Begin, Mark), Broken> {
+    pub(super) fn begin(&mut self, faults: &mut Faults) -> Result<(Begin, Position), Broken> {
         let (event, at) = self.next()?;
         let begin = match &event {
             Event::MappingStart(anchor, tag) => {
@@ -297,13 +297,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Reports an anchor or a tag that has no place here; true if there was one.
-    fn is_refused(&self, anchor: usize, tag: bool, at: Mark, faults: &mut Faults) -> bool {
+    fn is_refused(&self, anchor: usize, tag: bool, at: Position, faults: &mut Faults) -> bool {
         let anchor = if self.anchors.is_some() { 0 } else { anchor };
         decorated(anchor, tag && !self.ignores_tags, at, faults)
     }
 
     /// What an alias stands for.
-    fn alias(&mut self, anchor: usize, at: Mark, faults: &mut Faults) -> Result<Node<'a>, Broken> {
+    fn alias(&mut self, anchor: usize, at: Position, faults: &mut Faults) -> Result<Node<'a>, Broken> {
         let Some(anchors) = &self.anchors else {
             faults.push(at, ANCHORS.to_owned());
             let kind = Kind::Refused;
@@ -368,7 +368,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn spend(&mut self, depth: usize, at: Mark) -> Result<(), Broken> {
+    fn spend(&mut self, depth: usize, at: Position) -> Result<(), Broken> {
         if depth > DEPTH_MAX {
             let message = too_deep();
             return Err(Broken { at, message });
@@ -381,15 +381,15 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn next(&mut self) -> Result<(Event<'a>, Mark), Broken> {
+    fn next(&mut self) -> Result<(Event<'a>, Position), Broken> {
         if let Some(held) = self.held.take() {
             return Ok(held);
         }
         match self.parser.next_event() {
-            None => Ok((Event::StreamEnd, Mark::START)),
+            None => Ok((Event::StreamEnd, Position::START)),
             Some(Err(error)) => Err(error.into()),
             Some(Ok((event, span))) => {
-                let at = Mark::new(span.start.line(), span.start.col() + 1);
+                let at = Position::new(span.start.line(), span.start.col() + 1);
                 Ok((event, at))
             }
         }
@@ -460,7 +460,7 @@ fn too_deep() -> String {
     format!("nested deeper than {DEPTH_MAX} levels; flatten it")
 }
 
-fn broken(at: Mark, message: &str) -> Broken {
+fn broken(at: Position, message: &str) -> Broken {
     Broken {
         at,
         message: message.to_owned(),
@@ -472,7 +472,7 @@ fn refuse_if(refused: bool, kind: Kind<'_>) -> Kind<'_> {
 }
 
 /// Reports an anchor or a tag; true if there was one.
-fn decorated(anchor: usize, tag: bool, at: Mark, faults: &mut Faults) -> bool {
+fn decorated(anchor: usize, tag: bool, at: Position, faults: &mut Faults) -> bool {
     if anchor > 0 {
         faults.push(at, ANCHORS.to_owned());
     }
@@ -487,7 +487,7 @@ fn decorated(anchor: usize, tag: bool, at: Mark, faults: &mut Faults) -> bool {
 fn drop_doubles(pairs: &mut Vec<(Key<'_>, Node<'_>)>, faults: &mut Faults) {
     let mut order: Vec<usize> = (0..pairs.len()).collect();
     order.sort_by(|&a, &b| pairs[a].0.text.cmp(&pairs[b].0.text));
-    let mut earlier: Vec<Option<Mark>> = vec![None; pairs.len()];
+    let mut earlier: Vec<Option<Position>> = vec![None; pairs.len()];
     for run in order.chunk_by(|&a, &b| pairs[a].0.text == pairs[b].0.text) {
         for &again in &run[1..] {
             earlier[again] = Some(pairs[run[0]].0.at);
@@ -504,7 +504,7 @@ fn drop_doubles(pairs: &mut Vec<(Key<'_>, Node<'_>)>, faults: &mut Faults) {
 }
 
 /// The message for a key that is given twice.
-pub(super) fn given_twice(key: &str, first: Mark) -> String {
+pub(super) fn given_twice(key: &str, first: Position) -> String {
     format!(
         "key {} is given twice, first at {first}; keep one",
         shown(key)

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use health::Definition;
 
 use super::{Discovery, FOUND_BY, Found, MODULE, Probe, Template};
-use crate::config::fault::{Faults, Mark, shown};
+use crate::config::fault::{Faults, Position, shown};
 use crate::config::take::{Env, Reading};
 use crate::config::target;
 use crate::config::yaml::{Key, Kind, Node};
@@ -295,7 +295,7 @@ fn escaped(text: &str) -> String {
     text.replace('$', "$$")
 }
 
-fn literal(at: Mark, text: &str) -> Node<'static> {
+fn literal(at: Position, text: &str) -> Node<'static> {
     let kind = Kind::Scalar {
         text: Cow::Owned(escaped(text)),
         plain: false,

@@ -1,6 +1,6 @@
 //! The `http` part of a module.
 
-use super::super::fault::Mark;
+use super::super::fault::Position;
 use super::super::take::{Fields, Reading};
 use super::super::yaml::Node;
 use super::away;
@@ -167,7 +167,7 @@ fn size(reading: &mut Reading<'_>, fields: &mut Fields<'_>, key: &'static str) -
 fn credentials(
     reading: &mut Reading<'_>,
     fields: &mut Fields<'_>,
-    at: Mark,
+    at: Position,
 ) -> Option<Credentials> {
     let basic = fields.take("basic_auth").filter(|node| !is_bare(node));
     let other = fields.take("authorization").filter(|node| !is_bare(node));
@@ -213,7 +213,7 @@ pub(super) fn secret(
     reading: &mut Reading<'_>,
     fields: &mut Fields<'_>,
     (written, file): (&'static str, &'static str),
-    at: Mark,
+    at: Position,
 ) -> Option<SecretText> {
     let (text, path) = (text(reading, fields, written), text(reading, fields, file));
     match (text.is_empty(), path.is_empty()) {
@@ -260,7 +260,7 @@ pub(super) fn tls(reading: &mut Reading<'_>, fields: &mut Fields<'_>) -> TlsModu
 }
 
 /// Who asks for one compression must not tell the server to use another.
-fn accepts_compression(reading: &mut Reading<'_>, module: &HttpModule, at: Mark) {
+fn accepts_compression(reading: &mut Reading<'_>, module: &HttpModule, at: Position) {
     let mut headers = module.headers.iter();
     let accepted = headers.find(|(name, _)| name.eq_ignore_ascii_case("accept-encoding"));
     let Some((_, accepted)) = accepted.filter(|_| !module.compression.is_empty()) else {

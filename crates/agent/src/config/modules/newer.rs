@@ -3,7 +3,7 @@
 //! At rest they change nothing. A module that really uses one would give wrong verdicts here, so
 //! that `/probe` refuses it, and all others of the file go on working.
 
-use super::super::fault::Mark;
+use super::super::fault::Position;
 use super::super::yaml::{Kind, Node};
 use super::is_bare;
 
@@ -34,7 +34,7 @@ const KEYS: [&str; 23] = [
 ];
 
 /// Takes such keys out of a module; those that are used, with their place.
-pub(super) fn take(node: &mut Node<'_>) -> Vec<(Mark, String)> {
+pub(super) fn take(node: &mut Node<'_>) -> Vec<(Position, String)> {
     let mut used = Vec::new();
     let Kind::Map(sections) = &mut node.kind else {
         return used;
@@ -45,7 +45,7 @@ pub(super) fn take(node: &mut Node<'_>) -> Vec<(Mark, String)> {
     used
 }
 
-fn take_in(section: &mut Node<'_>, used: &mut Vec<(Mark, String)>) {
+fn take_in(section: &mut Node<'_>, used: &mut Vec<(Position, String)>) {
     let Kind::Map(pairs) = &mut section.kind else {
         return;
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use regex::bytes::Regex;
 
 use super::super::export::is_sensitive;
-use super::super::fault::{Mark, shown};
+use super::super::fault::{Position, shown};
 use super::super::take::{Fields, Reading, is_empty};
 use super::super::yaml::{Kind, Node};
 use super::is_bare;
@@ -89,7 +89,7 @@ pub(super) fn duration(
     reading: &mut Reading<'_>,
     fields: &mut Fields<'_>,
     key: &'static str,
-) -> Option<(Duration, Mark)> {
+) -> Option<(Duration, Position)> {
     let node = fields.take(key).filter(|node| !is_empty(node))?;
     let text = text_of(reading, key, &node)?;
     let message = || {
