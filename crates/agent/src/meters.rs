@@ -34,7 +34,7 @@ impl Meter {
 }
 
 /// Why the node did not take what a member said: a newer version of the packets, none of them, its
-/// own id, marks of too many owners, too many members, a name that a living member bears, too many
+/// own id, watermarks of too many owners, too many members, a name that a living member bears, too many
 /// questions for accounts, accounts that nobody waits for, too many lives of nodes.
 pub const IGNORED: [&str; 9] = [
     "newer",

@@ -1,6 +1,6 @@
 //! Version tokens: the name of a write, as clients carry it from node to node.
 //!
-//! `ORIGIN-NUMBER`, and behind it `-MARK` where the cluster has a label, so that a token of another
+//! `ORIGIN-NUMBER`, and behind it `-HASH` where the cluster has a label, so that a token of another
 //! cluster is told from one that has not arrived. Clients take it as it is. What no node can have
 //! given is refused at once instead of being waited for. Does not know what was written.
 
@@ -11,7 +11,7 @@ use health::{Reach, View};
 use super::Problem;
 use crate::front::Front;
 
-/// The longest token: 16 digits, a number of 20, a mark of 4.
+/// The longest token: 16 digits, a number of 20, a fingerprint of 4.
 const LENGTH_MAX: usize = 42;
 /// No writer is so far ahead of what another node has seen of it.
 const AHEAD_MAX: u64 = 1 << 32;
@@ -31,14 +31,14 @@ pub(super) struct Missing {
 
 /// The name of a write for clients.
 pub(super) fn token(front: &Front, version: Version) -> String {
-    match mark(front) {
+    match fingerprint(front) {
         None => version.to_string(),
-        Some(mark) => format!("{version}-{mark}"),
+        Some(fingerprint) => format!("{version}-{fingerprint}"),
     }
 }
 
 /// Four digits that follow from the cluster's label; none without one.
-fn mark(front: &Front) -> Option<String> {
+fn fingerprint(front: &Front) -> Option<String> {
     let label = &front.identity.label;
     (!label.is_empty()).then(|| format!("{:04x}", hash64(label.as_bytes()) & 0xffff))
 }
@@ -64,7 +64,7 @@ pub(super) fn parse(front: &Front, text: &str) -> Result<Version, Problem> {
     let (Some(origin), Some(seq)) = (origin, seq) else {
         return refuse("");
     };
-    let mine = mark(front);
+    let mine = fingerprint(front);
     match parts.next() {
         Some(theirs) if mine.as_deref() != Some(theirs) => {
             return refuse(": it is of a cluster with another label (cluster.label); ask that one");

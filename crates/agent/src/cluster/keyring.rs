@@ -63,7 +63,7 @@ pub enum KeyringError {
 struct Key {
     cipher: XChaCha20Poly1305,
     /// Follows from the key and tells nothing about it; two keys are the same when these are.
-    mark: [u8; TAG],
+    fingerprint: [u8; TAG],
 }
 
 impl Key {
@@ -71,18 +71,18 @@ impl Key {
         let cipher = XChaCha20Poly1305::new(bytes.into());
         // A nonce that no packet has: those are random.
         let nonce = XNonce::from([0xff; NONCE]);
-        let mark = cipher
+        let fingerprint = cipher
             .encrypt_inout_detached(&nonce, b"roundsman key mark", (&mut [][..]).into())
             .expect("nothing is short enough to seal");
         Self {
             cipher,
-            mark: mark.into(),
+            fingerprint: fingerprint.into(),
         }
     }
 
     /// One byte that says which key is meant; never [`PLAIN`].
     fn hint(&self) -> u8 {
-        self.mark[0].max(PLAIN + 1)
+        self.fingerprint[0].max(PLAIN + 1)
     }
 }
 
@@ -123,7 +123,7 @@ impl Keyring {
                 return Err(KeyringError::NotRandom(line_number));
             }
             let key = Key::new(&bytes);
-            if let Some(at) = ring.0.iter().position(|known| known.mark == key.mark) {
+            if let Some(at) = ring.0.iter().position(|known| known.fingerprint == key.fingerprint) {
                 let first = lines[at];
                 return Err(KeyringError::Twice {
                     line: line_number,
@@ -189,7 +189,7 @@ impl Keyring {
 
 impl PartialEq for Keyring {
     fn eq(&self, other: &Self) -> bool {
-        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|(a, b)| a.mark == b.mark)
+        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|(a, b)| a.fingerprint == b.fingerprint)
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) const SEAL: usize = HEAD + NONCE + TAG;
 #[derive(Debug)]
 pub struct Seal {
     label: Box<str>,
-    label_mark: [u8; 4],
+    label_fingerprint: [u8; 4],
     ring: ArcSwap<Keyring>,
 }
 
@@ -44,7 +44,7 @@ impl Seal {
         let hash = hash64(label.as_bytes()).to_be_bytes();
         Self {
             label: label.into(),
-            label_mark: [hash[0], hash[1], hash[2], hash[3]],
+            label_fingerprint: [hash[0], hash[1], hash[2], hash[3]],
             ring: ArcSwap::from_pointee(ring),
         }
     }
@@ -89,7 +89,7 @@ impl Seal {
         let (head, rest) = sealed
             .split_first_chunk_mut::<HEAD>()
             .ok_or(Reason::Truncated)?;
-        if head[2..] != self.label_mark {
+        if head[2..] != self.label_fingerprint {
             return Err(Reason::Label);
         }
         let hint = head[1];
@@ -119,7 +119,7 @@ impl Seal {
     }
 
     fn head(&self, hint: u8) -> [u8; HEAD] {
-        let [a, b, c, d] = self.label_mark;
+        let [a, b, c, d] = self.label_fingerprint;
         [VERSION, hint, a, b, c, d]
     }
 
@@ -170,11 +170,11 @@ mod tests {
     }
 
     #[test]
-    fn a_label_is_bound_whole_and_not_only_by_its_mark() {
+    fn a_label_is_bound_whole_and_not_only_by_its_fingerprint() {
         let keys = ring();
         let ours = Seal::new("prod", keys.clone());
         let mut forged = Seal::new("other", keys);
-        forged.label_mark = ours.label_mark;
+        forged.label_fingerprint = ours.label_fingerprint;
         assert_eq!(
             opened(&ours, b"d", &closed(&forged, b"d")),
             Err(Reason::Seal)

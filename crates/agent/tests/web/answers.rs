@@ -160,13 +160,13 @@ async fn a_token_that_no_node_can_have_given_is_refused_at_once_with_the_way_out
     let list = read(&router, LIST, "/v1/targets?limit=1").await;
     let good = list["version"].as_str().expect("a version").to_owned();
     read(&router, LIST, &format!("/v1/targets?min_version={good}")).await;
-    let (origin, rest) = good.split_once('-').expect("ORIGIN-NUMBER-MARK");
-    let (number, mark) = rest.split_once('-').expect("NUMBER-MARK");
-    let without_mark = format!("{origin}-{number}");
+    let (origin, rest) = good.split_once('-').expect("ORIGIN-NUMBER-HASH");
+    let (number, fingerprint) = rest.split_once('-').expect("NUMBER-HASH");
+    let without_fingerprint = format!("{origin}-{number}");
     read(
         &router,
         LIST,
-        &format!("/v1/targets?min_version={without_mark}"),
+        &format!("/v1/targets?min_version={without_fingerprint}"),
     )
     .await;
     let bad = [
@@ -176,9 +176,9 @@ async fn a_token_that_no_node_can_have_given_is_refused_at_once_with_the_way_out
         (format!("{origin}-1e9"), "unchanged"),
         (format!("{}-{number}", &origin[1..]), "unchanged"),
         (format!("{good}-0"), "unchanged"),
-        (format!("{origin}-{number}-{mark}0"), "another label"),
+        (format!("{origin}-{number}-{fingerprint}0"), "another label"),
         (
-            format!("{origin}-{}-{mark}", u64::MAX),
+            format!("{origin}-{}-{fingerprint}", u64::MAX),
             "nobody has written so much",
         ),
         (
@@ -209,12 +209,12 @@ async fn a_version_that_does_not_come_is_a_time_out_that_says_what_is_missing() 
     let router = web::router(fake::populated(3));
     let list = read(&router, LIST, "/v1/targets?limit=1").await;
     let own = list["version"].as_str().expect("a version");
-    let (origin, rest) = own.split_once('-').expect("ORIGIN-NUMBER-MARK");
-    let (_, mark) = rest.split_once('-').expect("NUMBER-MARK");
+    let (origin, rest) = own.split_once('-').expect("ORIGIN-NUMBER-HASH");
+    let (_, fingerprint) = rest.split_once('-').expect("NUMBER-HASH");
     let cases = [
-        (format!("{origin}-900-{mark}"), Value::from(1), "number 1"),
+        (format!("{origin}-900-{fingerprint}"), Value::from(1), "number 1"),
         (
-            format!("{:016x}-1-{mark}", 7),
+            format!("{:016x}-1-{fingerprint}", 7),
             Value::Null,
             "nothing from there",
         ),
