@@ -46,7 +46,7 @@ pub use packet::contents;
 pub(crate) use packet::pack;
 pub(crate) use packet::{Ask, Greeting, Inquire, Section, Streak, Tell, Watermark, VoteReply};
 pub(crate) use peers::Known;
-pub(crate) use promises::Promise;
+pub(crate) use promises::OwnWatermark;
 pub(crate) use reading::{Reading, Said};
 pub(crate) use revision::{Catalog, Manifest, Root, sum_of};
 pub(crate) use rounds::{Rounds, Stamp};
@@ -670,8 +670,8 @@ impl Cluster {
                     self.put(address, way, &Section::Store(bytes));
                 }
             }
-            store::Output::Persist(watermark, records) => {
-                self.effects.push_back(Effect::Persist(watermark, records));
+            store::Output::Persist(flush, records) => {
+                self.effects.push_back(Effect::Persist(flush, records));
             }
             store::Output::Changed(key) => self.effects.push_back(Effect::Stored(key)),
             store::Output::Confirmed(version) => {

@@ -16,7 +16,7 @@ const COPIES: u8 = 3;
 const WATERMARKS_AT_ONCE: usize = 64;
 /// This node's watermark for one interval, before checksum and version are added.
 #[derive(Clone, Debug)]
-pub(crate) struct Promise {
+pub(crate) struct OwnWatermark {
     pub(crate) interval: Duration,
     /// All targets were checked at or after this time, with no verdict pending.
     pub(crate) at: Time,
@@ -93,10 +93,10 @@ impl Cluster {
     }
 
     /// Publishes this node's watermarks.
-    pub(crate) fn promise(&mut self, now: Time, watermarks: Vec<Promise>) {
+    pub(crate) fn publish_watermarks(&mut self, now: Time, watermarks: Vec<OwnWatermark>) {
         let version = self.store.version().unwrap_or_default();
         let spacing = self.spacing();
-        for Promise {
+        for OwnWatermark {
             interval,
             at,
             total,

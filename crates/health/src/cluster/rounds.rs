@@ -141,8 +141,8 @@ impl Rounds {
         &self,
     ) -> impl Iterator<Item = (Duration, Time, usize, &BTreeSet<Slot>)> {
         let few = |class: &&Class| class.behind.len() <= EXCEPTIONS_MAX;
-        let marked = self.classes.iter().filter(move |(_, class)| few(class));
-        marked.filter_map(|(interval, class)| {
+        let covered = self.classes.iter().filter(move |(_, class)| few(class));
+        covered.filter_map(|(interval, class)| {
             Some((*interval, class.watermark?, class.total, &class.behind))
         })
     }

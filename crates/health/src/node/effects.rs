@@ -243,7 +243,7 @@ impl Node {
         // Must precede the watermarks, which make receivers wait for this write.
         self.tell_of_its_origins();
         self.mind_the_nodes();
-        self.promise();
+        self.publish_watermarks();
         self.tell_the_second();
         self.yield_no_longer();
         self.speak_for_older();

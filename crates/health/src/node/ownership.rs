@@ -13,7 +13,7 @@ use ownership::Change;
 use super::active_checks::{Hot, Role};
 use super::{Defect, Node};
 use crate::clock::{NodeTime, micros};
-use crate::cluster::{Promise, Stamp};
+use crate::cluster::{OwnWatermark, Stamp};
 use crate::definition::Definition;
 use crate::fleet::{NOBODY, Owned};
 use crate::input::Output;
@@ -410,7 +410,7 @@ impl Node {
     }
 
     /// Publishes this node's watermarks, one per interval.
-    pub(super) fn promise(&mut self) {
+    pub(super) fn publish_watermarks(&mut self) {
         let now = self.now;
         if !self.cluster.is_ready() {
             return;
@@ -421,13 +421,13 @@ impl Node {
             base::hash64(row.name().as_bytes())
         };
         let watermarks = self.cluster.rounds.watermarks();
-        let promises = watermarks.map(|(interval, at, total, behind)| Promise {
+        let promises = watermarks.map(|(interval, at, total, behind)| OwnWatermark {
             interval,
             at,
             total,
             except: behind.iter().map(name_of).collect(),
         });
-        let promises: Vec<Promise> = promises.collect();
-        self.cluster.promise(now, promises);
+        let promises: Vec<OwnWatermark> = promises.collect();
+        self.cluster.publish_watermarks(now, promises);
     }
 }

@@ -67,7 +67,7 @@ impl Readers {
     }
 
     /// Takes in the watermarks accepted since the last call.
-    fn hear_promises(&mut self, cluster: &mut Cluster) {
+    fn take_watermarks(&mut self, cluster: &mut Cluster) {
         let mut news = Vec::new();
         if std::mem::take(&mut self.are_seats_old) {
             self.seats = cluster.seats().into();
@@ -105,7 +105,7 @@ impl Node {
             return;
         }
         (readers.is_old, readers.due) = (false, now + EVERY);
-        readers.hear_promises(&mut self.cluster);
+        readers.take_watermarks(&mut self.cluster);
         let promised = readers.promised.iter();
         let fleet = Fleet {
             me: Arc::clone(&self.cluster.name),
