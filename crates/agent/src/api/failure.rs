@@ -18,8 +18,8 @@ pub(crate) fn failure(reason: Reason, detail: Option<&str>) -> Option<String> {
 }
 
 /// The same for a `down` that rests on one node's word, because no other was left to ask.
-pub(crate) fn told_by(error: Option<String>, witness: Option<&str>) -> Option<String> {
-    match (error, witness) {
+pub(crate) fn told_by(error: Option<String>, sole_voter: Option<&str>) -> Option<String> {
+    match (error, sole_voter) {
         (Some(error), Some(node)) => Some(format!("{error} (seen by {node} alone)")),
         (error, _) => error,
     }
@@ -33,7 +33,7 @@ pub(crate) fn code(reason: Reason) -> Option<String> {
 /// Why `row` is in trouble: its last outcome if that failed, else its status if it is an outage.
 pub(crate) fn error_of(row: &Row, reading: &Reading) -> Option<String> {
     let votes = (row.state() == State::Down).then(|| row.votes()).flatten();
-    let witness = votes
+    let sole_voter = votes
         .as_ref()
         .and_then(|votes| votes.only_witness(State::Down));
     let error = if let Some(Finding::Failed(reason)) = reading.last.map(|last| last.finding) {
@@ -44,5 +44,5 @@ pub(crate) fn error_of(row: &Row, reading: &Reading) -> Option<String> {
     } else {
         None
     };
-    told_by(error, witness.map(|node| &**node))
+    told_by(error, sole_voter.map(|node| &**node))
 }

@@ -281,7 +281,7 @@ impl Node {
     fn end_vote_round(&mut self, vote_round: &VoteRound, ruling: Ruling) {
         let slot = vote_round.slot;
         let ruling = self.weighed(vote_round, ruling);
-        self.testify(slot, ruling);
+        self.count_sample_ruling(slot, ruling);
         let votes = self.votes_of(vote_round, ruling);
         let (reason, detail) = (vote_round.reason, vote_round.detail.clone());
         self.notify(Notice::Ruled {
@@ -592,12 +592,12 @@ impl Node {
             self.version.seq += 1;
             let mut transition = *transition;
             transition.seq = self.version.seq;
-            let (detail, witness) = (entry.status.detail.clone(), entry.only_witness().cloned());
+            let (detail, sole_voter) = (entry.status.detail.clone(), entry.only_witness().cloned());
             self.tell_readers(Event {
                 target: row.title(),
                 transition,
                 detail: detail.filter(|_| transition.number == newest),
-                seen_only_by: witness.filter(|_| transition.number == newest),
+                seen_only_by: sole_voter.filter(|_| transition.number == newest),
             });
         }
         self.counts.remove(row.state());

@@ -3,7 +3,7 @@
 //! When no target responds, a few samples (`uplink.rs`) are put to the vote. If the peers reach
 //! them, this node is *isolated*: it drains itself and probes the samples every few seconds until
 //! one responds. If the peers fail too, the outage is real and the withheld failures count. Drive
-//! it with [`Node::testify`] and, once a second, [`Node::look`]. Does not know why a probe is
+//! it with [`Node::count_sample_ruling`] and, once a second, [`Node::look`]. Does not know why a probe is
 //! silent.
 
 use std::collections::BTreeMap;
@@ -151,7 +151,7 @@ impl Node {
     }
 
     /// Counts the ruling on a sample towards isolation or a real outage.
-    pub(super) fn testify(&mut self, slot: Slot, ruling: Ruling) {
+    pub(super) fn count_sample_ruling(&mut self, slot: Slot, ruling: Ruling) {
         let Some(cut) = self.uplink.cut_since() else {
             return;
         };
