@@ -66,14 +66,14 @@ const GRACE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct OwnClock {
     behind: Duration,
-    blind: bool,
+    ignores_stalls: bool,
 }
 
 impl OwnClock {
-    pub(crate) const fn new(blind: bool) -> Self {
+    pub(crate) const fn new(ignores_stalls: bool) -> Self {
         Self {
             behind: Duration::ZERO,
-            blind,
+            ignores_stalls,
         }
     }
 
@@ -81,7 +81,7 @@ impl OwnClock {
     pub(crate) fn enter(&mut self, now: Time, due: Option<Time>) -> (Time, Option<Duration>) {
         let own = now - self.behind;
         let late = due.map_or(Duration::ZERO, |due| own.since(due));
-        if late < STALL || self.blind {
+        if late < STALL || self.ignores_stalls {
             return (own, None);
         }
         self.behind += late + late.min(GRACE);

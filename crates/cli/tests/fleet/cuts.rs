@@ -53,15 +53,15 @@ fn all_cuts(ground: Ground, size: Size) {
     course.gap("10 % loss", from, ROUGH_DETECTION + INTERVAL);
 
     let from = Instant::now();
-    let blind = [2].into();
+    let isolated = [2].into();
     course.fleet.ground.make(&Weather {
-        blind,
+        isolated,
         ..Weather::default()
     });
     // Nobody is missing: its peers say that its targets answer, and take them.
     let outage = course.outage(Some(2));
     let all = [0, 1, 2, 3, 4];
-    course.shown("of a blind node's target", outage, &all, DETECTION);
+    course.shown("of an isolated node's target", outage, &all, DETECTION);
     course.rest(size.partition / 2);
     heal(&mut course, "n2 reached no target");
     course.gap("n2 reached no target", from, DETECTION + INTERVAL);

@@ -35,7 +35,7 @@ pub(crate) struct Weather {
     /// These nodes reach no target and no other node; only the test reaches them.
     pub(crate) alone: BTreeSet<usize>,
     /// These nodes reach no target, and each other as ever.
-    pub(crate) blind: BTreeSet<usize>,
+    pub(crate) isolated: BTreeSet<usize>,
     /// Of each hundred packets between nodes, so many are lost.
     pub(crate) loss: u8,
 }
@@ -125,7 +125,7 @@ impl Ground {
             if weather.alone.contains(&nth) {
                 rules += "ip saddr != { 10.77.0.254, 127.0.0.0/8 } counter drop\n";
             }
-            if weather.blind.contains(&nth) {
+            if weather.isolated.contains(&nth) {
                 rules += "ip saddr 10.78.0.0/16 counter drop\n";
             }
             for (from, _) in weather.cuts.iter().filter(|(_, to)| *to == nth) {

@@ -247,7 +247,7 @@ impl Node {
         self.tell_the_second();
         self.yield_no_longer();
         self.speak_for_older();
-        self.look();
+        self.probe_while_isolated();
         self.close_the_gone();
         self.bury_the_succeeded();
         self.describe_the_cluster();

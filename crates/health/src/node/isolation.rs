@@ -3,7 +3,7 @@
 //! When no target responds, a few samples (`uplink.rs`) are put to the vote. If the peers reach
 //! them, this node is *isolated*: it drains itself and probes the samples every few seconds until
 //! one responds. If the peers fail too, the outage is real and the withheld failures count. Drive
-//! it with [`Node::count_sample_ruling`] and, once a second, [`Node::look`]. Does not know why a probe is
+//! it with [`Node::count_sample_ruling`] and, once a second, [`Node::probe_while_isolated`]. Does not know why a probe is
 //! silent.
 
 use std::collections::BTreeMap;
@@ -25,10 +25,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 const LOOKS: usize = 3;
 /// How many slots one search for substitute samples scans.
 const GONE_THROUGH: usize = 100;
-/// The shortest isolation. It doubles with each relapse within [`SPELL_MAX`], which is also the
+/// The shortest isolation. It doubles with each relapse within [`EPISODE_MAX`], which is also the
 /// cap.
-const SPELL: Duration = Duration::from_secs(10);
-const SPELL_MAX: Duration = Duration::from_mins(10);
+const EPISODE_MIN: Duration = Duration::from_secs(10);
+const EPISODE_MAX: Duration = Duration::from_mins(10);
 
 /// The rulings on the samples, and the current isolation if any.
 #[derive(Debug, Default)]
@@ -37,15 +37,15 @@ pub(super) struct Isolation {
     cut: Option<Time>,
     /// Samples that were ruled on: whether others see them answer.
     ruled: BTreeMap<Arc<str>, bool>,
-    spell: Option<Spell>,
+    episode: Option<Episode>,
     /// How many spells have followed each other, and when the last ended.
-    spells: u32,
+    episodes: u32,
     ended: Time,
 }
 
 /// One period of isolation.
 #[derive(Debug)]
-struct Spell {
+struct Episode {
     began: Time,
     /// The earliest end.
     until: Time,
@@ -62,19 +62,19 @@ struct Spell {
 impl Isolation {
     /// Whether this node has given its targets away because it cannot reach them.
     pub(super) const fn is_isolated(&self) -> bool {
-        self.spell.is_some()
+        self.episode.is_some()
     }
 
     /// Whether it is isolated and its latest probes got no response.
     fn sees_nothing(&self) -> bool {
-        self.spell.as_ref().is_some_and(|spell| !spell.sees)
+        self.episode.as_ref().is_some_and(|episode| !episode.sees)
     }
 
     /// The samples that it probes.
     #[cfg(test)]
     pub(super) fn watched(&self) -> Vec<Arc<str>> {
-        let spell = self.spell.iter();
-        spell.flat_map(|spell| spell.watched.clone()).collect()
+        let episode = self.episode.iter();
+        episode.flat_map(|episode| episode.watched.clone()).collect()
     }
 
     fn hear(&mut self, cut: Time, name: Arc<str>, answers: bool) -> (usize, usize) {
@@ -88,11 +88,11 @@ impl Isolation {
     }
 
     fn begin(&mut self, now: Time) -> Duration {
-        let is_next = self.spells > 0 && now.since(self.ended) < SPELL_MAX;
-        self.spells = if is_next { self.spells + 1 } else { 1 };
-        let span = (SPELL * 2_u32.saturating_pow((self.spells - 1).min(16))).min(SPELL_MAX);
+        let is_next = self.episodes > 0 && now.since(self.ended) < EPISODE_MAX;
+        self.episodes = if is_next { self.episodes + 1 } else { 1 };
+        let span = (EPISODE_MIN * 2_u32.saturating_pow((self.episodes - 1).min(16))).min(EPISODE_MAX);
         let ruled = std::mem::take(&mut self.ruled).into_iter();
-        self.spell = Some(Spell {
+        self.episode = Some(Episode {
             began: now,
             until: now + span,
             look_at: now + LOOK_EVERY,
@@ -109,29 +109,29 @@ impl Isolation {
 
     /// The samples that are due for a probe, round robin.
     fn turn(&mut self, now: Time) -> Vec<Arc<str>> {
-        let Some(spell) = self.spell.as_mut().filter(|spell| now >= spell.look_at) else {
+        let Some(episode) = self.episode.as_mut().filter(|episode| now >= episode.look_at) else {
             return Vec::new();
         };
-        (spell.look_at, spell.sees) = (now + LOOK_EVERY, false);
-        let watched = spell.watched.iter().cycle().skip(spell.next);
+        (episode.look_at, episode.sees) = (now + LOOK_EVERY, false);
+        let watched = episode.watched.iter().cycle().skip(episode.next);
         let now: Vec<Arc<str>> = watched
-            .take(LOOKS.min(spell.watched.len()))
+            .take(LOOKS.min(episode.watched.len()))
             .cloned()
             .collect();
-        spell.next = (spell.next + now.len()) % spell.watched.len().max(1);
+        episode.next = (episode.next + now.len()) % episode.watched.len().max(1);
         now
     }
 
     /// Whether the isolation can end. If no other node takes targets (`is_needed`), the back-off is
     /// ignored.
     fn is_over(&self, now: Time, is_needed: bool) -> bool {
-        self.spell.as_ref().is_some_and(|spell| {
+        self.episode.as_ref().is_some_and(|episode| {
             let until = if is_needed {
-                spell.until.min(spell.began + SPELL)
+                episode.until.min(episode.began + EPISODE_MIN)
             } else {
-                spell.until
+                episode.until
             };
-            now >= until && (spell.sees || spell.watched.is_empty())
+            now >= until && (episode.sees || episode.watched.is_empty())
         })
     }
 }
@@ -182,13 +182,13 @@ impl Node {
     }
 
     /// Once a second: ends the isolation or probes the next samples.
-    pub(super) fn look(&mut self) {
+    pub(super) fn probe_while_isolated(&mut self) {
         let now = self.now;
         let cut = self.uplink.cut_since();
         self.cluster.wanted = cut;
         let is_needed = !self.cluster.is_anybody_usable();
         if self.isolation.is_over(now, is_needed) {
-            self.isolation.spell = None;
+            self.isolation.episode = None;
             self.isolation.ended = now;
             self.cluster.isolation(now, false);
             self.uplink.answered(now);
@@ -211,23 +211,23 @@ impl Node {
 
     /// A few other targets that are up, to probe when none of the samples is up any more.
     fn others_up(&mut self) -> Vec<Arc<str>> {
-        let Some(spell) = &self.isolation.spell else {
+        let Some(episode) = &self.isolation.episode else {
             return Vec::new();
         };
         let is_up = |name: &Arc<str>| {
             let entry = self.known(name);
             entry.is_some_and(|entry| self.row(entry.slot).state() == State::Up)
         };
-        if spell.watched.iter().any(is_up) {
+        if episode.watched.iter().any(is_up) {
             return Vec::new();
         }
-        let (all, from) = (self.rows.room(), spell.through);
+        let (all, from) = (self.rows.room(), episode.through);
         let slot = |i| Slot(u32::try_from((from + i) % all).expect("slots are 32 bits"));
         let next = (0..all.min(GONE_THROUGH)).filter_map(|i| self.rows.get(slot(i)));
         let up = next.filter(|row| row.state() == State::Up);
         let names = up.take(LOOKS).map(|row| row.title()).collect();
-        if let Some(spell) = &mut self.isolation.spell {
-            spell.through = (from + GONE_THROUGH) % all.max(1);
+        if let Some(episode) = &mut self.isolation.episode {
+            episode.through = (from + GONE_THROUGH) % all.max(1);
         }
         names
     }
@@ -247,15 +247,15 @@ impl Node {
     }
 
     fn unwatch(&mut self, name: &str) {
-        if let Some(spell) = &mut self.isolation.spell {
-            spell.watched.retain(|watched| **watched != *name);
+        if let Some(episode) = &mut self.isolation.episode {
+            episode.watched.retain(|watched| **watched != *name);
         }
     }
 
     /// Records the result of an isolated node's own probe.
     pub(super) fn saw(&mut self, finding: Finding) {
-        if let Some(spell) = &mut self.isolation.spell {
-            spell.sees |= match finding {
+        if let Some(episode) = &mut self.isolation.episode {
+            episode.sees |= match finding {
                 // Even a refusal proves that the uplink works.
                 Finding::Failed(reason) => !reason.is_silent(),
                 Finding::Passed => true,
@@ -289,11 +289,11 @@ mod tests {
             let span = isolation.begin(now);
             spans.push(span.as_secs());
             now += span;
-            (isolation.spell, isolation.ended) = (None, now);
+            (isolation.episode, isolation.ended) = (None, now);
             now += Duration::from_secs(5);
         }
         assert_eq!(spans, [10, 20, 40, 80, 160, 320, 600, 600, 600]);
-        assert_eq!(isolation.begin(now + SPELL_MAX), SPELL);
+        assert_eq!(isolation.begin(now + EPISODE_MAX), EPISODE_MIN);
     }
 
     #[test]
@@ -315,7 +315,7 @@ mod tests {
         let seen: Vec<&str> = seen.iter().map(|name| &**name).collect();
         assert_eq!(seen, ["t0", "t1", "t2", "t4", "t5", "t0", "t1", "t2", "t4"]);
         assert!(!isolation.is_over(now, false));
-        isolation.spell.as_mut().expect("it has begun").sees = true;
+        isolation.episode.as_mut().expect("it has begun").sees = true;
         assert!(isolation.is_over(now, false));
         // Another cut is another question.
         assert_eq!(isolation.hear(Time(9), "t3".into(), false), (0, 1));
