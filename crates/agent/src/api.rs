@@ -39,7 +39,7 @@ use crate::front::Front;
 pub(crate) use crate::text::{encode_segment, finding_name, rfc3339};
 pub(crate) use alerts::{quiet as held_back, quiet_in_a_word, warnings};
 pub(crate) use definition::to_json as definition_to_json;
-pub(crate) use detail::{Change, Story, missing};
+pub(crate) use detail::{Change, TargetDetails, missing};
 pub(crate) use failure::{error_of, failure};
 pub(crate) use filter::Filter;
 pub(crate) use overview::{Freshness, Group, Overview};

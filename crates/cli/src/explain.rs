@@ -1,4 +1,4 @@
-//! `explain`: why a target is in its state, as a story.
+//! `explain`: why a target is in its state, in sentences.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -16,14 +16,14 @@ pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<ExitCod
     if json {
         out::json(&document);
     } else {
-        for line in story(&document) {
+        for line in details(&document) {
             out::say(line);
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn story(document: &Value) -> Vec<String> {
+fn details(document: &Value) -> Vec<String> {
     let mut lines = headline(&document["target"]);
     let quiet = text(&document["quiet"], "text");
     if !quiet.is_empty() {

@@ -1,4 +1,4 @@
-//! One target's story: what happened to it, where its counters stand, and why it is as it is.
+//! One target in detail: what happened to it, where its counters stand, and why it is as it is.
 
 use std::sync::Arc;
 
@@ -186,13 +186,13 @@ pub(super) async fn explain(
         return Err(Problem::no_target(&name));
     }
     let told = front.account(&name).await?;
-    let story = Story::tell(front, &name, told).ok_or_else(|| Problem::no_target(&name))?;
-    Ok(Json(story.to_json(front)))
+    let details = TargetDetails::tell(front, &name, told).ok_or_else(|| Problem::no_target(&name))?;
+    Ok(Json(details.to_json(front)))
 }
 
 /// Everything about one target at one moment.
 #[derive(Debug)]
-pub(crate) struct Story {
+pub(crate) struct TargetDetails {
     pub(crate) row: OpenRow,
     pub(crate) reading: Reading,
     pub(crate) recent: Vec<Past>,
@@ -209,7 +209,7 @@ pub(crate) struct Story {
     pub(crate) wall: Wall,
 }
 
-impl Story {
+impl TargetDetails {
     /// Puts together what is known of a target, the owner's part as it was `told` a moment ago;
     /// `None` without such a target.
     pub(crate) fn tell(front: &Front, name: &str, told: Told) -> Option<Self> {

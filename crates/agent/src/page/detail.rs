@@ -18,7 +18,7 @@ use maud::{Markup, html};
 use super::layout::Frame;
 use super::{answer, not_found, parts, trouble, words};
 use crate::api::{
-    AppState, Change, Name, Query, Story, definition_to_json, encode_segment, failure, masked,
+    AppState, Change, Name, Query, TargetDetails, definition_to_json, encode_segment, failure, masked,
     missing, name_of, order,
 };
 use crate::discover::found_by;
@@ -43,22 +43,22 @@ pub(super) async fn show(State(app): State<Arc<AppState>>, name: Name, query: Qu
     let (answer_in_time, past) = tokio::join!(answer_in_time, remembered(front, &name));
     let told = answer_in_time.ok().and_then(Result::ok);
     let told = told.unwrap_or(Err(Missing::TooMany));
-    let Some(story) = Story::tell(front, &name, told) else {
+    let Some(details) = TargetDetails::tell(front, &name, told) else {
         return not_found(&app, &format!("There is no target “{name}”."));
     };
     let content = html! {
         div.one data-live="target" {
             p.back { a href="/" data-back { "← All targets" } }
-            (head(front, &story))
+            (head(front, &details))
             div.cards {
-                (last(&story))
-                (counters(&story))
-                (quiet::card(front, &story))
-                (months::card(&past, query.get("over"), story.wall))
-                (outages::card(&story))
-                (recent(&story))
-                (changes(&story))
-                (definition(&story))
+                (last(&details))
+                (counters(&details))
+                (quiet::card(front, &details))
+                (months::card(&past, query.get("over"), details.wall))
+                (outages::card(&details))
+                (recent(&details))
+                (changes(&details))
+                (definition(&details))
             }
         }
     };
@@ -100,14 +100,14 @@ fn origin(row: &OpenRow) -> String {
     }
 }
 
-fn head(front: &Front, story: &Story) -> Markup {
-    let (definition, row) = (&story.row.definition, &story.row);
-    let is_stale = front.is_stale(row, story.now);
+fn head(front: &Front, details: &TargetDetails) -> Markup {
+    let (definition, row) = (&details.row.definition, &details.row);
+    let is_stale = front.is_stale(row, details.now);
     html! {
         header.who {
             h1 {
                 (parts::status(&row.status)) " " span.name { (row.name()) } " "
-                small { "for " (parts::ago(row.status.since, story.wall)) }
+                small { "for " (parts::ago(row.status.since, details.wall)) }
             }
             @if is_stale { span.badge.stale { (parts::shape("stale")) "stale" } }
             @if row.votes.as_ref().is_some_and(|votes| votes.contested) {
@@ -139,9 +139,9 @@ fn head(front: &Front, story: &Story) -> Markup {
                     }
                 }
             }
-            p class={ "why " (parts::look(&row.status)) } { (story.why()) "." }
+            p class={ "why " (parts::look(&row.status)) } { (details.why()) "." }
             @if let Some(votes) = &row.votes { p.quiet { "Votes: " (ballots(&votes.votes)) } }
-            @let accused = accused(story);
+            @let accused = accused(details);
             @if !accused.is_empty() { p.quiet { "Do not answer: " (accused) } }
         }
     }
@@ -162,31 +162,31 @@ fn ballots(votes: &[health::Vote]) -> String {
 /// Accusations that are shown at most, the newest; `explain` has more, and those of whoever is back.
 const ACCUSED_SHOWN: usize = 6;
 
-fn accused(story: &Story) -> String {
-    let silent = story.accusations.iter().filter(|said| !said.is_back);
+fn accused(details: &TargetDetails) -> String {
+    let silent = details.accusations.iter().filter(|said| !said.is_back);
     let said = silent.map(|said| format!("{} ({} says)", said.member, said.by));
     let said: Vec<String> = said.collect();
     said[said.len().saturating_sub(ACCUSED_SHOWN)..].join(", ")
 }
 
-fn last(story: &Story) -> Markup {
-    let reading = &story.reading;
+fn last(details: &TargetDetails) -> Markup {
+    let reading = &details.reading;
     html! {
         section.card.wide aria-label="Last check" {
             h2 { "Last check" }
             @if let Some(last) = reading.last {
                 p.result {
                     (verdict(last.finding, reading.detail.as_deref()))
-                    " · " (parts::ago(last.at, story.wall)) " ago"
+                    " · " (parts::ago(last.at, details.wall)) " ago"
                 }
                 (chart::phases(&reading.phases))
                 dl {
                     @if let Some(status) = reading.http_status { dt { "HTTP status" } dd { (status) } }
                     @if let Some(address) = reading.address { dt { "Address" } dd { (address) } }
-                    @if let Some(at) = reading.cert_expiry { (certificate(at, story.wall)) }
+                    @if let Some(at) = reading.cert_expiry { (certificate(at, details.wall)) }
                 }
             } @else {
-                p.quiet { (story.by.as_ref().err().map_or_else(|| "Not checked yet.".to_owned(), missing)) }
+                p.quiet { (details.by.as_ref().err().map_or_else(|| "Not checked yet.".to_owned(), missing)) }
             }
         }
     }
@@ -216,13 +216,13 @@ fn certificate(ends: Wall, now: Wall) -> Markup {
     }
 }
 
-fn counters(story: &Story) -> Markup {
-    let rule = story.row.definition.rule;
-    let Some(counters) = story.counters.as_ref() else {
+fn counters(details: &TargetDetails) -> Markup {
+    let rule = details.row.definition.rule;
+    let Some(counters) = details.counters.as_ref() else {
         return html! {
             section.card aria-label="Counters" {
                 h2 { "Counters" }
-                p.quiet { (story.by.as_ref().err().map(missing).unwrap_or_default()) }
+                p.quiet { (details.by.as_ref().err().map(missing).unwrap_or_default()) }
             }
         };
     };
@@ -237,7 +237,7 @@ fn counters(story: &Story) -> Markup {
         ("in a row".to_owned(), counters.failures)
     };
     // Only what leads away from the present state: the rest stands still.
-    let state = story.row.status.state;
+    let state = details.row.status.state;
     html! {
         section.card aria-label="Counters" {
             h2 { "Counters" }
@@ -251,7 +251,7 @@ fn counters(story: &Story) -> Markup {
                     dd { (chart::pips(counters.successes, rule.rise, "up")) }
                 }
                 dt { "Next check" }
-                dd { (next_check(counters, story.now)) }
+                dd { (next_check(counters, details.now)) }
             }
         }
     }
@@ -266,21 +266,21 @@ fn next_check(counters: &Explanation, now: Time) -> Markup {
     }
 }
 
-fn recent(story: &Story) -> Markup {
+fn recent(details: &TargetDetails) -> Markup {
     html! {
         section.card.wide aria-label="Recent checks" {
             h2 { "Recent checks " small { "latency, newest right" } }
-            @if story.recent.is_empty() { p.quiet { "None since its owner started." } }
-            @else { (chart::recent(&story.recent)) }
+            @if details.recent.is_empty() { p.quiet { "None since its owner started." } }
+            @else { (chart::recent(&details.recent)) }
         }
     }
 }
 
-fn changes(story: &Story) -> Markup {
-    let changes = &story.changes;
+fn changes(details: &TargetDetails) -> Markup {
+    let changes = &details.changes;
     html! {
         section.card.wide aria-label="Changes" {
-            h2 { "Changes " small { (story.row.status.transition) " in all" } }
+            h2 { "Changes " small { (details.row.status.transition) " in all" } }
             @if changes.is_empty() { p.quiet { "None yet." } }
             @else {
                 table.changes {
@@ -290,7 +290,7 @@ fn changes(story: &Story) -> Markup {
                     } }
                     tbody {
                         @for (at, change) in changes.iter().enumerate().rev() {
-                            (one_change(change, changes.get(at + 1), story.wall))
+                            (one_change(change, changes.get(at + 1), details.wall))
                         }
                     }
                 }
@@ -315,10 +315,10 @@ fn one_change(change: &Change, next: Option<&Change>, now: Wall) -> Markup {
     }
 }
 
-fn definition(story: &Story) -> Markup {
-    let definition = &story.row.definition;
+fn definition(details: &TargetDetails) -> Markup {
+    let definition = &details.row.definition;
     let json = serde_json::to_string_pretty(&definition_to_json(definition)).unwrap_or_default();
-    let api = format!("/v1/targets/{}", encode_segment(story.row.name()));
+    let api = format!("/v1/targets/{}", encode_segment(details.row.name()));
     html! {
         section.card.wide aria-label="Definition" {
             h2 { "Definition" }

@@ -357,13 +357,13 @@ async fn a_reload_says_what_changed_or_what_is_wrong_in_the_file() {
 #[tokio::test]
 async fn why_is_one_sentence_for_people() {
     let router = web::router(fake::populated(10));
-    let story = read(
+    let details = read(
         &router,
         "/v1/targets/{name}/explain",
         "/v1/targets/login-eu-0001/explain",
     )
     .await;
-    let why = story["why"].as_str().unwrap();
+    let why = details["why"].as_str().unwrap();
     assert!(why.starts_with("down since "), "{why}");
     assert!(
         why.contains("because 3 checks in a row failed (fall 3): refused: 10.0.0.1:443"),

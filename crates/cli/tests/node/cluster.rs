@@ -266,28 +266,28 @@ fn every_node_tells_the_history_and_the_story_of_every_target_as_its_owner_does(
         let of = |what: &str| format!("/v1/targets/t{i}/{what}");
         let owner = fleet.nodes[0].get(&of("explain"))["owner"].clone();
         let ask = |what: &str| fleet.nodes.iter().map(|n| n.get(&of(what))).collect();
-        let (histories, stories): (Vec<Value>, Vec<Value>) = (ask("history"), ask("explain"));
-        for (history, story) in histories.iter().zip(&stories) {
+        let (histories, all_details): (Vec<Value>, Vec<Value>) = (ask("history"), ask("explain"));
+        for (history, details) in histories.iter().zip(&all_details) {
             assert_eq!(history["partial"], false, "{history}");
-            assert_eq!(story["partial"], false, "{story}");
-            assert_eq!((&history["by"], &story["by"]), (&owner, &owner));
-            assert!(story["last"]["phases_ms"]["connect"].is_number(), "{story}");
+            assert_eq!(details["partial"], false, "{details}");
+            assert_eq!((&history["by"], &details["by"]), (&owner, &owner));
+            assert!(details["last"]["phases_ms"]["connect"].is_number(), "{details}");
             assert_eq!(history["transitions"], histories[0]["transitions"]);
             let (mine, first) = (&history["outcomes"], &histories[0]["outcomes"]);
             let told = mine.as_array().expect("outcomes").len();
             assert!(told > 4 && shared(mine, first) + 3 > told, "{mine} {first}");
         }
     }
-    let story = fleet.nodes[1].get("/v1/targets/t4/explain");
-    assert_eq!(story["votes"].as_array().map(Vec::len), Some(3), "{story}");
-    assert_eq!(story["last"]["http_status"], 503, "{story}");
+    let details = fleet.nodes[1].get("/v1/targets/t4/explain");
+    assert_eq!(details["votes"].as_array().map(Vec::len), Some(3), "{details}");
+    assert_eq!(details["last"]["http_status"], 503, "{details}");
     let told = fleet.nodes[2].ask(&["explain", "t4"]);
     let told = String::from_utf8_lossy(&told.stdout).into_owned();
     for part in ["status 503", "votes", "recent checks", "checked by"] {
         assert!(told.contains(part), "{part}: {told}");
     }
 
-    let owner = story["owner"].as_str().expect("an owner").to_owned();
+    let owner = details["owner"].as_str().expect("an owner").to_owned();
     let at: usize = owner[1..].parse().expect("n and a number");
     let mut dead = fleet.nodes.remove(at);
     dead.kill();

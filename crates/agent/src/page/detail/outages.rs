@@ -5,7 +5,7 @@ use health::Reason;
 use health::State as Condition;
 use maud::{Markup, html};
 
-use crate::api::{Change, Story};
+use crate::api::{Change, TargetDetails};
 use crate::page::{parts, words};
 
 /// One outage: from the verdict to whatever came after it.
@@ -14,8 +14,8 @@ struct Outage<'a> {
     ended: Option<Wall>,
 }
 
-pub(super) fn card(story: &Story) -> Markup {
-    let outages = outages(&story.changes);
+pub(super) fn card(details: &TargetDetails) -> Markup {
+    let outages = outages(&details.changes);
     html! {
         @if !outages.is_empty() {
             section.card.wide aria-label="Outages" {
@@ -33,7 +33,7 @@ pub(super) fn card(story: &Story) -> Markup {
                                 td.lasted {
                                     @match outage.ended {
                                         Some(end) => (words::span(words::between(began, end))),
-                                        None => { b.down { (parts::ago(began, story.wall)) } " so far" }
+                                        None => { b.down { (parts::ago(began, details.wall)) } " so far" }
                                     }
                                 }
                                 td.error { (outage.began.error().unwrap_or_default()) }

@@ -4,7 +4,7 @@
 
 use maud::{Markup, html};
 
-use crate::api::{Story, held_back, warnings};
+use crate::api::{TargetDetails, held_back, warnings};
 use crate::front::Front;
 
 /// How long alerts may be held back by a click.
@@ -16,14 +16,14 @@ const SPANS: [(&str, &str); 5] = [
     ("604800", "a week"),
 ];
 
-pub(super) fn card(front: &Front, story: &Story) -> Markup {
-    let held = held_back(front, &story.row);
+pub(super) fn card(front: &Front, details: &TargetDetails) -> Markup {
+    let held = held_back(front, &details.row);
     let text = |key: &str| held.as_ref().and_then(|held| held[key].as_str());
     let is_open = front.settings.load().token.is_some();
     html! {
         section.card.wide aria-label="Alerts" {
             h2 { "Alerts" }
-            @for warning in warnings(front, &story.row) {
+            @for warning in warnings(front, &details.row) {
                 p.unknown { "Warning: " (warning["text"].as_str().unwrap_or_default()) }
             }
             @match text("text") {
@@ -34,7 +34,7 @@ pub(super) fn card(front: &Front, story: &Story) -> Markup {
                 None => p.quiet { "Nothing holds them back." }
             }
             @if is_open {
-                form.hush data-target=(story.row.name()) {
+                form.hush data-target=(details.row.name()) {
                     select name="span" aria-label="For how long" {
                         @for (seconds, words) in SPANS { option value=(seconds) { (words) } }
                     }
@@ -42,7 +42,7 @@ pub(super) fn card(front: &Front, story: &Story) -> Markup {
                     input name="by" placeholder="Your name" aria-label="Your name" autocomplete="nickname";
                     input name="token" type="password" placeholder="The node's token" aria-label="The node's token" autocomplete="current-password";
                     button value="silence" { "Silence" }
-                    @if story.row.is_outage() { button value="ack" { "I have it in hand" } }
+                    @if details.row.is_outage() { button value="ack" { "I have it in hand" } }
                     @if let Some(id) = text("id").filter(|_| matches!(text("kind"), Some("silence" | "acknowledgement"))) {
                         button value="end" data-id=(id) { "End it" }
                     }
