@@ -48,7 +48,7 @@ pub(crate) use packet::{Ask, Greeting, Inquire, Section, Streak, Tell, Watermark
 pub(crate) use peers::Known;
 pub(crate) use promises::OwnWatermark;
 pub(crate) use reading::{Reading, Said};
-pub(crate) use revision::{Catalog, Manifest, Root, sum_of};
+pub(crate) use revision::{RevisionTracker, Manifest, Root, sum_of};
 pub(crate) use rounds::{Rounds, Stamp};
 pub use votes::votes_in_words;
 pub(crate) use votes::{Quorum, Ruling, Stage, VoteRound, VoteRounds, patience};
@@ -88,7 +88,7 @@ pub(crate) struct Cluster {
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
     pub(crate) vote_rounds: VoteRounds,
     pub(crate) quorum: Quorum,
-    pub(crate) catalog: Catalog,
+    pub(crate) catalog: RevisionTracker,
     /// What the config files of all nodes say.
     pub(crate) readings: BTreeMap<NodeId, Reading>,
     peers: Peers,
@@ -182,7 +182,7 @@ impl Cluster {
             found: BTreeMap::new(),
             vote_rounds: VoteRounds::beginning_at(Rng::new(config.seed ^ 0xca5e).word() >> 32),
             quorum: Quorum::default(),
-            catalog: Catalog::default(),
+            catalog: RevisionTracker::default(),
             readings: BTreeMap::new(),
             peers: Peers::new(known),
             peer_versions: PeerVersions::new(config.wire),

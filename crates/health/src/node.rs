@@ -7,7 +7,7 @@
 
 mod active_checks;
 mod alerting;
-mod catalog;
+mod definitions;
 mod checks;
 mod confirm;
 mod confirmation_probes;
@@ -54,7 +54,7 @@ use crate::uplink::Uplink;
 use crate::view::{Counts, View};
 use active_checks::{ActiveChecks, Role};
 use alerting::Alerting;
-use catalog::Revisions;
+use definitions::Revisions;
 use confirm::Verdicts;
 use confirmation_probes::ConfirmationProbes;
 use effects::Flushes;

@@ -185,7 +185,7 @@ pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) 
 
 /// Tracks the stored entries of the file against the newest manifest.
 #[derive(Debug, Default)]
-pub(crate) struct Catalog {
+pub(crate) struct RevisionTracker {
     manifest: Manifest,
     /// Hashes of stored entries that differ from their rows, being pending or unreadable; `None`
     /// for a deleted entry. All other hashes are computed from the rows.
@@ -208,7 +208,7 @@ pub(crate) struct Effective {
     pub(crate) complete: bool,
 }
 
-impl Catalog {
+impl RevisionTracker {
     /// The newest manifest that was heard of.
     pub(crate) const fn manifest(&self) -> &Manifest {
         &self.manifest
@@ -317,8 +317,8 @@ mod tests {
         Manifest::default().next(revision, sum.0, sum, "n1".into())
     }
 
-    fn give(catalog: &mut Catalog, name: &str, content: &str) {
-        catalog.entry(Time(0), &name.into(), Some(content.as_bytes()), None);
+    fn give(tracker: &mut RevisionTracker, name: &str, content: &str) {
+        tracker.entry(Time(0), &name.into(), Some(content.as_bytes()), None);
     }
 
     /// Broken once: a node that lost its disk brought back a file that had lost to another.
@@ -349,65 +349,65 @@ mod tests {
     #[test]
     fn what_is_in_effect_is_kept_by_the_rows_alone_and_counts_all_the_same() {
         let hash = |content: &str| Some(hash64(content.as_bytes()));
-        let mut catalog = Catalog::default();
-        give(&mut catalog, "a", "A1");
-        give(&mut catalog, "b", "B1");
-        catalog.hear(Time(0), manifest(1, &["A1", "B1"]));
-        assert!(catalog.take(Time(1), true).unwrap().complete);
-        catalog.settle("a", hash("A1"));
+        let mut tracker = RevisionTracker::default();
+        give(&mut tracker, "a", "A1");
+        give(&mut tracker, "b", "B1");
+        tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
+        assert!(tracker.take(Time(1), true).unwrap().complete);
+        tracker.settle("a", hash("A1"));
         // This one can't be read: its row says otherwise.
-        catalog.settle("b", None);
-        assert_eq!(catalog.aside.len(), 1);
-        assert_eq!(catalog.hash("a", hash("A1")), hash("A1"));
-        assert_eq!(catalog.hash("b", None), hash("B1"));
-        assert!(catalog.is_in_effect());
-        catalog.entry(Time(2), &"a".into(), Some(b"A2"), hash("A1"));
-        catalog.entry(Time(2), &"b".into(), None, None);
-        assert_eq!(catalog.hash("a", hash("A1")), hash("A2"));
-        assert_eq!(catalog.hash("b", None), None);
-        catalog.hear(Time(2), manifest(2, &["A2"]));
-        assert!(catalog.take(Time(2), true).unwrap().complete);
-        catalog.settle("a", hash("A2"));
-        catalog.settle("b", None);
-        assert!(catalog.aside.is_empty() && catalog.is_complete());
+        tracker.settle("b", None);
+        assert_eq!(tracker.aside.len(), 1);
+        assert_eq!(tracker.hash("a", hash("A1")), hash("A1"));
+        assert_eq!(tracker.hash("b", None), hash("B1"));
+        assert!(tracker.is_in_effect());
+        tracker.entry(Time(2), &"a".into(), Some(b"A2"), hash("A1"));
+        tracker.entry(Time(2), &"b".into(), None, None);
+        assert_eq!(tracker.hash("a", hash("A1")), hash("A2"));
+        assert_eq!(tracker.hash("b", None), None);
+        tracker.hear(Time(2), manifest(2, &["A2"]));
+        assert!(tracker.take(Time(2), true).unwrap().complete);
+        tracker.settle("a", hash("A2"));
+        tracker.settle("b", None);
+        assert!(tracker.aside.is_empty() && tracker.is_complete());
     }
 
     #[test]
     fn a_revision_takes_effect_when_all_of_it_is_there_and_not_before() {
-        let mut catalog = Catalog::default();
-        give(&mut catalog, "a", "A1");
-        catalog.hear(Time(0), manifest(1, &["A1", "B1"]));
-        assert_eq!(catalog.take(Time(1), true), None);
-        give(&mut catalog, "b", "B1");
-        let effective = catalog.take(Time(2), true).unwrap();
+        let mut tracker = RevisionTracker::default();
+        give(&mut tracker, "a", "A1");
+        tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
+        assert_eq!(tracker.take(Time(1), true), None);
+        give(&mut tracker, "b", "B1");
+        let effective = tracker.take(Time(2), true).unwrap();
         assert!(effective.complete && effective.changed.len() == 2);
-        assert_eq!(catalog.take(Time(3), true), None);
+        assert_eq!(tracker.take(Time(3), true), None);
         // The next one comes in another order: first the entry that goes.
-        catalog.entry(Time(4), &"b".into(), None, None);
+        tracker.entry(Time(4), &"b".into(), None, None);
         assert_eq!(
-            catalog.take(Time(4), true),
+            tracker.take(Time(4), true),
             None,
             "still revision 1, incomplete"
         );
-        catalog.hear(Time(5), manifest(2, &["A1"]));
-        let effective = catalog.take(Time(5), true).unwrap();
+        tracker.hear(Time(5), manifest(2, &["A1"]));
+        let effective = tracker.take(Time(5), true).unwrap();
         assert_eq!(effective.changed, BTreeSet::from(["b".into()]));
     }
 
     #[test]
     fn what_never_becomes_complete_is_used_as_it_stands_and_says_so() {
-        let mut catalog = Catalog::default();
-        give(&mut catalog, "a", "A1");
-        catalog.hear(Time(0), manifest(1, &["A1", "B1"]));
-        let due = catalog.deadline().unwrap();
-        assert_eq!(catalog.take(Time(due.0 - 1), true), None);
-        assert!(!catalog.take(due, true).unwrap().complete);
+        let mut tracker = RevisionTracker::default();
+        give(&mut tracker, "a", "A1");
+        tracker.hear(Time(0), manifest(1, &["A1", "B1"]));
+        let due = tracker.deadline().unwrap();
+        assert_eq!(tracker.take(Time(due.0 - 1), true), None);
+        assert!(!tracker.take(due, true).unwrap().complete);
     }
 
     #[test]
     fn of_two_revisions_with_one_number_all_nodes_take_the_same() {
         let (a, b) = (manifest(3, &["A"]), manifest(3, &["B"]));
-        let (mut one, mut other) = (Catalog::default(), Catalog::default());
+        let (mut one, mut other) = (RevisionTracker::default(), RevisionTracker::default());
         one.hear(Time(0), a.clone());
         one.hear(Time(0), b.clone());
         other.hear(Time(0), b);

@@ -1,7 +1,7 @@
 //! The step after every input: advances the cluster and executes its effects.
 //!
 //! Start reading at `Node::turn`, and at `Node::carry`, where each effect is one line. Ownership is
-//! in `ownership.rs`, verdicts in `confirm.rs`, definitions in `catalog.rs`.
+//! in `ownership.rs`, verdicts in `confirm.rs`, definitions in `definitions.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

@@ -3,7 +3,7 @@
 //! A file has parts: the targets, and each other shared section. A reload writes changed parts at
 //! once. At boot they wait for `cluster/choice.rs` to pick a file, and the nodes that have it write
 //! it, staggered by name. The file's checksums are committed together with the revision, so a crash
-//! leaves both or neither. Does not know how a revision takes effect (`catalog.rs`).
+//! leaves both or neither. Does not know how a revision takes effect (`definitions.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
