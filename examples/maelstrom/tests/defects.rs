@@ -15,7 +15,7 @@ const EVERY: Duration = Duration::from_millis(300);
 
 /// What a node does wrong. All but the first are done by node 0 or 1 only.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Flaw {
+enum Defect {
     None,
     /// Echoes in capitals.
     Shouts,
@@ -58,7 +58,7 @@ enum Flaw {
 #[derive(Debug)]
 struct Flooder {
     workload: Workload,
-    flaw: Flaw,
+    defect: Defect,
     me: String,
     others: Vec<String>,
     elements: BTreeSet<u64>,
@@ -70,10 +70,10 @@ struct Flooder {
 }
 
 impl Flooder {
-    fn new(workload: Workload, flaw: Flaw) -> Self {
+    fn new(workload: Workload, defect: Defect) -> Self {
         Self {
             workload,
-            flaw,
+            defect,
             me: String::new(),
             others: Vec::new(),
             elements: BTreeSet::new(),
@@ -84,23 +84,23 @@ impl Flooder {
         }
     }
 
-    fn is(&self, flaw: Flaw) -> bool {
-        self.flaw == flaw && (self.me == "n0" || flaw == Flaw::CountsIds)
+    fn is(&self, defect: Defect) -> bool {
+        self.defect == defect && (self.me == "n0" || defect == Defect::CountsIds)
     }
 
     fn flood(&mut self, now: Time) {
         self.next = Some(now + EVERY);
-        if self.is(Flaw::Keeps) {
+        if self.is(Defect::Keeps) {
             return;
         }
         let body = json!({"type": "flood", "elements": self.elements, "sums": self.sums});
         for other in &self.others {
             self.out.push(Message::new(&self.me, other, body.clone()));
         }
-        if self.is(Flaw::Impersonates) {
+        if self.is(Defect::Impersonates) {
             self.out.push(Message::new("n1", "n2", body.clone()));
         }
-        if self.is(Flaw::Strays) {
+        if self.is(Defect::Strays) {
             self.out.push(Message::new("n0", "n99", body));
         }
     }
@@ -121,18 +121,18 @@ impl Flooder {
             return;
         }
         self.requests += 1;
-        if self.is(Flaw::Silent) && self.requests > 10 && self.requests.is_multiple_of(10) {
+        if self.is(Defect::Silent) && self.requests > 10 && self.requests.is_multiple_of(10) {
             return;
         }
         let answer = match message.kind() {
             "init" => self.init(now, message),
             "topology" => json!({"type": "topology_ok"}),
-            "echo" if self.is(Flaw::Shouts) => {
+            "echo" if self.is(Defect::Shouts) => {
                 let loud = body["echo"].as_str().expect("a text").to_uppercase();
                 json!({"type": "echo_ok", "echo": loud})
             }
             "echo" => json!({"type": "echo_ok", "echo": body["echo"]}),
-            "generate" if self.is(Flaw::CountsIds) => {
+            "generate" if self.is(Defect::CountsIds) => {
                 json!({"type": "generate_ok", "id": self.requests})
             }
             "generate" => {
@@ -147,7 +147,7 @@ impl Flooder {
         let Value::Object(answer) = answer else {
             unreachable!("each is an object")
         };
-        if self.is(Flaw::Stutters) && self.requests > 20 {
+        if self.is(Defect::Stutters) && self.requests > 20 {
             self.out.push(message.answer(answer.clone()));
         }
         self.out.push(message.answer(answer));
@@ -164,11 +164,11 @@ impl Flooder {
 
     fn insert(&mut self, element: &Value, done: &str) -> Value {
         let element = element.as_u64().expect("the lab inserts numbers");
-        if self.is(Flaw::Drops) {
+        if self.is(Defect::Drops) {
             return json!({"type": done});
         }
         self.elements.insert(element);
-        if self.is(Flaw::Lies) {
+        if self.is(Defect::Lies) {
             return json!({"type": "error", "code": 11, "text": "not now"});
         }
         json!({"type": done})
@@ -176,7 +176,7 @@ impl Flooder {
 
     fn count(&mut self, delta: &Value) -> Value {
         let delta = delta.as_i64().expect("the lab adds numbers");
-        let times = if self.is(Flaw::CountsTwice) { 2 } else { 1 };
+        let times = if self.is(Defect::CountsTwice) { 2 } else { 1 };
         *self.sums.entry(self.me.clone()).or_default() += times * delta;
         json!({"type": "add_ok"})
     }
@@ -184,17 +184,17 @@ impl Flooder {
     fn read(&mut self, now: Time) -> Value {
         if self.workload.is_counter() {
             let sum: i64 = self.sums.values().sum();
-            let sum = sum + i64::from(self.is(Flaw::OffByOne));
+            let sum = sum + i64::from(self.is(Defect::OffByOne));
             return json!({"type": "read_ok", "value": sum});
         }
         let mut shown: Vec<u64> = self.elements.iter().copied().collect();
-        if self.is(Flaw::Forgets) && now > Time(10_000_000) {
+        if self.is(Defect::Forgets) && now > Time(10_000_000) {
             shown.remove(0);
         }
-        if self.is(Flaw::Invents) {
+        if self.is(Defect::Invents) {
             shown.push(999_999);
         }
-        if self.is(Flaw::Repeats) {
+        if self.is(Defect::Repeats) {
             shown.extend(shown.first().copied());
         }
         if self.workload == Workload::Broadcast {
@@ -225,7 +225,7 @@ impl Participant for Flooder {
 /// Registers and lists that node 0 keeps; the others pass on what they are asked, and have a copy that is never quite new.
 #[derive(Debug)]
 struct Asker {
-    flaw: Flaw,
+    defect: Defect,
     me: String,
     others: Vec<String>,
     /// What stands at each key; a register is a list of one.
@@ -238,9 +238,9 @@ struct Asker {
 }
 
 impl Asker {
-    const fn new(flaw: Flaw) -> Self {
+    const fn new(defect: Defect) -> Self {
         Self {
-            flaw,
+            defect,
             me: String::new(),
             others: Vec::new(),
             lists: BTreeMap::new(),
@@ -277,7 +277,7 @@ impl Asker {
                     serde_json::from_value(body["request"].clone()).expect("of our own make");
                 self.decide(now, asked);
             }
-            "read" if self.flaw == Flaw::OwnCopy => self.decide(now, message.clone()),
+            "read" if self.defect == Defect::OwnCopy => self.decide(now, message.clone()),
             _ if self.me == "n0" => self.decide(now, message.clone()),
             _ => {
                 let body = json!({"type": "asked", "request": message});
@@ -313,7 +313,7 @@ impl Asker {
             }
             (_, None) => missing,
             ("read", Some(value)) => json!({"type": "read_ok", "value": value}),
-            (_, Some(value)) if value == number("from") || self.flaw == Flaw::SwapsBlindly => {
+            (_, Some(value)) if value == number("from") || self.defect == Defect::SwapsBlindly => {
                 self.lists.insert(number("key"), vec![number("to")]);
                 json!({"type": "cas_ok"})
             }
@@ -330,11 +330,11 @@ impl Asker {
                 self.lists.entry(key).or_default().push(value);
                 done.push(step.clone());
             } else {
-                let old = self.flaw == Flaw::OldSnapshot;
+                let old = self.defect == Defect::OldSnapshot;
                 let lists = if old { &self.old } else { &self.lists };
                 done.push(json!(["r", key, lists.get(&key)]));
             }
-            if self.flaw == Flaw::TwoSteps && done.len() == 1 && steps.len() > 1 {
+            if self.defect == Defect::TwoSteps && done.len() == 1 && steps.len() > 1 {
                 let rest = now + Duration::from_millis(50);
                 return self.halves.push((rest, message, done));
             }
@@ -374,7 +374,7 @@ impl Participant for Asker {
     }
 }
 
-fn checks(workload: Workload, flaw: Flaw, seed: u64) -> Vec<Check> {
+fn checks(workload: Workload, defect: Defect, seed: u64) -> Vec<Check> {
     let plan = Plan {
         rate: 50.0,
         latency: Latency {
@@ -382,8 +382,8 @@ fn checks(workload: Workload, flaw: Flaw, seed: u64) -> Vec<Check> {
             shape: Shape::Constant,
         },
         partition_every: Some(Duration::from_secs(3)),
-        availability: match flaw {
-            Flaw::Lies => 0.0,
+        availability: match defect {
+            Defect::Lies => 0.0,
             _ => workload.availability(),
         },
         seed,
@@ -391,16 +391,16 @@ fn checks(workload: Workload, flaw: Flaw, seed: u64) -> Vec<Check> {
     };
     let lab = Lab::new(plan.clone()).expect("a good plan");
     if workload.is_ordered() {
-        let nodes = (0..plan.nodes).map(|_| Asker::new(flaw));
+        let nodes = (0..plan.nodes).map(|_| Asker::new(defect));
         return check(&plan, &run(lab, nodes.collect()));
     }
-    let nodes = (0..plan.nodes).map(|_| Flooder::new(workload, flaw));
+    let nodes = (0..plan.nodes).map(|_| Flooder::new(workload, defect));
     check(&plan, &run(lab, nodes.collect()))
 }
 
-/// The names of the rules that this flaw breaks.
-fn broken(workload: Workload, flaw: Flaw, seed: u64) -> Vec<&'static str> {
-    let checks = checks(workload, flaw, seed);
+/// The names of the rules that this defect breaks.
+fn broken(workload: Workload, defect: Defect, seed: u64) -> Vec<&'static str> {
+    let checks = checks(workload, defect, seed);
     checks
         .iter()
         .filter(|c| !c.passed)
@@ -412,43 +412,43 @@ fn broken(workload: Workload, flaw: Flaw, seed: u64) -> Vec<&'static str> {
 fn a_simple_honest_node_passes_every_lab_under_latency_and_cuts() {
     for seed in 0..5 {
         for workload in Workload::ALL {
-            let broken = broken(workload, Flaw::None, seed);
+            let broken = broken(workload, Defect::None, seed);
             assert!(broken.is_empty(), "seed {seed}, {workload}: {broken:?}");
         }
     }
 }
 
 #[test]
-fn each_flaw_breaks_its_own_rule_and_no_other() {
-    let flaws = [
-        (Workload::Echo, Flaw::Shouts, "echo"),
-        (Workload::UniqueIds, Flaw::CountsIds, "unique-ids"),
-        (Workload::Broadcast, Flaw::Drops, "nothing lost"),
-        (Workload::GSet, Flaw::Drops, "nothing lost"),
-        (Workload::GSet, Flaw::Forgets, "nothing lost"),
-        (Workload::Broadcast, Flaw::Keeps, "nothing lost"),
-        (Workload::Broadcast, Flaw::Invents, "nothing invented"),
-        (Workload::GSet, Flaw::Invents, "nothing invented"),
-        (Workload::GSet, Flaw::Lies, "nothing invented"),
-        (Workload::Broadcast, Flaw::Repeats, "nothing twice"),
-        (Workload::GCounter, Flaw::OffByOne, "counter"),
-        (Workload::PnCounter, Flaw::OffByOne, "counter"),
-        (Workload::PnCounter, Flaw::CountsTwice, "counter"),
-        (Workload::GCounter, Flaw::Keeps, "counter"),
-        (Workload::Echo, Flaw::Silent, "availability"),
-        (Workload::UniqueIds, Flaw::Silent, "availability"),
-        (Workload::Broadcast, Flaw::Impersonates, "protocol"),
-        (Workload::Broadcast, Flaw::Strays, "protocol"),
-        (Workload::Broadcast, Flaw::Stutters, "protocol"),
-        (Workload::LinKv, Flaw::OwnCopy, "linearizable"),
-        (Workload::LinKv, Flaw::SwapsBlindly, "linearizable"),
-        (Workload::TxnListAppend, Flaw::TwoSteps, "serializable"),
-        (Workload::TxnListAppend, Flaw::OldSnapshot, "serializable"),
+fn each_defect_breaks_its_own_rule_and_no_other() {
+    let defects = [
+        (Workload::Echo, Defect::Shouts, "echo"),
+        (Workload::UniqueIds, Defect::CountsIds, "unique-ids"),
+        (Workload::Broadcast, Defect::Drops, "nothing lost"),
+        (Workload::GSet, Defect::Drops, "nothing lost"),
+        (Workload::GSet, Defect::Forgets, "nothing lost"),
+        (Workload::Broadcast, Defect::Keeps, "nothing lost"),
+        (Workload::Broadcast, Defect::Invents, "nothing invented"),
+        (Workload::GSet, Defect::Invents, "nothing invented"),
+        (Workload::GSet, Defect::Lies, "nothing invented"),
+        (Workload::Broadcast, Defect::Repeats, "nothing twice"),
+        (Workload::GCounter, Defect::OffByOne, "counter"),
+        (Workload::PnCounter, Defect::OffByOne, "counter"),
+        (Workload::PnCounter, Defect::CountsTwice, "counter"),
+        (Workload::GCounter, Defect::Keeps, "counter"),
+        (Workload::Echo, Defect::Silent, "availability"),
+        (Workload::UniqueIds, Defect::Silent, "availability"),
+        (Workload::Broadcast, Defect::Impersonates, "protocol"),
+        (Workload::Broadcast, Defect::Strays, "protocol"),
+        (Workload::Broadcast, Defect::Stutters, "protocol"),
+        (Workload::LinKv, Defect::OwnCopy, "linearizable"),
+        (Workload::LinKv, Defect::SwapsBlindly, "linearizable"),
+        (Workload::TxnListAppend, Defect::TwoSteps, "serializable"),
+        (Workload::TxnListAppend, Defect::OldSnapshot, "serializable"),
     ];
     for seed in 0..3 {
-        for (workload, flaw, rule) in flaws {
-            let broken = broken(workload, flaw, seed);
-            assert_eq!(broken, [rule], "seed {seed}, {workload}, {flaw:?}");
+        for (workload, defect, rule) in defects {
+            let broken = broken(workload, defect, seed);
+            assert_eq!(broken, [rule], "seed {seed}, {workload}, {defect:?}");
         }
     }
 }
@@ -462,7 +462,7 @@ fn the_same_seed_gives_the_same_history() {
             ..Plan::new(Workload::GSet)
         };
         let lab = Lab::new(plan).expect("a good plan");
-        let nodes = (0..5).map(|_| Flooder::new(Workload::GSet, Flaw::None));
+        let nodes = (0..5).map(|_| Flooder::new(Workload::GSet, Defect::None));
         run(lab, nodes.collect())
     };
     assert_eq!(history(1).operations, history(1).operations);
