@@ -158,8 +158,8 @@ pub struct Node {
     uplink: Uplink,
     hot: ActiveChecks,
     /// Slots whose counters have changed since the last `flush_counters`.
-    soft: Vec<Slot>,
-    soft_at: Time,
+    dirty: Vec<Slot>,
+    flush_at: Time,
     /// Removals from and additions to the schedule during the current input, numbered in one
     /// sequence. `retime` applies them as a batch.
     off_beat: Vec<(Beat, usize)>,
@@ -243,8 +243,8 @@ impl Node {
             pace: Pace::new(config.in_flight_max),
             uplink: Uplink::default(),
             hot: ActiveChecks::default(),
-            soft: Vec::new(),
-            soft_at: Time::ZERO,
+            dirty: Vec::new(),
+            flush_at: Time::ZERO,
             off_beat: Vec::new(),
             on_beat: Vec::new(),
             missed: Vec::new(),
@@ -366,7 +366,7 @@ impl Node {
             or(self.pace.deadline());
         }
         or(self.staging.is_ready().then_some(self.view_at));
-        or((!self.soft.is_empty()).then_some(self.soft_at));
+        or((!self.dirty.is_empty()).then_some(self.flush_at));
         or(Some(self.cluster.deadline()));
         or(Some(self.beat_at));
         or(self.handing_over.deadline());
@@ -438,7 +438,7 @@ impl Node {
     /// Stops starting checks and flushes dirty counters without the usual delay.
     fn stop(&mut self) {
         self.is_stopping = true;
-        self.soft_at = self.now;
+        self.flush_at = self.now;
     }
 
     fn row(&self, slot: Slot) -> &Row {

@@ -29,7 +29,7 @@ pub(super) struct Hot {
     pub(super) waits: bool,
     /// The last beat came while its check was under way.
     pub(super) owed: bool,
-    pub(super) soft: bool,
+    pub(super) dirty: bool,
     /// The last conclusive check got no response at all.
     pub(super) is_silent: bool,
     /// Consecutive failures that were not counted because the uplink seemed to be down.

@@ -16,7 +16,7 @@ use crate::uplink::Balance;
 use crate::verdict;
 
 /// How long a change of counters may wait for the disk when nothing else is written.
-const SOFT_WRITE: Duration = Duration::from_secs(1);
+const FLUSH_AFTER: Duration = Duration::from_secs(1);
 /// An off-schedule check replaces the next beat only if it started at most this long before. This
 /// bounds how far the gap between two checks can exceed the interval.
 const STANDS_FOR: Duration = Duration::from_secs(5);
@@ -195,11 +195,11 @@ impl Node {
 
     /// Counters changed: they are written within a second.
     pub(super) fn mark_dirty(&mut self, slot: Slot) {
-        if !std::mem::replace(&mut self.hot[slot.index()].soft, true) {
-            if self.soft.is_empty() {
-                self.soft_at = self.now + SOFT_WRITE;
+        if !std::mem::replace(&mut self.hot[slot.index()].dirty, true) {
+            if self.dirty.is_empty() {
+                self.flush_at = self.now + FLUSH_AFTER;
             }
-            self.soft.push(slot);
+            self.dirty.push(slot);
         }
     }
 }

@@ -77,12 +77,12 @@ impl Node {
 
     /// Sends dirty counters to the standbys, or on a lone node to the disk.
     pub(super) fn flush_counters(&mut self) {
-        if self.soft.is_empty() || self.now < self.soft_at {
+        if self.dirty.is_empty() || self.now < self.flush_at {
             return;
         }
-        for slot in std::mem::take(&mut self.soft) {
+        for slot in std::mem::take(&mut self.dirty) {
             let hot = &mut self.hot[slot.index()];
-            if !std::mem::take(&mut hot.soft) || !hot.is_live || hot.role != Role::Owner {
+            if !std::mem::take(&mut hot.dirty) || !hot.is_live || hot.role != Role::Owner {
                 continue;
             }
             if self.is_alone() {
