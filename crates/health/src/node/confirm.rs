@@ -653,7 +653,7 @@ impl Node {
         }
     }
 
-    /// Tracks a status that has no definition. The first node by name deletes it after [`ORPHANS`].
+    /// Tracks a status that has no definition. The first node by name deletes it after [`ORPHAN_TTL`].
     fn orphan(&mut self, name: &Arc<str>) {
         let now = self.now;
         let is_held = self.held_status(name).0.is_some();
@@ -675,7 +675,7 @@ impl Node {
         let due: BTreeMap<Arc<str>, Time> = self
             .verdicts
             .undefined
-            .extract_if(.., |_, since| now.since(*since) > ORPHANS)
+            .extract_if(.., |_, since| now.since(*since) > ORPHAN_TTL)
             .collect();
         for name in due.into_keys() {
             if self.known(&name).is_none() {
@@ -686,4 +686,4 @@ impl Node {
 }
 
 /// How long a status may exist without a definition; the two replicate independently.
-const ORPHANS: Duration = Duration::from_secs(60);
+const ORPHAN_TTL: Duration = Duration::from_secs(60);

@@ -288,7 +288,7 @@ impl Node {
             let row = self.row_hash(name);
             self.cluster.catalog.settle(name, row);
         }
-        self.adopt_orphans();
+        self.unmark_defined_orphans();
     }
 
     fn apply(&mut self, source: Source, name: &Arc<str>) {
@@ -296,11 +296,11 @@ impl Node {
             Some(definition) => drop(self.set_all(source, &[definition])),
             None => drop(self.set(name, source, None)),
         }
-        self.adopt_orphans();
+        self.unmark_defined_orphans();
     }
 
     /// Cancels the expiry of orphaned statuses whose definition has now arrived.
-    fn adopt_orphans(&mut self) {
+    fn unmark_defined_orphans(&mut self) {
         if self.verdicts.undefined.is_empty() {
             return;
         }
