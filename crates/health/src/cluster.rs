@@ -68,7 +68,7 @@ use peers::{Other, Peers};
 use wire::PeerVersions;
 
 /// How often watermarks go out and housekeeping runs.
-const BEAT: Duration = Duration::from_secs(1);
+const HOUSEKEEPING_EVERY: Duration = Duration::from_secs(1);
 /// Housekeeping that is this late means that the process was stalled or overloaded.
 const STOOD_STILL: Duration = Duration::from_millis(100);
 /// This node's state as a member of the cluster.
@@ -112,7 +112,7 @@ pub(crate) struct Cluster {
     /// Addresses of foreign clusters that have been logged.
     apart: BTreeSet<SocketAddr>,
     greeted_at: Time,
-    beat_at: Time,
+    housekeeping_at: Time,
     /// The time of the last tick or packet. `stood` describes the last stall: until when packets
     /// may have been delayed by it, and its length.
     turned: Time,
@@ -199,7 +199,7 @@ impl Cluster {
             places: BTreeMap::new(),
             apart: BTreeSet::new(),
             greeted_at: Time::ZERO,
-            beat_at: Time::ZERO,
+            housekeeping_at: Time::ZERO,
             turned: Time::ZERO,
             stood: (Time::ZERO, Duration::ZERO),
             awake: Time::ZERO,
@@ -227,7 +227,7 @@ impl Cluster {
         self.now = now;
         if self.began.is_none() {
             self.began = Some(now);
-            self.beat_at = now;
+            self.housekeeping_at = now;
             self.pass_at = now;
             self.seek_at = now + SEEK_EVERY;
             let join = membership::Input::Join(self.join.clone());
@@ -243,11 +243,11 @@ impl Cluster {
         self.call_the_silent();
         if self.watermarks.has_news() && now >= self.pass_at {
             let is_small = self.membership.living() <= DIRECT_MAX + 1;
-            self.pass_at = now + if is_small { BEAT } else { PASS_EVERY };
+            self.pass_at = now + if is_small { HOUSEKEEPING_EVERY } else { PASS_EVERY };
             self.pass_watermarks_on();
         }
-        if now >= self.beat_at {
-            self.beat_at = now + BEAT;
+        if now >= self.housekeeping_at {
+            self.housekeeping_at = now + HOUSEKEEPING_EVERY;
             self.settle_watermarks(Look::All);
             self.become_ready();
             self.seek();
@@ -258,11 +258,11 @@ impl Cluster {
     /// long.
     fn turn(&mut self, now: Time) {
         let away = now.since(std::mem::replace(&mut self.turned, now));
-        let is_late = self.began.is_some() && now > self.beat_at + STOOD_STILL;
+        let is_late = self.began.is_some() && now > self.housekeeping_at + STOOD_STILL;
         if is_late && away > STOOD_STILL {
-            self.stood = (now + BEAT, away);
+            self.stood = (now + HOUSEKEEPING_EVERY, away);
         }
-        if away > BEAT * 2 {
+        if away > HOUSEKEEPING_EVERY * 2 {
             self.awake = now;
         }
     }
@@ -384,7 +384,7 @@ impl Cluster {
 
     /// When [`Self::tick`] is due.
     pub(crate) fn deadline(&self) -> Time {
-        let mut first = self.beat_at;
+        let mut first = self.housekeeping_at;
         // No iterator chain: this runs after every input.
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| due.min(first));
         or(self.membership.deadline());

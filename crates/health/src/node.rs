@@ -199,7 +199,7 @@ pub struct Node {
     /// Start and deadline of a graceful leave.
     leaving: Option<(Time, Time)>,
     /// When the once-a-second housekeeping runs next.
-    beat_at: Time,
+    housekeeping_at: Time,
     last_turn: Time,
 
     /// [`Input::Restored`] has arrived. Until then the node is idle.
@@ -267,7 +267,7 @@ impl Node {
             readers: Readers::default(),
             untold: Untold::default(),
             leaving: None,
-            beat_at: Time::ZERO,
+            housekeeping_at: Time::ZERO,
             last_turn: Time::ZERO,
             is_restored: false,
             is_booting: false,
@@ -368,7 +368,7 @@ impl Node {
         or(self.staging.is_ready().then_some(self.view_at));
         or((!self.dirty.is_empty()).then_some(self.flush_at));
         or(Some(self.cluster.deadline()));
-        or(Some(self.beat_at));
+        or(Some(self.housekeeping_at));
         or(self.handing_over.deadline());
         or(self.readers.deadline());
         or(self.confirmation_probes.deadline());

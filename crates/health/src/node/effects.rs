@@ -14,7 +14,7 @@ use crate::input::{Answer, Batch, Diff, Key, Output, Request, Write};
 use crate::record;
 
 /// How often housekeeping runs.
-const BEAT: Duration = Duration::from_secs(1);
+const HOUSEKEEPING_EVERY: Duration = Duration::from_secs(1);
 /// How long an answer waits for a peer to confirm the write before the local disk suffices.
 const ACK_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -75,9 +75,9 @@ impl Node {
             self.settle_sections();
             self.weigh_files();
         }
-        if now >= self.beat_at {
-            self.beat_at = now + BEAT;
-            self.slow_things();
+        if now >= self.housekeeping_at {
+            self.housekeeping_at = now + HOUSEKEEPING_EVERY;
+            self.housekeeping();
         }
         self.turn_alerts();
         // The steps above write to the store, which produces further effects.
@@ -225,9 +225,9 @@ impl Node {
     }
 
     /// Once a second.
-    fn slow_things(&mut self) {
+    fn housekeeping(&mut self) {
         if !self.cluster.is_sole {
-            self.mind_the_others();
+            self.cluster_housekeeping();
         }
         self.leave_the_hanging_behind();
         self.retire_earlier_lives();
@@ -238,7 +238,7 @@ impl Node {
     }
 
     /// Housekeeping that only a node with present or past peers needs.
-    fn mind_the_others(&mut self) {
+    fn cluster_housekeeping(&mut self) {
         self.decide_alone();
         // Must precede the watermarks, which make receivers wait for this write.
         self.tell_of_its_origins();

@@ -50,7 +50,7 @@ impl Node {
         let now = self.now;
         self.leaving.get_or_insert((now, now + within));
         self.cluster.drain_away(now);
-        self.beat_at = now + LOOK_EVERY;
+        self.housekeeping_at = now + LOOK_EVERY;
     }
 
     /// Announces the leave once the handover is complete, impossible or out of time.
@@ -59,7 +59,7 @@ impl Node {
         let Some((since, until)) = self.leaving else {
             return;
         };
-        self.beat_at = now + LOOK_EVERY;
+        self.housekeeping_at = now + LOOK_EVERY;
         let is_held = |(_, hot): (Slot, &Hot)| matches!(hot.role, Role::Owner | Role::HandingOver);
         let is_alone = self.cluster.membership.living() <= 1;
         // If all nodes stop together, none takes over. Wait briefly for one that is just starting.
