@@ -521,7 +521,7 @@ impl Node {
         if shown.status == entry.status {
             self.recount(slot);
         } else {
-            self.is_it_foreign(slot, &entry, version.origin);
+            self.uncover_if_foreign(slot, &entry, version.origin);
         }
         let hot = &mut self.hot[slot.index()];
         // While a newer local write is in flight, the counters already belong to that one.
@@ -541,7 +541,7 @@ impl Node {
     /// Stops older watermarks from covering a status that the owner may not know: one written by
     /// another node, chosen among siblings, or written before the owner's restart. If this node is
     /// the owner, it must check the target again before its watermark covers it.
-    fn is_it_foreign(&mut self, slot: Slot, entry: &StatusEntry, origin: Origin) {
+    fn uncover_if_foreign(&mut self, slot: Slot, entry: &StatusEntry, origin: Origin) {
         let now = self.now;
         let epoch = self.recount(slot);
         let is_paused = self.row(slot).is_paused();

@@ -72,7 +72,7 @@ impl Node {
                 return;
             }
             let lapse = self.lapse_of(change.before.first());
-            self.take_or_give(slot, Some(lapse));
+            self.update_role(slot, Some(lapse));
         }
     }
 
@@ -122,7 +122,7 @@ impl Node {
 
     /// Sets a slot's role from the ownership order. A newly checked target makes up for a beat
     /// missed in `lapse`.
-    fn take_or_give(&mut self, slot: Slot, lapse: Option<Lapse>) {
+    fn update_role(&mut self, slot: Slot, lapse: Option<Lapse>) {
         let now = self.now;
         if !self.cluster.is_ready() {
             return;
@@ -138,16 +138,16 @@ impl Node {
         let role = self.hot[slot.index()].role;
         let interval = self.hot[slot.index()].interval;
         match role {
-            _ if first == me => self.take_up(slot, Role::Owner, lapse),
+            _ if first == me => self.set_role(slot, Role::Owner, lapse),
             Role::Owner => {
                 // The new owner may learn of the change later; a duplicate check beats a missed
                 // one.
                 let until = now + interval + Duration::from_secs(1);
                 self.handing_over.insert(slot, until);
-                self.take_up(slot, Role::HandingOver, None);
+                self.set_role(slot, Role::HandingOver, None);
             }
-            Role::None if is_active_standby => self.take_up(slot, Role::ActiveStandby, lapse),
-            Role::ActiveStandby if !is_active_standby => self.lay_down(slot),
+            Role::None if is_active_standby => self.set_role(slot, Role::ActiveStandby, lapse),
+            Role::ActiveStandby if !is_active_standby => self.stop_checking(slot),
             Role::None | Role::ActiveStandby | Role::HandingOver => {}
         }
     }
@@ -157,7 +157,7 @@ impl Node {
         self.readers.is_old = true;
         let lapse = self.lapse_of(None);
         for slot in self.live_slots() {
-            self.take_or_give(slot, Some(lapse));
+            self.update_role(slot, Some(lapse));
         }
         self.files_changed();
     }
@@ -183,13 +183,13 @@ impl Node {
         for slot in self.live_slots() {
             let [first, second, _] = self.staging.owned(slot).three;
             if first == owner && second == me {
-                self.take_or_give(slot, Some(lapse));
+                self.update_role(slot, Some(lapse));
             }
         }
     }
 
     /// Gives this node a role for the target, starting its checks if necessary.
-    fn take_up(&mut self, slot: Slot, role: Role, lapse: Option<Lapse>) {
+    fn set_role(&mut self, slot: Slot, role: Role, lapse: Option<Lapse>) {
         let was = self.hot[slot.index()].role;
         if was == role {
             return;
@@ -328,7 +328,7 @@ impl Node {
     }
 
     /// Checks a target no longer.
-    fn lay_down(&mut self, slot: Slot) {
+    fn stop_checking(&mut self, slot: Slot) {
         let was = std::mem::replace(&mut self.hot[slot.index()].role, Role::None);
         if was == Role::None {
             return;
@@ -370,9 +370,9 @@ impl Node {
                 return;
             };
             if self.hot[slot.index()].role == Role::HandingOver {
-                self.lay_down(slot);
+                self.stop_checking(slot);
                 // This node may now be the first standby of a suspected owner.
-                self.take_or_give(slot, None);
+                self.update_role(slot, None);
             }
         }
     }
