@@ -19,7 +19,7 @@ use crate::input::{Answer, Request};
 use crate::row::Row;
 
 /// How long entries of a revision may be missing before a node that has its file rewrites them.
-const MEND: Duration = Duration::from_secs(2);
+const REPAIR_AFTER: Duration = Duration::from_secs(2);
 
 /// The previous values of overwritten file entries; `None` if the name was not in the file.
 type Aside = BTreeMap<Arc<str>, Option<Vec<u8>>>;
@@ -39,7 +39,7 @@ pub(super) struct Revisions {
     /// What the config file said last, or the file in effect.
     file: Option<HeldFile>,
     /// When to rewrite missing entries, and the entries' checksum when that timer was set.
-    mend_at: Option<(Time, u64)>,
+    repair_at: Option<(Time, u64)>,
     /// The revision last logged, so that late entries do not log it again.
     announced: Option<Notice>,
 }
@@ -91,7 +91,7 @@ impl HeldFile {
 
 impl Node {
     /// Applies a revision that is complete, and mends one that this node could complete.
-    pub(super) fn settle_the_file(&mut self) {
+    pub(super) fn apply_revision(&mut self) {
         let now = self.now;
         let cluster = &mut self.cluster;
         let is_vouched =
@@ -115,11 +115,11 @@ impl Node {
             };
             self.files_changed();
         }
-        self.mend_the_file();
+        self.repair_revision();
     }
 
-    /// Writes these targets as the next revision. `is_wish`: an operator reloaded the file.
-    pub(super) fn write_revision(&mut self, targets: Targets, is_wish: bool) {
+    /// Writes these targets as the next revision. `is_reload`: an operator reloaded the file.
+    pub(super) fn write_revision(&mut self, targets: Targets, is_reload: bool) {
         let now = self.now;
         let Targets {
             definitions,
@@ -127,7 +127,7 @@ impl Node {
         } = targets;
         let encoded: Vec<Vec<u8>> = definitions.iter().map(|d| definition::encode(d)).collect();
         let sum = sum_of(encoded.iter().map(Vec::as_slice));
-        let next = self.next_revision(TARGETS, written, sum, is_wish);
+        let next = self.next_revision(TARGETS, written, sum, is_reload);
         // The manifest goes first. A long file takes a while to replicate, and peers with the same
         // file would otherwise start writing it too.
         self.cluster
@@ -202,7 +202,7 @@ impl Node {
     }
 
     /// Repairs the winner of two concurrent revisions, if this node has its file.
-    fn mend_the_file(&mut self) {
+    fn repair_revision(&mut self) {
         let now = self.now;
         let catalog = &self.cluster.catalog;
         let sum = catalog.manifest().sum;
@@ -212,23 +212,23 @@ impl Node {
             .as_ref()
             .is_some_and(|mine| mine.sum == sum);
         if catalog.is_complete() || catalog.manifest().revision == 0 || !has_it {
-            self.revisions.mend_at = None;
+            self.revisions.repair_at = None;
             return;
         }
         // The timer restarts as long as entries keep arriving.
         let here = catalog.sum();
         let rank = self.cluster.rank();
         // Staggered by rank, so that usually only one node does the repair.
-        let patience = now + MEND + RANK * rank;
-        let (due, before) = *self.revisions.mend_at.get_or_insert((patience, here));
+        let patience = now + REPAIR_AFTER + RANK * rank;
+        let (due, before) = *self.revisions.repair_at.get_or_insert((patience, here));
         if here != before {
-            self.revisions.mend_at = Some((patience, here));
+            self.revisions.repair_at = Some((patience, here));
             return;
         }
         if now < due {
             return;
         }
-        self.revisions.mend_at = None;
+        self.revisions.repair_at = None;
         let file = self
             .revisions
             .file

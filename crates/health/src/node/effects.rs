@@ -71,7 +71,7 @@ impl Node {
         self.ask_again();
         self.end_handovers();
         if !self.cluster.is_sole {
-            self.settle_the_file();
+            self.apply_revision();
             self.settle_sections();
             self.weigh_files();
         }

@@ -274,12 +274,12 @@ impl Node {
         }
     }
 
-    /// Writes a part of the local file as the next revision. `is_wish`: an operator reloaded it.
-    fn write_part(&mut self, part: &Arc<str>, is_wish: bool) {
+    /// Writes a part of the local file as the next revision. `is_reload`: an operator reloaded it.
+    fn write_part(&mut self, part: &Arc<str>, is_reload: bool) {
         let now = self.now;
         if **part == *TARGETS {
             if let Some(targets) = self.own_file.targets.take() {
-                return self.write_revision(targets, is_wish);
+                return self.write_revision(targets, is_reload);
             }
             let is_wanted = self
                 .own_file
@@ -295,7 +295,7 @@ impl Node {
             return;
         };
         let hash = hash64(&content);
-        let mut next = self.next_revision(part, hash, (hash, 1), is_wish);
+        let mut next = self.next_revision(part, hash, (hash, 1), is_reload);
         next.content = Some(content);
         let key = manifest_key(part);
         self.cluster.write(now, key, Some(next.encode()));
@@ -308,7 +308,7 @@ impl Node {
         part: &str,
         written: u64,
         sum: (u64, u64),
-        is_wish: bool,
+        is_reload: bool,
     ) -> Manifest {
         let wall = self.wall_ms();
         // A peer's manifest may be in the store but not yet on disk. This write supersedes it and
@@ -326,7 +326,7 @@ impl Node {
                 size: u64::from(past.is_some()),
             };
         }
-        if is_wish && next.root.size == 0 {
+        if is_reload && next.root.size == 0 {
             // An explicit reload ends the first minute, in which the majority's file would win.
             next.root.size = self.cluster.membership.living() as u64;
         }

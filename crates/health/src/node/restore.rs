@@ -55,7 +55,7 @@ impl Node {
         self.tell_the_past(events);
         self.restore_store(records.definitions);
         self.remember_the_file(past.flatten());
-        self.settle_the_file();
+        self.apply_revision();
         self.restore_alerts(records.alerts);
     }
 
