@@ -294,7 +294,7 @@ impl Node {
             Ruling::Down | Ruling::Alone => self.falls(slot, (reason, detail), votes),
             Ruling::Outvoted => self.outvoted(slot, votes),
             Ruling::Unconfirmed => {
-                self.tell_what_lacks(vote_round);
+                self.notify_missing_quorum(vote_round);
                 if !self.is_unconfirmed(slot) {
                     let why = (Reason::Unconfirmed, Some(reason.words().into()));
                     self.declare_with(slot, State::Unknown, why, Some(votes));
@@ -348,7 +348,7 @@ impl Node {
     }
 
     /// Logs, at most once a minute, which members are missing from the quorum.
-    fn tell_what_lacks(&mut self, vote_round: &VoteRound) {
+    fn notify_missing_quorum(&mut self, vote_round: &VoteRound) {
         let now = self.now;
         let cluster = &self.cluster;
         let is_told = self
@@ -593,7 +593,7 @@ impl Node {
             let mut transition = *transition;
             transition.seq = self.version.seq;
             let (detail, sole_voter) = (entry.status.detail.clone(), entry.only_witness().cloned());
-            self.tell_readers(Event {
+            self.emit_event(Event {
                 target: row.title(),
                 transition,
                 detail: detail.filter(|_| transition.number == newest),

@@ -241,10 +241,10 @@ impl Node {
     fn cluster_housekeeping(&mut self) {
         self.decide_alone();
         // Must precede the watermarks, which make receivers wait for this write.
-        self.tell_of_its_origins();
+        self.publish_origins();
         self.mind_the_nodes();
         self.publish_watermarks();
-        self.tell_the_second();
+        self.flush_notices();
         self.yield_no_longer();
         self.speak_for_older();
         self.probe_while_isolated();

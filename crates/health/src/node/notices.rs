@@ -93,7 +93,7 @@ impl Node {
     }
 
     /// Once a second: what moved, who is late, how much was left out.
-    pub(super) fn tell_the_second(&mut self) {
+    pub(super) fn flush_notices(&mut self) {
         let now = self.now;
         let untold = &mut self.untold;
         untold.told = 0;

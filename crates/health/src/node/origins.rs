@@ -72,7 +72,7 @@ impl Node {
 
     /// Publishes this node's origins after its first write, and its earlier statuses once it has
     /// caught up. Call it before publishing watermarks, so that they cover this write.
-    pub(super) fn tell_of_its_origins(&mut self) {
+    pub(super) fn publish_origins(&mut self) {
         let now = self.now;
         let store = &self.cluster.store;
         let origin = store.origin();

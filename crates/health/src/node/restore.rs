@@ -52,7 +52,7 @@ impl Node {
         for (name, (status, counters)) in records.statuses {
             self.bring_status(name, status, counters);
         }
-        self.tell_the_past(events);
+        self.replay_events(events);
         self.restore_store(records.definitions);
         self.remember_the_file(past.flatten());
         self.apply_revision();

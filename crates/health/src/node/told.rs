@@ -40,7 +40,7 @@ fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
 
 impl Node {
     /// Appends an event to the ring. Readers see it once it is on disk.
-    pub(super) fn tell_readers(&mut self, event: Event) {
+    pub(super) fn emit_event(&mut self, event: Event) {
         let key = place(event.transition.seq);
         let open = &mut self.staging.open;
         open.writes
@@ -60,7 +60,7 @@ impl Node {
         let at = self.clock.wall(self.now);
         let closed = status.changed(State::Paused, at, Reason::Deleted, None, self.version.seq);
         let event = recent(name, &closed).pop();
-        self.tell_readers(event.expect("a change is among the recent ones"));
+        self.emit_event(event.expect("a change is among the recent ones"));
     }
 
     /// Restarts the numbering under a new origin. Early clustered releases stored a counter that
@@ -107,7 +107,7 @@ impl Node {
 
     /// Replays past events at boot. Those from the ring keep their numbers; other transitions found
     /// in statuses are numbered before them.
-    pub(super) fn tell_the_past(&mut self, mut told: Vec<Event>) {
+    pub(super) fn replay_events(&mut self, mut told: Vec<Event>) {
         told.sort_unstable_by_key(|event| event.transition.seq);
         let untold = self.untold_beside(&told);
         let first = told
@@ -129,7 +129,7 @@ impl Node {
         for mut event in untold {
             self.version.seq += 1;
             event.transition.seq = self.version.seq;
-            self.tell_readers(event);
+            self.emit_event(event);
         }
     }
 
