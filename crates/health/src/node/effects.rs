@@ -230,7 +230,7 @@ impl Node {
             self.cluster_housekeeping();
         }
         self.leave_the_hanging_behind();
-        self.retire_earlier_lives();
+        self.retire_earlier_origins();
         self.forget_old_streaks();
         self.sweep_statuses();
         self.answer_the_late();
@@ -248,8 +248,8 @@ impl Node {
         self.yield_no_longer();
         self.speak_for_older();
         self.probe_while_isolated();
-        self.close_the_gone();
-        self.bury_the_succeeded();
+        self.finish_retirements();
+        self.delete_former_identities();
         self.describe_the_cluster();
         self.remember_the_members();
     }

@@ -36,9 +36,9 @@ impl Node {
             Answer::Accepted
         };
         for id in ids {
-            self.give_up(id);
+            self.request_retirement(id);
         }
-        self.enable_the_gone(name);
+        self.delete_yields_of(name);
         self.answer(request, answer);
     }
 

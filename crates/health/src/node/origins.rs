@@ -83,7 +83,7 @@ impl Node {
         }
         let found = self.origins.tell(due);
         (self.origins.origin, self.origins.is_lost) = (origin, false);
-        let origins = origin.into_iter().chain(self.earlier_lives()).collect();
+        let origins = origin.into_iter().chain(self.earlier_origins()).collect();
         let former = self.cluster.former_ids().copied().collect();
         let said = NodeOrigins {
             origins,
@@ -99,7 +99,7 @@ impl Node {
     }
 
     /// Returns the open earlier origins of this data directory, and retires those over the limit.
-    fn earlier_lives(&mut self) -> Vec<Origin> {
+    fn earlier_origins(&mut self) -> Vec<Origin> {
         let store = &self.cluster.store;
         let mut earlier = store.own_origins();
         earlier.retain(|(other, _)| Some(*other) != store.origin());
@@ -111,16 +111,16 @@ impl Node {
     }
 
     /// Retires surplus origins on a sole node, which never publishes its origins.
-    pub(super) fn retire_earlier_lives(&mut self) {
+    pub(super) fn retire_earlier_origins(&mut self) {
         let origin = self.cluster.store.origin();
         if self.cluster.is_sole && std::mem::replace(&mut self.origins.origin, origin) != origin {
-            self.earlier_lives();
+            self.earlier_origins();
         }
     }
 
     /// Deletes the entries of this node's former identities; the first node also forgets such
     /// members.
-    pub(super) fn bury_the_succeeded(&mut self) {
+    pub(super) fn delete_former_identities(&mut self) {
         let now = self.now;
         if !self.cluster.is_ready() {
             return;
@@ -158,13 +158,13 @@ impl Node {
     /// A member was forgotten, by an operator or by timeout. The first node by name cleans up.
     pub(super) fn forgotten(&mut self, node: NodeId, name: &str) {
         if self.cluster.is_first() {
-            self.give_up(node);
-            self.enable_the_gone(name);
+            self.request_retirement(node);
+            self.delete_yields_of(name);
         }
     }
 
     /// Deletes the entries with which a forgotten node yielded targets.
-    pub(super) fn enable_the_gone(&mut self, name: &str) {
+    pub(super) fn delete_yields_of(&mut self, name: &str) {
         let now = self.now;
         if self.cluster.knows(name) {
             // The entries are keyed by name, and another member still has this one.
@@ -179,7 +179,7 @@ impl Node {
     }
 
     /// Asks all nodes to retire the origins of `node`.
-    pub(super) fn give_up(&mut self, node: NodeId) {
+    pub(super) fn request_retirement(&mut self, node: NodeId) {
         let now = self.now;
         let key = origins_key(node);
         let Some(origins) = self.cluster.store.get(&key).map(<[u8]>::to_vec) else {
@@ -205,7 +205,7 @@ impl Node {
     }
 
     /// Deletes a retirement request once all its origins are closed.
-    pub(super) fn close_the_gone(&mut self) {
+    pub(super) fn finish_retirements(&mut self) {
         let now = self.now;
         if self.origins.gone.is_empty() || !self.cluster.is_first() {
             return;
