@@ -335,7 +335,7 @@ impl Cluster {
 
     /// Calls silent members while a quorum is needed and not met.
     pub(super) fn call_the_silent(&mut self) {
-        let Some(since) = self.vote_rounds.oldest_needed().max(self.wanted) else {
+        let Some(since) = self.vote_rounds.quorum_needed_since().max(self.wanted) else {
             return;
         };
         if self.now < self.call_at {

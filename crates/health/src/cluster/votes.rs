@@ -109,7 +109,7 @@ pub(crate) struct VoteRounds {
     /// Rounds that were opened or got a vote since they were last evaluated.
     fresh: BTreeSet<u64>,
     /// Rounds with enough failures that wait for a quorum, by their first failure.
-    ripe: BTreeSet<(Time, u64)>,
+    awaiting_quorum: BTreeSet<(Time, u64)>,
     last: u64,
 }
 
@@ -158,7 +158,7 @@ impl VoteRounds {
         let vote_round = self.open.remove(&id)?;
         self.due.remove(&(vote_round.due(), id));
         self.since.remove(&(vote_round.since, id));
-        self.ripe.remove(&(vote_round.since, id));
+        self.awaiting_quorum.remove(&(vote_round.since, id));
         self.fresh.remove(&id);
         Some(vote_round)
     }
@@ -199,9 +199,9 @@ impl VoteRounds {
         let expired = self.due.iter().take_while(|(due, _)| *due <= now);
         look.extend(expired.map(|(_, id)| *id));
         // A quorum since T is also one since any earlier time, so stop at the first miss.
-        let ripe = self.ripe.iter();
+        let awaiting_quorum = self.awaiting_quorum.iter();
         look.extend(
-            ripe.take_while(|(since, _)| is_quorate(*since, 0))
+            awaiting_quorum.take_while(|(since, _)| is_quorate(*since, 0))
                 .map(|(_, id)| *id),
         );
         let mut ruled = Vec::new();
@@ -213,7 +213,7 @@ impl VoteRounds {
                 Some(Ruling::Unconfirmed) => {
                     self.due.remove(&(vote_round.due(), id));
                     self.since.remove(&(vote_round.since, id));
-                    self.ripe.remove(&(vote_round.since, id));
+                    self.awaiting_quorum.remove(&(vote_round.since, id));
                     vote_round.stage = Stage::Overdue;
                     ruled.push((vote_round.clone(), Ruling::Unconfirmed));
                 }
@@ -225,7 +225,7 @@ impl VoteRounds {
                 // An overdue round needs a new vote, not just a regained quorum: its voters may
                 // have been cut off together with this node.
                 None if vote_round.stage != Stage::Overdue && vote_round.has_enough_failures() => {
-                    self.ripe.insert((vote_round.since, id));
+                    self.awaiting_quorum.insert((vote_round.since, id));
                 }
                 None => {}
             }
@@ -263,7 +263,7 @@ impl VoteRounds {
     }
 
     /// The latest first failure of all vote rounds under way: since when members must be heard.
-    pub(crate) fn oldest_needed(&self) -> Option<Time> {
+    pub(crate) fn quorum_needed_since(&self) -> Option<Time> {
         self.since.last().map(|(since, _)| *since)
     }
 
@@ -335,7 +335,7 @@ pub(crate) struct Quorum {
 /// In a pair, the peer counts as gone after this much silence. It normally sends every second.
 const GONE_AFTER: Duration = Duration::from_secs(10);
 /// The most members that the quorum is computed over.
-const DEPUTIES: usize = 50;
+const QUORUM_MEMBERS_MAX: usize = 50;
 
 impl Quorum {
     /// Something came from a node.
@@ -347,11 +347,11 @@ impl Quorum {
 
     /// Sets the members that count, and the number of unmet join addresses.
     pub(crate) fn count(&mut self, me: NodeId, all: impl Iterator<Item = NodeId>, unmet: usize) {
-        self.unmet = unmet.min(DEPUTIES - 1);
+        self.unmet = unmet.min(QUORUM_MEMBERS_MAX - 1);
         let mut all: Vec<NodeId> = all.filter(|id| *id != me).collect();
-        if all.len() >= DEPUTIES {
+        if all.len() >= QUORUM_MEMBERS_MAX {
             all.sort_by_key(|id| base::hash64(&id.0.to_le_bytes()));
-            all.truncate(DEPUTIES - 1);
+            all.truncate(QUORUM_MEMBERS_MAX - 1);
         }
         self.known = all.into_iter().collect();
         self.heard.retain(|id, _| self.known.contains(id));
@@ -376,7 +376,7 @@ impl Quorum {
     /// may be higher if this node has lost its disk.
     pub(crate) fn is_met(&self, since: Time, members: usize) -> bool {
         let heard = self.heard.values().filter(|at| **at > since).count();
-        (heard + 1) * 2 > self.members().max(members.min(DEPUTIES))
+        (heard + 1) * 2 > self.members().max(members.min(QUORUM_MEMBERS_MAX))
     }
 
     /// Of exactly two members that have met, the other, if nothing has come from it for so long that it
@@ -495,7 +495,7 @@ mod tests {
         );
         assert_eq!(rule(&mut vote_rounds, 1_001, true), None, "it is said once");
         assert!(vote_rounds.is_empty() && vote_rounds.deadline().is_none());
-        assert_eq!(vote_rounds.oldest_needed(), None);
+        assert_eq!(vote_rounds.quorum_needed_since(), None);
         say(&mut vote_rounds, 2_000, 1, id, FAILED);
         assert_eq!(
             rule(&mut vote_rounds, 2_000, false),
