@@ -326,8 +326,8 @@ impl Cluster {
             .count(self.me, known.into_iter().chain(unseen), unmet);
         let (live, frontier) = self
             .peers
-            .whom(self.me, self.now, &self.membership, FRONTIER);
-        if self.peers.are_others(&live, &frontier) {
+            .store_peers(self.me, self.now, &self.membership, FRONTIER);
+        if self.peers.have_store_peers_changed(&live, &frontier) {
             let input = store::Input::Peers { live, frontier };
             self.store.handle(self.now, input);
         }

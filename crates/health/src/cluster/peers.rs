@@ -373,7 +373,7 @@ impl Peers {
     }
 
     /// The store's live peers, and its frontier: the members that garbage collection waits for.
-    pub(super) fn whom(
+    pub(super) fn store_peers(
         &self,
         me: NodeId,
         now: Time,
@@ -395,7 +395,7 @@ impl Peers {
     }
 
     /// Whether the lists differ from those of the previous call.
-    pub(super) fn are_others(&mut self, live: &[NodeId], frontier: &[NodeId]) -> bool {
+    pub(super) fn have_store_peers_changed(&mut self, live: &[NodeId], frontier: &[NodeId]) -> bool {
         if self.told.0 == live && self.told.1 == frontier {
             return false;
         }
