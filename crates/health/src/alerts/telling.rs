@@ -19,7 +19,7 @@ use crate::defect::Defect;
 use crate::status::State;
 
 /// The longest delay for batching.
-const COMPANY: Duration = Duration::from_secs(15);
+const BATCH_WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long to wait for peers' verdicts after the last target was seen failing.
 const ECHO: Duration = Duration::from_millis(500);
 /// The polling interval while a message is delayed.
@@ -58,7 +58,7 @@ impl Alerts {
             (line.begins_since, line.ends_since) = (None, None);
             line.repeat_at = now;
             // Failure records expire, so this node can become the sender without any input.
-            return self.wake(now + COMPANY);
+            return self.wake(now + BATCH_WAIT_MAX);
         }
         if now < line.not_before {
             return self.wake(line.not_before);
@@ -110,7 +110,7 @@ impl Alerts {
         }
         if begins.items.is_empty() {
             line.begins_since = None;
-        } else if self.has_company(line, &begins.items, (now, wall), fails)
+        } else if self.waits_for_batch(line, &begins.items, (now, wall), fails)
             || has_followers(sink, line, begins.next, (now, wall))
         {
             self.wake(now + WATCH);
@@ -162,13 +162,13 @@ impl Alerts {
             .any(|(id, told)| groups.contains(&told.group) && !ended.contains(&(id, told.kind)));
         let rises = ends.iter().filter_map(|(id, _)| self.subjects.get(id));
         let longest = rises.map(|subject| subject.rises_in).max()?;
-        let until = since + longest.min(COMPANY);
+        let until = since + longest.min(BATCH_WAIT_MAX);
         (misses_some && now < until).then_some(until)
     }
 
     /// Whether to delay a message because more targets are about to go down. This node does not see
     /// all failures, so two fresh outages are reason enough to wait one interval.
-    fn has_company(
+    fn waits_for_batch(
         &mut self,
         line: &mut Line,
         begins: &[(Arc<str>, Told)],
@@ -176,10 +176,10 @@ impl Alerts {
         fails: &dyn Fn() -> bool,
     ) -> bool {
         let since = *line.begins_since.get_or_insert(now);
-        if now.since(since) >= COMPANY {
+        if now.since(since) >= BATCH_WAIT_MAX {
             return false;
         }
-        let is_fresh = |told: &Told| told.kind == Kind::Outage && after(told.began, COMPANY) > wall;
+        let is_fresh = |told: &Told| told.kind == Kind::Outage && after(told.began, BATCH_WAIT_MAX) > wall;
         let fresh = begins.iter().filter(|(_, told)| is_fresh(told));
         let fresh = fresh.filter_map(|(id, _)| self.subjects.get(id));
         let (count, span) = fresh.fold((0, Duration::ZERO), |(count, span), subject| {
@@ -313,7 +313,7 @@ impl Alerts {
 
 /// Whether a sink with an `after` delay has more troubles coming due within the batching window.
 fn has_followers(sink: &Sink, line: &Line, next: Option<Wall>, (now, wall): (Time, Wall)) -> bool {
-    let waited = line.begins_since.map_or(COMPANY, |since| now.since(since));
-    let is_soon = |next: Wall| next <= after(wall, COMPANY.saturating_sub(waited));
-    !sink.after.is_zero() && waited < COMPANY && next.is_some_and(is_soon)
+    let waited = line.begins_since.map_or(BATCH_WAIT_MAX, |since| now.since(since));
+    let is_soon = |next: Wall| next <= after(wall, BATCH_WAIT_MAX.saturating_sub(waited));
+    !sink.after.is_zero() && waited < BATCH_WAIT_MAX && next.is_some_and(is_soon)
 }
