@@ -50,7 +50,7 @@ use exchange::{Forgotten, Peer};
 use merge::{Batch, Context};
 use news::News;
 use stability::Barrier;
-use staged::Waits;
+use staged::StagedWrites;
 use table::{At, Table};
 
 /// The longest key, in bytes.
@@ -167,7 +167,7 @@ pub struct Store {
     /// This process's origin; `None` before its first write.
     mine: Option<Slot>,
     last_seq: u64,
-    staged: Waits,
+    staged: StagedWrites,
     batch: Batch,
     flush: u64,
     at_disk: VecDeque<(FlushId, Batch)>,
@@ -221,7 +221,7 @@ impl Store {
             slots: BTreeMap::new(),
             mine: None,
             last_seq: 0,
-            staged: Waits::default(),
+            staged: StagedWrites::default(),
             batch: Batch::default(),
             flush: 0,
             at_disk: VecDeque::new(),
@@ -263,7 +263,7 @@ impl Store {
             Input::Retire(origin) => self.retire(origin),
         }
         self.turn();
-        self.hand_over();
+        self.flush_batch();
     }
 
     /// What is to be done next; drain until `None` after every [`Self::handle`].
@@ -371,7 +371,7 @@ impl Store {
     pub fn ahead(&self) -> Self {
         let mut ahead = self.clone();
         while let Some(staged) = ahead.staged.pop_if(|_| true) {
-            ahead.take_part(staged);
+            ahead.apply_staged(staged);
         }
         ahead.outputs.clear();
         ahead

@@ -346,7 +346,7 @@ impl Store {
     }
 
     /// Ends the step: what has changed goes to the disk as one transaction.
-    pub(crate) fn hand_over(&mut self) {
+    pub(crate) fn flush_batch(&mut self) {
         self.take_back_copies();
         let learned = std::mem::take(&mut self.batch.learned);
         let mut touched = std::mem::take(&mut self.batch.touched);
@@ -441,12 +441,12 @@ impl Store {
             self.outputs.push_back(Output::Send(to, way, bytes));
         }
         while let Some(staged) = self.staged.pop_if(|staged| staged.flush <= flush) {
-            self.take_part(staged);
+            self.apply_staged(staged);
         }
     }
 
     /// Applies a local write that has reached the disk.
-    pub(crate) fn take_part(&mut self, staged: Staged) {
+    pub(crate) fn apply_staged(&mut self, staged: Staged) {
         let Staged {
             slot,
             seq,

@@ -9,7 +9,7 @@ use crate::merge::Staged;
 
 /// The queue of staged writes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Waits {
+pub(crate) struct StagedWrites {
     queue: VecDeque<Staged>,
     /// How many wait under each key.
     keys: BTreeMap<Vec<u8>, u32>,
@@ -17,7 +17,7 @@ pub(crate) struct Waits {
     copies: usize,
 }
 
-impl Waits {
+impl StagedWrites {
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
@@ -95,7 +95,7 @@ mod tests {
     fn what_is_counted_is_what_a_plain_list_holds() {
         for seed in 0..100 {
             let mut rng = Rng::new(seed);
-            let (mut waits, mut plain) = (Waits::default(), VecDeque::new());
+            let (mut waits, mut plain) = (StagedWrites::default(), VecDeque::new());
             for seq in 1..200 {
                 if rng.chance(55) {
                     let one = staged(seq, u8::try_from(rng.below(9)).unwrap(), rng.chance(10));
