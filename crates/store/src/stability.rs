@@ -120,11 +120,11 @@ impl Store {
         }) {
             for (slot, seq, at) in barrier.stable {
                 if self.table.is(at, slot, seq) {
-                    self.forget_traces(slot, seq, at, false);
+                    self.collect_metadata(slot, seq, at, false);
                 }
             }
         }
-        self.forget_overdue();
+        self.collect_overdue();
         let is_lost = self.barrier.as_ref().is_some_and(|b| self.is_lost(b));
         if is_lost || self.barrier.is_none() {
             self.barrier = self.raise_barrier();
@@ -132,7 +132,7 @@ impl Store {
     }
 
     /// Collects tombstones older than [`DELETE_MAX`].
-    fn forget_overdue(&mut self) {
+    fn collect_overdue(&mut self) {
         let late = |since| self.now.since(since) > DELETE_MAX;
         if !late(Time::ZERO) {
             // Nothing can be overdue before the process has run that long.
@@ -147,7 +147,7 @@ impl Store {
             .collect();
         for (slot, seq, at) in overdue {
             if self.table.is(at, slot, seq) {
-                self.forget_traces(slot, seq, at, true);
+                self.collect_metadata(slot, seq, at, true);
             }
         }
     }
@@ -228,7 +228,7 @@ impl Store {
         all
     }
 
-    fn forget_traces(&mut self, slot: Slot, seq: u64, at: At, is_late: bool) {
+    fn collect_metadata(&mut self, slot: Slot, seq: u64, at: At, is_late: bool) {
         let origin = self.known[usize::from(slot)].origin;
         let is_delete = self.table.value(at).is_none();
         let over = self.contexts.get(&at).map(|context| context.over.clone());
