@@ -14,7 +14,7 @@ pub(crate) enum Alarm {
     /// The answer to a probe made for another node.
     IndirectProbe(u32),
     /// The end of this member's suspicion timeout.
-    Objection(NodeId),
+    SuspicionTimeout(NodeId),
     /// The next round of news.
     Gossip,
     /// The next member's turn to be probed.

@@ -251,7 +251,7 @@ impl Membership {
         match alarm {
             Alarm::Answer(seq) => self.unanswered(now, seq),
             Alarm::IndirectProbe(seq) => self.indirect_probe_failed(now, seq),
-            Alarm::Objection(id) => self.objection_ended(now, id),
+            Alarm::SuspicionTimeout(id) => self.suspicion_timed_out(now, id),
             Alarm::Gossip => self.gossip_due(now),
             Alarm::Turn => self.next_turn(now),
             Alarm::Pull => self.next_pull(now),

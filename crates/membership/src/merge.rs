@@ -39,7 +39,7 @@ impl Membership {
         claims.sort_by_key(|claim| std::cmp::Reverse(claim.rank().1));
         for claim in claims {
             if claim.id() == self.config.me.id {
-                self.object(&claim);
+                self.refute(&claim);
                 continue;
             }
             if self
@@ -172,8 +172,8 @@ impl Membership {
             suspicion.left(rest - 1);
             let after = suspicion.ends();
             if before != after {
-                self.alarms.unset(before, Alarm::Objection(id));
-                self.alarms.set(after, Alarm::Objection(id));
+                self.alarms.unset(before, Alarm::SuspicionTimeout(id));
+                self.alarms.set(after, Alarm::SuspicionTimeout(id));
             }
         }
     }
@@ -190,7 +190,7 @@ impl Membership {
         self.accuse(now, id, accusers);
         if let Some(suspicion) = self.table.suspicion(id) {
             let ends = suspicion.ends();
-            self.alarms.set(ends, Alarm::Objection(id));
+            self.alarms.set(ends, Alarm::SuspicionTimeout(id));
         }
         if !accusers.contains(&self.config.me.id) {
             self.confirm(now, id);
@@ -223,8 +223,8 @@ impl Membership {
             return;
         }
         if ends < before {
-            self.alarms.unset(before, Alarm::Objection(id));
-            self.alarms.set(ends, Alarm::Objection(id));
+            self.alarms.unset(before, Alarm::SuspicionTimeout(id));
+            self.alarms.set(ends, Alarm::SuspicionTimeout(id));
         }
         self.push.add(id, self.table.size());
         for by in new {
@@ -237,7 +237,7 @@ impl Membership {
     }
 
     /// Declares a suspect dead, unless the alarm is outdated.
-    pub(crate) fn objection_ended(&mut self, now: Time, id: NodeId) {
+    pub(crate) fn suspicion_timed_out(&mut self, now: Time, id: NodeId) {
         let Some(record) = self.table.get(id) else {
             return;
         };
@@ -369,7 +369,7 @@ impl Membership {
     }
 
     /// Refutes a wrong claim about this node by raising its incarnation above the claim's.
-    fn object(&mut self, claim: &Claim) {
+    fn refute(&mut self, claim: &Claim) {
         if Defect::NoRefutation.is_in(self.config.defect) || !self.phase.is_running() {
             return;
         }
