@@ -28,7 +28,7 @@ pub(crate) enum Alarm {
     /// The next step of the farewell.
     Farewell,
     /// The first of the dead to be forgotten.
-    Oblivion,
+    Expiry,
 }
 
 /// Alarms in the order in which they are due.

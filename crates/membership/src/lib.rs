@@ -258,7 +258,7 @@ impl Membership {
             Alarm::Recontact => self.recontact(now),
             Alarm::Join => self.join_due(now),
             Alarm::Farewell => self.farewell_due(now),
-            Alarm::Oblivion => self.forget_the_oldest(now),
+            Alarm::Expiry => self.forget_the_oldest(now),
         }
     }
 

@@ -137,13 +137,13 @@ impl Membership {
             State::Dead | State::Left => {
                 let end = self.end_of(now, age_s).unwrap_or(now);
                 self.table.forget_sooner(id, end);
-                self.arm_oblivion();
+                self.arm_expiry();
             }
         }
     }
 
     fn alive(&mut self, now: Time, record: Record, lived: bool) {
-        self.table.unbury(record.member.id);
+        self.table.remove_tombstone(record.member.id);
         self.enter(record, lived);
         self.pull_soon(now);
     }
@@ -185,7 +185,7 @@ impl Membership {
         let suspicion = Suspicion::new(now, n, self.config.probe_every, fixed);
         record.suspicion = Some(suspicion);
         self.counters.suspicions += 1;
-        self.table.unbury(id);
+        self.table.remove_tombstone(id);
         self.enter(record, lived);
         self.accuse(now, id, accusers);
         if let Some(suspicion) = self.table.suspicion(id) {
@@ -269,10 +269,10 @@ impl Membership {
         if lived && record.member.state == State::Dead {
             self.count_loss(now);
         }
-        self.table.unbury(id);
+        self.table.remove_tombstone(id);
         self.enter(record, lived);
         self.bound_the_dead();
-        self.arm_oblivion();
+        self.arm_expiry();
     }
 
     /// Forgets `id` up to `incarnation`, so that older news does not bring it back.
@@ -299,13 +299,13 @@ impl Membership {
             .is_some_and(|stone| stone.incarnation >= incarnation)
         {
             self.table.forget_sooner(id, forget_at);
-            self.arm_oblivion();
+            self.arm_expiry();
             return;
         }
         if self.table.take(id).is_some() {
             self.outputs.push_back(Output::Forgotten(id));
         }
-        self.table.bury(
+        self.table.put_tombstone(
             id,
             Tombstone {
                 incarnation,
@@ -314,7 +314,7 @@ impl Membership {
         );
         self.push.add(id, self.table.size());
         self.bound_the_dead();
-        self.arm_oblivion();
+        self.arm_expiry();
     }
 
     fn bound_the_dead(&mut self) {
@@ -326,7 +326,7 @@ impl Membership {
 
     fn forget_first(&mut self) {
         if let Some((_, id)) = self.table.first_end() {
-            self.table.unbury(id);
+            self.table.remove_tombstone(id);
             if self.table.take(id).is_some() {
                 self.outputs.push_back(Output::Forgotten(id));
             }
@@ -337,12 +337,12 @@ impl Membership {
         while self.table.first_end().is_some_and(|(end, _)| end <= now) {
             self.forget_first();
         }
-        self.arm_oblivion();
+        self.arm_expiry();
     }
 
-    fn arm_oblivion(&mut self) {
+    fn arm_expiry(&mut self) {
         if let Some((end, _)) = self.table.first_end() {
-            self.alarms.set(end, Alarm::Oblivion);
+            self.alarms.set(end, Alarm::Expiry);
         }
     }
 

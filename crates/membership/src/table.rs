@@ -214,15 +214,15 @@ impl Table {
     }
 
     /// Adds or replaces a tombstone.
-    pub(crate) fn bury(&mut self, id: NodeId, stone: Tombstone) {
-        self.unbury(id);
+    pub(crate) fn put_tombstone(&mut self, id: NodeId, stone: Tombstone) {
+        self.remove_tombstone(id);
         self.toggle(id, (stone.incarnation, FORGOTTEN), true);
         self.ends.insert((stone.forget_at, id));
         self.tombstones.insert(id, stone);
     }
 
     /// Removes a tombstone.
-    pub(crate) fn unbury(&mut self, id: NodeId) {
+    pub(crate) fn remove_tombstone(&mut self, id: NodeId) {
         if let Some(stone) = self.tombstones.remove(&id) {
             self.toggle(id, (stone.incarnation, FORGOTTEN), false);
             self.ends.remove(&(stone.forget_at, id));
