@@ -12,7 +12,7 @@
 mod able;
 mod due;
 mod key;
-mod line;
+mod delivery;
 mod message;
 mod outcome;
 mod plan;
@@ -33,7 +33,7 @@ use ownership::Member;
 
 pub(crate) use able::Able;
 pub(crate) use key::Key;
-use line::Line;
+use delivery::Delivery;
 pub use message::{Act, Answer, End, Item, Message};
 pub use plan::{Hears, Plan, Sink};
 pub use quiet::{Matcher, Patterns, Quiet, Quieting, Silence, alert_name, label_name};
@@ -116,7 +116,7 @@ pub(crate) struct Alerts {
     quiet: Arc<Quiet>,
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
     returned: BTreeMap<Arc<str>, Time>,
-    lines: BTreeMap<Arc<str>, Line>,
+    deliveries: BTreeMap<Arc<str>, Delivery>,
     is_complete: bool,
     hold_until: Time,
     /// An input has arrived since the last evaluation.
@@ -143,7 +143,7 @@ impl Alerts {
             quiet: Arc::new(quiet),
             subjects: BTreeMap::new(),
             returned: BTreeMap::new(),
-            lines: BTreeMap::new(),
+            deliveries: BTreeMap::new(),
             is_complete: false,
             hold_until: Time::ZERO,
             is_news: false,
@@ -159,13 +159,13 @@ impl Alerts {
 
     /// Whether any sink is configured.
     pub(crate) fn has_sinks(&self) -> bool {
-        self.lines.values().any(|line| line.sink.is_some())
+        self.deliveries.values().any(|delivery| delivery.sink.is_some())
     }
 
     /// Whether a subject is tracked: it is in trouble, or a sink has a delivery record for it.
     pub(crate) fn knows(&self, id: &str) -> bool {
-        let mut lines = self.lines.values();
-        self.subjects.contains_key(id) || lines.any(|line| line.told.contains_key(id))
+        let mut deliveries = self.deliveries.values();
+        self.subjects.contains_key(id) || deliveries.any(|delivery| delivery.told.contains_key(id))
     }
 
     /// Whether a subject is known to be in trouble.
@@ -176,14 +176,14 @@ impl Alerts {
 
     /// Ids of nodes that have a delivery record but no local subject.
     pub(crate) fn unknown_nodes(&self) -> BTreeSet<Arc<str>> {
-        let told = self.lines.values().flat_map(|line| line.told.keys());
+        let told = self.deliveries.values().flat_map(|delivery| delivery.told.keys());
         let nodes = told.filter(|id| is_node(id) && !self.subjects.contains_key(*id));
         nodes.cloned().collect()
     }
 
     /// The ids of all tracked subjects, possibly repeated.
     pub(crate) fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
-        let told = self.lines.values().flat_map(|line| line.told.keys());
+        let told = self.deliveries.values().flat_map(|delivery| delivery.told.keys());
         self.subjects.keys().chain(told)
     }
 
@@ -229,9 +229,9 @@ impl Alerts {
 
     /// Drops subjects that have neither a trouble nor a delivery record.
     fn forget_the_well(&mut self) {
-        let lines = &self.lines;
+        let deliveries = &self.deliveries;
         self.subjects.retain(|id, subject| {
-            let is_told = || lines.values().any(|line| line.told.contains_key(id));
+            let is_told = || deliveries.values().any(|delivery| delivery.told.contains_key(id));
             !subject.troubles.is_empty() || is_told()
         });
     }
@@ -253,13 +253,13 @@ impl Alerts {
     }
 
     fn renew_board(&mut self, wall: Wall) {
-        let known = self.lines.iter().filter(|(_, line)| line.sink.is_some());
-        let sinks = known.map(|(name, line)| {
-            let sender = sender::turn(&line.order, &line.failures, wall).cloned();
-            let failed = sender.as_ref().and_then(|node| line.failures.get(node));
+        let known = self.deliveries.iter().filter(|(_, delivery)| delivery.sink.is_some());
+        let sinks = known.map(|(name, delivery)| {
+            let sender = sender::turn(&delivery.order, &delivery.failures, wall).cloned();
+            let failed = sender.as_ref().and_then(|node| delivery.failures.get(node));
             Standing {
                 name: Arc::clone(name),
-                failure: line.postponed.as_ref().or(failed).cloned(),
+                failure: delivery.postponed.as_ref().or(failed).cloned(),
                 sender,
             }
         });
@@ -290,15 +290,15 @@ impl Alerts {
     }
 
     fn plan(&mut self, plan: &Plan) {
-        for line in self.lines.values_mut() {
+        for delivery in self.deliveries.values_mut() {
             // The entry stays: its delivery records mirror the store, whatever the config says.
-            line.sink = None;
+            delivery.sink = None;
         }
         for sink in &plan.sinks {
-            let line = self.lines.entry(Arc::clone(&sink.name)).or_default();
-            line.sink = Some(Arc::new(sink.clone()));
+            let delivery = self.deliveries.entry(Arc::clone(&sink.name)).or_default();
+            delivery.sink = Some(Arc::new(sink.clone()));
             if plan.is_new {
-                (line.failed, line.not_before, line.postponed) = (0, Time::ZERO, None);
+                (delivery.failed, delivery.not_before, delivery.postponed) = (0, Time::ZERO, None);
             }
         }
         let windows = plan.windows.iter().cloned().map(Arc::new).collect();
@@ -307,11 +307,11 @@ impl Alerts {
     }
 
     fn seat(&mut self) {
-        let mut lines = std::mem::take(&mut self.lines);
-        for (name, line) in &mut lines {
-            line.order = self.order(name, |able| able.knows(name));
+        let mut deliveries = std::mem::take(&mut self.deliveries);
+        for (name, delivery) in &mut deliveries {
+            delivery.order = self.order(name, |able| able.knows(name));
         }
-        self.lines = lines;
+        self.deliveries = deliveries;
     }
 
     /// The eligible nodes in rendezvous order for the key `of`.
@@ -326,14 +326,14 @@ impl Alerts {
 
     /// The names of all sinks in the config.
     pub(crate) fn sinks(&self) -> impl Iterator<Item = &str> {
-        let known = self.lines.iter().filter(|(_, line)| line.sink.is_some());
+        let known = self.deliveries.iter().filter(|(_, delivery)| delivery.sink.is_some());
         known.map(|(name, _)| &**name)
     }
 
     fn subject(&mut self, now: Time, wall: Wall, id: Arc<str>, subject: Option<Arc<Subject>>) {
         let before = self.subjects.get(&id);
         let was_out = before.is_some_and(|before| before.trouble(Kind::Outage).is_some());
-        let is_told = self.lines.values().any(|line| line.told.contains_key(&id));
+        let is_told = self.deliveries.values().any(|delivery| delivery.told.contains_key(&id));
         let subject = match (subject, before) {
             (Some(subject), _) => Some(subject),
             (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
@@ -354,15 +354,15 @@ impl Alerts {
         match key {
             Key::Told(sink, id) => {
                 let told = Told::decode_all(entries.iter().map(Vec::as_slice));
-                let line = self.lines.entry(sink).or_default();
+                let delivery = self.deliveries.entry(sink).or_default();
                 if told.is_empty() {
-                    line.told.remove(&id);
+                    delivery.told.remove(&id);
                 } else {
-                    line.told.insert(id, told);
+                    delivery.told.insert(id, told);
                 }
             }
             Key::Failure(sink, node) => {
-                let failures = &mut self.lines.entry(sink).or_default().failures;
+                let failures = &mut self.deliveries.entry(sink).or_default().failures;
                 match newest.and_then(|bytes| Failure::decode(bytes).ok()) {
                     Some(failure) => drop(failures.insert(node, failure)),
                     None => drop(failures.remove(&node)),
@@ -391,14 +391,14 @@ impl Alerts {
         (self.looked, self.is_news, self.wake) = (now, false, None);
         self.calm_down(now, wall);
         self.returned.retain(|_, at| now.since(*at) < RETURNED);
-        let names: Vec<Arc<str>> = self.lines.keys().cloned().collect();
+        let names: Vec<Arc<str>> = self.deliveries.keys().cloned().collect();
         for name in &names {
             // Taken out of the map so that it can be borrowed mutably alongside `self`.
-            let mut line = self.lines.remove(name).expect("it was just there");
-            if let Some(sink) = line.sink.clone() {
-                self.look(&sink, &mut line, (now, wall), fails);
+            let mut delivery = self.deliveries.remove(name).expect("it was just there");
+            if let Some(sink) = delivery.sink.clone() {
+                self.look(&sink, &mut delivery, (now, wall), fails);
             }
-            self.lines.insert(Arc::clone(name), line);
+            self.deliveries.insert(Arc::clone(name), delivery);
         }
         self.forget_the_well();
         self.forget_old_silences(wall);
@@ -419,23 +419,23 @@ impl Alerts {
     }
 
     fn safe(&mut self, now: Time, write: u64) {
-        let waits = |line: &Line| {
-            let attempt = line.attempt.as_ref();
+        let waits = |delivery: &Delivery| {
+            let attempt = delivery.attempt.as_ref();
             attempt.is_some_and(|attempt| attempt.waits.contains(&write))
         };
-        let Some((name, _)) = self.lines.iter().find(|(_, line)| waits(line)) else {
+        let Some((name, _)) = self.deliveries.iter().find(|(_, delivery)| waits(delivery)) else {
             return;
         };
         let name = Arc::clone(name);
-        let mut line = self.lines.remove(&name).expect("it was just found");
-        let attempt = line.attempt.as_mut().expect("it waits");
+        let mut delivery = self.deliveries.remove(&name).expect("it was just found");
+        let attempt = delivery.attempt.as_mut().expect("it waits");
         attempt.waits.remove(&write);
-        if let Some(sink) = line.sink.clone()
+        if let Some(sink) = delivery.sink.clone()
             && attempt.waits.is_empty()
             && !attempt.is_sent
         {
-            self.send(&sink, &mut line, now);
+            self.send(&sink, &mut delivery, now);
         }
-        self.lines.insert(name, line);
+        self.deliveries.insert(name, delivery);
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
-use super::line::Line;
+use super::delivery::Delivery;
 use super::plan::Sink;
 use super::quiet::Quiet;
 use super::subject::{CERTAIN, Kind, Subject, Trouble, after, is_node};
@@ -48,11 +48,11 @@ impl Begins {
 
 impl Sight<'_> {
     /// Current troubles that are unsent, unacknowledged, escalated or due for a reminder.
-    pub(super) fn begins(&self, sink: &Sink, line: &Line) -> Begins {
+    pub(super) fn begins(&self, sink: &Sink, delivery: &Delivery) -> Begins {
         let mut begins = Begins::default();
         for (id, subject) in self.subjects {
             for trouble in &subject.troubles {
-                self.consider(sink, line, (id, subject, trouble), &mut begins);
+                self.consider(sink, delivery, (id, subject, trouble), &mut begins);
             }
         }
         begins
@@ -61,12 +61,12 @@ impl Sight<'_> {
     fn consider(
         &self,
         sink: &Sink,
-        line: &Line,
+        delivery: &Delivery,
         (id, subject, trouble): (&Arc<str>, &Subject, &Trouble),
         begins: &mut Begins,
     ) {
         // Both sides of a partition may have left a record; use the most advanced.
-        let told = line.told.get(id).into_iter().flatten();
+        let told = delivery.told.get(id).into_iter().flatten();
         let told = told.copied().filter(|told| told.is(trouble));
         let told = told.max_by_key(|told| (told.is_heard, told.level, told.at));
         let is_for_it = || {
@@ -155,9 +155,9 @@ impl Sight<'_> {
     }
 
     /// Delivery records whose trouble has ended.
-    pub(super) fn ends(&self, sink: &Sink, line: &Line) -> Vec<(Arc<str>, Told)> {
+    pub(super) fn ends(&self, sink: &Sink, delivery: &Delivery) -> Vec<(Arc<str>, Told)> {
         let mut ends = Vec::new();
-        for (id, all) in &line.told {
+        for (id, all) in &delivery.told {
             let subject = self.subjects.get(id);
             for told in all {
                 // A node that has just started does not know yet which nodes are missing.

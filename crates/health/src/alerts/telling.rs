@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall, hash64};
 
 use super::due::Sight;
-use super::line::{Attempt, Line};
+use super::delivery::{Attempt, Delivery};
 use super::message::{Act, End, Item, Message};
 use super::plan::Sink;
 use super::subject::{Kind, Subject, after};
@@ -35,45 +35,45 @@ impl Alerts {
     pub(super) fn look(
         &mut self,
         sink: &Sink,
-        line: &mut Line,
+        delivery: &mut Delivery,
         (now, wall): (Time, Wall),
         fails: &dyn Fn() -> bool,
     ) {
-        if let Some(attempt) = &line.attempt {
+        if let Some(attempt) = &delivery.attempt {
             if now < attempt.until {
                 return self.wake(attempt.until);
             }
             if !attempt.is_sent {
                 // No peer confirmed the records in time, which must not block the alert.
-                return self.send(sink, line, now);
+                return self.send(sink, delivery, now);
             }
-            line.give_up();
-            self.fail(sink, line, (now, wall), "no answer came".into());
+            delivery.give_up();
+            self.fail(sink, delivery, (now, wall), "no answer came".into());
         }
         if !self.is_complete || now < self.hold_until {
             // With incomplete state, a missing subject would look like a recovery.
             return self.wake(self.hold_until.max(now + WATCH));
         }
-        if !self.is_sender(line, wall) {
-            (line.begins_since, line.ends_since) = (None, None);
-            line.repeat_at = now;
+        if !self.is_sender(delivery, wall) {
+            (delivery.begins_since, delivery.ends_since) = (None, None);
+            delivery.repeat_at = now;
             // Failure records expire, so this node can become the sender without any input.
             return self.wake(now + BATCH_WAIT_MAX);
         }
-        if now < line.not_before {
-            return self.wake(line.not_before);
+        if now < delivery.not_before {
+            return self.wake(delivery.not_before);
         }
-        self.tell(sink, line, (now, wall), fails);
+        self.tell(sink, delivery, (now, wall), fails);
     }
 
-    fn is_sender(&self, line: &Line, wall: Wall) -> bool {
+    fn is_sender(&self, delivery: &Delivery, wall: Wall) -> bool {
         let nobody = BTreeMap::new();
         let failures = match Defect::of(self.defect) {
             Some(Defect::NobodyStepsIn) => &nobody,
-            _ => &line.failures,
+            _ => &delivery.failures,
         };
         Defect::EverybodySends.is_in(self.defect)
-            || sender::turn(&line.order, failures, wall) == Some(&self.me)
+            || sender::turn(&delivery.order, failures, wall) == Some(&self.me)
     }
 
     fn sight(&self, now: Time, wall: Wall) -> Sight<'_> {
@@ -90,54 +90,54 @@ impl Alerts {
     fn tell(
         &mut self,
         sink: &Sink,
-        line: &mut Line,
+        delivery: &mut Delivery,
         (now, wall): (Time, Wall),
         fails: &dyn Fn() -> bool,
     ) {
-        let ends = self.sight(now, wall).ends(sink, line);
-        let ends = self.worth_telling(sink, line, ends);
+        let ends = self.sight(now, wall).ends(sink, delivery);
+        let ends = self.worth_telling(sink, delivery, ends);
         if ends.is_empty() {
-            line.ends_since = None;
-        } else if let Some(until) = self.waits_for_its_group(line, &ends, now) {
+            delivery.ends_since = None;
+        } else if let Some(until) = self.waits_for_its_group(delivery, &ends, now) {
             self.wake(until.min(now + WATCH));
         } else {
-            return self.attempt(sink, line, (now, wall), Act::Ends, ends);
+            return self.attempt(sink, delivery, (now, wall), Act::Ends, ends);
         }
-        let begins = self.sight(now, wall).begins(sink, line);
-        line.held.extend(begins.held);
+        let begins = self.sight(now, wall).begins(sink, delivery);
+        delivery.held.extend(begins.held);
         if let Some(next) = begins.next {
             self.wake_at(now, wall, next);
         }
         if begins.items.is_empty() {
-            line.begins_since = None;
-        } else if self.waits_for_batch(line, &begins.items, (now, wall), fails)
-            || has_followers(sink, line, begins.next, (now, wall))
+            delivery.begins_since = None;
+        } else if self.waits_for_batch(delivery, &begins.items, (now, wall), fails)
+            || has_followers(sink, delivery, begins.next, (now, wall))
         {
             self.wake(now + WATCH);
         } else {
-            return self.attempt(sink, line, (now, wall), Act::Begins, begins.items);
+            return self.attempt(sink, delivery, (now, wall), Act::Begins, begins.items);
         }
-        self.repeat(sink, line, (now, wall));
+        self.repeat(sink, delivery, (now, wall));
     }
 
     /// Drops the ends that the sink does not want, or whose beginning was definitely not delivered.
     fn worth_telling(
         &mut self,
         sink: &Sink,
-        line: &mut Line,
+        delivery: &mut Delivery,
         ends: Vec<(Arc<str>, Told)>,
     ) -> Vec<(Arc<str>, Told)> {
         let mut worth = Vec::new();
         for (id, told) in ends {
-            let was_refused = line
+            let was_refused = delivery
                 .refused
                 .remove(&(Arc::clone(&id), told.kind, told.began));
             let is_forgotten = Defect::OnlyTheHeardHearTheEnd.is_in(self.defect);
             if sink.hears.up && (told.is_heard || !was_refused && !is_forgotten) {
                 worth.push((id, told));
             } else {
-                line.take(&id, &told);
-                self.write_told(sink, line, &id);
+                delivery.take(&id, &told);
+                self.write_told(sink, delivery, &id);
             }
         }
         worth
@@ -146,15 +146,15 @@ impl Alerts {
     /// Until when recoveries wait for the other troubles that were reported in the same message.
     fn waits_for_its_group(
         &self,
-        line: &mut Line,
+        delivery: &mut Delivery,
         ends: &[(Arc<str>, Told)],
         now: Time,
     ) -> Option<Time> {
-        let since = *line.ends_since.get_or_insert(now);
+        let since = *delivery.ends_since.get_or_insert(now);
         let ended: BTreeSet<(&Arc<str>, Kind)> =
             ends.iter().map(|(id, told)| (id, told.kind)).collect();
         let groups: BTreeSet<u64> = ends.iter().map(|(_, told)| told.group).collect();
-        let mut told = line
+        let mut told = delivery
             .told
             .iter()
             .flat_map(|(id, all)| all.iter().map(move |told| (id, told)));
@@ -170,12 +170,12 @@ impl Alerts {
     /// all failures, so two fresh outages are reason enough to wait one interval.
     fn waits_for_batch(
         &mut self,
-        line: &mut Line,
+        delivery: &mut Delivery,
         begins: &[(Arc<str>, Told)],
         (now, wall): (Time, Wall),
         fails: &dyn Fn() -> bool,
     ) -> bool {
-        let since = *line.begins_since.get_or_insert(now);
+        let since = *delivery.begins_since.get_or_insert(now);
         if now.since(since) >= BATCH_WAIT_MAX {
             return false;
         }
@@ -195,20 +195,20 @@ impl Alerts {
     }
 
     /// Periodically resends all current troubles to a sink that expires them.
-    fn repeat(&mut self, sink: &Sink, line: &mut Line, (now, wall): (Time, Wall)) {
+    fn repeat(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
         let Some(every) = sink.repeat else {
             return;
         };
-        if now < line.repeat_at {
-            return self.wake(line.repeat_at);
+        if now < delivery.repeat_at {
+            return self.wake(delivery.repeat_at);
         }
-        line.repeat_at = now + every;
-        self.wake(line.repeat_at);
-        let told = line.told.iter();
+        delivery.repeat_at = now + every;
+        self.wake(delivery.repeat_at);
+        let told = delivery.told.iter();
         let items = told.flat_map(|(id, all)| all.iter().map(|told| (Arc::clone(id), *told)));
         let items: Vec<_> = items.collect();
         if !items.is_empty() {
-            self.attempt(sink, line, (now, wall), Act::Repeats, items);
+            self.attempt(sink, delivery, (now, wall), Act::Repeats, items);
         }
     }
 
@@ -216,13 +216,13 @@ impl Alerts {
     fn attempt(
         &mut self,
         sink: &Sink,
-        line: &mut Line,
+        delivery: &mut Delivery,
         (now, wall): (Time, Wall),
         act: Act,
         mut items: Vec<(Arc<str>, Told)>,
     ) {
         items.truncate(ITEMS_MAX);
-        (line.begins_since, line.ends_since) = (None, None);
+        (delivery.begins_since, delivery.ends_since) = (None, None);
         self.last += 1;
         let id = self.last;
         let first = items.first().map_or("", |(id, _)| id);
@@ -237,17 +237,17 @@ impl Alerts {
             if !Defect::TellsBeforeWriting.is_in(self.defect) {
                 // Record before sending: if this node dies, its successor must know to send the
                 // end.
-                line.put(id, *told);
-                waits.insert(self.write_told(sink, line, id));
+                delivery.put(id, *told);
+                waits.insert(self.write_told(sink, delivery, id));
             }
         }
         let message = Message {
             id,
             sink: Arc::clone(&sink.name),
             act,
-            items: self.items(line, act, &items, wall),
+            items: self.items(delivery, act, &items, wall),
         };
-        line.attempt = Some(Attempt {
+        delivery.attempt = Some(Attempt {
             message,
             items,
             waits,
@@ -255,17 +255,17 @@ impl Alerts {
             until: now + SAFE_AFTER,
             fresh,
         });
-        if line.attempt.as_ref().is_some_and(|a| a.waits.is_empty()) {
-            self.send(sink, line, now);
+        if delivery.attempt.as_ref().is_some_and(|a| a.waits.is_empty()) {
+            self.send(sink, delivery, now);
         }
         self.wake(now + SAFE_AFTER);
     }
 
-    fn items(&self, line: &mut Line, act: Act, told: &[(Arc<str>, Told)], wall: Wall) -> Vec<Item> {
+    fn items(&self, delivery: &mut Delivery, act: Act, told: &[(Arc<str>, Told)], wall: Wall) -> Vec<Item> {
         let ended: BTreeSet<(&Arc<str>, Kind, Wall)> =
             told.iter().map(|(id, t)| (id, t.kind, t.began)).collect();
         let mut open = BTreeSet::new();
-        for (id, all) in &line.told {
+        for (id, all) in &delivery.told {
             let open_here = all
                 .iter()
                 .filter(|t| !ended.contains(&(id, t.kind, t.began)));
@@ -291,7 +291,7 @@ impl Alerts {
                 group: told.group,
                 closes_group: act == Act::Ends && !open.contains(&told.group),
                 ended: (act == Act::Ends).then_some((at, end)),
-                held_by: line.held.remove(id),
+                held_by: delivery.held.remove(id),
                 subject,
             }
         };
@@ -301,8 +301,8 @@ impl Alerts {
     }
 
     /// The writes are safe: the message goes out.
-    pub(super) fn send(&mut self, sink: &Sink, line: &mut Line, now: Time) {
-        let attempt = line.attempt.as_mut().expect("somebody waits for it");
+    pub(super) fn send(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        let attempt = delivery.attempt.as_mut().expect("somebody waits for it");
         attempt.is_sent = true;
         attempt.until = now + sink.deadline + GRACE;
         let message = Box::new(attempt.message.clone());
@@ -312,8 +312,8 @@ impl Alerts {
 }
 
 /// Whether a sink with an `after` delay has more troubles coming due within the batching window.
-fn has_followers(sink: &Sink, line: &Line, next: Option<Wall>, (now, wall): (Time, Wall)) -> bool {
-    let waited = line.begins_since.map_or(BATCH_WAIT_MAX, |since| now.since(since));
+fn has_followers(sink: &Sink, delivery: &Delivery, next: Option<Wall>, (now, wall): (Time, Wall)) -> bool {
+    let waited = delivery.begins_since.map_or(BATCH_WAIT_MAX, |since| now.since(since));
     let is_soon = |next: Wall| next <= after(wall, BATCH_WAIT_MAX.saturating_sub(waited));
     !sink.after.is_zero() && waited < BATCH_WAIT_MAX && next.is_some_and(is_soon)
 }

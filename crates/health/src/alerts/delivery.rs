@@ -18,7 +18,7 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 
 /// One sink, as this node sees it.
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct Delivery {
     /// The sink's config; `None` if it is not configured on this node.
     pub(super) sink: Option<Arc<Sink>>,
     /// The candidate senders, best first.
@@ -56,7 +56,7 @@ pub(super) struct Attempt {
     pub(super) fresh: BTreeSet<(Arc<str>, Kind, Wall)>,
 }
 
-impl Line {
+impl Delivery {
     /// Stops waiting for the current attempt, but keeps it in case the answer still comes.
     pub(super) fn give_up(&mut self) {
         if self.late.len() == LATE_MAX {
