@@ -33,10 +33,12 @@ use membership::{Membership, Standing, State};
 use ownership::Ownership;
 use store::Store;
 
+#[cfg(test)]
+pub(crate) use crate::status_entry::StatusEntry;
 pub(crate) use assignments::Assignments;
 pub use config::{ClusterConfig, ClusterError};
 pub(crate) use keys::{
-    Kind, NodeOrigins, StatusEntry, definition_key, gone_key, kind_of, manifest_key, origins_key,
+    Kind, NodeOrigins, definition_key, gone_key, kind_of, manifest_key, origins_key,
     reading_key, status_key, unable_key,
 };
 pub(crate) use notice::Effect;

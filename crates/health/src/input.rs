@@ -17,7 +17,8 @@ use crate::definition::Source;
 use crate::file::File;
 use crate::heartbeat::Heartbeat;
 use crate::outcome::Finding;
-use crate::status::Transition;
+pub use crate::outcome::Probed;
+pub use crate::status::Event;
 use crate::view::View;
 
 /// What happens to a node.
@@ -186,25 +187,6 @@ pub struct Check {
     pub due: Time,
 }
 
-/// A probe that came back.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Probed {
-    /// Which target.
-    pub slot: Slot,
-    /// As given with the check.
-    pub ticket: Ticket,
-    /// What the probe found.
-    pub finding: Finding,
-    /// How long the checker's own loop stood still while the probe waited.
-    pub late: Duration,
-    /// The time that the probe had.
-    pub timeout: Duration,
-    /// The target's address is on this machine: no uplink can be at fault.
-    pub local: bool,
-    /// What differs from check to check.
-    pub detail: Option<Arc<str>>,
-}
-
 /// Counts batches of writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Batch(pub u64);
@@ -245,19 +227,6 @@ pub enum Write {
     Set(Key, Vec<u8>),
     /// Take away, if it is there.
     Remove(Key),
-}
-
-/// A target changed its state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Event {
-    /// The target's name.
-    pub target: Arc<str>,
-    /// What happened.
-    pub transition: Transition,
-    /// The detail of the outcome that did it.
-    pub detail: Option<Arc<str>>,
-    /// The node that alone saw it fail, if no other was left to ask; see [`crate::Votes`].
-    pub seen_only_by: Option<Arc<str>>,
 }
 
 /// What a reload changed; names in the order of the file.

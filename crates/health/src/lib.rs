@@ -27,6 +27,7 @@ mod rows;
 mod schedule;
 mod staging;
 mod status;
+mod status_entry;
 #[cfg(test)]
 mod testing;
 mod uplink;

@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use base::{Duration, Wall};
+use base::{Duration, Slot, Ticket, Wall};
 
 /// What one probe yielded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -428,6 +428,25 @@ impl Doubt {
             Self::Waiting => "no heartbeat yet",
         }
     }
+}
+
+/// A probe that came back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Probed {
+    /// Which target.
+    pub slot: Slot,
+    /// As given with the check.
+    pub ticket: Ticket,
+    /// What the probe found.
+    pub finding: Finding,
+    /// How long the checker's own loop stood still while the probe waited.
+    pub late: Duration,
+    /// The time that the probe had.
+    pub timeout: Duration,
+    /// The target's address is on this machine: no uplink can be at fault.
+    pub local: bool,
+    /// What differs from check to check.
+    pub detail: Option<Arc<str>>,
 }
 
 #[cfg(test)]

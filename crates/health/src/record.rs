@@ -5,9 +5,8 @@
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Origin, Version, Wall};
 
-use crate::input::Event;
 use crate::outcome::Reason;
-use crate::status::{State, Status, Transition};
+use crate::status::{Event, State, Status, Transition};
 use crate::verdict::Counters;
 
 /// A node's own count, after which all its events lie in the ring. In releases before this one, those of a

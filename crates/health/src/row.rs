@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Wall, hash64};
 
-use crate::cluster::StatusEntry;
+use crate::status_entry::StatusEntry;
 use crate::definition::Source;
 use crate::definition::{self, Definition};
 use crate::fleet::Votes;
@@ -285,7 +285,6 @@ impl Row {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::status_key;
     use crate::definition::{Probe, Tcp, encode};
     use crate::fleet::Vote;
     use crate::outcome::Reason;
@@ -392,7 +391,7 @@ mod tests {
             votes: votes(),
             is_chosen: false,
         };
-        let bytes: Arc<[u8]> = [status_key("web"), entry.encode()].concat().into();
+        let bytes: Arc<[u8]> = [b"sweb".to_vec(), entry.encode()].concat().into();
         let fresh = Status::new(Wall(1));
         let origin = (Source::File, false);
         let row = Row::new(Slot(7), packed(&definition("web")), origin, &fresh, &None);

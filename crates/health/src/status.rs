@@ -146,6 +146,19 @@ impl Status {
     }
 }
 
+/// A target changed its state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// The target's name.
+    pub target: Arc<str>,
+    /// What happened.
+    pub transition: Transition,
+    /// The detail of the outcome that did it.
+    pub detail: Option<Arc<str>>,
+    /// The node that alone saw it fail, if no other was left to ask; see [`crate::Votes`].
+    pub seen_only_by: Option<Arc<str>>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,8 +4,7 @@
 
 use base::{Duration, Slot, Time};
 
-use crate::input::Probed;
-use crate::outcome::{Doubt, Finding, Reason};
+use crate::outcome::{Doubt, Finding, Probed, Reason};
 
 /// Detects that no target responds any more, which suggests that this node is cut off.
 ///

@@ -10,8 +10,7 @@
 //! Does not know targets, time or disk.
 
 use crate::definition::Rule;
-use crate::input::Probed;
-use crate::outcome::{Doubt, Finding};
+use crate::outcome::{Doubt, Finding, Probed};
 use crate::status::State;
 
 /// What a verdict is made from; survives a restart.

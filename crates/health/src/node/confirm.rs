@@ -12,7 +12,7 @@ use base::{Duration, NodeId, Origin, Slot, Time, Version, Wall, hash64};
 use super::active_checks::Role;
 use super::yielding::Unable;
 use super::{Defect, Node};
-use crate::cluster::StatusEntry;
+use crate::status_entry::StatusEntry;
 use crate::cluster::{
     Ask, Notice, Ruling, Section, Stage, VoteRound, definition_key, patience, status_key,
 };

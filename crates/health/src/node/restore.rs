@@ -9,8 +9,9 @@ use std::sync::Arc;
 use base::Wall;
 
 use super::Node;
+use crate::status_entry::StatusEntry;
 use crate::cluster::{
-    Cluster, Kind, Known, Notice, StatusEntry, definition_key, kind_of, status_key, unable_key,
+    Cluster, Kind, Known, Notice, definition_key, kind_of, status_key, unable_key,
 };
 use crate::definition::{self, Definition, Source};
 use crate::input::{Event, Key, Record, Write};

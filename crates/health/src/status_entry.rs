@@ -1,0 +1,158 @@
+//! A status as the store holds it: with its writer and the votes on it.
+//!
+//! Does not know keys or how entries travel.
+
+use std::sync::Arc;
+
+use base::wire::{DecodeError, Reader, Writer};
+
+use crate::fleet::{Vote, Votes};
+use crate::record;
+use crate::status::Status;
+
+/// Votes that are read of one status at most: as many as can be asked for.
+const VOTES_MAX: usize = 256;
+
+/// A status as it travels.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct StatusEntry {
+    pub(crate) status: Status,
+    /// Which node wrote it.
+    pub(crate) by: Arc<str>,
+    /// The votes on the last verdict.
+    pub(crate) votes: Option<Arc<Votes>>,
+    /// Rewritten to collapse siblings, so the writer need not be the node that observed it.
+    pub(crate) is_chosen: bool,
+}
+
+impl StatusEntry {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        record::put_status(&mut w, &self.status);
+        w.field_bytes(8, self.by.as_bytes());
+        if let Some(votes) = &self.votes {
+            w.field_number(9, u64::from(votes.contested));
+            for vote in &votes.votes {
+                w.field(10, |w| {
+                    w.number(vote.passed.map_or(2, u64::from));
+                    w.bytes(vote.node.as_bytes());
+                });
+            }
+        }
+        if self.is_chosen {
+            w.field_bytes(11, &[]);
+        }
+        w.finish()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (status, _) = record::decode_status(bytes)?;
+        let mut r = Reader::new(bytes);
+        let mut by: Arc<str> = "".into();
+        let mut votes: Option<Votes> = None;
+        let mut is_chosen = false;
+        while let Some((tag, mut field)) = r.field()? {
+            match tag {
+                11 => is_chosen = true,
+                8 => by = field.rest_text()?.into(),
+                9 => votes.get_or_insert_default().contested = field.number()? == 1,
+                10 => {
+                    let passed = match field.number()? {
+                        0 => Some(false),
+                        1 => Some(true),
+                        _ => None,
+                    };
+                    let node = field.text()?.into();
+                    let votes = votes.get_or_insert_default();
+                    if votes.votes.len() < VOTES_MAX {
+                        votes.votes.push(Vote { node, passed });
+                    }
+                }
+                _ => {}
+            }
+        }
+        let votes = votes.map(Arc::new);
+        Ok(Self {
+            status,
+            by,
+            votes,
+            is_chosen,
+        })
+    }
+
+    /// The only node that saw the target fail, if it is down on a single vote.
+    pub(crate) fn only_witness(&self) -> Option<&Arc<str>> {
+        self.votes.as_ref()?.only_witness(self.status.state)
+    }
+
+    /// Reads only `by` from a valid encoded entry; `None` if the entry was chosen among siblings.
+    pub(crate) fn finder_in(bytes: &[u8]) -> Option<&str> {
+        let mut r = Reader::new(bytes);
+        let mut by = "";
+        while let Some((tag, field)) = r.field().ok().flatten() {
+            match tag {
+                8 => by = field.rest_text().unwrap_or_default(),
+                11 => return None,
+                _ => {}
+            }
+        }
+        Some(by)
+    }
+
+    /// The order among siblings: every node shows the greatest.
+    pub(crate) fn rank(&self) -> (u32, base::Wall, u8, &str) {
+        let status = &self.status;
+        (
+            status.transition,
+            status.since,
+            status.state as u8,
+            &self.by,
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::outcome::Reason;
+    use crate::status::State;
+    use base::Wall;
+
+    #[test]
+    fn a_status_travels_whole_with_its_writer() {
+        let status = Status::new(Wall(5)).changed(
+            State::Down,
+            Wall(9),
+            Reason::Refused,
+            Some("x".into()),
+            0,
+        );
+        let vote = |node: &str, passed| Vote {
+            node: node.into(),
+            passed,
+        };
+        let votes = Votes {
+            votes: vec![vote("n1", Some(false)), vote("n2", None)],
+            contested: true,
+        };
+        let entry = StatusEntry {
+            status,
+            by: "n1".into(),
+            votes: Some(Arc::new(votes)),
+            is_chosen: true,
+        };
+        assert_eq!(
+            StatusEntry::finder_in(&entry.encode()),
+            None,
+            "it was chosen"
+        );
+        let found = StatusEntry {
+            is_chosen: false,
+            ..entry.clone()
+        };
+        assert_eq!(StatusEntry::finder_in(&found.encode()), Some("n1"));
+        for entry in [entry, found] {
+            assert_eq!(StatusEntry::decode(&entry.encode()), Ok(entry));
+        }
+    }
+}
