@@ -17,7 +17,6 @@ mod keyring;
 mod outbound;
 mod packet;
 mod port;
-mod reason;
 mod seal;
 mod window;
 
@@ -36,7 +35,7 @@ pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Place, length};
 pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_PER_IP, UNAUTHENTICATED_MAX};
 pub use keyring::{KEYS_MAX, Keyring, KeyringError, fresh_key};
 pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Front, PACKET_MAX, Packet};
-pub use reason::Reason;
+pub use crate::meters::Reason;
 pub use seal::{Seal, VERSION};
 
 use self::outbound::Outbound;

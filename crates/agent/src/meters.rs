@@ -2,6 +2,8 @@
 //!
 //! Plain atomics with a fixed set of names; per-target figures are in `figures`.
 
+mod reason;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use base::{Duration, Way};
 use health::{Finding, State};
 
-use crate::cluster::Reason;
+pub use reason::Reason;
 
 /// A number that many may read while one writes.
 #[derive(Debug, Default)]

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use base::wire::{Reader, Writer};
 
 use super::entropy;
-use super::reason::Reason;
+use crate::meters::Reason;
 use super::seal::{SEAL, VERSION};
 
 /// Bytes of one message at most.

@@ -18,7 +18,7 @@ use base::Time;
 
 use super::entropy;
 use super::packet::{Body, Front, Packet};
-use super::reason::Reason;
+use crate::meters::Reason;
 use super::window::Window;
 
 /// Sessions that are remembered; the next one makes this one start anew.

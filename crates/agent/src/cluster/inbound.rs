@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Arrival;
 use super::frame::{FRAME_MAX, Frame, HELLO_MAX, Place, length};
 use super::port::{Port, canonical};
-use super::reason::Reason;
+use crate::meters::Reason;
 
 /// The most inbound connections that have not authenticated yet.
 pub const UNAUTHENTICATED_MAX: usize = 64;

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::frame::{Frame, GREETING, MESSAGE_MAX, Place};
 use super::port::Port;
-use super::reason::Reason;
+use crate::meters::Reason;
 
 /// The most outbound connections.
 const CONNECTIONS_MAX: usize = 256;

@@ -5,7 +5,7 @@
 //! ```
 //! All numbers big-endian. Does not know seals, addresses, or what a message says.
 
-use super::reason::Reason;
+use crate::meters::Reason;
 use super::seal::SEAL;
 
 /// Bytes of a datagram on the wire at most: fits every link that carries 1,448 or more with IPv6.

@@ -14,7 +14,7 @@ use base::{Duration, Way};
 use super::Arrival;
 use super::gate::{Entry, Gate};
 use super::packet::{Body, CONTEXT, DATAGRAM_MAX, Front, PACKET_MAX, Packet};
-use super::reason::Reason;
+use crate::meters::Reason;
 use super::seal::Seal;
 use crate::clock::Clock;
 use crate::meters::Traffic;

@@ -18,7 +18,7 @@ use base::hash64;
 
 use super::entropy;
 use super::keyring::{Keyring, NONCE, PLAIN, TAG};
-use super::reason::Reason;
+use crate::meters::Reason;
 
 /// The version of everything on the wire, and the newest that this node reads.
 pub const VERSION: u8 = 1;
