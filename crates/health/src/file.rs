@@ -20,7 +20,7 @@ pub struct File {
     /// What to check; `None` if there is no `targets`: then the file says nothing of it, while an
     /// empty list takes every target away.
     pub targets: Option<Targets>,
-    /// Other sections that concern all nodes, by name; at most [`File::SECTION_MAX`] bytes each.
+    /// Other sections that concern all nodes, by name. Each must fit one entry of the store.
     pub sections: BTreeMap<Arc<str>, Arc<[u8]>>,
     /// Why it was read.
     pub cause: Cause,
@@ -46,11 +46,6 @@ pub enum Cause {
     Forced,
     /// The node wanted to see it again: [`crate::Output::ReadFile`].
     Wanted,
-}
-
-impl File {
-    /// Bytes of one section at most, so that it fits into one entry of the store.
-    pub const SECTION_MAX: usize = 60 << 10;
 }
 
 impl From<Vec<Arc<Definition>>> for File {

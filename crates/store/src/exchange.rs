@@ -75,7 +75,6 @@ struct Sending {
     looked: Vec<Seen>,
     number: u32,
     confirmed: u32,
-    moved: Time,
     resets: bool,
 }
 
@@ -410,7 +409,6 @@ impl Store {
             looked: Vec::new(),
             number: 0,
             confirmed: 0,
-            moved: self.now,
             resets,
         });
         self.look(&mut sending);
@@ -523,7 +521,6 @@ impl Store {
                 return;
             }
         }
-        sending.moved = self.now;
         self.peers.entry(to).or_default().sending = Some(sending);
     }
 

@@ -92,7 +92,7 @@ impl Node {
     pub(super) fn inquire(&mut self, request: Request, name: &Arc<str>) {
         let missing = match self.known(name).map(|entry| entry.slot) {
             None => Missing::NoTarget,
-            Some(slot) if self.speaks_for(slot) => {
+            Some(slot) if self.owns(slot) => {
                 let asker = Asker::Here(request);
                 let inquiry = Inquiry { slot, asker };
                 self.outputs.push_back(Output::Inquired(inquiry, slot));
@@ -122,10 +122,6 @@ impl Node {
     /// Whether this node owns the slot's target.
     #[must_use]
     pub fn owns(&self, slot: Slot) -> bool {
-        self.speaks_for(slot)
-    }
-
-    fn speaks_for(&self, slot: Slot) -> bool {
         self.hot[slot.index()].role == Role::Owner
     }
 
@@ -187,7 +183,7 @@ impl Node {
             return;
         }
         let slot = self.known(&inquire.target).map(|entry| entry.slot);
-        match slot.filter(|slot| self.speaks_for(*slot)) {
+        match slot.filter(|slot| self.owns(*slot)) {
             Some(slot) => {
                 let asker = Asker::There(from, inquire.number);
                 let inquiry = Inquiry { slot, asker };
