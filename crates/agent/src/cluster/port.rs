@@ -14,10 +14,9 @@ use base::{Duration, Way};
 use super::Arrival;
 use super::gate::{Entry, Gate};
 use super::packet::{Body, CONTEXT, DATAGRAM_MAX, Front, PACKET_MAX, Packet};
-use crate::meters::Reason;
 use super::seal::Seal;
 use crate::clock::Clock;
-use crate::meters::Traffic;
+use crate::meters::{Reason, Traffic};
 
 /// How long nothing more is said about a reason after it was said.
 const SILENCE: Duration = Duration::from_secs(3_600);

@@ -1,4 +1,4 @@
-//! More callers than there is room for: what is kept of them stays within its bound.
+//! More clients than there is room for: what is kept of them stays within its bound.
 
 use base::Way;
 use roundsman_agent::cluster::{
@@ -17,7 +17,7 @@ fn node() -> (Peer, Peer, Seal) {
 }
 
 #[test]
-fn callers_that_say_nothing_push_out_each_other_and_not_the_peers() {
+fn clients_that_say_nothing_push_out_each_other_and_not_the_peers() {
     let (node, friend, _) = node();
     let mut silent = Vec::new();
     for nth in 0..300_u64 {
@@ -82,7 +82,7 @@ fn peers_that_stall_in_long_frames_share_a_bounded_room_and_are_cut_off() {
             let said = client.frame(&seal, &hello);
             client.say(&said);
             hellos += said.len() as u64;
-            wait("no stranger any more", || {
+            wait("the connection is authenticated", || {
                 node.traffic.of(Way::Stream).bytes_in.get() == hellos
             });
             client.say(&frame);

@@ -1,4 +1,4 @@
-//! Transports over real sockets on loopback: what peers say to each other, and what strangers try.
+//! Transports over real sockets on loopback: what peers say to each other, and what outsiders try.
 
 mod floods;
 mod logs;

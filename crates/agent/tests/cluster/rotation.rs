@@ -23,7 +23,7 @@ fn talk(alice: &Peer, bob: &Peer) {
 fn keys_are_rotated_without_losing_a_packet() {
     let (old, new) = (key(), key());
     let (alice, bob) = (Peer::open("", ring(&[&old])), Peer::open("", ring(&[&old])));
-    // They meet first: what two strangers say goes twice.
+    // They meet first: datagrams at first contact are sent twice.
     alice.send(bob.address(), Way::Datagram, "met");
     wait("met", || bob.inbox().len() == 1);
     bob.send(alice.address(), Way::Datagram, "met");

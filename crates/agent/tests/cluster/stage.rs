@@ -1,4 +1,4 @@
-//! A transport with an inbox, a caller by hand, and waiting.
+//! A transport with an inbox, a client by hand, and waiting.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

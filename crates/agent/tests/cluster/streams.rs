@@ -1,4 +1,4 @@
-//! Streams: peers, and callers that have no key, no sense or no end.
+//! Streams: peers, and clients that have no key, no sense or no end.
 
 use std::net::{Shutdown, TcpListener};
 
@@ -99,19 +99,19 @@ fn another_key_no_key_and_another_label_are_told_apart_on_streams_too() {
         ("test", ring(&[&ours]), Reason::Label),
         ("prod", Keyring::plain(), Reason::Key),
     ] {
-        let stranger = Peer::open(label, keyring);
-        stranger.send(node.address(), Way::Stream, "hello");
+        let outsider = Peer::open(label, keyring);
+        outsider.send(node.address(), Way::Stream, "hello");
         wait("refused", || node.dropped(Way::Stream, reason) == 1);
     }
-    let stranger = Peer::open("prod", ring(&[&key()]));
-    stranger.send(node.address(), Way::Stream, "hello");
+    let outsider = Peer::open("prod", ring(&[&key()]));
+    outsider.send(node.address(), Way::Stream, "hello");
     wait("refused", || {
         node.dropped(Way::Stream, Reason::Key) + node.dropped(Way::Stream, Reason::Seal) == 2
     });
     assert_eq!(node.inbox().len(), 0);
 }
 
-/// A listener, and a hello and message that it would take on the connection of the caller.
+/// A listener, and a hello and message that it would take on the connection of the client.
 struct Stage {
     node: Peer,
     seal: Seal,
@@ -147,7 +147,7 @@ fn a_stream_cut_at_any_length_is_dropped_and_the_whole_one_is_taken() {
         let before = stage.node.dropped(Way::Stream, Reason::Truncated);
         let (client, said) = stage.call();
         client.say_last(&said[..len]);
-        // After a whole hello a caller may hang up.
+        // After a whole hello a client may hang up.
         let expected = before + u64::from(len != hello);
         wait(&format!("{len} bytes"), || {
             stage.node.dropped(Way::Stream, Reason::Truncated) == expected
@@ -207,7 +207,7 @@ fn frames_out_of_turn_and_without_sense_end_the_stream() {
 }
 
 #[test]
-fn random_callers_are_turned_away() {
+fn random_clients_are_turned_away() {
     let stage = Stage::new();
     let mut rng = Rng::new(3);
     for nth in 0..300 {

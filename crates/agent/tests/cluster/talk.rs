@@ -38,7 +38,7 @@ fn two_nodes_talk_both_ways_with_a_key_and_without() {
 }
 
 #[test]
-fn the_first_datagrams_to_a_stranger_and_after_a_restart_arrive_once() {
+fn the_first_datagrams_to_a_new_peer_and_after_a_restart_arrive_once() {
     let keys = ring(&[&key()]);
     let alice = Peer::open("", keys.clone());
     let bob = Peer::open("", keys.clone());

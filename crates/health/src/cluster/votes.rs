@@ -486,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn late_word_counts_and_who_is_only_heard_of_again_confirms_nothing() {
+    fn late_votes_count_and_a_regained_quorum_alone_confirms_nothing() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
         assert_eq!(
