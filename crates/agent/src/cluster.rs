@@ -30,12 +30,12 @@ use thiserror::Error;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Semaphore, oneshot};
 
+pub use crate::meters::Reason;
 pub use address::{Address, FOUND_MAX, resolve, resolve_others};
 pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Place, length};
-pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_PER_IP, UNAUTHENTICATED_MAX};
+pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_MAX, UNAUTHENTICATED_PER_IP};
 pub use keyring::{KEYS_MAX, Keyring, KeyringError, fresh_key};
 pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Front, PACKET_MAX, Packet};
-pub use crate::meters::Reason;
 pub use seal::{Seal, VERSION};
 
 use self::outbound::Outbound;

@@ -10,9 +10,9 @@
 //! reading at [`Alerts::turn`]. Does not know how a message looks or where it goes.
 
 mod able;
+mod delivery;
 mod due;
 mod key;
-mod delivery;
 mod message;
 mod outcome;
 mod plan;
@@ -32,8 +32,8 @@ use base::{Duration, Time, Wall};
 use ownership::Member;
 
 pub(crate) use able::Able;
-pub(crate) use key::Key;
 use delivery::Delivery;
+pub(crate) use key::Key;
 pub use message::{Act, Answer, End, Item, Message};
 pub use plan::{Hears, Plan, Sink};
 pub use quiet::{Matcher, Patterns, Quiet, Quieting, Silence, alert_name, label_name};
@@ -159,7 +159,9 @@ impl Alerts {
 
     /// Whether any sink is configured.
     pub(crate) fn has_sinks(&self) -> bool {
-        self.deliveries.values().any(|delivery| delivery.sink.is_some())
+        self.deliveries
+            .values()
+            .any(|delivery| delivery.sink.is_some())
     }
 
     /// Whether a subject is tracked: it is in trouble, or a sink has a delivery record for it.
@@ -176,14 +178,20 @@ impl Alerts {
 
     /// Ids of nodes that have a delivery record but no local subject.
     pub(crate) fn unknown_nodes(&self) -> BTreeSet<Arc<str>> {
-        let told = self.deliveries.values().flat_map(|delivery| delivery.told.keys());
+        let told = self
+            .deliveries
+            .values()
+            .flat_map(|delivery| delivery.told.keys());
         let nodes = told.filter(|id| is_node(id) && !self.subjects.contains_key(*id));
         nodes.cloned().collect()
     }
 
     /// The ids of all tracked subjects, possibly repeated.
     pub(crate) fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
-        let told = self.deliveries.values().flat_map(|delivery| delivery.told.keys());
+        let told = self
+            .deliveries
+            .values()
+            .flat_map(|delivery| delivery.told.keys());
         self.subjects.keys().chain(told)
     }
 
@@ -231,7 +239,11 @@ impl Alerts {
     fn forget_the_well(&mut self) {
         let deliveries = &self.deliveries;
         self.subjects.retain(|id, subject| {
-            let is_told = || deliveries.values().any(|delivery| delivery.told.contains_key(id));
+            let is_told = || {
+                deliveries
+                    .values()
+                    .any(|delivery| delivery.told.contains_key(id))
+            };
             !subject.troubles.is_empty() || is_told()
         });
     }
@@ -253,7 +265,10 @@ impl Alerts {
     }
 
     fn renew_board(&mut self, wall: Wall) {
-        let known = self.deliveries.iter().filter(|(_, delivery)| delivery.sink.is_some());
+        let known = self
+            .deliveries
+            .iter()
+            .filter(|(_, delivery)| delivery.sink.is_some());
         let sinks = known.map(|(name, delivery)| {
             let sender = sender::turn(&delivery.order, &delivery.failures, wall).cloned();
             let failed = sender.as_ref().and_then(|node| delivery.failures.get(node));
@@ -326,14 +341,20 @@ impl Alerts {
 
     /// The names of all sinks in the config.
     pub(crate) fn sinks(&self) -> impl Iterator<Item = &str> {
-        let known = self.deliveries.iter().filter(|(_, delivery)| delivery.sink.is_some());
+        let known = self
+            .deliveries
+            .iter()
+            .filter(|(_, delivery)| delivery.sink.is_some());
         known.map(|(name, _)| &**name)
     }
 
     fn subject(&mut self, now: Time, wall: Wall, id: Arc<str>, subject: Option<Arc<Subject>>) {
         let before = self.subjects.get(&id);
         let was_out = before.is_some_and(|before| before.trouble(Kind::Outage).is_some());
-        let is_told = self.deliveries.values().any(|delivery| delivery.told.contains_key(&id));
+        let is_told = self
+            .deliveries
+            .values()
+            .any(|delivery| delivery.told.contains_key(&id));
         let subject = match (subject, before) {
             (Some(subject), _) => Some(subject),
             (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),

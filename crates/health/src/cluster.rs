@@ -38,19 +38,19 @@ pub(crate) use crate::status_entry::StatusEntry;
 pub(crate) use assignments::Assignments;
 pub use config::{ClusterConfig, ClusterError};
 pub(crate) use keys::{
-    Kind, NodeOrigins, definition_key, gone_key, kind_of, manifest_key, origins_key,
-    reading_key, status_key, unable_key,
+    Kind, NodeOrigins, definition_key, gone_key, kind_of, manifest_key, origins_key, reading_key,
+    status_key, unable_key,
 };
 pub(crate) use notice::Effect;
 pub use notice::{Dropped, Notice};
 pub use packet::contents;
 #[cfg(test)]
 pub(crate) use packet::pack;
-pub(crate) use packet::{Ask, Greeting, Inquire, Section, Streak, Tell, Watermark, VoteReply};
+pub(crate) use packet::{Ask, Greeting, Inquire, Section, Streak, Tell, VoteReply, Watermark};
 pub(crate) use peers::Known;
 pub(crate) use promises::OwnWatermark;
 pub(crate) use reading::{Reading, Said};
-pub(crate) use revision::{RevisionTracker, Manifest, Root, sum_of};
+pub(crate) use revision::{Manifest, RevisionTracker, Root, sum_of};
 pub(crate) use rounds::{Rounds, Stamp};
 pub use votes::votes_in_words;
 pub(crate) use votes::{Quorum, Ruling, Stage, VoteRound, VoteRounds, patience};
@@ -245,7 +245,12 @@ impl Cluster {
         self.call_the_silent();
         if self.watermarks.has_news() && now >= self.pass_at {
             let is_small = self.membership.living() <= DIRECT_MAX + 1;
-            self.pass_at = now + if is_small { HOUSEKEEPING_EVERY } else { PASS_EVERY };
+            self.pass_at = now
+                + if is_small {
+                    HOUSEKEEPING_EVERY
+                } else {
+                    PASS_EVERY
+                };
             self.pass_watermarks_on();
         }
         if now >= self.housekeeping_at {

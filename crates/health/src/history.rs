@@ -23,7 +23,7 @@ use base::{Duration, Slot, Time, Wall};
 pub use cell::{Cell, RANKS, Sum};
 pub use ring::Ring;
 pub use running::{Seen, Terms};
-pub use shelf::{Broken, Pages, MAGIC};
+pub use shelf::{Broken, MAGIC, Pages};
 pub use step::Step;
 pub use talk::{Message, Record, Slice};
 

@@ -7,10 +7,10 @@
 
 mod active_checks;
 mod alerting;
-mod definitions;
 mod checks;
 mod confirm;
 mod confirmation_probes;
+mod definitions;
 mod effects;
 mod file;
 mod handing_over;
@@ -54,9 +54,9 @@ use crate::uplink::Uplink;
 use crate::view::{Counts, View};
 use active_checks::{ActiveChecks, Role};
 use alerting::Alerting;
-use definitions::Revisions;
 use confirm::Verdicts;
 use confirmation_probes::ConfirmationProbes;
+use definitions::Revisions;
 use effects::Flushes;
 use file::OwnFile;
 use handing_over::HandingOver;

@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Wall, hash64};
 
-use crate::status_entry::StatusEntry;
 use crate::definition::Source;
 use crate::definition::{self, Definition};
 use crate::fleet::Votes;
 use crate::record;
 use crate::status::{State, Status};
+use crate::status_entry::StatusEntry;
 
 /// One target as everyone sees it, packed; [`Row::open`] makes an [`OpenRow`] of it.
 #[derive(Clone, Debug, PartialEq, Eq)]

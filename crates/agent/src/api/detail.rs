@@ -186,7 +186,8 @@ pub(super) async fn explain(
         return Err(Problem::no_target(&name));
     }
     let told = front.account(&name).await?;
-    let details = TargetDetails::tell(front, &name, told).ok_or_else(|| Problem::no_target(&name))?;
+    let details =
+        TargetDetails::tell(front, &name, told).ok_or_else(|| Problem::no_target(&name))?;
     Ok(Json(details.to_json(front)))
 }
 

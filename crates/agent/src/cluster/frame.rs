@@ -13,8 +13,8 @@ use std::net::SocketAddr;
 use base::wire::{Reader, Writer};
 
 use super::entropy;
-use crate::meters::Reason;
 use super::seal::{SEAL, VERSION};
+use crate::meters::Reason;
 
 /// Bytes of one message at most.
 pub const MESSAGE_MAX: usize = 1 << 20;

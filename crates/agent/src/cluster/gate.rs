@@ -18,8 +18,8 @@ use base::Time;
 
 use super::entropy;
 use super::packet::{Body, Front, Packet};
-use crate::meters::Reason;
 use super::window::Window;
+use crate::meters::Reason;
 
 /// Sessions that are remembered; the next one makes this one start anew.
 const SENDERS_MAX: usize = 4_096;

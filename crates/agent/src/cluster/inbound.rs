@@ -61,7 +61,11 @@ struct Unauthenticated {
 /// Accepts connections for ever.
 ///
 /// `room` has [`FRAMES_MAX`] permits, one for each byte of a frame that is held.
-pub(super) async fn accept_connections(port: Arc<Port>, listener: TcpListener, room: Arc<Semaphore>) {
+pub(super) async fn accept_connections(
+    port: Arc<Port>,
+    listener: TcpListener,
+    room: Arc<Semaphore>,
+) {
     let inbound = Arc::new(Inbound {
         unauthenticated: Mutex::default(),
         authenticated: Mutex::default(),
@@ -116,7 +120,9 @@ impl Inbound {
     fn admit(self: &Arc<Self>, from: SocketAddr) -> Result<Admission, Reason> {
         let mut authenticated = self.authenticated.lock().expect("nobody panics here");
         let own = authenticated.get(&from).copied().unwrap_or(0);
-        if own >= AUTHENTICATED_PER_PEER || authenticated.values().sum::<usize>() >= AUTHENTICATED_MAX {
+        if own >= AUTHENTICATED_PER_PEER
+            || authenticated.values().sum::<usize>() >= AUTHENTICATED_MAX
+        {
             return Err(Reason::Crowded);
         }
         authenticated.insert(from, own + 1);
@@ -136,7 +142,11 @@ struct Admission {
 
 impl Drop for Admission {
     fn drop(&mut self) {
-        let mut authenticated = self.inbound.authenticated.lock().expect("nobody panics here");
+        let mut authenticated = self
+            .inbound
+            .authenticated
+            .lock()
+            .expect("nobody panics here");
         if let Some(own) = authenticated.get_mut(&self.from) {
             *own -= 1;
             if *own == 0 {

@@ -123,7 +123,11 @@ impl Keyring {
                 return Err(KeyringError::NotRandom(line_number));
             }
             let key = Key::new(&bytes);
-            if let Some(at) = ring.0.iter().position(|known| known.fingerprint == key.fingerprint) {
+            if let Some(at) = ring
+                .0
+                .iter()
+                .position(|known| known.fingerprint == key.fingerprint)
+            {
                 let first = lines[at];
                 return Err(KeyringError::Twice {
                     line: line_number,
@@ -189,7 +193,12 @@ impl Keyring {
 
 impl PartialEq for Keyring {
     fn eq(&self, other: &Self) -> bool {
-        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|(a, b)| a.fingerprint == b.fingerprint)
+        self.0.len() == other.0.len()
+            && self
+                .0
+                .iter()
+                .zip(&other.0)
+                .all(|(a, b)| a.fingerprint == b.fingerprint)
     }
 }
 

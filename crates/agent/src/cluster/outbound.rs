@@ -118,7 +118,10 @@ impl Outbound {
         port: &Arc<Port>,
         to: SocketAddr,
     ) -> Result<&'a OutboundConnection, Reason> {
-        if connections.get(&to).is_none_or(|connection| connection.waiting.is_closed()) {
+        if connections
+            .get(&to)
+            .is_none_or(|connection| connection.waiting.is_closed())
+        {
             connections.retain(|_, connection| !connection.waiting.is_closed());
             if connections.len() >= CONNECTIONS_MAX {
                 return Err(Reason::Crowded);

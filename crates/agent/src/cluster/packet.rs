@@ -5,8 +5,8 @@
 //! ```
 //! All numbers big-endian. Does not know seals, addresses, or what a message says.
 
-use crate::meters::Reason;
 use super::seal::SEAL;
+use crate::meters::Reason;
 
 /// Bytes of a datagram on the wire at most: fits every link that carries 1,448 or more with IPv6.
 pub const PACKET_MAX: usize = 1_400;

@@ -285,7 +285,12 @@ fn url(reading: &mut Reading<'_>, key: &str, node: &Node<'_>) -> Option<Url> {
 }
 
 /// Where the requests go, and the headers that go along.
-fn hook(reading: &mut Reading<'_>, kind: &str, fields: &mut Fields<'_>, at: Position) -> Option<Hook> {
+fn hook(
+    reading: &mut Reading<'_>,
+    kind: &str,
+    fields: &mut Fields<'_>,
+    at: Position,
+) -> Option<Hook> {
     let mut headers = Vec::new();
     if let Some(node) = fields.take("headers") {
         for (key, value) in reading.pairs("'headers'", node)? {

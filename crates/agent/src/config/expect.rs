@@ -26,7 +26,10 @@ pub(super) const COMPARES: [(&str, Compare); 9] = [
 ];
 
 /// A mapping of `expect`, and where `cert_valid_for` stands in it.
-pub(super) fn expect(reading: &mut Reading<'_>, node: Node<'_>) -> Option<(Expect, Option<Position>)> {
+pub(super) fn expect(
+    reading: &mut Reading<'_>,
+    node: Node<'_>,
+) -> Option<(Expect, Option<Position>)> {
     let mut fields = reading.fields("'expect'", node)?;
     let status = fields.take("status").and_then(|n| statuses(reading, n));
     let body = fields.take("body").and_then(|n| body(reading, n));

@@ -303,7 +303,12 @@ impl<'a> Reader<'a> {
     }
 
     /// What an alias stands for.
-    fn alias(&mut self, anchor: usize, at: Position, faults: &mut Faults) -> Result<Node<'a>, Broken> {
+    fn alias(
+        &mut self,
+        anchor: usize,
+        at: Position,
+        faults: &mut Faults,
+    ) -> Result<Node<'a>, Broken> {
         let Some(anchors) = &self.anchors else {
             faults.push(at, ANCHORS.to_owned());
             let kind = Kind::Refused;

@@ -12,7 +12,7 @@ use health::history::{History, Input, Message, Output, Question};
 use tokio::sync::oneshot;
 
 use super::sheet::Sheet;
-use super::{Post, Recalled, Surroundings, Told, Command, name_of};
+use super::{Command, Post, Recalled, Surroundings, Told, name_of};
 use crate::clock::Clock;
 
 /// How often what was written is synced.

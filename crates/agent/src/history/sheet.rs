@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use health::history::{Broken, Pages, MAGIC};
+use health::history::{Broken, MAGIC, Pages};
 
 /// What a file says that was opened for reading only.
 const EBADF: i32 = 9;

@@ -18,8 +18,8 @@ use maud::{Markup, html};
 use super::layout::Frame;
 use super::{answer, not_found, parts, trouble, words};
 use crate::api::{
-    AppState, Change, Name, Query, TargetDetails, definition_to_json, encode_segment, failure, masked,
-    missing, name_of, order,
+    AppState, Change, Name, Query, TargetDetails, definition_to_json, encode_segment, failure,
+    masked, missing, name_of, order,
 };
 use crate::discover::found_by;
 use crate::front::Front;

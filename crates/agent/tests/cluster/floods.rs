@@ -2,7 +2,7 @@
 
 use base::Way;
 use roundsman_agent::cluster::{
-    AUTHENTICATED_MAX, FRAMES_MAX, Frame, MESSAGE_MAX, Reason, UNAUTHENTICATED_PER_IP, Seal,
+    AUTHENTICATED_MAX, FRAMES_MAX, Frame, MESSAGE_MAX, Reason, Seal, UNAUTHENTICATED_PER_IP,
 };
 
 use crate::stage::{Client, Peer, key, ring, wait};

@@ -212,7 +212,11 @@ async fn a_version_that_does_not_come_is_a_time_out_that_says_what_is_missing() 
     let (origin, rest) = own.split_once('-').expect("ORIGIN-NUMBER-HASH");
     let (_, fingerprint) = rest.split_once('-').expect("NUMBER-HASH");
     let cases = [
-        (format!("{origin}-900-{fingerprint}"), Value::from(1), "number 1"),
+        (
+            format!("{origin}-900-{fingerprint}"),
+            Value::from(1),
+            "number 1",
+        ),
         (
             format!("{:016x}-1-{fingerprint}", 7),
             Value::Null,

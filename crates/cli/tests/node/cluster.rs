@@ -271,7 +271,10 @@ fn every_node_tells_the_history_and_the_story_of_every_target_as_its_owner_does(
             assert_eq!(history["partial"], false, "{history}");
             assert_eq!(details["partial"], false, "{details}");
             assert_eq!((&history["by"], &details["by"]), (&owner, &owner));
-            assert!(details["last"]["phases_ms"]["connect"].is_number(), "{details}");
+            assert!(
+                details["last"]["phases_ms"]["connect"].is_number(),
+                "{details}"
+            );
             assert_eq!(history["transitions"], histories[0]["transitions"]);
             let (mine, first) = (&history["outcomes"], &histories[0]["outcomes"]);
             let told = mine.as_array().expect("outcomes").len();
@@ -279,7 +282,11 @@ fn every_node_tells_the_history_and_the_story_of_every_target_as_its_owner_does(
         }
     }
     let details = fleet.nodes[1].get("/v1/targets/t4/explain");
-    assert_eq!(details["votes"].as_array().map(Vec::len), Some(3), "{details}");
+    assert_eq!(
+        details["votes"].as_array().map(Vec::len),
+        Some(3),
+        "{details}"
+    );
     assert_eq!(details["last"]["http_status"], 503, "{details}");
     let told = fleet.nodes[2].ask(&["explain", "t4"]);
     let told = String::from_utf8_lossy(&told.stdout).into_owned();

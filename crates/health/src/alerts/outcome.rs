@@ -112,7 +112,12 @@ impl Alerts {
     }
 
     /// Restores the records of a message that may have been delivered, even if peers removed them.
-    pub(super) fn may_have_heard(&mut self, sink: &Sink, delivery: &mut Delivery, attempt: &Attempt) {
+    pub(super) fn may_have_heard(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        attempt: &Attempt,
+    ) {
         for fresh in &attempt.fresh {
             delivery.refused.remove(fresh);
         }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall, hash64};
 
-use super::due::Sight;
 use super::delivery::{Attempt, Delivery};
+use super::due::Sight;
 use super::message::{Act, End, Item, Message};
 use super::plan::Sink;
 use super::subject::{Kind, Subject, after};
@@ -179,7 +179,8 @@ impl Alerts {
         if now.since(since) >= BATCH_WAIT_MAX {
             return false;
         }
-        let is_fresh = |told: &Told| told.kind == Kind::Outage && after(told.began, BATCH_WAIT_MAX) > wall;
+        let is_fresh =
+            |told: &Told| told.kind == Kind::Outage && after(told.began, BATCH_WAIT_MAX) > wall;
         let fresh = begins.iter().filter(|(_, told)| is_fresh(told));
         let fresh = fresh.filter_map(|(id, _)| self.subjects.get(id));
         let (count, span) = fresh.fold((0, Duration::ZERO), |(count, span), subject| {
@@ -255,13 +256,23 @@ impl Alerts {
             until: now + SAFE_AFTER,
             fresh,
         });
-        if delivery.attempt.as_ref().is_some_and(|a| a.waits.is_empty()) {
+        if delivery
+            .attempt
+            .as_ref()
+            .is_some_and(|a| a.waits.is_empty())
+        {
             self.send(sink, delivery, now);
         }
         self.wake(now + SAFE_AFTER);
     }
 
-    fn items(&self, delivery: &mut Delivery, act: Act, told: &[(Arc<str>, Told)], wall: Wall) -> Vec<Item> {
+    fn items(
+        &self,
+        delivery: &mut Delivery,
+        act: Act,
+        told: &[(Arc<str>, Told)],
+        wall: Wall,
+    ) -> Vec<Item> {
         let ended: BTreeSet<(&Arc<str>, Kind, Wall)> =
             told.iter().map(|(id, t)| (id, t.kind, t.began)).collect();
         let mut open = BTreeSet::new();
@@ -312,8 +323,15 @@ impl Alerts {
 }
 
 /// Whether a sink with an `after` delay has more troubles coming due within the batching window.
-fn has_followers(sink: &Sink, delivery: &Delivery, next: Option<Wall>, (now, wall): (Time, Wall)) -> bool {
-    let waited = delivery.begins_since.map_or(BATCH_WAIT_MAX, |since| now.since(since));
+fn has_followers(
+    sink: &Sink,
+    delivery: &Delivery,
+    next: Option<Wall>,
+    (now, wall): (Time, Wall),
+) -> bool {
+    let waited = delivery
+        .begins_since
+        .map_or(BATCH_WAIT_MAX, |since| now.since(since));
     let is_soon = |next: Wall| next <= after(wall, BATCH_WAIT_MAX.saturating_sub(waited));
     !sink.after.is_zero() && waited < BATCH_WAIT_MAX && next.is_some_and(is_soon)
 }

@@ -324,9 +324,9 @@ impl Cluster {
         };
         self.quorum
             .count(self.me, known.into_iter().chain(unseen), unmet);
-        let (live, frontier) = self
-            .peers
-            .store_peers(self.me, self.now, &self.membership, FRONTIER);
+        let (live, frontier) =
+            self.peers
+                .store_peers(self.me, self.now, &self.membership, FRONTIER);
         if self.peers.have_store_peers_changed(&live, &frontier) {
             let input = store::Input::Peers { live, frontier };
             self.store.handle(self.now, input);

@@ -395,7 +395,11 @@ impl Peers {
     }
 
     /// Whether the lists differ from those of the previous call.
-    pub(super) fn have_store_peers_changed(&mut self, live: &[NodeId], frontier: &[NodeId]) -> bool {
+    pub(super) fn have_store_peers_changed(
+        &mut self,
+        live: &[NodeId],
+        frontier: &[NodeId],
+    ) -> bool {
         if self.told.0 == live && self.told.1 == frontier {
             return false;
         }

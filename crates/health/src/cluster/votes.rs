@@ -201,7 +201,8 @@ impl VoteRounds {
         // A quorum since T is also one since any earlier time, so stop at the first miss.
         let awaiting_quorum = self.awaiting_quorum.iter();
         look.extend(
-            awaiting_quorum.take_while(|(since, _)| is_quorate(*since, 0))
+            awaiting_quorum
+                .take_while(|(since, _)| is_quorate(*since, 0))
                 .map(|(_, id)| *id),
         );
         let mut ruled = Vec::new();
@@ -584,7 +585,10 @@ mod tests {
         assert!(!quorum.is_met(Time(5), 0));
         quorum.hear(NodeId(2), Time(11));
         assert!(quorum.is_met(Time(5), 0));
-        assert!(!quorum.is_met(Time(10), 0), "a packet as old as the failure");
+        assert!(
+            !quorum.is_met(Time(10), 0),
+            "a packet as old as the failure"
+        );
         assert_eq!(quorum.silent(Time(10)).count(), 3);
         quorum.hear(NodeId(77), Time(20));
         quorum.hear(NodeId(1), Time(20));

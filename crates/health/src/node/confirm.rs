@@ -12,7 +12,6 @@ use base::{Duration, NodeId, Origin, Slot, Time, Version, Wall, hash64};
 use super::active_checks::Role;
 use super::yielding::Unable;
 use super::{Defect, Node};
-use crate::status_entry::StatusEntry;
 use crate::cluster::{
     Ask, Notice, Ruling, Section, Stage, VoteRound, definition_key, patience, status_key,
 };
@@ -24,6 +23,7 @@ use crate::input::Event;
 use crate::outcome::{Finding, Reason};
 use crate::row::Row;
 use crate::status::{State, Status};
+use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
 /// How often a missing quorum is logged.

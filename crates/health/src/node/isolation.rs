@@ -74,7 +74,9 @@ impl Isolation {
     #[cfg(test)]
     pub(super) fn watched(&self) -> Vec<Arc<str>> {
         let episode = self.episode.iter();
-        episode.flat_map(|episode| episode.watched.clone()).collect()
+        episode
+            .flat_map(|episode| episode.watched.clone())
+            .collect()
     }
 
     fn hear(&mut self, cut: Time, name: Arc<str>, answers: bool) -> (usize, usize) {
@@ -90,7 +92,8 @@ impl Isolation {
     fn begin(&mut self, now: Time) -> Duration {
         let is_next = self.episodes > 0 && now.since(self.ended) < EPISODE_MAX;
         self.episodes = if is_next { self.episodes + 1 } else { 1 };
-        let span = (EPISODE_MIN * 2_u32.saturating_pow((self.episodes - 1).min(16))).min(EPISODE_MAX);
+        let span =
+            (EPISODE_MIN * 2_u32.saturating_pow((self.episodes - 1).min(16))).min(EPISODE_MAX);
         let ruled = std::mem::take(&mut self.ruled).into_iter();
         self.episode = Some(Episode {
             began: now,
@@ -109,7 +112,11 @@ impl Isolation {
 
     /// The samples that are due for a probe, round robin.
     fn turn(&mut self, now: Time) -> Vec<Arc<str>> {
-        let Some(episode) = self.episode.as_mut().filter(|episode| now >= episode.look_at) else {
+        let Some(episode) = self
+            .episode
+            .as_mut()
+            .filter(|episode| now >= episode.look_at)
+        else {
             return Vec::new();
         };
         (episode.look_at, episode.sees) = (now + LOOK_EVERY, false);

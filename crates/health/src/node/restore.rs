@@ -9,7 +9,6 @@ use std::sync::Arc;
 use base::Wall;
 
 use super::Node;
-use crate::status_entry::StatusEntry;
 use crate::cluster::{
     Cluster, Kind, Known, Notice, definition_key, kind_of, status_key, unable_key,
 };
@@ -17,6 +16,7 @@ use crate::definition::{self, Definition, Source};
 use crate::input::{Event, Key, Record, Write};
 use crate::record;
 use crate::status::Status;
+use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
 /// The records of a disk, by kind.

@@ -1,12 +1,12 @@
 //! What a node with the key may say and write, by mistake or because it is of another release.
 
 use super::*;
-use crate::status_entry::StatusEntry;
 use crate::cluster::{
-    Ask, Inquire, Manifest, Section, Streak, Tell, Watermark, VoteReply, definition_key,
-    gone_key, manifest_key, origins_key, pack, status_key, unable_key,
+    Ask, Inquire, Manifest, Section, Streak, Tell, VoteReply, Watermark, definition_key, gone_key,
+    manifest_key, origins_key, pack, status_key, unable_key,
 };
 use crate::status::Status;
+use crate::status_entry::StatusEntry;
 use base::Rng;
 
 /// A number of any size, the extremes among them.
