@@ -17,7 +17,6 @@ mod keyring;
 mod outbound;
 mod packet;
 mod port;
-mod reason;
 mod seal;
 mod window;
 
@@ -31,12 +30,12 @@ use thiserror::Error;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Semaphore, oneshot};
 
+pub use crate::meters::Reason;
 pub use address::{Address, FOUND_MAX, resolve, resolve_others};
 pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Place, length};
-pub use inbound::{CALLERS_MAX, FRAMES_MAX, STRANGERS_EACH, STRANGERS_MAX};
+pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_MAX, UNAUTHENTICATED_PER_IP};
 pub use keyring::{KEYS_MAX, Keyring, KeyringError, fresh_key};
 pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Front, PACKET_MAX, Packet};
-pub use reason::Reason;
 pub use seal::{Seal, VERSION};
 
 use self::outbound::Outbound;
@@ -64,7 +63,7 @@ pub struct Settings {
 /// A message that came.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// The sender: where a datagram came from, or the cluster address that a caller says it has.
+    /// The sender: a datagram's source, or the cluster address in a stream's hello.
     pub from: SocketAddr,
     /// How it came.
     pub way: Way,
@@ -133,7 +132,7 @@ impl Transport {
             .enable_time()
             .build()
             .map_err(OpenError::Thread)?;
-        let lines = Arc::new(Outbound::new(runtime.handle().clone()));
+        let outbound = Arc::new(Outbound::new(runtime.handle().clone()));
         let port = Arc::new(Port::new(
             bound.address,
             bound.sending,
@@ -143,18 +142,18 @@ impl Transport {
         ));
         let frames = Arc::new(Semaphore::new(FRAMES_MAX));
         let (stop, stopped) = oneshot::channel();
-        let ears = Ears {
+        let sockets = Sockets {
             port: Arc::clone(&port),
             datagrams: bound.datagrams,
-            calls: bound.calls,
+            listener: bound.listener,
             frames: Arc::clone(&frames),
         };
         let thread = std::thread::Builder::new()
             .name("cluster".into())
-            .spawn(move || ears.listen(&runtime, stopped))
+            .spawn(move || sockets.listen(&runtime, stopped))
             .map_err(OpenError::Thread)?;
         Ok(Self {
-            sender: Sender { port, lines },
+            sender: Sender { port, outbound },
             frames,
             stop: Some(stop),
             thread: Some(thread),
@@ -178,7 +177,7 @@ impl Transport {
     pub fn backlog(&self) -> Backlog {
         Backlog {
             incoming: FRAMES_MAX - self.frames.available_permits(),
-            outgoing: self.sender.lines.waiting(),
+            outgoing: self.sender.outbound.waiting(),
         }
     }
 
@@ -215,7 +214,7 @@ impl Drop for Transport {
 #[derive(Clone, Debug)]
 pub struct Sender {
     port: Arc<Port>,
-    lines: Arc<Outbound>,
+    outbound: Arc<Outbound>,
 }
 
 impl Sender {
@@ -224,7 +223,7 @@ impl Sender {
     pub fn send(&self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
         match way {
             Way::Datagram => self.port.send(to, bytes),
-            Way::Stream => self.lines.queue(&self.port, to, bytes),
+            Way::Stream => self.outbound.queue(&self.port, to, bytes),
         }
     }
 }
@@ -238,25 +237,25 @@ fn check(address: SocketAddr, keyring: &Keyring) -> Result<(), OpenError> {
 }
 
 /// What listens.
-struct Ears {
+struct Sockets {
     port: Arc<Port>,
     datagrams: UdpSocket,
-    calls: TcpListener,
+    listener: TcpListener,
     frames: Arc<Semaphore>,
 }
 
-impl Ears {
+impl Sockets {
     /// Listens until `stopped`; connections end with `runtime`.
     fn listen(self, runtime: &Runtime, stopped: oneshot::Receiver<()>) {
         runtime.block_on(async {
             let datagrams = tokio::net::UdpSocket::from_std(self.datagrams);
-            let calls = tokio::net::TcpListener::from_std(self.calls);
-            let (Ok(datagrams), Ok(calls)) = (datagrams, calls) else {
+            let listener = tokio::net::TcpListener::from_std(self.listener);
+            let (Ok(datagrams), Ok(listener)) = (datagrams, listener) else {
                 unreachable!("both were set not to block, on a runtime with sockets");
             };
             tokio::select! {
                 () = take_datagrams(&self.port, datagrams) => {}
-                () = inbound::take_calls(Arc::clone(&self.port), calls, self.frames) => {}
+                () = inbound::accept_connections(Arc::clone(&self.port), listener, self.frames) => {}
                 _ = stopped => {}
             }
         });
@@ -283,7 +282,7 @@ struct Bound {
     datagrams: UdpSocket,
     /// The same socket as `datagrams`.
     sending: UdpSocket,
-    calls: TcpListener,
+    listener: TcpListener,
 }
 
 fn bind(address: SocketAddr) -> io::Result<Bound> {
@@ -306,12 +305,12 @@ fn bind_both(address: SocketAddr) -> io::Result<Bound> {
     socket.bind(&address.into())?;
     let datagrams = UdpSocket::from(socket);
     let address = datagrams.local_addr()?;
-    let calls = TcpListener::bind(address)?;
-    calls.set_nonblocking(true)?;
+    let listener = TcpListener::bind(address)?;
+    listener.set_nonblocking(true)?;
     Ok(Bound {
         address,
         sending: datagrams.try_clone()?,
         datagrams,
-        calls,
+        listener,
     })
 }

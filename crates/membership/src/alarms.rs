@@ -13,8 +13,8 @@ pub(crate) enum Alarm {
     Answer(u32),
     /// The answer to a probe made for another node.
     IndirectProbe(u32),
-    /// The end of this member's time to object.
-    Objection(NodeId),
+    /// The end of this member's suspicion timeout.
+    SuspicionTimeout(NodeId),
     /// The next round of news.
     Gossip,
     /// The next member's turn to be probed.
@@ -28,7 +28,7 @@ pub(crate) enum Alarm {
     /// The next step of the farewell.
     Farewell,
     /// The first of the dead to be forgotten.
-    Oblivion,
+    Expiry,
 }
 
 /// Alarms in the order in which they are due.
@@ -56,26 +56,24 @@ impl Alarms {
     }
 }
 
-/// Later than this for an alarm, and the process did not run: it was stopped, or starved.
+/// An alarm that is this late means that the process was stopped or starved.
 const STALL: Duration = Duration::from_millis(250);
 /// After a stall everything waits this much longer, so that what lies in the socket is read first.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// The time for which this process has been running, as far as its alarms can tell.
-///
-/// Each stall is taken out, so that no span that the others had to answer in runs while this node
-/// could not have heard them.
+/// A clock that excludes stalls of this process, so that no timeout runs while this node could not
+/// have read the answer.
 #[derive(Debug, Default)]
 pub(crate) struct OwnClock {
     behind: Duration,
-    blind: bool,
+    ignores_stalls: bool,
 }
 
 impl OwnClock {
-    pub(crate) const fn new(blind: bool) -> Self {
+    pub(crate) const fn new(ignores_stalls: bool) -> Self {
         Self {
             behind: Duration::ZERO,
-            blind,
+            ignores_stalls,
         }
     }
 
@@ -83,7 +81,7 @@ impl OwnClock {
     pub(crate) fn enter(&mut self, now: Time, due: Option<Time>) -> (Time, Option<Duration>) {
         let own = now - self.behind;
         let late = due.map_or(Duration::ZERO, |due| own.since(due));
-        if late < STALL || self.blind {
+        if late < STALL || self.ignores_stalls {
             return (own, None);
         }
         self.behind += late + late.min(GRACE);

@@ -1,15 +1,15 @@
-//! Own writes that wait for the disk, in their order, and counted by key.
+//! Local writes that wait for the disk, in order and counted by key.
 //!
-//! Thousands may wait at once, when a long config file is written: what is asked of them for each
-//! further write is answered without going through all. Does not know what a write means.
+//! A long config file stages thousands at once; the counts save each further write a scan of the
+//! queue. Does not know what a write means.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::merge::Staged;
 
-/// All of them.
+/// The queue of staged writes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Waits {
+pub(crate) struct StagedWrites {
     queue: VecDeque<Staged>,
     /// How many wait under each key.
     keys: BTreeMap<Vec<u8>, u32>,
@@ -17,7 +17,7 @@ pub(crate) struct Waits {
     copies: usize,
 }
 
-impl Waits {
+impl StagedWrites {
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
@@ -95,7 +95,7 @@ mod tests {
     fn what_is_counted_is_what_a_plain_list_holds() {
         for seed in 0..100 {
             let mut rng = Rng::new(seed);
-            let (mut waits, mut plain) = (Waits::default(), VecDeque::new());
+            let (mut waits, mut plain) = (StagedWrites::default(), VecDeque::new());
             for seq in 1..200 {
                 if rng.chance(55) {
                     let one = staged(seq, u8::try_from(rng.below(9)).unwrap(), rng.chance(10));

@@ -1,10 +1,10 @@
-//! Streams from others: who calls is greeted, must show a seal at once, and is then heard in order.
+//! Inbound connections: each is greeted, must authenticate with a sealed hello, and is then read in
+//! order.
 //!
-//! A stranger costs one descriptor and [`HELLO_MAX`] bytes for [`HELLO`] at most; there are
-//! [`STRANGERS_MAX`], of one address [`STRANGERS_EACH`], and the newest takes the place of the oldest,
-//! so that a flood of calls that say nothing does not keep peers out. Frames of peers share
-//! [`FRAMES_MAX`]; one that has no room waits, and so does its caller. A full queue of the node makes
-//! callers wait, too. Does not know what is in a message.
+//! An unauthenticated connection costs one descriptor and [`HELLO_MAX`] bytes for at most
+//! [`HELLO`]. At the limit the newest evicts the oldest, so a flood of idle connections cannot keep
+//! peers out. Authenticated connections share [`FRAMES_MAX`] bytes of buffers, and get
+//! back-pressure when those or the node's queue are full. Does not know what is in a message.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -20,34 +20,34 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Arrival;
 use super::frame::{FRAME_MAX, Frame, HELLO_MAX, Place, length};
 use super::port::{Port, canonical};
-use super::reason::Reason;
+use crate::meters::Reason;
 
-/// Callers that have shown no seal yet, at most.
-pub const STRANGERS_MAX: usize = 64;
+/// The most inbound connections that have not authenticated yet.
+pub const UNAUTHENTICATED_MAX: usize = 64;
 /// Of these, from one address.
-pub const STRANGERS_EACH: usize = 16;
-/// Callers that have shown one, at most.
-pub const CALLERS_MAX: usize = 256;
+pub const UNAUTHENTICATED_PER_IP: usize = 16;
+/// The most authenticated inbound connections.
+pub const AUTHENTICATED_MAX: usize = 256;
 /// Of these, those that say the same cluster address.
-const CALLERS_EACH: usize = 4;
+const AUTHENTICATED_PER_PEER: usize = 4;
 /// Bytes of frames that are being read or wait for the node, at most.
 pub const FRAMES_MAX: usize = 32 << 20;
-/// How long a stranger has to show a seal.
+/// How long a connection has to authenticate.
 const HELLO: Duration = Duration::from_secs(2);
 /// How long a frame may take, once it has begun.
 const FRAME: Duration = Duration::from_secs(10);
-/// A connection that carries nothing for so long is closed; callers close theirs sooner.
+/// An idle connection is closed after this long; the connecting side closes it sooner.
 const IDLE: Duration = Duration::from_secs(30);
-/// How long the node's queue may stay full before a caller is turned away.
+/// How long the node's queue may stay full before the connection is closed.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How often it is looked at meanwhile.
 const AGAIN: Duration = Duration::from_millis(5);
 
-/// Who calls.
+/// All inbound connections.
 #[derive(Debug)]
 struct Inbound {
     unauthenticated: Mutex<VecDeque<Unauthenticated>>,
-    seated: Mutex<HashMap<SocketAddr, usize>>,
+    authenticated: Mutex<HashMap<SocketAddr, usize>>,
     room: Arc<Semaphore>,
 }
 
@@ -58,13 +58,17 @@ struct Unauthenticated {
     task: AbortHandle,
 }
 
-/// Takes calls for ever.
+/// Accepts connections for ever.
 ///
 /// `room` has [`FRAMES_MAX`] permits, one for each byte of a frame that is held.
-pub(super) async fn take_calls(port: Arc<Port>, listener: TcpListener, room: Arc<Semaphore>) {
+pub(super) async fn accept_connections(
+    port: Arc<Port>,
+    listener: TcpListener,
+    room: Arc<Semaphore>,
+) {
     let inbound = Arc::new(Inbound {
         unauthenticated: Mutex::default(),
-        seated: Mutex::default(),
+        authenticated: Mutex::default(),
         room,
     });
     let mut nth = 0;
@@ -82,8 +86,8 @@ pub(super) async fn take_calls(port: Arc<Port>, listener: TcpListener, room: Arc
         let heard = hear(Arc::clone(&port), Arc::clone(&inbound), stream, peer, nth);
         let task = tokio::spawn(heard).abort_handle();
         let ip = peer.ip();
-        let stranger = Unauthenticated { nth, ip, task };
-        inbound.unauthenticated().push_back(stranger);
+        let connection = Unauthenticated { nth, ip, task };
+        inbound.unauthenticated().push_back(connection);
     }
 }
 
@@ -92,60 +96,67 @@ impl Inbound {
         self.unauthenticated.lock().expect("nobody panics here")
     }
 
-    /// Makes place for a stranger from `ip`; says whose call had to end for it.
+    /// Evicts an unauthenticated connection if one more from `ip` would exceed a limit, and returns
+    /// its address.
     fn make_place(&self, ip: IpAddr) -> Option<SocketAddr> {
         let mut unauthenticated = self.unauthenticated();
         let of_same = unauthenticated.iter().filter(|s| s.ip == ip).count();
-        let leaves = if of_same >= STRANGERS_EACH {
+        let leaves = if of_same >= UNAUTHENTICATED_PER_IP {
             unauthenticated.iter().position(|s| s.ip == ip)
         } else {
-            (unauthenticated.len() >= STRANGERS_MAX).then_some(0)
+            (unauthenticated.len() >= UNAUTHENTICATED_MAX).then_some(0)
         };
         let oldest = unauthenticated.remove(leaves?)?;
         oldest.task.abort();
         Some(SocketAddr::new(oldest.ip, 0))
     }
 
-    /// A call is over, or its caller no stranger any more.
-    fn no_stranger(&self, nth: u64) {
+    /// Stops counting a connection as unauthenticated, whether its handshake succeeded or not.
+    fn end_handshake(&self, nth: u64) {
         self.unauthenticated().retain(|s| s.nth != nth);
     }
 
-    /// A seat for a caller, if there is one.
-    fn seat(self: &Arc<Self>, from: SocketAddr) -> Result<Seat, Reason> {
-        let mut seated = self.seated.lock().expect("nobody panics here");
-        let own = seated.get(&from).copied().unwrap_or(0);
-        if own >= CALLERS_EACH || seated.values().sum::<usize>() >= CALLERS_MAX {
+    /// Admits an authenticated connection if the limits allow it.
+    fn admit(self: &Arc<Self>, from: SocketAddr) -> Result<Admission, Reason> {
+        let mut authenticated = self.authenticated.lock().expect("nobody panics here");
+        let own = authenticated.get(&from).copied().unwrap_or(0);
+        if own >= AUTHENTICATED_PER_PEER
+            || authenticated.values().sum::<usize>() >= AUTHENTICATED_MAX
+        {
             return Err(Reason::Crowded);
         }
-        seated.insert(from, own + 1);
-        Ok(Seat {
+        authenticated.insert(from, own + 1);
+        Ok(Admission {
             inbound: Arc::clone(self),
             from,
         })
     }
 }
 
-/// The seat of one caller; free again when this is gone.
+/// Counts one authenticated connection until it is dropped.
 #[derive(Debug)]
-struct Seat {
+struct Admission {
     inbound: Arc<Inbound>,
     from: SocketAddr,
 }
 
-impl Drop for Seat {
+impl Drop for Admission {
     fn drop(&mut self) {
-        let mut seated = self.inbound.seated.lock().expect("nobody panics here");
-        if let Some(own) = seated.get_mut(&self.from) {
+        let mut authenticated = self
+            .inbound
+            .authenticated
+            .lock()
+            .expect("nobody panics here");
+        if let Some(own) = authenticated.get_mut(&self.from) {
             *own -= 1;
             if *own == 0 {
-                seated.remove(&self.from);
+                authenticated.remove(&self.from);
             }
         }
     }
 }
 
-/// Hears one caller until it hangs up or makes no sense.
+/// Serves one connection until it closes or sends something invalid.
 async fn hear(
     port: Arc<Port>,
     inbound: Arc<Inbound>,
@@ -154,7 +165,7 @@ async fn hear(
     nth: u64,
 ) {
     let met = timeout(HELLO, meet(&port, &mut stream, peer)).await;
-    inbound.no_stranger(nth);
+    inbound.end_handshake(nth);
     let end = match met {
         Ok(Ok((from, place))) => messages(&port, &inbound, &mut stream, from, place).await,
         Ok(Err(reason)) => Err(reason),
@@ -165,7 +176,7 @@ async fn hear(
     }
 }
 
-/// Greets a stranger and takes its hello: the caller's cluster address.
+/// Sends the greeting and reads the hello, which holds the peer's cluster address.
 async fn meet(
     port: &Port,
     stream: &mut TcpStream,
@@ -184,7 +195,7 @@ async fn meet(
     };
     let mut from = canonical(from);
     if from.ip().is_unspecified() {
-        // It listens on every address; the one that it calls from is one of them.
+        // The peer listens on all its addresses, so the source address is one of them.
         from.set_ip(peer.ip());
     }
     Ok((from, place))
@@ -198,7 +209,7 @@ async fn messages(
     from: SocketAddr,
     mut place: Place,
 ) -> Result<(), Reason> {
-    let _seat = inbound.seat(from)?;
+    let _admission = inbound.admit(from)?;
     let room = Some(&inbound.room);
     while let Some((mut sealed, _room)) = read_frame(port, stream, FRAME_MAX, room).await? {
         let content = port.seal.open(&place.step(), &mut sealed)?;
@@ -217,8 +228,8 @@ async fn messages(
     Ok(())
 }
 
-/// One sealed frame and the share of `room` that it takes; `None` when the caller has hung up or
-/// says nothing.
+/// One sealed frame and the share of `room` that it takes; `None` if the connection is closed or
+/// idle.
 async fn read_frame(
     port: &Port,
     stream: &mut TcpStream,
@@ -226,6 +237,7 @@ async fn read_frame(
     room: Option<&Arc<Semaphore>>,
 ) -> Result<Option<(Vec<u8>, Option<OwnedSemaphorePermit>)>, Reason> {
     let mut front = [0; 4];
+    // The first byte is read alone: waiting for a frame and reading it have different timeouts.
     match timeout(IDLE, stream.read(&mut front[..1])).await {
         Ok(Ok(1)) => {}
         Ok(Ok(_) | Err(_)) | Err(_) => return Ok(None),
@@ -270,7 +282,7 @@ mod tests {
     fn inbound() -> Arc<Inbound> {
         Arc::new(Inbound {
             unauthenticated: Mutex::default(),
-            seated: Mutex::default(),
+            authenticated: Mutex::default(),
             room: Arc::new(Semaphore::new(FRAMES_MAX)),
         })
     }
@@ -279,7 +291,7 @@ mod tests {
         IpAddr::from([127, 0, 0, host])
     }
 
-    /// A stranger whose task never ends by itself.
+    /// An unauthenticated connection whose task never ends by itself.
     fn arrives(inbound: &Inbound, nth: u64, host: u8) -> Option<SocketAddr> {
         let out = inbound.make_place(ip(host));
         let task = tokio::spawn(std::future::pending::<()>()).abort_handle();
@@ -297,11 +309,11 @@ mod tests {
         assert_eq!(arrives(&inbound, 0, 1), None);
         for nth in 1..200 {
             let out = arrives(&inbound, nth, 2);
-            let expected = (nth > STRANGERS_EACH as u64).then(|| SocketAddr::new(ip(2), 0));
+            let expected = (nth > UNAUTHENTICATED_PER_IP as u64).then(|| SocketAddr::new(ip(2), 0));
             assert_eq!(out, expected, "{nth}");
         }
         let unauthenticated = inbound.unauthenticated();
-        assert_eq!(unauthenticated.len(), STRANGERS_EACH + 1);
+        assert_eq!(unauthenticated.len(), UNAUTHENTICATED_PER_IP + 1);
         assert_eq!(unauthenticated[0].ip, ip(1));
     }
 
@@ -311,11 +323,11 @@ mod tests {
         for nth in 0..200 {
             let host = u8::try_from(nth).unwrap();
             arrives(&inbound, nth, host);
-            assert!(inbound.unauthenticated().len() <= STRANGERS_MAX);
+            assert!(inbound.unauthenticated().len() <= UNAUTHENTICATED_MAX);
         }
         assert_eq!(inbound.unauthenticated()[0].nth, 136);
-        inbound.no_stranger(136);
-        assert_eq!(inbound.unauthenticated().len(), STRANGERS_MAX - 1);
+        inbound.end_handshake(136);
+        assert_eq!(inbound.unauthenticated().len(), UNAUTHENTICATED_MAX - 1);
     }
 
     #[test]
@@ -326,16 +338,16 @@ mod tests {
             SocketAddr::new(ip(1), port)
         };
         let mut seats = Vec::new();
-        for nth in 0..CALLERS_EACH {
-            seats.push(inbound.seat(from(0)).unwrap_or_else(|_| panic!("{nth}")));
+        for nth in 0..AUTHENTICATED_PER_PEER {
+            seats.push(inbound.admit(from(0)).unwrap_or_else(|_| panic!("{nth}")));
         }
-        assert_eq!(inbound.seat(from(0)).unwrap_err(), Reason::Crowded);
-        for nth in 1..=CALLERS_MAX - CALLERS_EACH {
-            seats.push(inbound.seat(from(nth)).unwrap());
+        assert_eq!(inbound.admit(from(0)).unwrap_err(), Reason::Crowded);
+        for nth in 1..=AUTHENTICATED_MAX - AUTHENTICATED_PER_PEER {
+            seats.push(inbound.admit(from(nth)).unwrap());
         }
-        assert_eq!(inbound.seat(from(9_999)).unwrap_err(), Reason::Crowded);
+        assert_eq!(inbound.admit(from(9_999)).unwrap_err(), Reason::Crowded);
         drop(seats);
-        assert!(inbound.seat(from(0)).is_ok());
-        assert!(inbound.seated.lock().unwrap().is_empty());
+        assert!(inbound.admit(from(0)).is_ok());
+        assert!(inbound.authenticated.lock().unwrap().is_empty());
     }
 }

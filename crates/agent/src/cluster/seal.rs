@@ -3,7 +3,7 @@
 //! XChaCha20-Poly1305 with random nonces (draft-irtf-cfrg-xchacha-03). The head, the cluster's label
 //! and the context (datagram, or which frame of which connection) are bound to the content without
 //! being in it, so that nothing sealed can be used anywhere else. Without a key there is a checksum
-//! in place of nonce and proof: it tells accidents, not strangers, and only loopback is served so.
+//! in place of nonce and proof: it detects corruption, not forgery, so only loopback is served.
 //!
 //! ```text
 //! version 1 | key hint 1 | label 4 | nonce 24 | content, sealed | proof 16
@@ -18,7 +18,7 @@ use base::hash64;
 
 use super::entropy;
 use super::keyring::{Keyring, NONCE, PLAIN, TAG};
-use super::reason::Reason;
+use crate::meters::Reason;
 
 /// The version of everything on the wire, and the newest that this node reads.
 pub const VERSION: u8 = 1;
@@ -33,7 +33,7 @@ pub(super) const SEAL: usize = HEAD + NONCE + TAG;
 #[derive(Debug)]
 pub struct Seal {
     label: Box<str>,
-    label_mark: [u8; 4],
+    label_fingerprint: [u8; 4],
     ring: ArcSwap<Keyring>,
 }
 
@@ -44,7 +44,7 @@ impl Seal {
         let hash = hash64(label.as_bytes()).to_be_bytes();
         Self {
             label: label.into(),
-            label_mark: [hash[0], hash[1], hash[2], hash[3]],
+            label_fingerprint: [hash[0], hash[1], hash[2], hash[3]],
             ring: ArcSwap::from_pointee(ring),
         }
     }
@@ -77,10 +77,11 @@ impl Seal {
         out.extend_from_slice(&tag);
     }
 
-    /// Opens `sealed` in place, if it was closed for `context` in this cluster; its content.
+    /// Verifies and decrypts `sealed` in place for `context`, and returns its content.
     ///
     /// # Errors
-    /// What is wrong with it, as far as a stranger's bytes can tell.
+    ///
+    /// What is wrong with it, as far as unauthenticated bytes can tell.
     pub fn open<'a>(&self, context: &[u8], sealed: &'a mut [u8]) -> Result<&'a mut [u8], Reason> {
         if sealed.first().is_some_and(|&version| version != VERSION) {
             return Err(Reason::Version);
@@ -88,7 +89,7 @@ impl Seal {
         let (head, rest) = sealed
             .split_first_chunk_mut::<HEAD>()
             .ok_or(Reason::Truncated)?;
-        if head[2..] != self.label_mark {
+        if head[2..] != self.label_fingerprint {
             return Err(Reason::Label);
         }
         let hint = head[1];
@@ -118,7 +119,7 @@ impl Seal {
     }
 
     fn head(&self, hint: u8) -> [u8; HEAD] {
-        let [a, b, c, d] = self.label_mark;
+        let [a, b, c, d] = self.label_fingerprint;
         [VERSION, hint, a, b, c, d]
     }
 
@@ -129,7 +130,7 @@ impl Seal {
     }
 }
 
-/// Tells accidents, not strangers.
+/// Detects corruption, not forgery.
 fn sum(bound: &[u8], content: &[u8]) -> [u8; SUM] {
     (hash64(content) ^ hash64(bound).rotate_left(1)).to_be_bytes()
 }
@@ -169,11 +170,11 @@ mod tests {
     }
 
     #[test]
-    fn a_label_is_bound_whole_and_not_only_by_its_mark() {
+    fn a_label_is_bound_whole_and_not_only_by_its_fingerprint() {
         let keys = ring();
         let ours = Seal::new("prod", keys.clone());
         let mut forged = Seal::new("other", keys);
-        forged.label_mark = ours.label_mark;
+        forged.label_fingerprint = ours.label_fingerprint;
         assert_eq!(
             opened(&ours, b"d", &closed(&forged, b"d")),
             Err(Reason::Seal)
@@ -181,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_strangers_key_and_no_key_are_told_from_a_broken_seal() {
+    fn an_unknown_key_and_no_key_are_told_from_a_broken_seal() {
         let ours = Seal::new("", ring());
         let plain = Seal::new("", Keyring::plain());
         assert_eq!(opened(&ours, b"d", &closed(&plain, b"d")), Err(Reason::Key));

@@ -1,10 +1,10 @@
-//! A node that reaches no target, though others do, gives its targets to them until it sees again.
+//! A node that cannot reach targets which its peers can reach gives its targets away.
 //!
-//! When nothing answers, the samples (`uplink.rs`) are put to the votes of others, if those can be
-//! heard. If the others see most of them answer, this node is *isolated*: it drains itself, and looks
-//! at the samples every few seconds until one answers. If the others see them fail, too, the
-//! outage is real, and everything that was held counts. Source: none; the votes decide.
-//! Drive it with [`Node::testify`] and, once a second, [`Node::look`]. Does not know why a probe is silent.
+//! When no target responds, a few samples (`uplink.rs`) are put to the vote. If the peers reach
+//! them, this node is *isolated*: it drains itself and probes the samples every few seconds until
+//! one responds. If the peers fail too, the outage is real and the withheld failures count. Drive
+//! it with [`Node::count_sample_ruling`] and, once a second, [`Node::probe_while_isolated`]. Does not know why a probe is
+//! silent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,67 +18,70 @@ use crate::outcome::{Doubt, Finding};
 use crate::status::State;
 use crate::uplink::Uplink;
 
-/// So many samples decide.
+/// How many samples must get the same ruling.
 const ENOUGH: usize = Uplink::AT_LEAST / 2;
-/// How often an isolated node looks whether it sees again, and at how many targets at a time.
+/// How often an isolated node probes, and how many targets at a time.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 const LOOKS: usize = 3;
-/// So many targets are gone through at a time for others that are up.
+/// How many slots one search for substitute samples scans.
 const GONE_THROUGH: usize = 100;
-/// How long it gives its targets away at least; twice as long each time that follows within
-/// [`SPELL_MAX`], which is also the most.
-const SPELL: Duration = Duration::from_secs(10);
-const SPELL_MAX: Duration = Duration::from_mins(10);
+/// The shortest isolation. It doubles with each relapse within [`EPISODE_MAX`], which is also the
+/// cap.
+const EPISODE_MIN: Duration = Duration::from_secs(10);
+const EPISODE_MAX: Duration = Duration::from_mins(10);
 
-/// What others said of the samples, and what became of it.
+/// The rulings on the samples, and the current isolation if any.
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
-    /// Since when nothing answers, as the words below were given.
+    /// The start of the uplink failure that `ruled` belongs to.
     cut: Option<Time>,
     /// Samples that were ruled on: whether others see them answer.
     ruled: BTreeMap<Arc<str>, bool>,
-    spell: Option<Spell>,
+    episode: Option<Episode>,
     /// How many spells have followed each other, and when the last ended.
-    spells: u32,
+    episodes: u32,
     ended: Time,
 }
 
-/// A time of blindness.
+/// One period of isolation.
 #[derive(Debug)]
-struct Spell {
+struct Episode {
     began: Time,
-    /// Not over before.
+    /// The earliest end.
     until: Time,
     look_at: Time,
-    /// What others see answer.
+    /// The samples that the peers could reach.
     watched: Vec<Arc<str>>,
     next: usize,
-    /// How far it has gone through all targets for others that are up.
+    /// The cursor of the search for substitute samples.
     through: usize,
-    /// One of them answered here when it was last looked at.
+    /// One of the latest probes got a response.
     sees: bool,
 }
 
 impl Isolation {
-    /// Whether this node knows that it sees nothing.
+    /// Whether this node has given its targets away because it cannot reach them.
     pub(super) const fn is_isolated(&self) -> bool {
-        self.spell.is_some()
+        self.episode.is_some()
     }
 
-    /// Whether it saw nothing when it last looked.
+    /// Whether it is isolated and its latest probes got no response.
     fn sees_nothing(&self) -> bool {
-        self.spell.as_ref().is_some_and(|spell| !spell.sees)
+        self.episode.as_ref().is_some_and(|episode| !episode.sees)
     }
 
-    /// What it looks at.
+    /// The samples that it probes.
     #[cfg(test)]
     pub(super) fn watched(&self) -> Vec<Arc<str>> {
-        let spell = self.spell.iter();
-        spell.flat_map(|spell| spell.watched.clone()).collect()
+        let episode = self.episode.iter();
+        episode
+            .flat_map(|episode| episode.watched.clone())
+            .collect()
     }
 
     fn hear(&mut self, cut: Time, name: Arc<str>, answers: bool) -> (usize, usize) {
         if self.cut.replace(cut) != Some(cut) {
+            // Rulings from an earlier uplink failure say nothing about this one.
             self.ruled.clear();
         }
         self.ruled.insert(name, answers);
@@ -87,11 +90,12 @@ impl Isolation {
     }
 
     fn begin(&mut self, now: Time) -> Duration {
-        let is_next = self.spells > 0 && now.since(self.ended) < SPELL_MAX;
-        self.spells = if is_next { self.spells + 1 } else { 1 };
-        let span = (SPELL * 2_u32.saturating_pow((self.spells - 1).min(16))).min(SPELL_MAX);
+        let is_next = self.episodes > 0 && now.since(self.ended) < EPISODE_MAX;
+        self.episodes = if is_next { self.episodes + 1 } else { 1 };
+        let span =
+            (EPISODE_MIN * 2_u32.saturating_pow((self.episodes - 1).min(16))).min(EPISODE_MAX);
         let ruled = std::mem::take(&mut self.ruled).into_iter();
-        self.spell = Some(Spell {
+        self.episode = Some(Episode {
             began: now,
             until: now + span,
             look_at: now + LOOK_EVERY,
@@ -106,38 +110,42 @@ impl Isolation {
         span
     }
 
-    /// What is to be looked at now.
+    /// The samples that are due for a probe, round robin.
     fn turn(&mut self, now: Time) -> Vec<Arc<str>> {
-        let Some(spell) = self.spell.as_mut().filter(|spell| now >= spell.look_at) else {
+        let Some(episode) = self
+            .episode
+            .as_mut()
+            .filter(|episode| now >= episode.look_at)
+        else {
             return Vec::new();
         };
-        (spell.look_at, spell.sees) = (now + LOOK_EVERY, false);
-        let watched = spell.watched.iter().cycle().skip(spell.next);
+        (episode.look_at, episode.sees) = (now + LOOK_EVERY, false);
+        let watched = episode.watched.iter().cycle().skip(episode.next);
         let now: Vec<Arc<str>> = watched
-            .take(LOOKS.min(spell.watched.len()))
+            .take(LOOKS.min(episode.watched.len()))
             .cloned()
             .collect();
-        spell.next = (spell.next + now.len()) % spell.watched.len().max(1);
+        episode.next = (episode.next + now.len()) % episode.watched.len().max(1);
         now
     }
 
-    /// Whether it gives its targets away no longer. While nobody else takes any (`is_needed`), it
-    /// does not wait longer than the first time.
+    /// Whether the isolation can end. If no other node takes targets (`is_needed`), the back-off is
+    /// ignored.
     fn is_over(&self, now: Time, is_needed: bool) -> bool {
-        self.spell.as_ref().is_some_and(|spell| {
+        self.episode.as_ref().is_some_and(|episode| {
             let until = if is_needed {
-                spell.until.min(spell.began + SPELL)
+                episode.until.min(episode.began + EPISODE_MIN)
             } else {
-                spell.until
+                episode.until
             };
-            now >= until && (spell.sees || spell.watched.is_empty())
+            now >= until && (episode.sees || episode.watched.is_empty())
         })
     }
 }
 
 impl Node {
-    /// Whether a failure of this target would be put to others who can be heard, now that nothing
-    /// answers. Asked for each outcome.
+    /// Whether the uplink is suspect and this target could be put to a vote with a quorum. Called
+    /// for every outcome.
     #[inline]
     pub(super) fn is_heard(&self, slot: Slot) -> bool {
         let cut = self.uplink.cut_since();
@@ -149,8 +157,8 @@ impl Node {
         is_mine && self.cluster.quorum.is_met(cut, 0) && self.must_ask(slot)
     }
 
-    /// Others have said what they see of a target.
-    pub(super) fn testify(&mut self, slot: Slot, ruling: Ruling) {
+    /// Counts the ruling on a sample towards isolation or a real outage.
+    pub(super) fn count_sample_ruling(&mut self, slot: Slot, ruling: Ruling) {
         let Some(cut) = self.uplink.cut_since() else {
             return;
         };
@@ -164,7 +172,7 @@ impl Node {
         }
         let name = self.row(slot).title();
         let (answering, failing) = self.isolation.hear(cut, name, answers);
-        // What others see answer tells more: others may be cut off together with this node.
+        // Passes take precedence: peers that fail may share this node's broken uplink.
         if answering >= ENOUGH && !self.isolation.is_isolated() {
             self.uplink.believe(false);
             self.be_isolated();
@@ -180,14 +188,15 @@ impl Node {
         self.notify(Notice::Isolation { span });
     }
 
-    /// Once a second: whether it sees again.
-    pub(super) fn look(&mut self) {
+    /// Once a second: ends the isolation or probes the next samples.
+    pub(super) fn probe_while_isolated(&mut self) {
         let now = self.now;
         let cut = self.uplink.cut_since();
+        // Samples are voted on only with a quorum, so have the cluster call silent members.
         self.cluster.wanted = cut;
         let is_needed = !self.cluster.is_anybody_usable();
         if self.isolation.is_over(now, is_needed) {
-            self.isolation.spell = None;
+            self.isolation.episode = None;
             self.isolation.ended = now;
             self.cluster.isolation(now, false);
             self.uplink.answered(now);
@@ -208,30 +217,30 @@ impl Node {
         }
     }
 
-    /// Where all that it looks at went down meanwhile: a few others that are up.
+    /// A few other targets that are up, to probe when none of the samples is up any more.
     fn others_up(&mut self) -> Vec<Arc<str>> {
-        let Some(spell) = &self.isolation.spell else {
+        let Some(episode) = &self.isolation.episode else {
             return Vec::new();
         };
         let is_up = |name: &Arc<str>| {
             let entry = self.known(name);
             entry.is_some_and(|entry| self.row(entry.slot).state() == State::Up)
         };
-        if spell.watched.iter().any(is_up) {
+        if episode.watched.iter().any(is_up) {
             return Vec::new();
         }
-        let (all, from) = (self.rows.room(), spell.through);
+        let (all, from) = (self.rows.room(), episode.through);
         let slot = |i| Slot(u32::try_from((from + i) % all).expect("slots are 32 bits"));
         let next = (0..all.min(GONE_THROUGH)).filter_map(|i| self.rows.get(slot(i)));
         let up = next.filter(|row| row.state() == State::Up);
         let names = up.take(LOOKS).map(|row| row.title()).collect();
-        if let Some(spell) = &mut self.isolation.spell {
-            spell.through = (from + GONE_THROUGH) % all.max(1);
+        if let Some(episode) = &mut self.isolation.episode {
+            episode.through = (from + GONE_THROUGH) % all.max(1);
         }
         names
     }
 
-    /// A sample that is gone or down, or another's now, or asks nobody, makes room for another.
+    /// Drops samples that can no longer be voted on, so that others replace them.
     fn renew_samples(&mut self) {
         let is_one = |slot: &Slot| {
             let is_mine = self.is_live(*slot) && self.hot[slot.index()].role == Role::Owner;
@@ -246,15 +255,16 @@ impl Node {
     }
 
     fn unwatch(&mut self, name: &str) {
-        if let Some(spell) = &mut self.isolation.spell {
-            spell.watched.retain(|watched| **watched != *name);
+        if let Some(episode) = &mut self.isolation.episode {
+            episode.watched.retain(|watched| **watched != *name);
         }
     }
 
-    /// What this node sees of a target that it looked at for itself.
+    /// Records the result of an isolated node's own probe.
     pub(super) fn saw(&mut self, finding: Finding) {
-        if let Some(spell) = &mut self.isolation.spell {
-            spell.sees |= match finding {
+        if let Some(episode) = &mut self.isolation.episode {
+            episode.sees |= match finding {
+                // Even a refusal proves that the uplink works.
                 Finding::Failed(reason) => !reason.is_silent(),
                 Finding::Passed => true,
                 Finding::Inconclusive(_) => false,
@@ -262,7 +272,7 @@ impl Node {
         }
     }
 
-    /// What an isolated node may say to others of what it found: silence says more about itself.
+    /// Turns a silent failure into an abstention while this node is isolated.
     pub(super) fn as_told(&self, finding: Finding) -> Finding {
         let is_isolated = self.isolation.sees_nothing();
         match finding {
@@ -287,11 +297,11 @@ mod tests {
             let span = isolation.begin(now);
             spans.push(span.as_secs());
             now += span;
-            (isolation.spell, isolation.ended) = (None, now);
+            (isolation.episode, isolation.ended) = (None, now);
             now += Duration::from_secs(5);
         }
         assert_eq!(spans, [10, 20, 40, 80, 160, 320, 600, 600, 600]);
-        assert_eq!(isolation.begin(now + SPELL_MAX), SPELL);
+        assert_eq!(isolation.begin(now + EPISODE_MAX), EPISODE_MIN);
     }
 
     #[test]
@@ -313,7 +323,7 @@ mod tests {
         let seen: Vec<&str> = seen.iter().map(|name| &**name).collect();
         assert_eq!(seen, ["t0", "t1", "t2", "t4", "t5", "t0", "t1", "t2", "t4"]);
         assert!(!isolation.is_over(now, false));
-        isolation.spell.as_mut().expect("it has begun").sees = true;
+        isolation.episode.as_mut().expect("it has begun").sees = true;
         assert!(isolation.is_over(now, false));
         // Another cut is another question.
         assert_eq!(isolation.hear(Time(9), "t3".into(), false), (0, 1));

@@ -1,8 +1,7 @@
-//! What a node takes from its disk at boot, and from the disks of earlier releases.
+//! Restores a node from its disk, including the formats of older releases.
 //!
-//! Nearly all of it lies in the replicated store. In releases before this one a node alone had statuses,
-//! definitions, events and alerts in records of their own: they go into the store, and events into
-//! their ring.
+//! Nearly everything is in the replicated store. Older lone nodes kept statuses, definitions,
+//! events and alerts in separate records; these are migrated to the store and the event ring.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,15 +10,16 @@ use base::Wall;
 
 use super::Node;
 use crate::cluster::{
-    Cluster, Kind, Known, Notice, StatusEntry, definition_key, kind_of, status_key, unable_key,
+    Cluster, Kind, Known, Notice, definition_key, kind_of, status_key, unable_key,
 };
 use crate::definition::{self, Definition, Source};
 use crate::input::{Event, Key, Record, Write};
 use crate::record;
 use crate::status::Status;
+use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
-/// The records of a disk, by what they are of.
+/// The records of a disk, by kind.
 #[derive(Debug, Default)]
 struct Records {
     known: Option<Known>,
@@ -27,7 +27,7 @@ struct Records {
     events: Vec<Event>,
     /// Whether all events lie in the ring; of an earlier release some lie with the statuses.
     is_ring_whole: bool,
-    /// Counters; of an earlier release, of all targets, and their statuses are nowhere else.
+    /// Saved counters. On an older release's disk these are also the only copy of the statuses.
     statuses: BTreeMap<Arc<str>, (Status, Counters)>,
     definitions: Vec<Arc<Definition>>,
     alerts: Vec<(Vec<u8>, Vec<u8>)>,
@@ -53,10 +53,10 @@ impl Node {
         for (name, (status, counters)) in records.statuses {
             self.bring_status(name, status, counters);
         }
-        self.tell_the_past(events);
+        self.replay_events(events);
         self.restore_store(records.definitions);
         self.remember_the_file(past.flatten());
-        self.settle_the_file();
+        self.apply_revision();
         self.restore_alerts(records.alerts);
     }
 
@@ -104,7 +104,7 @@ impl Node {
         let mut config = self.config.cluster.clone();
         let mut known = known.unwrap_or_else(|| Known::nobody(config.fresh_id));
         if config.is_alone {
-            // It keeps its identity, and where that lived, for the day when it is back.
+            // Keep the stored address, and with it the identity, in case the node rejoins later.
             let home = known.home.as_ref();
             config.address = home.map_or(config.address, |home| home.address);
             config.join.clear();
@@ -116,6 +116,7 @@ impl Node {
             self.say(Notice::CopiedDisk { name, address });
         }
         let before = records.len();
+        // One bad record would make the store refuse them all.
         records.retain(|record| record.check().is_ok());
         self.tally.unreadable += (before - records.len()) as u64;
         let cluster = Cluster::new(&config, known, records);
@@ -123,7 +124,7 @@ impl Node {
         self.cluster.defect = self.config.defect;
     }
 
-    /// Since when something is checked here, in a life without others.
+    /// The oldest `since` of any status: how long this node has been checking on its own.
     fn oldest_status(&self, earlier: &BTreeMap<Arc<str>, (Status, Counters)>) -> Option<Wall> {
         let held = self.cluster.names_with_status();
         let held = held.filter_map(|name| self.held_status(&name).0);
@@ -193,7 +194,7 @@ impl Node {
         self.set_all(Source::Api, &api);
     }
 
-    /// What this node could not probe before its restart it may be able to now.
+    /// Takes back a target that this node had yielded; the restart may have fixed the cause.
     fn able_again(&mut self, node: &Arc<str>, target: &Arc<str>) {
         if *node == self.cluster.name {
             let key = unable_key(node, target);
@@ -201,8 +202,8 @@ impl Node {
         }
     }
 
-    /// Every name has its definition: only now it is said who is paused. An API definition that
-    /// the file shadows must not touch the status before.
+    /// Applies `paused` once all definitions are known. Any earlier, an API definition that the
+    /// file shadows could change the status.
     pub(super) fn end_boot(&mut self) {
         if std::mem::take(&mut self.is_booting) {
             for slot in self.live_slots() {

@@ -2,10 +2,11 @@
 
 use super::*;
 use crate::cluster::{
-    Ask, Inquire, Manifest, Section, StatusEntry, Streak, Tell, Watermark, Word, definition_key,
-    gone_key, manifest_key, origins_key, pack, status_key, unable_key,
+    Ask, Inquire, Manifest, Section, Streak, Tell, VoteReply, Watermark, definition_key, gone_key,
+    manifest_key, origins_key, pack, status_key, unable_key,
 };
 use crate::status::Status;
+use crate::status_entry::StatusEntry;
 use base::Rng;
 
 /// A number of any size, the extremes among them.
@@ -42,7 +43,7 @@ fn section(rng: &mut Rng, scene: &Scene) -> Section {
                 sum,
             })
         }
-        1 => Section::Word(Word {
+        1 => Section::VoteReply(VoteReply {
             vote_round: number(rng),
             finding: REFUSED,
             members: small(rng),
