@@ -5,8 +5,7 @@ use anyhow::Result;
 use crate::process;
 use crate::process::cargo;
 use crate::specs;
-use crate::test::REGISTRIES;
-use crate::tools::{self, TOOLS};
+use crate::tools::{self, REGISTRIES, TOOLS};
 
 /// Runs the ignored tests of every room in release, then all of the simulator's with many
 /// seeds, then the specs with their larger constants.

@@ -11,15 +11,17 @@ mod tlc;
 mod trace;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+use std::{env, fs};
 
 use anyhow::{Context, Result, bail};
 
-use crate::process::{self, cargo, root};
+use crate::process::{self, root};
+use crate::tools::on_workspace;
 use configuration::{Configuration, HEAD, Row, write_table};
 use tlc::{Check, Tlc};
 
@@ -155,15 +157,18 @@ fn side_by_side<T: Sync, R: Send>(
     done.into_values().collect()
 }
 
-/// Lets the real cores run in small worlds, `seeds` times, and write down what they do.
+/// Lets the real cores run in the simulator, `seeds` times, and write down what they do.
 fn record(seeds: u64) -> Result<PathBuf> {
     let folder = root().join("target").join("specs").join("recorded");
-    let mut command = cargo(&["run", "--quiet", "--package", "roundsman-sim"]);
-    command
-        .args(["--example", "spec_traces", "--"])
-        .arg(&folder)
-        .arg(seeds.to_string());
-    process::run(&mut command)?;
+    process::run(&mut on_workspace(&[
+        "build",
+        "--quiet",
+        "--example",
+        "spec_traces",
+    ]))?;
+    let built = env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    let mut recorder = Command::new(root().join(built).join("debug/examples/spec_traces"));
+    process::run(recorder.arg(&folder).arg(seeds.to_string()))?;
     Ok(folder)
 }
 

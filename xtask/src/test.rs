@@ -13,12 +13,12 @@ use anyhow::{Context, Result, bail};
 
 use crate::process::{cargo, root, run, run_and_read, works};
 use crate::specs;
-use crate::tools::{self, TOOLS};
+use crate::tools::{self, TOOLS, on_workspace};
 
 /// What needs neither another program nor a process of its own: unit tests, transcripts, and the
 /// simulator's promises.
 const QUICK: &str = "kind(lib) | kind(bin) | binary(transcripts) | \
-    (package(roundsman-sim) & (binary(lone) | binary(fleet) | binary(membership) | binary(store_promises)))";
+    (package(roundsman-sim) & (binary(lone) | binary(fleet) | binary(membership) | binary(groups) | binary(store_promises)))";
 /// How many seeds each promise is held against then.
 const QUICK_SEEDS: &str = "20";
 
@@ -27,7 +27,7 @@ pub(crate) fn run_quick() -> Result<()> {
     if !works(&mut cargo(&["nextest", "--version"])) {
         bail!("--quick needs nextest: cargo install --locked cargo-nextest");
     }
-    let mut tests = cargo(&["nextest", "run", "--workspace", "-E", QUICK]);
+    let mut tests = on_workspace(&["nextest", "run", "-E", QUICK]);
     run(tests.env("ROUNDSMAN_SEEDS", QUICK_SEEDS))
 }
 
@@ -48,32 +48,18 @@ pub(crate) fn run_all() -> Result<()> {
         command
     };
 
-    let nextest = works(&mut cargo(&["nextest", "--version"]));
-    let threads = threads();
-    let all: &[&str] = if nextest {
-        &[
-            "nextest",
-            "run",
-            "--workspace",
-            "--no-fail-fast",
-            "--test-threads",
-            &threads,
-        ]
+    let mut all = with_tools(if works(&mut cargo(&["nextest", "--version"])) {
+        on_workspace(&["nextest", "run", "--test-threads", &threads()])
     } else {
-        &["test", "--workspace", "--no-fail-fast", "--all-targets"]
-    };
-    let (tests_well, lines) = run_and_read(&mut with_tools(cargo(all)))?;
+        on_workspace(&["test", "--all-targets"])
+    });
+    let (tests_well, lines) = run_and_read(all.arg("--no-fail-fast"))?;
     let mut tally = Tally::read(&lines);
-    let mut registries_well = true;
-    if tools::has("protoc") {
-        let (well, lines) = run_and_read(&mut with_tools(cargo(&registries(nextest))))?;
-        tally.add(&Tally::read(&lines));
-        registries_well = well;
-    } else {
+    if !tools::has("protoc") {
         skip(&mut tally, &skips, "needs protoc and its standard files")?;
     }
-    let doc = ["test", "--workspace", "--doc", "--no-fail-fast"];
-    let (docs_well, lines) = run_and_read(&mut with_tools(cargo(&doc)))?;
+    let doc = on_workspace(&["test", "--doc", "--no-fail-fast"]);
+    let (docs_well, lines) = run_and_read(&mut with_tools(doc))?;
     tally.add(&Tally::read(&lines));
 
     let specs_well = check_specs(&mut tally, &skips)?;
@@ -88,7 +74,7 @@ pub(crate) fn run_all() -> Result<()> {
         println!("skipped: {line} ({times})");
     }
     println!("{}", tally.line(skipped.len()));
-    if !tests_well || !registries_well || !docs_well || !specs_well {
+    if !tests_well || !docs_well || !specs_well {
         bail!("tests failed");
     }
     if tally.passed == 0 {
@@ -109,32 +95,6 @@ fn skip(tally: &mut Tally, skips: &Path, why: &str) -> Result<()> {
     writeln!(file, "{why}")?;
     tally.passed += 1;
     Ok(())
-}
-
-/// What groups need to meet on every registry.
-pub(crate) const REGISTRIES: &str = "rebalanser-registry/log,rebalanser-registry/etcd,\
-    rebalanser-registry/zookeeper,rebalanser-cli/etcd,rebalanser-cli/zookeeper";
-
-/// etcd and ZooKeeper as registries: building them takes `protoc`, so the workspace is built without them.
-/// Named as a part of the workspace, they share what is built already.
-fn registries(nextest: bool) -> Vec<&'static str> {
-    let run: &[&str] = if nextest {
-        &["nextest", "run", "--no-fail-fast"]
-    } else {
-        &["test", "--no-fail-fast"]
-    };
-    let all = [
-        "--workspace",
-        "--features",
-        REGISTRIES,
-        "--test",
-        "conformance",
-        "--test",
-        "etcd",
-        "--test",
-        "faults",
-    ];
-    [run, &all].concat()
 }
 
 /// The specs with small constants; without TLC they are one skipped test.

@@ -132,6 +132,21 @@ pub(crate) fn has(name: &str) -> bool {
     named.all(|tool| tool.path().is_some())
 }
 
+/// What groups need to meet on every registry.
+pub(crate) const REGISTRIES: &str = "rebalanser-registry/log,rebalanser-registry/etcd,\
+    rebalanser-registry/zookeeper,rebalanser-cli/etcd,rebalanser-cli/zookeeper";
+
+/// A cargo command for the whole workspace, with etcd and ZooKeeper where `protoc` is there to build
+/// them. All tests go through it, because each other set of features costs minutes of building.
+pub(crate) fn on_workspace(arguments: &[&str]) -> Command {
+    let mut command = crate::process::cargo(arguments);
+    command.arg("--workspace");
+    if has("protoc") {
+        command.args(["--features", REGISTRIES]);
+    }
+    command
+}
+
 /// Installs what is missing if we may; whatever is then still missing is named by the caller.
 pub(crate) fn install(tools: &[Tool]) {
     let missing: Vec<&str> = tools
