@@ -48,8 +48,6 @@ pub enum Defect {
     NoNacks,
     /// A suspect is not told that it is one.
     NoBuddy,
-    /// The dead are forgotten after 30 s.
-    ForgetsDeadSoon,
     /// A pause of the own process is taken for silence of the others.
     BlindToStalls,
     /// A member is taken in though another one lives under its name.
@@ -82,7 +80,7 @@ impl Config {
     }
 
     /// The same settings, if each is within its bounds.
-    pub(crate) fn checked(mut self) -> Result<Self, ConfigError> {
+    pub(crate) fn checked(self) -> Result<Self, ConfigError> {
         let name = self.me.name.len();
         let weight = self.me.meta.weight;
         let zone = self.me.meta.zone.len();
@@ -117,9 +115,6 @@ impl Config {
                 value: format!("{:?}", self.probe_every),
                 bounds: "10 ms to 60 s",
             });
-        }
-        if Defect::ForgetsDeadSoon.is_in(self.defect) {
-            self.remember_dead = Duration::from_secs(30);
         }
         Ok(self)
     }

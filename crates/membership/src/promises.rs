@@ -431,13 +431,13 @@ fn idle_nodes_say_little() {
     }
 }
 
-/// Twenty nodes of which one is broken by `defect`, and a loss that makes suspicions.
-fn scene_with(defect: Defect, only: Option<u64>, seed: u64) -> Scene {
+/// Twenty nodes of which all, or `only` one, have spoiled settings.
+fn scene_with(spoil: impl Fn(&mut Config), only: Option<u64>, seed: u64) -> Scene {
     let mut scene = Scene::new(seed);
     for id in 1..=20 {
         let mut config = Config::lan(member(id), seed ^ (id << 32));
         if only.is_none_or(|only| only == id) {
-            config.defect = defect;
+            spoil(&mut config);
         }
         scene.start(config);
         scene.input(id, Input::Join(vec![address(1)]));
@@ -448,7 +448,7 @@ fn scene_with(defect: Defect, only: Option<u64>, seed: u64) -> Scene {
 
 #[test]
 fn without_refutation_one_stall_is_for_ever() {
-    let mut scene = scene_with(Defect::NoRefutation, None, 1);
+    let mut scene = scene_with(|config| config.defect = Defect::NoRefutation, None, 1);
     scene.pause(3, seconds(8));
     scene.run(seconds(60));
     assert!(!scene.agrees());
@@ -456,7 +456,7 @@ fn without_refutation_one_stall_is_for_ever() {
 
 #[test]
 fn without_memory_of_the_dead_halves_stay_apart() {
-    let mut scene = scene_with(Defect::ForgetsDeadSoon, None, 1);
+    let mut scene = scene_with(|config| config.remember_dead = seconds(30), None, 1);
     scene.partition(1..=10, seconds(200));
     scene.run(seconds(200));
     // The addresses to join at are tried for ever, but node 1 has none and nobody knows the rest.
@@ -468,7 +468,7 @@ fn without_memory_of_the_dead_halves_stay_apart() {
 fn blind_to_its_own_stalls_a_node_blames_others() {
     let wrongly_dead = |defect| -> usize {
         let of_seed = |seed| {
-            let mut scene = scene_with(defect, Some(3), seed);
+            let mut scene = scene_with(|config| config.defect = defect, Some(3), seed);
             scene.lose(40);
             for _ in 0..20 {
                 // It falls asleep with suspicions under way, and longer than they last.

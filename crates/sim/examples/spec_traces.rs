@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::{env, fs, io};
 
-use membership::Defect;
+use sim::membership::EdgeDefect;
 use sim::spec_trace;
 use store::Defect as Rule;
 
@@ -33,12 +33,12 @@ fn main() -> io::Result<()> {
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder)?;
     for seed in 0..seeds {
-        let trace = spec_trace::membership(seed, Defect::None);
+        let trace = spec_trace::membership(seed, None);
         fs::write(folder.join(format!("good_membership_{seed}.trace")), trace)?;
         let trace = spec_trace::store(seed, None);
         fs::write(folder.join(format!("good_store_{seed}.trace")), trace)?;
     }
-    let trace = spec_trace::membership(0, Defect::ForgetsDeadSoon);
+    let trace = spec_trace::membership(0, Some(EdgeDefect::ForgetsDeadSoon));
     fs::write(folder.join("bad_membership_forgets_dead_soon.trace"), trace)?;
     for (name, rule) in BROKEN {
         let trace = spec_trace::store(0, Some(rule));

@@ -160,7 +160,7 @@ fn who_takes_its_own_pause_for_silence_kills_the_innocent() {
 
 #[test]
 fn who_forgets_the_dead_never_finds_them_again() {
-    let edge_defect = EdgeDefect::Core(Defect::ForgetsDeadSoon);
+    let edge_defect = EdgeDefect::ForgetsDeadSoon;
     is_caught_by(edge_defect, Promise::HealsCompletely, long_apart);
 }
 

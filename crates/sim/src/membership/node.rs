@@ -60,6 +60,8 @@ pub enum EdgeDefect {
     Fickle,
     /// Members are probed once in half a minute.
     Sluggish,
+    /// The dead are forgotten after half a minute.
+    ForgetsDeadSoon,
     /// Datagrams may have four times their size.
     Bulky,
     /// Something is always due.
@@ -102,13 +104,7 @@ impl Peer {
             incarnation: Incarnation(if lost { 1 } else { boot.wall_ms }),
             meta: meta_of(boot.host),
         };
-        let mut config = Config::lan(me, boot.seed);
-        match edge_defect {
-            Some(EdgeDefect::Core(defect)) => config.defect = defect,
-            Some(EdgeDefect::Sluggish) => config.probe_every = Duration::from_secs(30),
-            Some(EdgeDefect::Bulky) => config.packet_size = 4 * PACKET_SIZE,
-            _ => {}
-        }
+        let config = Config::lan(me, boot.seed);
         let mut peer = Self::waiting(config, edge_defect);
         if id.is_some() {
             peer.begin(boot.now);
@@ -122,13 +118,20 @@ impl Peer {
 
     /// A process whose identity is given, so that it speaks at once.
     #[must_use]
-    pub fn running(config: Config, now: Time) -> Self {
-        let mut peer = Self::waiting(config, None);
+    pub fn running(config: Config, edge_defect: Option<EdgeDefect>, now: Time) -> Self {
+        let mut peer = Self::waiting(config, edge_defect);
         peer.begin(now);
         peer
     }
 
-    const fn waiting(config: Config, edge_defect: Option<EdgeDefect>) -> Self {
+    fn waiting(mut config: Config, edge_defect: Option<EdgeDefect>) -> Self {
+        match edge_defect {
+            Some(EdgeDefect::Core(defect)) => config.defect = defect,
+            Some(EdgeDefect::Sluggish) => config.probe_every = Duration::from_secs(30),
+            Some(EdgeDefect::Bulky) => config.packet_size = 4 * PACKET_SIZE,
+            Some(EdgeDefect::ForgetsDeadSoon) => config.remember_dead = Duration::from_secs(30),
+            _ => {}
+        }
         Self {
             config,
             core: None,

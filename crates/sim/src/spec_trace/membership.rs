@@ -6,18 +6,18 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use ::membership::{Config, Defect, Incarnation, Member, Membership, Meta, Standing, State};
+use ::membership::{Config, Incarnation, Member, Membership, Meta, Standing, State};
 use base::{Duration, NodeId, Rng, Time};
 use world::{Fault, Happened, Host, Link, Node, World};
 
-use crate::membership::{Call, Observation, Peer};
+use crate::membership::{Call, EdgeDefect, Observation, Peer};
 
 /// How many nodes there are.
 const NODES: u32 = 3;
 
 /// A run of membership's core with this seed, a defect put in on purpose or none, as a trace.
 #[must_use]
-pub fn membership(seed: u64, defect: Defect) -> String {
+pub fn membership(seed: u64, defect: Option<EdgeDefect>) -> String {
     let mut run = Recorder::new(seed, defect);
     let first = u32::try_from(run.rng.below(NODES.into())).expect("one of three");
     let [one, two, three] = [0, 1, 2].map(|n| Host((first + n) % NODES));
@@ -44,14 +44,14 @@ pub fn membership(seed: u64, defect: Defect) -> String {
 struct Recorder {
     world: World<Peer>,
     rng: Rng,
-    defect: Defect,
+    defect: Option<EdgeDefect>,
     /// Each node's table as it was written down last.
     rows: BTreeMap<Host, String>,
     trace: String,
 }
 
 impl Recorder {
-    fn new(seed: u64, defect: Defect) -> Self {
+    fn new(seed: u64, defect: Option<EdgeDefect>) -> Self {
         let mut link = Link::lossy(200);
         link.delay.1 = Duration::from_millis(50);
         let mut world = World::scripted(seed, link);
@@ -93,10 +93,9 @@ impl Recorder {
             incarnation: Incarnation(incarnation),
             meta: meta(),
         };
-        let mut config = Config::lan(me, self.rng.word());
-        config.defect = self.defect;
+        let config = Config::lan(me, self.rng.word());
         self.world
-            .start(host, Peer::running(config, self.world.now()));
+            .start(host, Peer::running(config, self.defect, self.world.now()));
         self.note(host, "Restart", &[]);
         let others = (0..NODES).map(Host).filter(|other| *other != host);
         self.call(
@@ -168,15 +167,15 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_trace() {
-        let trace = membership(7, Defect::None);
-        assert_eq!(trace, membership(7, Defect::None));
-        assert_ne!(trace, membership(8, Defect::None));
+        let trace = membership(7, None);
+        assert_eq!(trace, membership(7, None));
+        assert_ne!(trace, membership(8, None));
     }
 
     #[test]
     fn traces_show_suspicion_death_farewell_and_return() {
         for seed in 0..20 {
-            let trace = membership(seed, Defect::None);
+            let trace = membership(seed, None);
             for word in [
                 "=suspect:",
                 "=dead:",
@@ -194,7 +193,7 @@ mod tests {
     #[test]
     fn a_trace_is_short_enough_to_be_checked() {
         for seed in 0..20 {
-            let steps = membership(seed, Defect::None).lines().count();
+            let steps = membership(seed, None).lines().count();
             assert!(steps < 300, "seed {seed}: {steps} steps");
         }
     }
