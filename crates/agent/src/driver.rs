@@ -315,6 +315,7 @@ impl Driver {
 
     /// Everything that is due by the clock.
     fn turn(&mut self) {
+        // Boot is not complete until the initial load is on disk.
         if self.synced >= self.loaded {
             self.front.pulse.turn(self.front.clock.now());
         }

@@ -158,6 +158,7 @@ impl Cluster {
         join.retain(|address| *address != config.address);
         let unmet = join.iter().filter(|address| !known.has_met_at(**address));
         let unmet = unmet.copied().collect();
+        // Remembered members are contacted too, since the configured list may be outdated.
         let earlier = known.others.values().chain(known.former.values());
         join.extend(earlier.map(|other| other.address));
         join.retain(|address| *address != config.address);
@@ -456,6 +457,7 @@ impl Cluster {
             self.sends.push_back((to, way, pack(wire, self.me, &bytes)));
             return;
         }
+        // Sections for one peer are collected, so that they share a datagram.
         let waiting = self.outbox.entry(to).or_default();
         if !waiting.is_empty() && waiting.len() + bytes.len() > ROOM {
             let full = std::mem::take(waiting);

@@ -221,6 +221,7 @@ impl Node {
         if config.in_flight_max == 0 {
             return Err(ConfigError::NoRoom);
         }
+        // A placeholder: `restore` replaces this cluster once the disk has been read.
         let nobody = Known::nobody(config.cluster.fresh_id);
         let cluster = Cluster::new(&config.cluster, nobody, Vec::new())?;
         let version = Version {

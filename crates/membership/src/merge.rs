@@ -42,6 +42,7 @@ impl Membership {
                 self.refute(&claim);
                 continue;
             }
+            // Only a later incarnation may bring a forgotten member back.
             if self
                 .table
                 .tombstone(claim.id())
@@ -383,6 +384,7 @@ impl Membership {
             }
             return;
         }
+        // Peers would reject the higher incarnation that a refutation needs.
         if said.0.0 >= crate::message::MAX_INCARNATION {
             self.counters.malformed += 1;
             return;

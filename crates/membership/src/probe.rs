@@ -351,6 +351,7 @@ impl Membership {
         }
         match probe.purpose {
             Purpose::Recontact | Purpose::Farewell => return,
+            // With poor local health, the missed ack may be this node's own fault.
             Purpose::Pull if self.awareness.score() > 0 => {
                 self.pulls_answered = 0;
                 return;
@@ -376,6 +377,7 @@ impl Membership {
 
     fn ask_others(&mut self, now: Time, seq: u32, probe: &Probe, wait: Duration) -> Vec<NodeId> {
         let helpers = self.table.random(&mut self.rng, HELPERS, probe.target);
+        // Half the wait, so that a nack has time to come back.
         let patience_ms = u32::try_from((wait / 2).as_millis()).unwrap_or(u32::MAX);
         let (target, address) = (probe.target, probe.address);
         let message = Message::Ask {

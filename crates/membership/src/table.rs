@@ -150,6 +150,7 @@ impl Table {
     pub(crate) fn put(&mut self, mut record: Record) {
         let id = record.member.id;
         if let Some(old) = self.take(id) {
+            // The round-trip estimate is local knowledge, which no claim carries.
             record.rtt = old.rtt;
         }
         self.names.insert((Arc::clone(&record.member.name), id));

@@ -276,6 +276,7 @@ impl Store {
 
     /// The peer claims exactly what this node claims.
     fn same(&mut self, from: NodeId, hash: u64) {
+        // This node's claims may have grown since it sent the pull.
         if hash != self.hash() {
             return;
         }
@@ -368,6 +369,7 @@ impl Store {
             self.begin(from, exchange, has);
         }
         if answer && knows_more {
+            // `false`, or the two would keep answering each other's vectors.
             self.tell_vector(from, false);
         }
     }
@@ -602,6 +604,7 @@ impl Store {
         let Some(mut sending) = peer.sending.take_if(|s| s.exchange == exchange) else {
             return;
         };
+        // Clamped, so that a stale or invalid count cannot move the window wrongly.
         sending.confirmed = next.clamp(sending.confirmed, sending.number);
         self.continue_sending(from, sending);
     }
@@ -627,6 +630,8 @@ impl Store {
         receiving.moved = now;
         let next = receiving.next;
         if whole {
+            // These may have lost their contexts, so they are safe only with the marker's live
+            // list.
             receiving.kept_back.append(&mut entries);
         }
         if whole && marker.is_some() {

@@ -142,6 +142,7 @@ impl Store {
             let (slot, seq) = self.table.dot(at);
             raise(&mut over, slot, seq);
             if let Some(context) = self.contexts.get(&at) {
+                // Inherit its context: a peer may get this write without ever seeing that entry.
                 join(&mut over, context);
                 // Other copies of the same write may be under way.
                 if let Some(copy) = context.copy_of {
@@ -477,6 +478,7 @@ impl Store {
             return;
         }
         if self.live.is_empty() {
+            // Without a live peer there is no second disk to wait for.
             self.confirm(seq);
         } else {
             self.unconfirmed.insert(seq);

@@ -193,6 +193,7 @@ impl Store {
                     .insert(entry_place(origin, sent.seq), None);
             }
         }
+        // Everything restored came from the disk, so all of it may be claimed.
         for known in &mut self.known {
             known.durable = known.seen.clone();
         }

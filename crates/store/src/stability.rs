@@ -125,6 +125,7 @@ impl Store {
             }
         }
         self.collect_overdue();
+        // A barrier that can never be passed would stop collection, so it is replaced.
         let is_lost = self.barrier.as_ref().is_some_and(|b| self.is_lost(b));
         if is_lost || self.barrier.is_none() {
             self.barrier = self.raise_barrier();
@@ -280,6 +281,7 @@ impl Store {
                 continue;
             }
             if self.table.count_of(key) > 0 && self.is_up_to_date() {
+                // Concurrent copies are safe but wasteful, so one node does the moving.
                 let am_first = self.live.iter().all(|id| *id > self.config.me);
                 if (known.moves || is_open_again) && (known.was_mine || am_first) {
                     self.move_entries(key);

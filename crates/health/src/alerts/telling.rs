@@ -230,6 +230,7 @@ impl Alerts {
         let group = hash64(format!("{first}{}", wall.0).as_bytes());
         let (mut waits, mut fresh) = (BTreeSet::new(), BTreeSet::new());
         for (id, told) in &mut items {
+            // A non-zero group means that the trouble already has a record.
             if act != Act::Begins || told.group != 0 {
                 continue;
             }

@@ -86,6 +86,7 @@ impl Rounds {
         let is_behind = class.behind.contains(&slot);
         let done = Stamp(class.round);
         if is_behind {
+            // A check from before the watermark cannot end the exception.
             if class.watermark.is_some_and(|watermark| began < watermark) {
                 return stamp;
             }

@@ -351,6 +351,7 @@ impl Quorum {
         self.unmet = unmet.min(QUORUM_MEMBERS_MAX - 1);
         let mut all: Vec<NodeId> = all.filter(|id| *id != me).collect();
         if all.len() >= QUORUM_MEMBERS_MAX {
+            // Ordering by hash gives all nodes the same sample without coordination.
             all.sort_by_key(|id| base::hash64(&id.0.to_le_bytes()));
             all.truncate(QUORUM_MEMBERS_MAX - 1);
         }
@@ -385,6 +386,7 @@ impl Quorum {
     pub(crate) fn lost(&self, now: Time, awake: Time) -> Option<NodeId> {
         let other = *self.known.first()?;
         let heard = self.heard.get(&other).copied().unwrap_or_default();
+        // Silence during this node's own stall does not count.
         let is_gone = now.since(heard.max(awake)) >= GONE_AFTER;
         (self.others() == 1 && is_gone).then_some(other)
     }

@@ -183,6 +183,8 @@ impl Node {
             .collect();
         let members = cluster.ownership.members().filter_map(|member| {
             let able = self.alerting.able.get(&member.name)?;
+            // An entry left by the member's previous process may list sinks that it no longer
+            // knows.
             let is_now = able.is_of(*lives.get(&*member.name)?);
             is_now.then(|| (member.clone(), able.clone()))
         });

@@ -68,6 +68,7 @@ impl Node {
         if hot.role == Role::None {
             // The target is being removed from the schedule.
         } else if hot.in_flight {
+            // Checks of one target never overlap; `run_owed_beat` may still start this one.
             hot.owed = true;
             self.tally.skipped += 1;
         } else if hot.was_checked && is_had(self.now, hot, self.jumped) {
@@ -164,6 +165,7 @@ impl Node {
             Finding::Passed => (true, Reason::None),
             Finding::Failed(reason) => (false, reason),
             Finding::Inconclusive(Doubt::Unable | Doubt::NameServer) => {
+                // The cause is local, so another node may be able to probe the target.
                 return self.say_unable(probed.slot, Unable::CannotProbe);
             }
             Finding::Inconclusive(Doubt::Waiting) => {

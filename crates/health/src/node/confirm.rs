@@ -398,10 +398,12 @@ impl Node {
     /// Keeps the status of a target that the peers see pass, and marks it as contested.
     fn outvoted(&mut self, slot: Slot, votes: Votes) {
         let hot = &mut self.hot[slot.index()];
+        // Reset the streak, so that the next vote round takes `fall` new failures.
         hot.counters = Counters::new(hot.counters.state);
         let times = self.verdicts.outvoted.entry(slot).or_default();
         *times += 1;
         let is_enough = *times >= OUTVOTED_MAX;
+        // The same status with new votes: no transition, and so no event.
         let status = self.newest(slot);
         self.write_entry(slot, status, Some(votes));
         if is_enough {
@@ -493,6 +495,7 @@ impl Node {
     /// Applies a status change from the store to the row and emits events for new transitions.
     pub(super) fn adopt_status(&mut self, name: &Arc<str>) {
         let Some(slot) = self.known(name).map(|entry| entry.slot) else {
+            // A status can arrive before its definition, or after the definition's delete.
             return self.orphan(name);
         };
         let (Some((entry, version)), _) = self.held_write(name) else {

@@ -319,6 +319,7 @@ impl Node {
     ) -> Option<Arc<Definition>> {
         let content = self.cluster.store.get(&definition_key(source, name))?;
         match definition::decode(content) {
+            // A peer on another release may have written it, so it is validated again.
             Ok(definition) if definition.name == *name && definition.check().is_ok() => {
                 Some(Arc::new(definition))
             }
@@ -333,6 +334,7 @@ impl Node {
     pub(super) fn put(&mut self, request: Request, definition: &Definition) {
         let now = self.now;
         let entry = self.known(&definition.name);
+        // The file wins over the API, so this write would have no effect.
         if entry.is_some_and(|entry| entry.in_file) {
             return self.answer(request, Answer::FromFile);
         }

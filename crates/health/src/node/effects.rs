@@ -46,6 +46,7 @@ impl Node {
 
     pub(super) fn persisted(&mut self, batch: Batch) {
         self.staging.persisted(batch);
+        // A confirmed batch implies all earlier ones, so only the last flush is reported.
         let mut flush = None;
         let at_disk = &mut self.flushes.at_disk;
         while let Some((_, last)) = at_disk.pop_front_if(|(first, _)| *first <= batch) {

@@ -153,6 +153,8 @@ impl Node {
         let mut news = BTreeSet::new();
         let mut reading = Reading::default();
         for (part, &(written, sum)) in said {
+            // `since` must exceed the current revision even if this clock is behind, or the change
+            // would count as one that has already lost.
             let now = Said {
                 written,
                 sum,
@@ -264,6 +266,7 @@ impl Node {
             }
             return;
         };
+        // Staggered by rank, so that usually only one of the nodes with this file writes it.
         let after = RANK * self.cluster.before_me(part, &said);
         let at = *own.due.entry(Arc::clone(part)).or_insert(now + after);
         if at <= now {
@@ -281,6 +284,7 @@ impl Node {
             if let Some(targets) = self.own_file.targets.take() {
                 return self.write_revision(targets, is_reload);
             }
+            // The content was dropped to save memory, so the agent must read the file again.
             let is_wanted = self
                 .own_file
                 .wanted

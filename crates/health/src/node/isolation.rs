@@ -192,6 +192,7 @@ impl Node {
     pub(super) fn probe_while_isolated(&mut self) {
         let now = self.now;
         let cut = self.uplink.cut_since();
+        // Samples are voted on only with a quorum, so have the cluster call silent members.
         self.cluster.wanted = cut;
         let is_needed = !self.cluster.is_anybody_usable();
         if self.isolation.is_over(now, is_needed) {

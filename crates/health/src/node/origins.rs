@@ -103,6 +103,7 @@ impl Node {
         let store = &self.cluster.store;
         let mut earlier = store.own_origins();
         earlier.retain(|(other, _)| Some(*other) != store.origin());
+        // Largest first: retiring the smallest origins rewrites the fewest entries.
         earlier.sort_by_key(|(other, entries)| (std::cmp::Reverse(*entries), *other));
         for (surplus, _) in earlier.iter().skip(EARLIER_MAX) {
             self.cluster.retire(self.now, *surplus);

@@ -208,6 +208,7 @@ impl Node {
         if role == Role::Owner {
             self.own_again(slot);
             self.pause_or_resume(slot);
+            // Only the owner collapses siblings, so some may be left from before the takeover.
             self.collapse(slot);
             let begins_anew = Defect::TakeoverBeginsAnew.is_in(self.config.defect);
             if begins_anew && self.hot[slot.index()].was_checked {

@@ -116,6 +116,7 @@ impl Node {
             self.say(Notice::CopiedDisk { name, address });
         }
         let before = records.len();
+        // One bad record would make the store refuse them all.
         records.retain(|record| record.check().is_ok());
         self.tally.unreadable += (before - records.len()) as u64;
         let cluster = Cluster::new(&config, known, records);

@@ -82,6 +82,7 @@ impl Node {
         }
         for slot in std::mem::take(&mut self.dirty) {
             let hot = &mut self.hot[slot.index()];
+            // The target may have been removed or handed over since it was marked.
             if !std::mem::take(&mut hot.dirty) || !hot.is_live || hot.role != Role::Owner {
                 continue;
             }

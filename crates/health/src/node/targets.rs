@@ -219,6 +219,7 @@ impl Node {
         let status = earlier.unwrap_or_else(|| Status::new(self.clock.wall(self.now)));
         let origin = (winner.source, winner.shadowed);
         let fresh = Row::new(slot, kept, origin, &status, &None);
+        // The store may already hold a status, from a peer or from before a restart.
         let row = self.as_stored(&name, fresh);
         self.counts.add(row.state());
         self.place(row);

@@ -80,6 +80,7 @@ impl Node {
     pub(super) fn say_unable(&mut self, slot: Slot, why: Unable) {
         let now = self.now;
         let name = self.row(slot).title();
+        // Without peers there is no node to yield to.
         if self.cluster.others() == 0 || self.yielding.yielded.contains_key(&name) {
             return;
         }
