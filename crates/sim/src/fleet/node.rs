@@ -12,11 +12,11 @@ use base::{Duration, NodeId, Origin, Slot, Ticket, Time, Wall, Way, hash64};
 use health::alerting::{self, Message, Plan, Silence};
 use health::{
     Answer, Batch, Cause, ClusterConfig, Config, Defect, Definition, Event, File, Finding, Input,
-    Key, Node, Notice, Output, Probed, Reason, Record, Request, WIRE, WIRE_OLDEST, Write,
+    Node, Notice, Output, Probed, Reason, Record, Request, WIRE, WIRE_OLDEST, Write,
 };
 
 use super::scale::Traffic;
-use crate::cluster::{self, Boot, Effect, Host};
+use world::{Boot, Effect, Host};
 
 /// What is asked of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub enum Call {
 
 /// What a process says to those who check promises.
 #[derive(Clone, Debug)]
-pub enum Word {
+pub enum Observation {
     /// A probe was started.
     Probe {
         /// Of what.
@@ -120,7 +120,7 @@ pub struct Process {
     file: Vec<Arc<Definition>>,
     defined: BTreeMap<Slot, Arc<Definition>>,
     flights: BTreeMap<(Slot, Ticket), (Time, Duration)>,
-    effects: VecDeque<Effect<Word>>,
+    effects: VecDeque<Effect<Observation>>,
     traffic: Traffic,
 }
 
@@ -166,10 +166,7 @@ impl Process {
             effects: VecDeque::new(),
             traffic: Traffic::default(),
         };
-        let records = boot.disk.iter().map(|(key, value)| Record {
-            key: key_of(key).expect("only a process writes here"),
-            value: value.clone(),
-        });
+        let records = boot.disk.iter().cloned().filter_map(Record::from_bytes);
         process.give(boot.now, Input::Restored(records.collect()));
         process.tell_clock(boot.now);
         process.give(boot.now, Input::Load(setup.file.clone().into()));
@@ -214,8 +211,8 @@ impl Process {
         }
     }
 
-    fn say(&mut self, word: Word) {
-        self.effects.push_back(Effect::Say(word));
+    fn say(&mut self, observation: Observation) {
+        self.effects.push_back(Effect::Report(observation));
     }
 
     fn take(&mut self, now: Time, output: Output) {
@@ -226,7 +223,7 @@ impl Process {
                 let definition = Arc::clone(definition);
                 self.flights
                     .insert((slot, ticket), (now, definition.timeout));
-                self.say(Word::Probe {
+                self.say(Observation::Probe {
                     definition,
                     slot,
                     ticket,
@@ -235,27 +232,24 @@ impl Process {
             }
             Output::Define(slot, definition, _) => {
                 self.defined.insert(slot, Arc::clone(&definition));
-                self.say(Word::Defined(definition));
+                self.say(Observation::Defined(definition));
             }
             Output::Undefine(slot) => drop(self.defined.remove(&slot)),
             Output::Persist { batch, writes, .. } => {
-                let writes = writes.into_iter().map(|write| match write {
-                    Write::Set(key, value) => (bytes_of(&key), Some(value)),
-                    Write::Remove(key) => (bytes_of(&key), None),
-                });
+                let writes = writes.into_iter().map(Write::into_bytes);
                 let persist = Effect::Persist(batch.0, writes.collect());
                 self.effects.push_back(persist);
             }
-            Output::Answer(request, answer) => self.say(Word::Answer(request, answer)),
+            Output::Answer(request, answer) => self.say(Observation::Answer(request, answer)),
             // That a target is gone is no verdict: nobody judges it.
             Output::Event(event) if event.transition.reason == Reason::Deleted => {}
-            Output::Event(event) => self.say(Word::Event(event)),
-            Output::View(_) => self.say(Word::View),
-            Output::Notice(notice) => self.say(Word::Notice(*notice)),
-            Output::Alert(message) => self.say(Word::Alert(message)),
+            Output::Event(event) => self.say(Observation::Event(event)),
+            Output::View(_) => self.say(Observation::View),
+            Output::Notice(notice) => self.say(Observation::Notice(*notice)),
+            Output::Alert(message) => self.say(Observation::Alert(message)),
             Output::Board(_) | Output::Heartbeat(..) | Output::Warned(..) => {}
-            Output::Refused { .. } => self.say(Word::Refused),
-            Output::Left => self.say(Word::Left),
+            Output::Refused { .. } => self.say(Observation::Refused),
+            Output::Left => self.say(Observation::Left),
             Output::Send(to, way, bytes) => {
                 self.traffic.add(way == Way::Datagram, &bytes);
                 self.effects.push_back(Effect::Send(to, way, sealed(bytes)));
@@ -321,36 +315,9 @@ fn opened(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
     (hash64(&bytes).to_le_bytes() == sum[..]).then_some(bytes)
 }
 
-fn bytes_of(key: &Key) -> Vec<u8> {
-    match key {
-        Key::Origin => b"o".to_vec(),
-        Key::Status(name) => [b"s", name.as_bytes()].concat(),
-        Key::Definition(name) => [b"d", name.as_bytes()].concat(),
-        Key::Members => b"m".to_vec(),
-        Key::Store(key) => [&b"r"[..], key].concat(),
-        Key::Event(place) => [&b"e"[..], &place.to_be_bytes()].concat(),
-        Key::Alert(key) => [&b"n"[..], key].concat(),
-    }
-}
-
-fn key_of(bytes: &[u8]) -> Option<Key> {
-    let (kind, rest) = bytes.split_first()?;
-    let name = || std::str::from_utf8(rest).ok().map(Arc::from);
-    Some(match kind {
-        b'o' => Key::Origin,
-        b's' => Key::Status(name()?),
-        b'd' => Key::Definition(name()?),
-        b'm' => Key::Members,
-        b'r' => Key::Store(rest.to_vec()),
-        b'e' => Key::Event(u64::from_be_bytes(rest.try_into().ok()?)),
-        b'n' => Key::Alert(rest.to_vec()),
-        _ => return None,
-    })
-}
-
-impl cluster::Node for Process {
+impl world::Node for Process {
     type Call = Call;
-    type Word = Word;
+    type Observation = Observation;
 
     fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: Vec<u8>) {
         if let Some(bytes) = opened(bytes) {
@@ -385,8 +352,8 @@ impl cluster::Node for Process {
         }
     }
 
-    fn persisted(&mut self, now: Time, mark: u64) {
-        self.give(now, Input::Persisted(Batch(mark)));
+    fn persisted(&mut self, now: Time, transaction: u64) {
+        self.give(now, Input::Persisted(Batch(transaction)));
     }
 
     fn moved(&mut self, _: Time, _: SocketAddr) {
@@ -407,7 +374,7 @@ impl cluster::Node for Process {
         self.node.deadline().into_iter().chain(clock).min()
     }
 
-    fn poll(&mut self) -> Option<Effect<Word>> {
+    fn poll(&mut self) -> Option<Effect<Observation>> {
         let first = self.effects.pop_front();
         if first.is_none() {
             self.effects.shrink_to(64);
@@ -419,22 +386,6 @@ impl cluster::Node for Process {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_key_is_read_from_disk_as_it_was_written() {
-        let keys = [
-            Key::Origin,
-            Key::Status("a".into()),
-            Key::Definition("é".into()),
-            Key::Members,
-            Key::Store(vec![0, 255]),
-            Key::Event(8_191),
-        ];
-        for key in keys {
-            assert_eq!(key_of(&bytes_of(&key)), Some(key));
-        }
-        assert_eq!(key_of(b"x"), None);
-    }
 
     #[test]
     fn corrupted_bytes_do_not_open() {

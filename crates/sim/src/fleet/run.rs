@@ -10,13 +10,13 @@ use health::{Definition, Finding, Notice};
 use super::course::Course;
 use super::judge::{Breach, Figures, Judge};
 use super::ledger::Ledger;
-use super::node::{Call, Process, Setup, Word};
+use super::logs::{Line, Logs};
+use super::node::{Call, Observation, Process, Setup};
 use super::promises::{Broken, Promise};
 use super::readers::Readers;
-use super::story::{Line, Story};
 use super::trouble::Trouble;
-use crate::cluster::{self, DiskAfter, Fault, Happened, Host, Step, World};
-use crate::trace::Trace;
+use world::Trace;
+use world::{DiskAfter, Fault, Happened, Host, Step, World};
 
 /// What came of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub fn run(course: &Course, keep: usize) -> Report {
 #[must_use]
 pub fn tell(course: &Course) -> (Report, Vec<Line>) {
     let mut runner = Runner::new(course, 0);
-    runner.story = Story::kept();
+    runner.logs = Logs::kept();
     runner.end()
 }
 
@@ -65,19 +65,19 @@ pub fn cut_down(course: &Course, promise: Promise) -> Course {
         broken.is_some_and(|broken| broken.promise == promise)
     };
     let mut least = course.clone();
-    least.plan.faults = cluster::cut_down(&course.plan.faults, |faults| {
+    least.plan.faults = world::cut_down(&course.plan.faults, |faults| {
         let mut fewer = course.clone();
         fewer.plan.faults = faults.to_vec();
         breaks(&fewer)
     });
     let base = least.clone();
-    least.calls = cluster::cut_down(&base.calls, |calls| {
+    least.calls = world::cut_down(&base.calls, |calls| {
         let mut fewer = base.clone();
         fewer.calls = calls.to_vec();
         breaks(&fewer)
     });
     let base = least.clone();
-    least.servers.blocks = cluster::cut_down(&base.servers.blocks, |blocks| {
+    least.servers.blocks = world::cut_down(&base.servers.blocks, |blocks| {
         let mut fewer = base.clone();
         fewer.servers.blocks = blocks.to_vec();
         breaks(&fewer)
@@ -104,7 +104,7 @@ struct Runner<'a> {
     world: World<Process>,
     judge: Judge<'a>,
     readers: Readers,
-    story: Story,
+    logs: Logs,
     /// Each host's config file.
     files: Rc<RefCell<Vec<Vec<Arc<Definition>>>>>,
     trace: Trace,
@@ -160,7 +160,7 @@ impl<'a> Runner<'a> {
                 wiped: wiped.collect(),
             },
             readers: Readers::new(&course.reads),
-            story: Story::default(),
+            logs: Logs::default(),
             files,
             trace: Trace::new(keep),
             rng: Rng::new(course.plan.seed ^ 0x5e12),
@@ -176,9 +176,9 @@ impl<'a> Runner<'a> {
     fn end(mut self) -> (Report, Vec<Line>) {
         let broken = self.finish().err();
         if let Some(broken) = &broken {
-            self.story.broken(broken);
+            self.logs.broken(broken);
         }
-        let lines = std::mem::take(&mut self.story).into_lines();
+        let lines = std::mem::take(&mut self.logs).into_lines();
         (self.ended(broken), lines)
     }
 
@@ -204,7 +204,7 @@ impl<'a> Runner<'a> {
             let read = self.readers.look(&self.world, host, &self.judge.ledger);
             for (host, put, message) in self.readers.ended() {
                 let fields = vec![("put", put.to_string())];
-                self.story
+                self.logs
                     .add(self.last, Some(host), "INFO", message, fields);
             }
             if let Err((host, breach)) = read {
@@ -267,26 +267,31 @@ impl<'a> Runner<'a> {
             step.what,
             Happened::Received(..) | Happened::Ticked | Happened::Persisted(_)
         );
-        if is_dull && step.words.iter().all(|word| matches!(word, Word::View)) {
+        if is_dull
+            && step
+                .observed
+                .iter()
+                .all(|observation| matches!(observation, Observation::View))
+        {
             return;
         }
         self.trace.line(step.at, || {
             let who = step
                 .host
                 .map_or("all".to_owned(), |h| format!("host {}", h.0));
-            let words: Vec<String> = step.words.iter().map(told).collect();
+            let observed: Vec<String> = step.observed.iter().map(told).collect();
             match &step.what {
                 Happened::Called(Call::Probed { slot, finding, .. }) => {
-                    format!("{who} probed {slot:?} {finding:?} -> {words:?}")
+                    format!("{who} probed {slot:?} {finding:?} -> {observed:?}")
                 }
-                what => format!("{who} {what:?} -> {words:?}"),
+                what => format!("{who} {what:?} -> {observed:?}"),
             }
         });
     }
 
     /// What the step means for the logs.
     fn tell(&mut self, step: &Step<Process>) {
-        if !self.story.is_kept() {
+        if !self.logs.is_kept() {
             return;
         }
         let probed = match (&step.what, step.host) {
@@ -302,10 +307,10 @@ impl<'a> Runner<'a> {
             }
             _ => None,
         };
-        self.story.happened(step.at, step.host, &step.what, probed);
-        for word in &step.words {
+        self.logs.happened(step.at, step.host, &step.what, probed);
+        for observation in &step.observed {
             let host = step.host.expect("only a host speaks");
-            self.story.said(step.at, host, word);
+            self.logs.said(step.at, host, observation);
         }
     }
 
@@ -347,15 +352,15 @@ impl<'a> Runner<'a> {
             }
             _ => {}
         }
-        for word in step.words {
-            self.heard(step.at, host, word)?;
+        for observation in step.observed {
+            self.heard(step.at, host, observation)?;
         }
         Ok(())
     }
 
-    fn heard(&mut self, now: Time, host: Host, word: Word) -> Result<(), Breach> {
-        match word {
-            Word::Probe {
+    fn heard(&mut self, now: Time, host: Host, observation: Observation) -> Result<(), Breach> {
+        match observation {
+            Observation::Probe {
                 definition,
                 slot,
                 ticket,
@@ -387,17 +392,17 @@ impl<'a> Runner<'a> {
                 let view = self.world.node(host).expect("it spoke").node().view();
                 self.judge.started(now, host, &definition, view.get(name))
             }
-            Word::Defined(definition) => {
+            Observation::Defined(definition) => {
                 let view = self.world.node(host).expect("it spoke").node().view();
                 self.judge.defined(now, host, &definition, view);
                 Ok(())
             }
-            Word::Event(event) => {
+            Observation::Event(event) => {
                 let view = self.world.node(host).expect("it spoke").node().view();
                 self.judge.event(host, &event, view)
             }
-            Word::View => self.judge.ages(&self.world, host),
-            Word::Answer(request, answer) => {
+            Observation::View => self.judge.ages(&self.world, host),
+            Observation::Answer(request, answer) => {
                 if let Some(op) = self.judge.ledger.ops.get_mut(&request.0) {
                     op.answer = Some(answer);
                 }
@@ -405,14 +410,14 @@ impl<'a> Runner<'a> {
                 Ok(())
             }
             // Its process may die before it is done with its farewell.
-            Word::Notice(Notice::Member { member, state, .. }) => {
+            Observation::Notice(Notice::Member { member, state, .. }) => {
                 if state == "left" && self.judge.host_of(&member) == Some(host) {
                     self.judge.ledger.left.insert(host, None);
                 }
                 Ok(())
             }
-            Word::Notice(_) | Word::Alert(_) => Ok(()),
-            Word::Left => {
+            Observation::Notice(_) | Observation::Alert(_) => Ok(()),
+            Observation::Left => {
                 self.judge.trouble.note(now);
                 self.judge.ledger.left.insert(host, None);
                 let away = Duration::from_millis(200 + self.rng.below(8_000));
@@ -421,7 +426,7 @@ impl<'a> Runner<'a> {
                 self.world.fault_at(now, ends);
                 Ok(())
             }
-            Word::Refused => {
+            Observation::Refused => {
                 self.refused += 1;
                 self.judge.trouble.note(now);
                 self.calm = self.calm.max(now + TRY_AGAIN);
@@ -433,9 +438,9 @@ impl<'a> Runner<'a> {
     }
 }
 
-fn told(word: &Word) -> String {
-    match word {
-        Word::Probe {
+fn told(observation: &Observation) -> String {
+    match observation {
+        Observation::Probe {
             definition,
             is_opinion,
             ..
@@ -443,19 +448,19 @@ fn told(word: &Word) -> String {
             let why = if *is_opinion { "opines on" } else { "checks" };
             format!("{why} {}", definition.name)
         }
-        Word::Defined(definition) => format!("defines {}", definition.name),
-        Word::Event(event) => {
+        Observation::Defined(definition) => format!("defines {}", definition.name),
+        Observation::Event(event) => {
             let t = event.transition;
             format!(
                 "{} {}: {:?} to {:?}, {:?}",
                 event.target, t.number, t.from, t.to, t.reason
             )
         }
-        Word::Answer(request, answer) => format!("{request:?} {answer:?}"),
-        Word::View => "view".to_owned(),
-        Word::Notice(notice) => format!("{notice:?}"),
-        Word::Alert(message) => format!("{message:?}"),
-        Word::Refused => "refused".to_owned(),
-        Word::Left => "left".to_owned(),
+        Observation::Answer(request, answer) => format!("{request:?} {answer:?}"),
+        Observation::View => "view".to_owned(),
+        Observation::Notice(notice) => format!("{notice:?}"),
+        Observation::Alert(message) => format!("{message:?}"),
+        Observation::Refused => "refused".to_owned(),
+        Observation::Left => "left".to_owned(),
     }
 }

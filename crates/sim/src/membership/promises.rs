@@ -5,14 +5,13 @@
 //! intermediate transition is looked at: an illegal one that a later one hides is still found.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 
 use ::membership::{Incarnation, Member, State};
 use base::{Duration, NodeId, Time};
 
-use super::node::{Call, PACKET_SIZE, Peer, Word};
+use super::node::{Call, Observation, PACKET_SIZE, Peer};
 use super::truth::{Skies, Truth};
-use crate::cluster::{Happened, Host, Plan, Step, World};
+use world::{Happened, Host, Plan, Step, World};
 
 /// One promise of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,22 +46,8 @@ pub enum Promise {
     Rest,
 }
 
-/// A promise that did not hold.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
-    /// Which.
-    pub promise: Promise,
-    /// When, in the world's time.
-    pub at: Time,
-    /// What was seen.
-    pub what: String,
-}
-
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} broken at {}: {}", self.promise, self.at, self.what)
-    }
-}
+/// A promise that was not kept.
+pub type Broken = world::Broken<Promise>;
 
 /// How long things must have been good before a declared death counts as false: longer than any
 /// suspicion that began while they were bad.
@@ -130,11 +115,11 @@ impl Watch {
     /// Looks at a step; the first promise that broke, if one did.
     pub(super) fn after(&mut self, world: &World<Peer>, step: &Step<Peer>) -> Option<Broken> {
         self.now = step.at;
-        self.news |= !step.words.is_empty();
+        self.news |= !step.observed.is_empty();
         self.follow_the_world(world, step);
         if let Some(host) = step.host {
-            for word in &step.words {
-                self.hear(host, word);
+            for observation in &step.observed {
+                self.hear(host, observation);
             }
             self.look_at(world, host);
         }
@@ -191,18 +176,18 @@ impl Watch {
         }
     }
 
-    fn hear(&mut self, host: Host, word: &Word) {
-        match word {
-            Word::Began(me) => self.begin(host, me),
-            Word::Changed(member) => self.changed(host, member),
-            Word::Forgotten(id) => {
+    fn hear(&mut self, host: Host, observation: &Observation) {
+        match observation {
+            Observation::Began(me) => self.begin(host, me),
+            Observation::Changed(member) => self.changed(host, member),
+            Observation::Forgotten(id) => {
                 let table = self.tables.get_mut(&host).expect("speaks, so it began");
                 table.members.remove(id);
                 table.learned.remove(id);
             }
-            Word::Accused(whom, by, _) => self.accused(host, *whom, *by),
-            Word::Refused(_) | Word::MassLoss(..) => {}
-            Word::Left => self.farewell(host),
+            Observation::Accused(whom, by, _) => self.accused(host, *whom, *by),
+            Observation::Refused(_) | Observation::MassLoss(..) => {}
+            Observation::Left => self.farewell(host),
         }
     }
 
@@ -465,7 +450,8 @@ impl Watch {
             self.broken = Some(Broken {
                 promise,
                 at: self.now,
-                what: what(),
+                host: None,
+                how: what(),
             });
         }
     }
