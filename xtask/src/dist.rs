@@ -17,6 +17,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 
 use crate::process::{cargo, read, root, run};
+use crate::tools;
 
 /// What is packed.
 #[derive(Debug, Args)]
@@ -28,6 +29,9 @@ pub(crate) struct Options {
 
 /// Names of the programs, and the packages that they are built from.
 const PROGRAMS: [(&str, &str); 2] = [("roundsman", "roundsman"), ("rebalanser", "rebalanser-cli")];
+
+/// Off by default, because etcd's client needs `protoc`; the released program has every registry.
+const FEATURES: &str = "rebalanser-cli/etcd,rebalanser-cli/zookeeper";
 
 /// A C library of its own; and random bytes from the kernel itself, because a static program can't
 /// look up whether its library has them, and an empty root has no /dev/urandom.
@@ -90,6 +94,15 @@ impl Version {
 
 /// Builds the programs with a C library of their own.
 fn build(dist: &Path) -> Result<()> {
+    for tool in tools::TOOLS
+        .iter()
+        .filter(|tool| tool.name.starts_with("protoc"))
+    {
+        tools::install(std::slice::from_ref(tool));
+    }
+    if !tools::has("protoc") {
+        bail!("etcd's client needs protoc: apt-get install protobuf-compiler libprotobuf-dev");
+    }
     let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let about = read(Command::new(rustc).arg("-vV"))?;
     let host = about.lines().find_map(|line| line.strip_prefix("host: "));
@@ -99,7 +112,14 @@ fn build(dist: &Path) -> Result<()> {
     // Symbols are for those who build; a panic names its line without them.
     let strip = "profile.release.strip=\"symbols\"";
     let mut build = cargo(&["build", "--release", "--locked", "--target", host]);
-    build.args(["--config", &flags, "--config", strip]);
+    build.args([
+        "--config",
+        &flags,
+        "--config",
+        strip,
+        "--features",
+        FEATURES,
+    ]);
     for (_, package) in PROGRAMS {
         build.args(["--package", package]);
     }
@@ -108,7 +128,7 @@ fn build(dist: &Path) -> Result<()> {
     for (name, _) in PROGRAMS {
         put(&built.join(name), &dist.join(name), 0o755)?;
     }
-    Ok(())
+    trial::has_every_registry(&dist.join("rebalanser"))
 }
 
 fn target_directory() -> Result<PathBuf> {

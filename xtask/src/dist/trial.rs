@@ -51,6 +51,21 @@ pub(super) fn run(program: &Path) -> Result<String> {
     ))
 }
 
+/// Fails unless this `rebalanser` was built with etcd and ZooKeeper.
+pub(super) fn has_every_registry(program: &Path) -> Result<()> {
+    for scheme in ["etcd", "zookeeper"] {
+        // The address is checked before the command, and both before anything is connected.
+        let refused = Command::new(program)
+            .args(["run", "--group", "trial", "--registry"])
+            .arg(format!("{scheme}://{}", free_address()?))
+            .args(["--", "/no/such/command"])
+            .output()?;
+        let said = String::from_utf8_lossy(&refused.stderr);
+        ensure!(said.contains("/no/such/command"), "{said}");
+    }
+    Ok(())
+}
+
 /// A folder with the program and room for its data, and nothing else.
 fn empty_root(program: &Path) -> Result<TempDir> {
     let place = tempfile::tempdir()?;
