@@ -172,7 +172,13 @@ impl Shared {
             };
             let failure = match timeout_at(until, asked).await.unwrap_or_else(|_| late()) {
                 Ok(reply) => return Ok(reply),
-                Err(Failure::Final(refusal)) => return Err(refusal.into()),
+                Err(Failure::Final(refusal)) => {
+                    // A new connection logs in anew, which helps once users or their rights have changed.
+                    if matches!(refusal, Refusal::Denied(_)) {
+                        self.give_up(at);
+                    }
+                    return Err(refusal.into());
+                }
                 Err(failure) => failure,
             };
             self.give_up(at);
@@ -256,8 +262,9 @@ impl Shared {
 
     /// Watches again and again, from where it was. Returns when events were lost.
     async fn feed(&self, prefix: Key, mut after: Revision, feed: Feed) {
+        // Only the revision matters, so this finds nothing. It stays within the prefix, beyond which a user may have no rights.
         let look = Op::Read {
-            prefix: identity::KEY.into(),
+            prefix: format!("{prefix}\u{1}").into(),
         };
         loop {
             // etcd would wait for a revision that it has not reached; only one that was set back is behind.
@@ -360,6 +367,12 @@ fn classify(error: &etcd::Error) -> Failure {
     if said.contains("revision of auth store is old") {
         return Failure::Unsent(said);
     }
+    // Not a refusal: etcd may apply the very write that it answers so.
+    if said.contains("database space exceeded") {
+        return Failure::Unknown(format!(
+            "{said}; compact and defragment etcd, disarm its alarm, and run it with --auto-compaction-retention"
+        ));
+    }
     const INVALID_ARGUMENT: i32 = 3;
     if status.code() as i32 == INVALID_ARGUMENT {
         return Failure::Final(Refusal::Invalid(said));
@@ -373,6 +386,11 @@ fn classify(error: &etcd::Error) -> Failure {
 impl Registry for Etcd {
     fn submit(&self, op: Op) -> Answer<'_, Reply> {
         Box::pin(async move { Ok(self.shared.submit(&op).await?.0) })
+    }
+
+    /// An election timeout of up to 2 s, and the election.
+    fn failover(&self) -> Duration {
+        Duration::from_secs(3)
     }
 
     fn watch(&self, prefix: Key, after: Revision) -> Watch {

@@ -42,6 +42,7 @@ mod zookeeper;
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use error::{Error, Refusal};
 #[cfg(feature = "etcd")]
@@ -52,7 +53,7 @@ pub use memory::Memory;
 pub use op::{Change, Compare, Entry, Event, Key, Op, Reply, Revision, Value};
 pub use state::State;
 pub use tls::Tls;
-pub use url::{UrlError, open, open_with};
+pub use url::{UrlError, open, open_with, without_login};
 pub use watch::{Notice, Watch};
 #[cfg(feature = "zookeeper")]
 pub use zookeeper::ZooKeeper;
@@ -74,6 +75,11 @@ pub trait Registry: Send + Sync + 'static {
     /// mended, and telling goes on where it stopped.
     fn watch(&self, prefix: Key, after: Revision) -> Watch;
 
+    /// How long it may answer nothing while it replaces a failed server, with its usual settings.
+    fn failover(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Which registry this is: another one than before if it was wiped meanwhile.
     ///
     /// It is a random value in a key of its own, written by whoever asks first. A registry that was restored from a
@@ -90,6 +96,10 @@ impl<R: Registry + ?Sized> Registry for Arc<R> {
 
     fn watch(&self, prefix: Key, after: Revision) -> Watch {
         (**self).watch(prefix, after)
+    }
+
+    fn failover(&self) -> Duration {
+        (**self).failover()
     }
 
     fn identity(&self) -> Answer<'_, Identity> {

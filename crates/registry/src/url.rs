@@ -65,7 +65,7 @@ pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
     let Some((scheme, rest)) = url.split_once("://") else {
         return Err(match url.starts_with("memory") {
             true => UrlError::Memory,
-            false => UrlError::Unknown(url.to_owned()),
+            false => UrlError::Unknown(without_login(url)),
         });
     };
     if matches!(scheme, "log" | "etcd" | "http" | "zookeeper") && *tls != Tls::default() {
@@ -80,11 +80,32 @@ pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
         "etcds" => etcd(parts(url, "etcds", rest)?, Some(tls)),
         "http" => etcd(parts(url, "http", &bare(rest, "http://"))?, None),
         "https" => etcd(parts(url, "https", &bare(rest, "https://"))?, Some(tls)),
-        "zookeeper" => zookeeper(parts(url, "zookeeper", rest)?),
+        "zookeeper" => {
+            let (rest, node) = chroot(rest);
+            zookeeper(parts(url, "zookeeper", rest)?, node)
+        }
         "zookeepers" | "zookeeper+tls" | "zookeeper+ssl" => Err(UrlError::ZooKeeperWithTls),
         "memory" => Err(UrlError::Memory),
-        _ => Err(UrlError::Unknown(url.to_owned())),
+        _ => Err(UrlError::Unknown(without_login(url))),
     }
+}
+
+/// An address without its user and password, for messages and logs.
+#[must_use]
+pub fn without_login(url: &str) -> String {
+    match (url.split_once("://"), url.rsplit_once('@')) {
+        (Some((scheme, _)), Some((_, servers))) => format!("{scheme}://{servers}"),
+        (None, Some((_, servers))) => servers.to_owned(),
+        (_, None) => url.to_owned(),
+    }
+}
+
+/// Splits off the node that ends a ZooKeeper address, as in `a:2181,b:2181/app`. A password may hold slashes, too.
+fn chroot(rest: &str) -> (&str, &str) {
+    let servers = rest.rfind('@').unwrap_or(0);
+    let last = servers + rest[servers..].rfind(',').unwrap_or(0);
+    let node = rest[last..].find('/').map_or(rest.len(), |at| last + at);
+    rest.split_at(node)
 }
 
 /// Web addresses name their scheme each.
@@ -108,7 +129,7 @@ fn parts(url: &str, scheme: &'static str, rest: &str) -> Result<Parts, UrlError>
         .filter(|server| !server.is_empty())
         .collect();
     if servers.is_empty() {
-        return Err(UrlError::NoServer(url.to_owned(), scheme));
+        return Err(UrlError::NoServer(without_login(url), scheme));
     }
     let is_server = |server: &str| {
         let split = server.rsplit_once(':');
@@ -151,15 +172,16 @@ fn etcd(_: Parts, _: Option<&Tls>) -> Result<Arc<dyn Registry>, UrlError> {
 }
 
 #[cfg(feature = "zookeeper")]
-fn zookeeper(parts: Parts) -> Result<Arc<dyn Registry>, UrlError> {
-    Ok(Arc::new(crate::ZooKeeper::with_user(
+fn zookeeper(parts: Parts, node: &str) -> Result<Arc<dyn Registry>, UrlError> {
+    Ok(Arc::new(crate::ZooKeeper::below(
         parts.servers,
         parts.user,
+        node,
     )))
 }
 
 #[cfg(not(feature = "zookeeper"))]
-fn zookeeper(_: Parts) -> Result<Arc<dyn Registry>, UrlError> {
+fn zookeeper(_: Parts, _: &str) -> Result<Arc<dyn Registry>, UrlError> {
     Err(UrlError::NotBuilt("zookeeper"))
 }
 
@@ -189,6 +211,12 @@ mod tests {
         let parts = parts(given, "https", &rest).unwrap();
         assert_eq!(parts.servers, ["a:1", "b:2"]);
         assert_eq!(parts.user, Some(("u".to_owned(), "p".to_owned())));
+    }
+
+    #[test]
+    fn a_zookeeper_address_may_end_in_a_node() {
+        assert_eq!(chroot("u:p/q@a:1,b:2/x/y"), ("u:p/q@a:1,b:2", "/x/y"));
+        assert_eq!(chroot("a:1"), ("a:1", ""));
     }
 
     #[test]

@@ -48,9 +48,18 @@ impl ZooKeeper {
         servers: impl IntoIterator<Item = String>,
         user: Option<(String, String)>,
     ) -> Self {
+        Self::below(servers, user, "")
+    }
+
+    /// As [`Self::with_user`], with everything below a node such as `/app`: ZooKeeper's chroot. It is made if it is missing.
+    pub fn below(
+        servers: impl IntoIterator<Item = String>,
+        user: Option<(String, String)>,
+        node: &str,
+    ) -> Self {
         let servers: Vec<String> = servers.into_iter().collect();
         Self {
-            sessions: Arc::new(Sessions::new(servers.join(","), user)),
+            sessions: Arc::new(Sessions::new(servers.join(","), user, node)),
         }
     }
 
@@ -115,6 +124,11 @@ impl ZooKeeper {
 impl Registry for ZooKeeper {
     fn submit(&self, op: Op) -> Answer<'_, Reply> {
         Box::pin(self.submit(op))
+    }
+
+    /// Debian's `syncLimit` of five ticks of 2 s, and the election.
+    fn failover(&self) -> Duration {
+        Duration::from_secs(11)
     }
 
     fn watch(&self, prefix: Key, after: Revision) -> Watch {

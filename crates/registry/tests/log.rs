@@ -16,21 +16,20 @@ struct Trio {
     members: Vec<Option<Member>>,
 }
 
+fn three_addresses() -> Vec<String> {
+    // All at once, so that no port is given twice.
+    let ports = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let address = |port: &TcpListener| port.local_addr().expect("an address").to_string();
+    ports.iter().map(address).collect()
+}
+
 impl Trio {
     async fn start() -> Self {
-        // All at once, so that no port is given twice.
-        let ports: Vec<_> = (0..3)
-            .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port"))
-            .collect();
-        let addresses = ports
-            .iter()
-            .map(|port| port.local_addr().expect("an address").to_string());
         let mut trio = Self {
-            addresses: addresses.collect(),
+            addresses: three_addresses(),
             folder: TempDir::new().expect("a folder"),
             members: vec![None, None, None],
         };
-        drop(ports);
         for at in 0..3 {
             trio.begin(at, &at.to_string()).await;
         }
@@ -174,4 +173,26 @@ async fn members_that_name_different_partners_form_no_log() {
     let log = Log::new(addresses);
     let answer = put(&log, "k".to_owned()).await;
     assert!(matches!(answer, Err(Error::Refused(_))), "{answer:?}");
+}
+
+/// Broken by looking for others only where the log has them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_that_all_come_back_at_other_addresses_go_on() {
+    let mut trio = Trio::start().await;
+    written(&trio.log(), "k1").await;
+    let addresses = three_addresses();
+    for member in trio.members.iter().flatten() {
+        while member.members().len() < 3 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+    for at in 0..3 {
+        trio.end(at).await;
+    }
+    trio.addresses = addresses;
+    for at in 0..3 {
+        trio.begin(at, &at.to_string()).await;
+    }
+    written(&trio.log(), "k2").await;
+    assert_eq!(keys(&trio.log()).await, ["k1", "k2"]);
 }

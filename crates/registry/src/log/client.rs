@@ -190,6 +190,11 @@ impl Registry for Log {
         Box::pin(self.shared.submit(op))
     }
 
+    /// The old leader's lease, and an election timeout.
+    fn failover(&self) -> Duration {
+        Duration::from_secs(3)
+    }
+
     fn watch(&self, prefix: Key, after: Revision) -> Watch {
         let shared = self.shared.clone();
         feed::fed(after, |feed| async move {

@@ -127,19 +127,30 @@ async fn return_to(node: &Node, round: &Round) -> Result<(), String> {
         .membership_config
         .membership()
         .clone();
-    let known = membership.get_node(&node.id).map(|own| own.addr.clone());
-    if known.as_ref() == Some(&round.own) {
+    let met = round
+        .met
+        .iter()
+        .map(|(address, greeting)| (greeting.id, address.clone()));
+    let moved = met.filter_map(|(id, found)| {
+        let logged = membership.get_node(&id)?.addr.clone();
+        Some(((id, logged), found))
+    });
+    node.peers.moved.send_replace(moved.collect());
+    let known = membership.get_node(&node.id);
+    if known.is_some_and(|own| own.addr == round.own) {
         return Ok(());
     }
-    let others = membership
-        .nodes()
-        .filter(|(id, _)| **id != node.id)
-        .map(|(_, other)| other.addr.clone());
-    match others.chain(round.met.keys().cloned()).next() {
-        Some(other) => join(node, other, &round.own).await,
-        // Alone, it asks itself.
-        None => join(node, round.own.clone(), &round.own).await,
+    // It may lead itself, and any of the others may be down or elsewhere.
+    let logged = membership.nodes().filter(|(id, _)| **id != node.id);
+    let logged = logged.map(|(id, other)| node.peers.address(*id, &other.addr));
+    let mut others: Vec<String> = logged.chain(round.met.keys().cloned()).collect();
+    let mut joined = join(node, round.own.clone(), &round.own).await;
+    while joined.is_err()
+        && let Some(other) = others.pop()
+    {
+        joined = join(node, other, &round.own).await;
     }
+    joined
 }
 
 async fn join(node: &Node, first: String, own: &str) -> Result<(), String> {

@@ -49,7 +49,7 @@ pub enum StartError {
     Listen(String, std::io::Error),
     /// Others would not know where to find it.
     #[error(
-        "{0} is no address that others can reach: listen on one, or name it among the first members"
+        "{0} is no address that others can reach: listen on one, or name it among the first members (--join HOST:PORT)"
     )]
     Nowhere(SocketAddr),
     /// The folder can't be used.
@@ -73,6 +73,7 @@ pub(super) struct Node {
     pub(super) id: u64,
     pub(super) raft: Raft<Types>,
     pub(super) replica: Replica,
+    pub(super) peers: Peers,
     /// Addresses to form a log with.
     pub(super) wanted: watch::Sender<Vec<String>>,
     /// Whether a majority has lately confirmed that this member leads.
@@ -111,7 +112,8 @@ impl Member {
         let (disk, id) = opened.map_err(|error| bad_folder(error.to_string()))?;
         let machine = Machine::open(disk.clone()).map_err(|error| bad_folder(error.to_string()))?;
         let replica = machine.replica();
-        let raft = Raft::new(id, Arc::new(config(id)?), Peers, disk, machine)
+        let peers = Peers::default();
+        let raft = Raft::new(id, Arc::new(config(id)?), peers.clone(), disk, machine)
             .await
             .map_err(|error| StartError::Engine(error.to_string()))?;
         let (wanted, leads) = (watch::Sender::new(join.clone()), watch::Sender::new(false));
@@ -119,6 +121,7 @@ impl Member {
             id,
             raft,
             replica,
+            peers,
             wanted,
             leads,
         });
@@ -333,7 +336,11 @@ impl Node {
         let leader = metrics.current_leader.filter(|&leader| leader != self.id);
         let node =
             leader.and_then(|leader| metrics.membership_config.membership().get_node(&leader));
-        Response::Elsewhere(node.map(|node| node.addr.clone()))
+        Response::Elsewhere(
+            leader
+                .zip(node)
+                .map(|(id, node)| self.peers.address(id, &node.addr)),
+        )
     }
 
     async fn submit(&self, op: Op) -> Response {

@@ -1,5 +1,6 @@
 //! How a member reaches the others.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
@@ -10,6 +11,7 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::Types;
@@ -18,12 +20,29 @@ use super::wire::{self, Request, Response};
 type Fault<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
 /// Makes a [`Peer`] for each other member.
-pub(super) struct Peers;
+#[derive(Clone, Default)]
+pub(super) struct Peers {
+    /// Where members answered a greeting, by id and the address that the log had for them then. If a majority has
+    /// moved, as re-created containers do, the log can't learn the new ones before they have elected a leader.
+    pub(super) moved: watch::Sender<BTreeMap<(u64, String), String>>,
+}
+
+impl Peers {
+    /// Where to find the member that the log has at `logged`.
+    pub(super) fn address(&self, id: u64, logged: &str) -> String {
+        let moved = self.moved.borrow();
+        moved
+            .get(&(id, logged.to_owned()))
+            .map_or(logged, String::as_str)
+            .to_owned()
+    }
+}
 
 /// A connection to another member, made when it is needed.
 pub(super) struct Peer {
     id: u64,
     address: String,
+    peers: Peers,
     stream: Option<TcpStream>,
 }
 
@@ -34,6 +53,7 @@ impl RaftNetworkFactory<Types> for Peers {
         Peer {
             id,
             address: node.addr.clone(),
+            peers: self.clone(),
             stream: None,
         }
     }
@@ -43,7 +63,7 @@ impl Peer {
     /// Whoever has lost its disk comes back at the same address as another member: it must neither
     /// vote nor confirm entries for the one that it was.
     async fn connect(&self) -> io::Result<TcpStream> {
-        let mut stream = wire::connect(&self.address).await?;
+        let mut stream = wire::connect(&self.peers.address(self.id, &self.address)).await?;
         match wire::ask(&mut stream, &Request::Greet).await? {
             Response::Greeted(greeting) if greeting.id == self.id => Ok(stream),
             _ => Err(io::Error::other("another member is there now")),
@@ -136,7 +156,9 @@ mod tests {
             panic!("{greeted:?}");
         };
         for (id, is_heard) in [(greeting.id, true), (greeting.id + 1, false)] {
-            let mut peer = Peers.new_client(id, &BasicNode::new(&address)).await;
+            let mut peer = Peers::default()
+                .new_client(id, &BasicNode::new(&address))
+                .await;
             let request = VoteRequest::new(Vote::new(1, 7), None);
             let option = RPCOption::new(Duration::from_secs(5));
             let answer = peer.vote(request, option).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{FutureExt, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
-use zookeeper_client::Error as ZkError;
+use zookeeper_client::{Error as ZkError, Stat};
 
 use super::names;
 use super::session::{Failure, Session};
@@ -323,7 +323,11 @@ async fn tail(
     loop {
         let record = names::record(&folder, end);
         let after = session.client.check_and_watch_stat(&record);
-        let Some(some) = records(session, &folder, next..end).await? else {
+        // The log's length comes with the same request: hand-overs are bursts of writes, and each would cost a round trip more.
+        let nodes = (next..end).map(|number| names::record(&folder, number));
+        let mut got = session.get(nodes.chain([names::log(&folder)])).await?;
+        let head = head(got.pop().flatten());
+        let Some(some) = decode(&folder, got)? else {
             return Ok(None);
         };
         events.extend(some.into_iter().flatten());
@@ -339,23 +343,24 @@ async fn tail(
             }));
         }
         // Others write faster than one reads: as much as there is.
-        let head = heads(session, vec![folder.clone()]).await?[&folder];
         end = head.clamp(end + 1, end + AT_ONCE);
     }
 }
 
-/// How many records each of these logs has had. ZooKeeper counts creations and deletions of children together.
+/// How many records each of these logs has had.
 async fn heads(session: &Session, folders: Vec<String>) -> Result<BTreeMap<String, u64>, Failure> {
     let got = session
         .get(folders.iter().map(|folder| names::log(folder)))
         .await?;
-    let heads = folders.into_iter().zip(got).map(|(folder, got)| {
-        let changes = got.map_or(0, |(_, stat)| {
-            i64::from(stat.cversion) + i64::from(stat.num_children)
-        });
-        (folder, u64::try_from(changes / 2).unwrap_or(0))
+    Ok(folders.into_iter().zip(got.into_iter().map(head)).collect())
+}
+
+/// ZooKeeper counts creations and deletions of children together.
+fn head(log: Option<(Vec<u8>, Stat)>) -> u64 {
+    let changes = log.map_or(0, |(_, stat)| {
+        i64::from(stat.cversion) + i64::from(stat.num_children)
     });
-    Ok(heads.collect())
+    u64::try_from(changes / 2).unwrap_or(0)
 }
 
 /// What these records say, one list for each; nothing if one is gone.
@@ -365,8 +370,15 @@ async fn records(
     numbers: Range<u64>,
 ) -> Result<Option<Vec<Vec<Event>>>, Failure> {
     let nodes = numbers.map(|number| names::record(folder, number));
+    decode(folder, session.get(nodes).await?)
+}
+
+fn decode(
+    folder: &str,
+    records: Vec<Option<(Vec<u8>, Stat)>>,
+) -> Result<Option<Vec<Vec<Event>>>, Failure> {
     let mut all = Vec::new();
-    for got in session.get(nodes).await? {
+    for got in records {
         let Some((bytes, stat)) = got else {
             return Ok(None);
         };

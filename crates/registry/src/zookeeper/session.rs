@@ -27,6 +27,8 @@ pub(super) struct Session {
 pub(super) struct Sessions {
     servers: String,
     user: Option<(String, String)>,
+    /// The names of the nodes that lead to the chroot.
+    root: Vec<String>,
     current: Mutex<Option<Arc<Session>>>,
     /// One connects, the others wait for it.
     connecting: tokio::sync::Mutex<()>,
@@ -51,10 +53,12 @@ impl std::fmt::Debug for Sessions {
 }
 
 impl Sessions {
-    pub(super) fn new(servers: String, user: Option<(String, String)>) -> Self {
+    pub(super) fn new(servers: String, user: Option<(String, String)>, root: &str) -> Self {
+        let root = root.split('/').filter(|name| !name.is_empty());
         Self {
             servers,
             user,
+            root: root.map(str::to_owned).collect(),
             current: Mutex::default(),
             connecting: tokio::sync::Mutex::default(),
         }
@@ -89,15 +93,17 @@ impl Sessions {
             Ok(Err(error)) => return Err(unsent(error.to_string())),
             Err(_) => return Err(unsent(format!("no session within {CONNECT:?}"))),
         };
-        let session = Arc::new(Session { client, acls });
+        let session = Arc::new(Session { client, acls }.below(&self.root).await?);
         // A server may be behind what an earlier session saw; written to, it is not.
-        for node in [
+        let nodes = [
             "/rebalanser",
             "/rebalanser/clock",
             "/rebalanser/keys",
             "/rebalanser/log",
-        ] {
-            session.make(node).await?;
+        ];
+        // A session's requests are carried out in order, so none has to wait for the answer to its parent's.
+        for made in join_all(nodes.map(|node| session.make(node))).await {
+            made?;
         }
         self.current(|current| *current = Some(session.clone()));
         Ok(session)
@@ -122,6 +128,24 @@ impl Sessions {
 }
 
 impl Session {
+    /// The same connection with a chroot.
+    async fn below(mut self, root: &[String]) -> Result<Self, Failure> {
+        let mut node = String::new();
+        for name in root {
+            node = format!("{node}/{name}");
+            match self.make(&node).await {
+                // On a shared ensemble a user may write below its node only. If that is missing, the next write says so.
+                Ok(()) | Err(Failure::Final(Refusal::Denied(_))) => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+        if !node.is_empty() {
+            let wrong = Failure::Final(Refusal::Invalid(format!("{node:?} is no path of a node")));
+            self.client = self.client.chroot(node).map_err(|_| wrong)?;
+        }
+        Ok(self)
+    }
+
     pub(super) fn options(&self, mode: CreateMode) -> CreateOptions<'_> {
         mode.with_acls(self.acls)
     }

@@ -35,7 +35,7 @@ pub(crate) struct Ground {
     /// Between a process and its memory lies none.
     pub(crate) link: Option<Link>,
     kind: Kind,
-    port: u16,
+    pub(crate) port: u16,
     folder: TempDir,
     server: Mutex<Option<Server>>,
 }
@@ -149,7 +149,13 @@ pub(crate) fn at(kind: Kind, port: u16) -> Result<Arc<dyn Registry>, String> {
         Kind::Etcd => "etcd",
         Kind::ZooKeeper => "zookeeper",
     };
-    open(&format!("{scheme}://127.0.0.1:{port}")).map_err(|error| error.to_string())
+    // The tests of the program use ZooKeeper without a chroot.
+    let node = if kind == Kind::ZooKeeper {
+        "/an/app"
+    } else {
+        ""
+    };
+    open(&format!("{scheme}://127.0.0.1:{port}{node}")).map_err(|error| error.to_string())
 }
 
 /// Nobody listens there just now.

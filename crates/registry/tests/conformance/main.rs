@@ -4,6 +4,7 @@
 
 mod ground;
 mod link;
+mod login;
 mod order;
 #[cfg(feature = "etcd")]
 mod tls;
@@ -66,6 +67,7 @@ async fn conforms(kind: Kind) {
         trouble::a_watch_outlives_its_connection,
         trouble::a_restart_loses_nothing,
         trouble::a_server_that_is_not_there_is_unreachable,
+        login::a_login_is_refused_or_works_within_its_rights,
     ];
 }
 

@@ -1,0 +1,59 @@
+//! Servers that want a login.
+
+use registry::{Error, Op, Refusal, open};
+
+use crate::ground::Ground;
+use crate::{put, told, written};
+
+/// Leaves etcd locked, so it comes last. Broken by a watch that reads a key outside its prefix.
+pub(crate) async fn a_login_is_refused_or_works_within_its_rights(ground: std::sync::Arc<Ground>) {
+    let port = ground.port;
+    let (scheme, node) = match ground.kind() {
+        crate::Kind::Etcd => {
+            lock_etcd(port);
+            ("etcd", "")
+        }
+        crate::Kind::ZooKeeper => ("zookeeper", "/locked"),
+        crate::Kind::Memory | crate::Kind::Log => return,
+    };
+    let with =
+        |login| open(&format!("{scheme}://{login}127.0.0.1:{port}{node}")).expect("an address");
+    let ann = with("ann:right@");
+    let after = written(&ann, vec![put("ann/a", "1")]).await;
+    let mut watch = ann.watch("ann/".into(), after);
+    let next = written(&ann, vec![put("ann/a", "2")]).await;
+    assert_eq!(told(&mut watch, 1).await, [format!("ann/a=2@{}", next.0)]);
+    for login in ["", "ann:wrong@"] {
+        let prefix = "ann/".into();
+        let answer = with(login).submit(Op::Read { prefix }).await;
+        assert!(
+            matches!(answer, Err(Error::Refused(Refusal::Denied(_)))),
+            "{login}: {answer:?}"
+        );
+    }
+}
+
+/// Ann may use the keys below `ann/`, which etcd's gateway wants in Base64.
+fn lock_etcd(port: u16) {
+    use std::io::{Read, Write};
+    let rights = r#"{"name":"own","perm":{"permType":2,"key":"YW5uLw==","range_end":"YW5uMA=="}}"#;
+    for (verb, body) in [
+        ("user/add", r#"{"name":"root","password":"root"}"#),
+        ("user/grant", r#"{"user":"root","role":"root"}"#),
+        ("user/add", r#"{"name":"ann","password":"right"}"#),
+        ("role/add", r#"{"name":"own"}"#),
+        ("role/grant", rights),
+        ("user/grant", r#"{"user":"ann","role":"own"}"#),
+        ("enable", "{}"),
+    ] {
+        let mut etcd = std::net::TcpStream::connect(("127.0.0.1", port)).expect("etcd");
+        let head = format!(
+            "POST /v3/auth/{verb} HTTP/1.0\r\nContent-Length: {}",
+            body.len()
+        );
+        write!(etcd, "{head}\r\n\r\n{body}").expect("etcd");
+        let mut answer = String::new();
+        etcd.read_to_string(&mut answer).expect("an answer");
+        assert!(answer.contains(" 200 "), "{verb}: {answer}");
+    }
+}
