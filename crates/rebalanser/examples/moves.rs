@@ -1,9 +1,10 @@
 //! How many resources change their owner when a member comes or goes, beside the fewest possible and beside the round-robin
-//! that Rebalanser for .NET and kazoo's `SetPartitioner` deal by, which also stop all others. Run it with
+//! that Rebalanser for .NET and kazoo's `SetPartitioner` deal by, which also stop all others; and how long planning takes. Run it with
 //! `cargo run -p rebalanser --example moves`.
 #![expect(clippy::print_stdout, reason = "it prints a table")]
 
 use rebalanser::protocol::plan::{Door, Seat, Shares, Weights, plan};
+use tokio::time::Instant;
 
 fn seats(members: impl Iterator<Item = usize>) -> Vec<Seat> {
     let seat = |at| Seat {
@@ -26,6 +27,29 @@ fn round_robin(seats: &[Seat], weights: &Weights) -> Shares {
 fn moved(before: &Shares, after: &Shares) -> usize {
     let moves = |(name, to): &(_, _)| before.get(*name) != Some(*to);
     after.iter().filter(moves).count()
+}
+
+/// How long the plan takes when a member joins, and how even it is.
+fn planning(resources: u32, members: usize, heaviest: u32) {
+    let weights: Weights = (0..resources)
+        .map(|at| (format!("r{at:06}").into(), 1 + at * 7_919 % heaviest))
+        .collect();
+    let more = seats(0..=members);
+    let begin = Instant::now();
+    let first = plan(&more[..members], &weights, &Shares::new());
+    let anew = begin.elapsed();
+    let next = plan(&more, &weights, &first);
+    let joined = begin.elapsed() - anew;
+    let mut loads = Weights::new();
+    for (name, member) in next {
+        *loads.entry(member).or_default() += weights[&name];
+    }
+    let mean = f64::from(weights.values().sum::<u32>()) / more.len() as f64;
+    let most = f64::from(loads.into_values().max().unwrap_or(0)) / mean;
+    let bound = 1.05 + f64::from(heaviest) / mean;
+    println!(
+        "{resources:>9} x {members:<7} {heaviest:>15} {anew:>12.1?} {joined:>11.1?} {most:>10.3} ({bound:.3})"
+    );
 }
 
 fn main() {
@@ -52,5 +76,9 @@ fn main() {
             moved(&ours, &plan(&fewer, &weights, &ours)),
             moved(&dealt, &round_robin(&fewer, &weights)),
         );
+    }
+    println!("\nresources x members   weights up to   first plan   one joins   max/mean (bound)");
+    for (resources, heaviest) in [(10_000, 1), (10_000, 100), (100_000, 1), (100_000, 100)] {
+        planning(resources, 1_000, heaviest);
     }
 }

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use registry::{Error, Key, Notice, Op, Registry, Revision, Watch};
+use registry::{Error, Key, Notice, Op, Registry, Reply, Revision, Watch};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::clock::Clock;
 use crate::events::Event;
+use crate::journal::{self, Journal};
 use crate::protocol::{Answer, Ending, Input, Member, Name, Output, Ticket};
 use crate::work::{Order, Preparation, Work};
 
@@ -32,7 +33,8 @@ pub(crate) struct Driver {
     pub(crate) shown: watch::Sender<Shown>,
     pub(crate) works: BTreeMap<(Name, u64), watch::Sender<Order>>,
     pub(crate) lease: watch::Sender<Instant>,
-    pub(crate) answers: JoinSet<(Ticket, Answer)>,
+    pub(crate) answers: JoinSet<(Ticket, Result<Reply, Error>)>,
+    pub(crate) journal: Journal,
     pub(crate) watch: Option<Watch>,
 }
 
@@ -47,6 +49,11 @@ impl Driver {
             }
             self.show();
             let input = self.next().await;
+            if let Input::Stopped(resource, token) = &input {
+                journal::has_ended(&self.core, resource, *token);
+                // Work that ends by itself was never told to stop.
+                self.works.remove(&(resource.clone(), *token));
+            }
             let now = self.clock.now();
             self.core.handle(now, input);
         }
@@ -59,7 +66,7 @@ impl Driver {
             // Beats and answers first: work that ends by the thousand must not keep the member from renewing its lease.
             biased;
             Some(answer) = self.answers.join_next(), if !self.answers.is_empty() => match answer {
-                Ok((ticket, answer)) => Input::Answered(ticket, answer),
+                Ok((ticket, answer)) => Input::Answered(ticket, self.answer(answer)),
                 // A backend that panicked; the core gives up the answer in time.
                 Err(_) => Input::Tick,
             },
@@ -97,9 +104,14 @@ impl Driver {
             Output::Abandoned { resource, token } => {
                 self.works.remove(&(resource, token));
             }
-            Output::Say(said) => said.log(self.core.name()),
+            Output::Say(said) => journal::said(&self.core, &said),
             Output::Exit => {
                 tracing::error!(member = %self.core.name(), "work goes on past its time, and others take over: the process ends");
+                #[expect(
+                    clippy::disallowed_methods,
+                    reason = "another thread may write the log"
+                )]
+                std::thread::sleep(Duration::from_millis(1));
                 std::process::exit(EXIT);
             }
             Output::Ended(ending) => return Some(ending),
@@ -109,14 +121,19 @@ impl Driver {
 
     fn submit(&mut self, ticket: Ticket, op: Op) {
         let registry = self.registry.clone();
-        self.answers.spawn(async move {
-            let answer = match registry.submit(op).await {
-                Ok(reply) => Answer::Reply(reply),
-                Err(Error::Refused(why)) => Answer::Failed(why.to_string()),
-                Err(Error::Unknown(_)) => Answer::Unknown,
-            };
-            (ticket, answer)
-        });
+        self.answers
+            .spawn(async move { (ticket, registry.submit(op).await) });
+    }
+
+    fn answer(&mut self, answer: Result<Reply, Error>) -> Answer {
+        match answer {
+            Ok(reply) => Answer::Reply(reply),
+            Err(Error::Refused(why)) => Answer::Failed(why.to_string()),
+            Err(Error::Unknown(why)) => {
+                self.journal.unknown(&self.core, &why);
+                Answer::Unknown
+            }
+        }
     }
 
     fn follow(&mut self, prefix: Key, after: Revision) {
@@ -129,6 +146,7 @@ impl Driver {
     }
 
     fn start(&mut self, resource: Name, token: u64) {
+        journal::starts(&self.core, &resource, token);
         let (order, orders) = watch::channel(Order::Work);
         self.works.insert((resource.clone(), token), order);
         let work = Work::new(
@@ -145,6 +163,7 @@ impl Driver {
         let by = self.instant(by);
         if let Some(order) = self.works.remove(&(resource.clone(), token)) {
             order.send_replace(Order::Stop(by));
+            journal::must_stop(&self.core, resource, token);
             let resource = resource.clone();
             self.tell(Event::Stop {
                 resource,

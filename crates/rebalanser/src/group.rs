@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::clock::Clock;
 use crate::driver::{Driver, Shown};
+use crate::journal::Journal;
 use crate::protocol::{self, Birth, Ending, Input, Name};
 use crate::{Config, ConfigError, Event, Events, Work};
 
@@ -21,12 +22,14 @@ pub struct Group {
     pub(crate) registry: Arc<dyn Registry>,
     pub(crate) name: Name,
     wary: bool,
+    failover: Duration,
 }
 
 impl Group {
     /// The group of this name on a registry that other processes reach, too.
     pub fn new(registry: impl Registry, name: &str) -> Self {
         Self {
+            failover: registry.failover(),
             registry: Arc::new(registry),
             name: name.into(),
             wary: true,
@@ -41,10 +44,21 @@ impl Group {
         group
     }
 
+    /// The same on servers that replace a failed one faster or more slowly than [`Registry::failover`] says.
+    #[must_use]
+    pub const fn with_failover(mut self, failover: Duration) -> Self {
+        self.failover = failover;
+        self
+    }
+
     /// The settings of a member of this group, to be changed and given to [`Self::join_with`].
+    ///
+    /// The time to live outlasts the registry's failover: it is 10 s, and 20 s on ZooKeeper.
     #[must_use]
     pub fn config(&self) -> Config {
-        let mut config = Config::new(&self.name);
+        // Half as much again, in whole tens of seconds.
+        let tens = (self.failover * 3 / 2).as_secs() / 10 + 1;
+        let mut config = Config::new(&self.name).with_ttl(Duration::from_secs(10 * tens));
         config.wary = self.wary;
         config
     }
@@ -97,7 +111,11 @@ impl Group {
 
     /// Joins the group, and tells what happens to resources one event after the other.
     pub fn events(&self, config: Config) -> Result<(Member, Events), ConfigError> {
+        let (ttl, failover) = (config.ttl, self.failover);
         let core = protocol::Member::new(config, birth())?;
+        if ttl <= failover {
+            return Err(ConfigError::WithinFailover { ttl, failover });
+        }
         let name = core.name().clone();
         let (to_self, inputs) = mpsc::unbounded_channel();
         let (events, told) = mpsc::unbounded_channel();
@@ -114,6 +132,7 @@ impl Group {
             lease: watch::Sender::new(Instant::now()),
             answers: JoinSet::new(),
             watch: None,
+            journal: Journal::default(),
         };
         tokio::spawn(driver.run());
         let member = Member {

@@ -19,6 +19,26 @@
 //! The function is called for each resource that this member gets, and each call works on one resource until it is told to
 //! stop. Whoever wants to prepare for resources, or to see each step, takes the [`Events`] instead.
 //!
+//! # Between processes
+//!
+//! | feature | address for [`registry::open`] | |
+//! |---|---|---|
+//! | `log` | `log://HOST:7440,…` | kept by `rebalanser serve`, or inside your own processes by `registry::log::Member` |
+//! | `etcd` | `etcd://HOST:2379,…` | building it takes `protoc` |
+//! | `zookeeper` | `zookeeper://HOST:2181,…` | 3.6 or newer |
+//!
+//! None is on by default.
+//!
+//! ```no_run
+//! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let registry = rebalanser::registry::open("etcd://a:2379,b:2379,c:2379")?;
+//! let member = rebalanser::Group::new(registry, "orders").join(|work| async move {
+//!     work.stopped().await;
+//! })?;
+//! member.ended().await;
+//! # Ok(()) }
+//! ```
+//!
 //! # What is promised
 //!
 //! 1. **No two work on one resource at once**, counted from the call of your function until it has returned, as long as pauses
@@ -39,6 +59,7 @@ mod clock;
 mod driver;
 mod events;
 mod group;
+mod journal;
 mod operator;
 pub mod protocol;
 mod work;

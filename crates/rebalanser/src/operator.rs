@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::protocol::plan::Shares;
 use crate::protocol::record::{self, Beat, Charter, Keys, Place, Resource};
 use crate::protocol::{Life, Name, View};
-use crate::{Group, Silence};
+use crate::{Ending, Group, Silence, Strategy};
 
 /// How often a write is tried again that others were faster than.
 const TRIES: u32 = 20;
@@ -25,13 +25,20 @@ impl Group {
         Keys::new(&self.name)
     }
 
-    /// The group as its registry has it now.
+    /// The group as its registry has it now. Refused if it speaks another version of the protocol.
     pub async fn view(&self) -> Result<View, Error> {
         let keys = self.keys();
         let prefix = keys.shared();
-        match self.registry.submit(Op::Read { prefix }).await? {
-            Reply::Entries { entries, .. } => Ok(View::of(&keys, &entries)),
-            other => Err(odd(&other)),
+        let view = match self.registry.submit(Op::Read { prefix }).await? {
+            Reply::Entries { entries, .. } => View::of(&keys, &entries),
+            other => return Err(odd(&other)),
+        };
+        let ours = record::VERSION;
+        match view.charter.as_ref().map(|charter| charter.value.version) {
+            Some(theirs) if theirs != ours => {
+                Err(Refusal::Invalid(Ending::OtherVersion { theirs, ours }.to_string()).into())
+            }
+            _ => Ok(view),
         }
     }
 
@@ -62,6 +69,31 @@ impl Group {
             sleep(LOOK).await;
             now = self.beats().await?;
         }
+    }
+
+    /// Whether a member gives a sign of life within half its time to live, or 10 s at most: the question to ask before
+    /// [`Self::declare_gone`].
+    pub async fn is_beating(&self, member: &str) -> Result<bool, Error> {
+        let view = self.view().await?;
+        let Some(life) = view.cards.get(member).and_then(|card| card.value.life) else {
+            return Ok(false);
+        };
+        let Some((first, beat)) = self.beats().await?.remove(&life) else {
+            return Ok(false);
+        };
+        let until = Instant::now() + PATIENCE.min(Duration::from_millis(beat.ttl_ms) / 2);
+        while Instant::now() < until {
+            sleep(LOOK).await;
+            if self
+                .beats()
+                .await?
+                .get(&life)
+                .is_some_and(|(now, _)| *now != first)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn beats(&self) -> Result<BTreeMap<Life, (Revision, Beat)>, Error> {
@@ -158,6 +190,21 @@ impl Group {
     /// Has the coordinator plan now, though nothing has changed. False if nobody ever joined the group.
     pub async fn rebalance(&self) -> Result<bool, Error> {
         self.charter(|_| {}).await
+    }
+
+    /// Has members that join from now on hand resources over in another way. False, and nothing is changed, while the
+    /// group has members; the caller starts none meanwhile. A group that nobody ever joined takes its first member's.
+    pub async fn set_strategy(&self, strategy: Strategy) -> Result<bool, Error> {
+        let (keys, view) = (self.keys(), self.view().await?);
+        if view.cards.values().any(|card| card.value.life.is_some()) {
+            return Ok(false);
+        }
+        // Barriers wait for the round of a new plan, and none is made while the old plan still fits.
+        let forget = |name: Name| Change::Delete(keys.at(&Place::Target(name)));
+        self.write(view.targets.into_keys().map(forget).collect())
+            .await?;
+        self.charter(|charter| charter.strategy = strategy).await?;
+        Ok(true)
     }
 
     /// Declares a silent member gone, so that others take over: also one that would be waited for.

@@ -266,3 +266,30 @@ fn a_crashed_member_that_is_waited_for_keeps_its_resources_until_it_is_declared_
         floor.until(&["ben"], 2).await;
     });
 }
+
+#[tokio::test]
+async fn the_time_to_live_outlasts_the_registrys_failover() {
+    for (failover, ttl) in [(3, 10), (11, 20)] {
+        let failover = Duration::from_secs(failover);
+        let group = Group::in_memory("orders").with_failover(failover);
+        assert_eq!(group.config().ttl, Duration::from_secs(ttl));
+        let refused = group.events(group.config().with_ttl(failover)).unwrap_err();
+        assert!(refused.to_string().contains("to replace a failed server"));
+    }
+}
+
+#[tokio::test]
+async fn a_group_without_members_takes_another_strategy() {
+    use rebalanser::Strategy::{GlobalBarrier, Handover, ResourceBarrier};
+    let (group, floor) = (Group::in_memory("orders"), Floor::default());
+    group.add(numbered(2)).await.unwrap();
+    for strategy in [Handover, GlobalBarrier, ResourceBarrier, Handover] {
+        assert_eq!(group.set_strategy(strategy).await, Ok(true));
+        let mut config = config(&group, "ann");
+        config.strategy = strategy;
+        let ann = floor.join_with(&group, config);
+        floor.until(&["ann"], 2).await;
+        assert_eq!(group.set_strategy(Handover).await, Ok(false));
+        ann.leave().await;
+    }
+}

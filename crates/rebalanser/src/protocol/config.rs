@@ -51,7 +51,7 @@ pub struct Config {
     ///
     /// A fixed name lets [`Self::grace`] work, and is what operators drain and look for.
     pub name: Option<Name>,
-    /// How long a member may be silent before its resources go to others. Default 10 s.
+    /// How long a member may be silent before its resources go to others. Default 10 s; [`Group::config`](crate::Group::config) gives 20 s on ZooKeeper.
     ///
     /// It must outlast the registry's own failover: 1–2 s for etcd, 10 s for ZooKeeper with Debian's settings. Otherwise
     /// every member stops its work whenever a server of the registry fails.
@@ -157,6 +157,16 @@ pub enum ConfigError {
     /// The registry is not that fast.
     #[error("ttl is {0:?}; below 100 ms every hiccup of the registry would stop all work")]
     ShortTtl(Duration),
+    /// Every failure of one of the registry's servers would stop all work.
+    #[error(
+        "ttl is {ttl:?}, but this registry may take {failover:?} to replace a failed server, and every member would stop its work: raise ttl, or say with Group::with_failover that yours is faster"
+    )]
+    WithinFailover {
+        /// As given.
+        ttl: Duration,
+        /// The registry's.
+        failover: Duration,
+    },
     /// A name is empty or too long.
     #[error("the {what} has {bytes} bytes; it takes 1 to 1024")]
     Name {

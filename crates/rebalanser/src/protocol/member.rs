@@ -194,6 +194,10 @@ impl Member {
         self.phase == Phase::Present && self.now.long < self.stops_at()
     }
 
+    pub(crate) const fn is_leaving(&self) -> bool {
+        self.leaving.is_some()
+    }
+
     /// The round of the last plan that it follows, with the strategies that stop everybody.
     #[must_use]
     pub const fn round(&self) -> u64 {

@@ -265,18 +265,21 @@ impl<'a> Table<'a> {
             .map(|(at, _)| at)
     }
 
-    /// By name again; what nobody may take stays with whom it was.
+    /// By name again; what nobody may take stays with whom it was, within that member's bound.
     fn shares(&self, seats: &[Seat], current: &Shares) -> Shares {
         let mut shares = Shares::new();
         for (seat, has) in seats.iter().zip(&self.has) {
             let of_seat = has.iter().map(|&item| self.items[item].name.clone());
             shares.extend(of_seat.map(|item| (item, seat.name.clone())));
         }
+        let mut counts: Vec<usize> = self.has.iter().map(Vec::len).collect();
         for &item in &self.orphans {
             let name = self.items[item].name;
             let owner = current.get(name);
-            if let Some(owner) = owner.filter(|owner| seats.iter().any(|s| s.name == **owner)) {
-                shares.insert(name.clone(), owner.clone());
+            let seat = owner.and_then(|owner| seats.iter().position(|s| s.name == *owner));
+            if let Some(seat) = seat.filter(|&seat| counts[seat] < self.most[seat]) {
+                counts[seat] += 1;
+                shares.insert(name.clone(), seats[seat].name.clone());
             }
         }
         shares

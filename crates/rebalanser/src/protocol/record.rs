@@ -149,6 +149,23 @@ pub struct Charter {
     pub paused: bool,
 }
 
+impl Charter {
+    /// Another version may write it in any form. What can't be read is a closed group of the version that it names, or of
+    /// version 0: taken for absent, it would have a newcomer try to write its own without end.
+    pub(crate) fn read(value: &[u8]) -> Self {
+        read(value).unwrap_or_else(|| {
+            let named = read::<serde_json::Value>(value)
+                .and_then(|any| u32::try_from(any.get("version")?.as_u64()?).ok());
+            Self {
+                version: named.filter(|named| *named != VERSION).unwrap_or(0),
+                strategy: Strategy::default(),
+                open: false,
+                paused: false,
+            }
+        })
+    }
+}
+
 /// A numbered plan, for the strategies that stop everybody.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Round {

@@ -98,21 +98,6 @@ impl fmt::Display for Said {
     }
 }
 
-impl Said {
-    /// Writes it to the log, as loud as it matters.
-    pub(crate) fn log(&self, member: &Name) {
-        match self {
-            Self::NameTaken(..)
-            | Self::Lost { .. }
-            | Self::Silent(_)
-            | Self::Trouble(_)
-            | Self::Overdue(..)
-            | Self::Ended(..) => tracing::warn!(%member, "{self}"),
-            _ => tracing::info!(%member, "{self}"),
-        }
-    }
-}
-
 /// Why a member is out of its group for good.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ending {
@@ -130,7 +115,9 @@ pub enum Ending {
         ours: u32,
     },
     /// The group hands resources over in another way.
-    #[error("the group's strategy is {theirs}, this member's {ours}; all members need the same")]
+    #[error(
+        "the group's strategy is {theirs}, this member's {ours}; all members need the same, and `rebalanser strategy` changes it while the group has none"
+    )]
     OtherStrategy {
         /// The group's.
         theirs: String,

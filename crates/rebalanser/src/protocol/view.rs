@@ -160,7 +160,7 @@ impl View {
         }
     }
 
-    /// Takes one entry in; one that can't be read counts as none.
+    /// Takes one entry in; one that can't be read counts as none, unless it is the charter.
     fn put(&mut self, keys: &Keys, entry: &Entry) -> Touched {
         let Some(place) = keys.place(&entry.key) else {
             return Touched::Nothing;
@@ -191,9 +191,10 @@ impl View {
             Place::Round => with(entry, |seen| {
                 replace(&mut self.round, seen, Touched::Nothing)
             }),
-            Place::Charter => with(entry, |seen| {
-                replace(&mut self.charter, seen, Touched::Gain)
-            }),
+            Place::Charter => {
+                let (value, revision) = (Charter::read(&entry.value), entry.revision);
+                replace(&mut self.charter, Seen { value, revision }, Touched::Gain)
+            }
         }
     }
 

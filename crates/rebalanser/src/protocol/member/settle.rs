@@ -240,6 +240,11 @@ impl Member {
                 let holder = self.view.locks.get(name).and_then(|seen| seen.value.holder);
                 let trusts = self.config.defect == Some(Defect::TakesFromLiving);
                 match holder.filter(|life| self.view.lives(*life) && !trusts) {
+                    None if self.is_planned_beyond_most() => {
+                        self.work
+                            .hold_back(name, self.now.long + self.config.ttl / 50);
+                        None
+                    }
                     None => Some(Want::Take),
                     Some(_) => self.prepare(name),
                 }
@@ -253,6 +258,12 @@ impl Member {
     fn is_of_the_past(&self, token: u64) -> bool {
         let age = self.next_token(token) - token;
         Duration::from_micros(age) > self.config.ttl
+    }
+
+    /// The plan was made for an earlier life of this name, which had room for more. The next plan is waited for.
+    fn is_planned_beyond_most(&self) -> bool {
+        let beyond = |most: u32| self.view.share_of(&self.name).nth(most as usize);
+        self.config.most.and_then(beyond).is_some()
     }
 
     fn holds(&self, name: &Name) -> bool {

@@ -89,7 +89,7 @@ impl Table {
     /// Does what the members want, until they want nothing more.
     fn carry_out(&mut self) {
         let mut wanted: VecDeque<(usize, Output)> = VecDeque::new();
-        loop {
+        for _ in 0..100_000 {
             for (at, seat) in self.seats.iter_mut().enumerate() {
                 wanted.extend(std::iter::from_fn(|| seat.core.poll()).map(|output| (at, output)));
             }
@@ -98,6 +98,7 @@ impl Table {
             };
             self.do_one(at, output);
         }
+        panic!("members ask the registry without end");
     }
 
     fn do_one(&mut self, at: usize, output: Output) {
@@ -233,6 +234,7 @@ fn members_of_another_version_or_strategy_end_with_the_reason() {
             &br#"{"version":9,"strategy":"handover","open":true}"#[..],
             "version 9",
         ),
+        (br#"{"version":2,"strategy":"unheard_of"}"#, "version 2"),
         (
             br#"{"version":1,"strategy":"global_barrier","open":true}"#,
             "strategy is global_barrier, this member's handover",
@@ -325,4 +327,60 @@ fn what_stops_at_the_same_time_is_given_away_by_one_write() {
     writes.dedup();
     // Ben's own were taken together, too.
     assert_eq!(writes.len(), 2, "{writes:?}");
+}
+
+#[test]
+fn a_member_that_comes_back_with_a_lower_bound_never_exceeds_it() {
+    let mut table = Table::new(&["a", "b", "c"], &[config("ann")]);
+    table.pass(Duration::from_secs(1));
+    table.seats[0].core.handle(table.now, Input::Leave);
+    table.carry_out();
+    table.pass(Duration::from_secs(1));
+    table.tokens.clear();
+    let mut smaller = config("ann");
+    smaller.most = Some(1);
+    table.sit(smaller);
+    table.pass(TTL);
+    assert_eq!((table.counts(), table.tokens.len()), (vec![0, 1], 1));
+}
+
+#[test]
+fn after_an_hour_without_a_registry_everybody_goes_on_with_what_it_had() {
+    let mut table = Table::new(&["a", "b", "c", "d"], &[config("ann"), config("ben")]);
+    table.pass(Duration::from_secs(2));
+    let anns = |table: &Table| table.seats[0].works.keys().cloned().collect::<Vec<_>>();
+    let before = anns(&table);
+    for (is_there, span, each) in [(false, TTL * 360, 0), (true, TTL / 2, 2)] {
+        for seat in &mut table.seats {
+            (seat.reaches, seat.hears) = (is_there, is_there);
+        }
+        table.pass(span);
+        assert_eq!(table.counts(), [each; 2]);
+    }
+    assert_eq!(anns(&table), before);
+    let said = &table.seats[0].said;
+    assert!(said.iter().any(|said| matches!(said, Said::Silent(_))));
+    assert!(said.contains(&Said::Heard));
+}
+
+#[test]
+fn a_registry_that_was_wiped_or_restored_is_named_and_work_goes_on_under_newer_tokens() {
+    for is_wiped in [true, false] {
+        let wary = |name| Config::new("g").named(name);
+        let mut table = Table::new(&["a", "b"], &[wary("ann"), wary("ben")]);
+        table.pass(TTL * 2);
+        let backup = table.state.clone();
+        table.pass(TTL * 2);
+        table.state = if is_wiped { State::new() } else { backup };
+        table.pass(TTL / 2);
+        assert_eq!(table.counts(), [0, 0]);
+        let mut said = table.seats[0].said.iter();
+        assert!(said.any(|said| said.to_string().contains("wiped, or restored")));
+        for name in ["a", "b"] {
+            table.put(&Place::Resource(name.into()), b"{}");
+        }
+        table.pass(TTL * 3);
+        assert_eq!(table.counts(), [1, 1]);
+        assert!(table.seats[0].works.keys().ne(table.seats[1].works.keys()));
+    }
 }
