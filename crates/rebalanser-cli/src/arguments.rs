@@ -20,6 +20,10 @@ pub(crate) struct Arguments {
     #[arg(long, global = true, value_name = "FILTER", env = "REBALANSER_LOG")]
     pub(crate) log: Option<Targets>,
 
+    /// Answer with one JSON document.
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+
     /// How log lines look.
     #[arg(long, global = true, value_enum, default_value_t)]
     pub(crate) log_format: LogFormat,
@@ -40,6 +44,7 @@ pub(crate) struct Place {
         long,
         value_name = "URL",
         env = "REBALANSER_REGISTRY",
+        hide_env_values = true,
         default_value = "log://127.0.0.1:7440"
     )]
     pub(crate) registry: String,
@@ -90,17 +95,11 @@ pub(crate) enum Verb {
     Status {
         #[command(flatten)]
         place: Place,
-        /// One JSON document
-        #[arg(long)]
-        json: bool,
     },
     /// Show what would move if the group were balanced now; nothing is changed
     Plan {
         #[command(flatten)]
         place: Place,
-        /// One JSON document
-        #[arg(long)]
-        json: bool,
     },
     #[command(flatten)]
     Operate(Operate),
@@ -176,6 +175,17 @@ pub(crate) enum Operate {
         place: Place,
         /// Its name
         member: String,
+        /// Do not listen for a sign of life first
+        #[arg(long)]
+        force: bool,
+    },
+    /// Change how resources change hands, while the group has no members
+    Strategy {
+        #[command(flatten)]
+        place: Place,
+        /// What members are started with from now on
+        #[arg(value_enum)]
+        strategy: Way,
     },
 }
 
@@ -222,6 +232,19 @@ pub(crate) struct Run {
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
     pub(crate) grace: Duration,
 
+    /// Also keep the registry, listening here, together with the others that --registry log://… names
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) serve: Option<String>,
+
+    /// With --serve: the registry's folder; give the same one when you start it again
+    #[arg(
+        long,
+        value_name = "FOLDER",
+        default_value = "rebalanser-data",
+        requires = "serve"
+    )]
+    pub(crate) data: PathBuf,
+
     /// The command for one resource, and its arguments. {resource} stands for the resource's name
     ///
     /// In a text for a shell write "$REBALANSER_RESOURCE" instead: there a name could be taken for commands.
@@ -264,8 +287,10 @@ pub(crate) enum Way {
     #[default]
     Handover,
     /// Every change stops all; each member starts again once all that it shall have is free
+    #[value(alias = "resource_barrier")]
     ResourceBarrier,
     /// Every change stops all; nobody starts again before everybody has stopped
+    #[value(alias = "global_barrier")]
     GlobalBarrier,
 }
 

@@ -8,7 +8,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use rebalanser::Work;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
+use rustix::process::{
+    Pid, Signal, WaitOptions, kill_process, kill_process_group, test_kill_process_group, waitpgid,
+};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
@@ -137,7 +139,7 @@ async fn end(child: Option<Pid>, work: &Work) {
     loop {
         let mut is_over = true;
         if let Some(child) = child
-            && test_kill_process_group(child).is_ok()
+            && lives(child)
         {
             is_over = false;
             let _ = kill_process_group(child, Signal::KILL);
@@ -153,6 +155,31 @@ async fn end(child: Option<Pid>, work: &Work) {
     }
 }
 
+/// Whether a process group has more than zombies, which stay for ever where a container's first process reaps none.
+fn lives(group: Pid) -> bool {
+    // This program may be that first process.
+    while let Ok(Some(_)) = waitpgid(group, WaitOptions::NOHANG) {}
+    if test_kill_process_group(group).is_err() {
+        return false;
+    }
+    let is_zombie = |pid: Pid| {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero()));
+        status.is_ok_and(|status| {
+            status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
+        })
+    };
+    let is_in_group = |pid: &Pid| {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()));
+        let stat = stat.unwrap_or_default();
+        let of = stat
+            .rsplit_once(") ")
+            .and_then(|(_, rest)| rest.split(' ').nth(2));
+        of.and_then(|of| of.parse().ok()) == Some(group.as_raw_nonzero())
+    };
+    let mut seen = processes().filter(is_in_group).peekable();
+    seen.peek().is_none() || !seen.all(is_zombie)
+}
+
 /// Processes that began with these variables: the command, and what it has started, in whatever group or session.
 pub(crate) fn marked(mark: &[String; 2]) -> Vec<Pid> {
     let is_marked = |pid: &Pid| {
@@ -164,9 +191,12 @@ pub(crate) fn marked(mark: &[String; 2]) -> Vec<Pid> {
         };
         mark.iter().all(has)
     };
+    processes().filter(is_marked).collect()
+}
+
+fn processes() -> impl Iterator<Item = Pid> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-    pids.filter(is_marked).collect()
+    entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
 }
 
 fn tell(resource: &str, token: u64, stopping: bool, code: i32) {
@@ -181,6 +211,22 @@ fn tell(resource: &str, token: u64, stopping: bool, code: i32) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_killed_command_that_nobody_has_reaped_is_over() {
+        use std::os::unix::process::CommandExt;
+        let command = std::process::Command::new("sleep")
+            .arg("60")
+            .process_group(0)
+            .spawn();
+        let group = command.as_ref().map(Pid::from_child).unwrap();
+        assert!(lives(group));
+        kill_process_group(group, Signal::KILL).unwrap();
+        assert!((0..1_000).any(|_| {
+            std::thread::sleep(Duration::from_millis(5));
+            !lives(group)
+        }));
+    }
 
     #[test]
     fn a_resource_stands_where_the_command_names_it_and_is_never_split() {

@@ -29,6 +29,9 @@ use crate::{Failure, out};
 const LOOK: Duration = Duration::from_millis(250);
 const AGAIN: Duration = Duration::from_millis(10);
 
+/// The exit code of what SIGKILL has ended.
+const KILLED: u8 = 137;
+
 /// What a guard hears.
 enum Word {
     /// The command may work until then.
@@ -86,6 +89,7 @@ pub(crate) fn exec(command: &[OsString]) -> Result<ExitCode, Failure> {
 fn watch(child: Pid, until: Deadline, words: &Receiver<Word>) -> u8 {
     let mut until = until;
     let (mut ended, mut killed, mut stopped) = (None, false, false);
+    let mut asked = vec![child];
     loop {
         let patience = if killed || ended.is_some() {
             AGAIN
@@ -97,17 +101,21 @@ fn watch(child: Pid, until: Deadline, words: &Receiver<Word>) -> u8 {
         match word {
             // What is over stays over: a process that was asleep may say so too late.
             Ok(Word::Until(later)) if !until.has_come() => until = later,
-            Ok(Word::Stop) if !stopped => {
+            Ok(Word::Stop) if !stopped && ended.is_none() => {
                 stopped = true;
                 let _ = kill_process_group(child, Signal::TERM);
             }
             Ok(Word::Ended(who, code)) if who == child => ended = Some(code),
+            Ok(Word::Alone) if killed && stopped => return KILLED,
             Ok(Word::Alone) => return ended.unwrap_or(1),
             _ => {}
         }
-        if until.has_come() || (quiet && ended.is_some()) {
+        if until.has_come() || (quiet && ended.is_some() && !stopped) {
             killed = true;
             kill_all(child, ended.is_none());
+        } else if stopped && ended.is_some() {
+            // A wrapper script dies of SIGTERM at once, while what it started may still be saving its work.
+            ask_orphans(&mut asked);
         }
     }
 }
@@ -118,16 +126,34 @@ fn kill_all(child: Pid, lives: bool) {
     if lives {
         let _ = kill_process_group(child, Signal::KILL);
     }
-    let Ok(tasks) = std::fs::read_dir("/proc/self/task") else {
-        return;
-    };
-    for task in tasks.flatten() {
-        let children = std::fs::read_to_string(task.path().join("children")).unwrap_or_default();
-        let children = children.split_whitespace();
-        for child in children.filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
-            let _ = rustix::process::kill_process(child, Signal::KILL);
+    for child in children() {
+        let _ = rustix::process::kill_process(child, Signal::KILL);
+    }
+}
+
+/// Sends SIGTERM once to each process group that has split off the command's, as under `timeout` or `setsid`.
+fn ask_orphans(asked: &mut Vec<Pid>) {
+    for child in children() {
+        if let Ok(group) = rustix::process::getpgid(Some(child))
+            && !asked.contains(&group)
+        {
+            asked.push(group);
+            let _ = kill_process_group(group, Signal::TERM);
         }
     }
+}
+
+/// The command, and the orphans that the guard has adopted.
+fn children() -> Vec<Pid> {
+    let tasks = std::fs::read_dir("/proc/self/task")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let lists = tasks.filter_map(|task| std::fs::read_to_string(task.path().join("children")).ok());
+    let all = lists.collect::<Vec<_>>().join(" ");
+    all.split_whitespace()
+        .filter_map(|pid| Pid::from_raw(pid.parse().ok()?))
+        .collect()
 }
 
 /// Service managers tell every process to stop. A guard does so when its command has.

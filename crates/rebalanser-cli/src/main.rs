@@ -14,6 +14,7 @@ mod out;
 mod predecessor;
 mod run;
 mod serve;
+mod spool;
 mod status;
 
 use std::process::ExitCode;
@@ -53,7 +54,10 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     out::log(&arguments);
     match perform(&arguments) {
-        Ok(code) => code,
+        Ok(code) => {
+            out::finish();
+            code
+        }
         Err(failure) => {
             out::complain(format!("rebalanser: {}", failure.text));
             ExitCode::from(failure.code)
@@ -65,9 +69,11 @@ fn perform(arguments: &Arguments) -> Result<ExitCode, Failure> {
     match &arguments.verb {
         Verb::Run(run) => runtime()?.block_on(run::run(run)),
         Verb::Serve(serve) => runtime()?.block_on(serve::serve(serve)),
-        Verb::Status { place, json } => runtime()?.block_on(status::status(&group(place)?, *json)),
-        Verb::Plan { place, json } => runtime()?.block_on(status::plan(&group(place)?, *json)),
-        Verb::Operate(verb) => runtime()?.block_on(operate::operate(verb)),
+        Verb::Status { place } => {
+            runtime()?.block_on(status::status(&group(place)?, arguments.json))
+        }
+        Verb::Plan { place } => runtime()?.block_on(status::plan(&group(place)?, arguments.json)),
+        Verb::Operate(verb) => runtime()?.block_on(operate::operate(verb, arguments.json)),
         Verb::Guard { files, command } => guard::guard(*files, command),
         Verb::Become { command } => guard::exec(command),
     }

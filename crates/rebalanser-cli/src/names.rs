@@ -4,12 +4,19 @@ use std::io::Read;
 
 use crate::Failure;
 
+/// The byte order mark; lists that were joined have it in their middle, too.
+const BOM: char = '\u{feff}';
+
 /// The names that were given; `-` stands for those on standard input.
 pub(crate) fn read(given: &[String]) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
     for name in given {
         if name != "-" {
-            names.push(name.clone());
+            // `$(cat list)` and `xargs` pass on what a Windows editor has added, and its empty lines.
+            let bare = name.trim_matches([BOM, '\r']);
+            if name.is_empty() || !bare.is_empty() {
+                names.push(bare.to_owned());
+            }
             continue;
         }
         let mut bytes = Vec::new();
@@ -35,14 +42,16 @@ fn list(bytes: &[u8]) -> Result<Vec<String>, Failure> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => String::from_utf8(rest.to_vec()).ok(),
+        [1..=0xff, 0, _, 0, ..] => wide(bytes, u16::from_le_bytes),
+        [0, 1..=0xff, 0, ..] => wide(bytes, u16::from_be_bytes),
         all => String::from_utf8(all.to_vec()).ok(),
     };
-    let Some(text) = text else {
-        let why = "the list on standard input is no UTF-8 or UTF-16 text; save it as UTF-8";
+    // No command could be given a name with a NUL in it.
+    let Some(text) = text.filter(|text| !text.contains('\0')) else {
+        let why = "the list on standard input is no UTF-8 or UTF-16 text; save it as UTF-8, one name a line";
         return Err(Failure::input(why));
     };
-    let lines = text.split(['\n', '\r']).map(str::trim);
+    let lines = text.split(['\n', '\r', BOM]).map(str::trim);
     Ok(lines
         .filter(|line| !line.is_empty())
         .map(str::to_owned)
@@ -72,9 +81,15 @@ mod tests {
             text.replace("\r\n", "\r").into_bytes(),
             wide(u16::to_le_bytes),
             wide(u16::to_be_bytes),
+            wide(u16::to_le_bytes).split_off(2),
+            wide(u16::to_be_bytes).split_off(2),
+            text.replace("last", "\u{feff}last").into_bytes(),
         ] {
             assert_eq!(list(&saved).unwrap(), ["queue 1", "gr\u{fc}n", "last"]);
         }
+        let passed_on = ["\u{feff}a\r", "\r", "b\r"].map(str::to_owned);
+        assert_eq!(read(&passed_on).unwrap(), ["a", "b"]);
+        assert!(list(b"one\0two\0").is_err());
         let latin = list(b"gr\xfcn").unwrap_err();
         assert!(latin.text.contains("save it as UTF-8"), "{}", latin.text);
     }

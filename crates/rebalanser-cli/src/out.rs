@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::process;
+use std::sync::OnceLock;
 
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -10,6 +11,10 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
 use crate::arguments::{Arguments, LogFormat, Verb};
+use crate::spool::Spool;
+
+/// Started by the first log line, so that guards, which log nothing, have no thread for it.
+static SPOOL: OnceLock<Spool> = OnceLock::new();
 
 /// Starts logging as `arguments` ask.
 pub(crate) fn log(arguments: &Arguments) {
@@ -21,7 +26,7 @@ pub(crate) fn log(arguments: &Arguments) {
         _ => Targets::new().with_default(LevelFilter::ERROR),
     };
     let filter = arguments.log.clone().unwrap_or(quiet);
-    let lines = fmt::layer().with_writer(io::stderr);
+    let lines = fmt::layer().with_writer(|| SPOOL.get_or_init(Spool::start).clone());
     let layer = match arguments.log_format {
         LogFormat::Json => lines.json().with_filter(filter).boxed(),
         LogFormat::Text => {
@@ -53,7 +58,19 @@ pub(crate) fn json(document: &impl serde::Serialize) {
 
 /// One line on standard error.
 pub(crate) fn complain(line: impl AsRef<str>) {
-    let _ = writeln!(io::stderr().lock(), "{}", line.as_ref());
+    let line = format!("{}\n", line.as_ref());
+    let _ = match SPOOL.get() {
+        Some(spool) => spool.clone().write_all(line.as_bytes()),
+        None => io::stderr().write_all(line.as_bytes()),
+    };
+    finish();
+}
+
+/// Lets the last log lines out before the program ends.
+pub(crate) fn finish() {
+    if let Some(spool) = SPOOL.get() {
+        spool.drain();
+    }
 }
 
 /// Rows under their headings, in columns as wide as their widest cell.
@@ -73,7 +90,7 @@ pub(crate) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) {
 }
 
 /// Names are text: none of their characters steers a terminal.
-fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     let steers = |c: char| {
         c.is_control()
             || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

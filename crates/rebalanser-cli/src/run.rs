@@ -4,21 +4,37 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use rebalanser::{ConfigError, Ending};
+use rebalanser::{ConfigError, Ending, Group};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
 
-use crate::arguments::Run;
+use crate::arguments::{Run, Serve};
 use crate::child::{Recipe, attend};
-use crate::{Failure, group, predecessor};
+use crate::{Failure, group, predecessor, serve};
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     let group = group(&run.place)?;
     find(&run.command[0])?;
-    let ttl = ttl(run)?;
+    let Some(served) = served(run)? else {
+        return take_part(run, &group).await;
+    };
+    let keeper = serve::start(&served).await.map_err(Failure::other)?;
+    // The registry is kept until the member has left, because leaving takes writes.
+    let (left, has_left) = tokio::sync::oneshot::channel();
+    let member = async {
+        let ended = take_part(run, &group).await;
+        let _ = left.send(());
+        ended
+    };
+    let kept = serve::keep(&served, keeper, async { has_left.await.unwrap_or(()) });
+    tokio::join!(member, kept).0
+}
+
+/// Is a member until a signal, or until the group refuses it.
+async fn take_part(run: &Run, group: &Group) -> Result<ExitCode, Failure> {
+    let ttl = run.ttl.unwrap_or(group.config().ttl);
     let mut config = group.config().with_ttl(ttl);
     config.name = run.name.as_deref().map(Into::into);
     config.stop_budget = run.stop_budget.unwrap_or(config.stop_budget);
@@ -38,25 +54,20 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     config.process = predecessor::own().map(Into::into);
     if let Some(name) = &run.name {
         config.replaces = tokio::select! {
-            life = predecessor::find(&group, name, &run.place.group, ttl) => life,
+            life = predecessor::find(group, name, &run.place.group, ttl) => life,
             () = signals.next() => return Ok(ExitCode::SUCCESS),
         };
     }
     let recipes = recipe.clone();
     let member = group
         .join_with(config, move |work| attend(recipes.clone(), work))
-        .map_err(|error| match error {
-            ConfigError::GraceWithoutName | ConfigError::WaitWithoutName => Failure::input(
-                "--grace and --silence wait need a --name that is the same after a restart",
-            ),
-            other => Failure::input(other),
-        })?;
+        .map_err(|error| explain(error, group))?;
     // Nothing is started before the registry has answered, and that takes longer than this.
     let _ = recipe.member.set(member.name().to_owned());
     info!(
         member = member.name(),
         group = run.place.group,
-        registry = address(run),
+        registry = registry::without_login(&run.place.registry),
         "joins"
     );
     let ended = tokio::select! {
@@ -78,27 +89,39 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     }
 }
 
-/// The registry without a login.
-fn address(run: &Run) -> String {
-    let url = &run.place.registry;
-    match (url.split_once("://"), url.rsplit_once('@')) {
-        (Some((scheme, _)), Some((_, servers))) => format!("{scheme}://{servers}"),
-        _ => url.clone(),
-    }
+/// The part of the registry that this member keeps, if it is to.
+fn served(run: &Run) -> Result<Option<Serve>, Failure> {
+    let Some(listen) = &run.serve else {
+        return Ok(None);
+    };
+    let Some(all) = run.place.registry.strip_prefix("log://") else {
+        return Err(Failure::input(
+            "--serve keeps a log; name all who keep it with --registry log://HOST:PORT,…",
+        ));
+    };
+    let all = all.split(',').map(|one| one.trim().trim_end_matches('/'));
+    Ok(Some(Serve {
+        listen: listen.clone(),
+        join: all
+            .filter(|one| !one.is_empty())
+            .map(str::to_owned)
+            .collect(),
+        data: run.data.clone(),
+    }))
 }
 
-/// Long enough that a registry which replaces a failed server stops nobody's work.
-fn ttl(run: &Run) -> Result<Duration, Failure> {
-    let zookeeper = run.place.registry.starts_with("zookeeper://");
-    let (default, takes) = if zookeeper { (20, 11) } else { (10, 3) };
-    let (default, takes) = (Duration::from_secs(default), Duration::from_secs(takes));
-    let ttl = run.ttl.unwrap_or(default);
-    if ttl <= takes {
-        return Err(Failure::input(format!(
-            "--ttl {ttl:?} is too short: this registry may take {takes:?} to replace a failed server, and every member would stop its work; take {default:?}"
-        )));
-    }
-    Ok(ttl)
+/// What is wrong with the settings, in the words of the command line.
+fn explain(error: ConfigError, group: &Group) -> Failure {
+    Failure::input(match error {
+        ConfigError::GraceWithoutName | ConfigError::WaitWithoutName => {
+            "--grace and --silence wait need a --name that is the same after a restart".to_owned()
+        }
+        ConfigError::WithinFailover { ttl, failover } => format!(
+            "--ttl {ttl:?} is too short: this registry may take {failover:?} to replace a failed server, and every member would stop its work; take {:?}",
+            group.config().ttl
+        ),
+        other => other.to_string(),
+    })
 }
 
 /// A command that isn't there is said before anything depends on it.
@@ -125,9 +148,9 @@ fn find(program: &std::ffi::OsStr) -> Result<(), Failure> {
     )))
 }
 
-/// Each command takes two descriptors here, so all that are allowed are used. Commands get the limit of before, which is
+/// Each command, and each member that a registry serves, takes descriptors, so all that are allowed are used. Commands get the limit of before, which is
 /// returned: some count on it.
-fn raise_files() -> Option<u64> {
+pub(crate) fn raise_files() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: limit.maximum,

@@ -13,19 +13,30 @@ use crate::{Failure, run};
 /// After a disk was full, how long until the next try, at first and at most.
 const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
 
-/// Keeps the registry until a signal. What its disk refused may be taken a moment later: then it goes on.
+/// Keeps the registry until a signal.
 pub(crate) async fn serve(serve: &Serve) -> Result<ExitCode, Failure> {
     let mut signals = run::Signals::new()?;
-    let mut member = start(serve).await.map_err(Failure::other)?;
+    run::raise_files();
+    let member = start(serve).await.map_err(Failure::other)?;
+    Ok(keep(serve, member, signals.next()).await)
+}
+
+/// Keeps the registry until `end`. What its disk refused may be taken a moment later: then it goes on.
+pub(crate) async fn keep(
+    serve: &Serve,
+    mut member: Member,
+    end: impl Future<Output = ()>,
+) -> ExitCode {
+    let mut end = std::pin::pin!(end);
     let mut pause = PAUSES[0];
     loop {
         let began = Instant::now();
         let why = tokio::select! {
             why = member.failed() => why,
             () = ready(&member) => unreachable!("it waits for ever once it is ready"),
-            () = signals.next() => {
+            () = &mut end => {
                 member.stop().await;
-                return Ok(ExitCode::SUCCESS);
+                return ExitCode::SUCCESS;
             }
         };
         member.stop().await;
@@ -40,7 +51,7 @@ pub(crate) async fn serve(serve: &Serve) -> Result<ExitCode, Failure> {
             );
             tokio::select! {
                 () = sleep(pause) => {}
-                () = signals.next() => return Ok(ExitCode::from(1)),
+                () = &mut end => return ExitCode::from(1),
             }
             pause = (pause * 2).min(PAUSES[1]);
             match start(serve).await {
@@ -51,7 +62,7 @@ pub(crate) async fn serve(serve: &Serve) -> Result<ExitCode, Failure> {
     }
 }
 
-async fn start(serve: &Serve) -> Result<Member, String> {
+pub(crate) async fn start(serve: &Serve) -> Result<Member, String> {
     let settings = Settings {
         listen: serve.listen.clone(),
         join: serve.join.clone(),

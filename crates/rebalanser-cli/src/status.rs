@@ -15,6 +15,8 @@ use crate::{Failure, out};
 struct Status {
     coordinator: Option<Name>,
     paused: bool,
+    /// A group that is new on its registry takes nothing for a time to live.
+    opening: bool,
     members: Vec<Member>,
     resources: Vec<Resource>,
 }
@@ -66,7 +68,7 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
         status.resources.len()
     ));
     for line in status.warnings(&silent) {
-        out::say(line);
+        out::say(out::plain(&line));
     }
     if !status.members.is_empty() {
         out::say("");
@@ -177,6 +179,10 @@ impl Status {
                 .charter
                 .as_ref()
                 .is_some_and(|charter| charter.value.paused),
+            opening: view
+                .charter
+                .as_ref()
+                .is_some_and(|charter| !charter.value.open),
             members: members.collect(),
             resources,
         }
@@ -187,6 +193,22 @@ impl Status {
     /// What needs somebody's hand.
     fn warnings(&self, silent: &BTreeMap<Name, Silence>) -> Vec<String> {
         let mut lines = Vec::new();
+        if self.opening {
+            lines.push("the group is new on this registry; work begins one ttl after its first member joined".to_owned());
+        }
+        let takers = self
+            .members
+            .iter()
+            .filter(|member| member.state != "drained");
+        let room: Option<usize> = takers.map(|member| Some(member.most? as usize)).sum();
+        if let Some(room) =
+            room.filter(|room| *room < self.resources.len() && !self.members.is_empty())
+        {
+            lines.push(format!(
+                "members that are not drained have room for {room} of {} resources; start more, or raise their --most",
+                self.resources.len()
+            ));
+        }
         let waits = |name: &&Name| silent[*name] == Silence::Wait;
         for name in silent.keys().filter(waits) {
             lines.push(format!(

@@ -27,7 +27,7 @@ sleep 1000 & wait
 struct Place {
     folder: TempDir,
     registry: String,
-    _serve: Process,
+    serve: Process,
 }
 
 impl Place {
@@ -43,7 +43,7 @@ impl Place {
             .spawn();
         let place = Self {
             registry: format!("log://{address}"),
-            _serve: Process(serve.expect("the program")),
+            serve: Process(serve.expect("the program")),
             folder,
         };
         place.wait("the registry answers", || {
@@ -436,5 +436,79 @@ fn what_cannot_work_is_refused_with_the_way_out() {
         let said = String::from_utf8_lossy(&refused.stderr);
         assert_eq!(refused.status.code(), Some(2), "{arguments:?}: {said}");
         assert!(said.contains(why), "{arguments:?}: {said}");
+    }
+}
+
+/// Broken by killing what is left as soon as the wrapper has ended.
+#[test]
+fn work_behind_a_wrapper_script_has_its_time_to_stop_and_the_log_says_why() {
+    let place = Place::new();
+    place.says(&["add", "env", "setsid"]);
+    let work =
+        "trap 'sleep 0.3; echo >> $PLACE/saved; exit' TERM; sleep 1000 & echo >> $PLACE/up; wait";
+    let wrapper = "$REBALANSER_RESOURCE sh -c \"$0\"; true";
+    let mut ann = place.member("ann", &[], &["sh", "-c", wrapper, work]);
+    place.wait("both run", || place.read("up").len() == 2);
+    place.says(&["drain", "ann"]);
+    assert!(place.says(&["status"]).contains("room for 0 of 2"));
+    ann.signal(Signal::TERM);
+    assert!(ann.0.wait().expect("an end").success());
+    assert_eq!(place.read("saved").len(), 2, "{}", place.logs());
+    assert!(place.logs().contains("why=\"this member leaves\""));
+    let undone = place.says(&["drain", "--undo", "ann", "--json"]);
+    let undone: Value = serde_json::from_str(&undone).expect("JSON");
+    assert_eq!(undone["drained"], false);
+}
+
+/// Broken by writing log lines where they arise.
+#[test]
+fn a_member_that_keeps_its_own_registry_works_though_nobody_reads_its_log() {
+    use std::io::Write;
+    let folder = TempDir::new().expect("a folder");
+    let port = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = port.local_addr().expect("an address").to_string();
+    drop(port);
+    let (mut full, _unread) = std::os::unix::net::UnixStream::pair().expect("a socket");
+    full.set_nonblocking(true).expect("a socket");
+    while full.write(b"\n").is_ok() {}
+    full.set_nonblocking(false).expect("a socket");
+    let registry = format!("log://{address}");
+    let ann = program()
+        .args(["run", "--name", "ann", "--ttl", "4s", "--group", "orders"])
+        .args([
+            "--registry",
+            &registry,
+            "--serve",
+            &address,
+            "--",
+            "sleep",
+            "1000",
+        ])
+        .current_dir(folder.path())
+        .stderr(std::os::fd::OwnedFd::from(full))
+        .spawn();
+    let serve = Process(ann.expect("the program"));
+    let mut place = Place {
+        folder,
+        registry,
+        serve,
+    };
+    place.wait("it answers", || place.ask(&["add", "a"]).status.success());
+    place.wait("ann has it", || place.holds(&["ann"]) == [1]);
+    let forgotten = place.ask(&["forget", "ann"]);
+    assert!(String::from_utf8_lossy(&forgotten.stderr).contains("ann is alive"));
+    place.serve.signal(Signal::TERM);
+    assert!(place.serve.0.wait().expect("an end").success());
+}
+
+#[test]
+fn a_password_is_never_shown() {
+    for verb in [&["status", "--help"][..], &["status", "--group", "orders"]] {
+        let said = program()
+            .args(verb)
+            .env("REBALANSER_REGISTRY", "ectd://ann:secret@a:1")
+            .output();
+        let said = format!("{:?}", said.expect("the program"));
+        assert!(!said.contains("secret"), "{said}");
     }
 }

@@ -31,6 +31,12 @@ struct Use {
     at: Instant,
 }
 
+impl std::fmt::Display for Use {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} (pid {})", self.member, self.pid)
+    }
+}
+
 /// All that was seen.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
@@ -48,15 +54,17 @@ pub(crate) struct Ledger {
 #[derive(Clone, Debug)]
 pub(crate) struct Judge {
     ledger: Arc<Mutex<Ledger>>,
+    log: Arc<fs::File>,
     pub(crate) port: u16,
 }
 
 impl Judge {
     /// Listens until the test ends.
-    pub(crate) fn start() -> Self {
+    pub(crate) fn start(log: fs::File) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let judge = Self {
             ledger: Arc::default(),
+            log: Arc::new(log),
             port: listener.local_addr().expect("an address").port(),
         };
         let this = judge.clone();
@@ -83,10 +91,19 @@ impl Judge {
         let Ok(said) = user.try_clone() else { return };
         let mut is_first = true;
         for line in BufReader::new(said).lines().map_while(Result::ok) {
-            let answer = match self.ledger().take(&line, is_first) {
+            let mut ledger = self.ledger();
+            let known = ledger.wrong.len();
+            let answer = match ledger.take(&line, is_first) {
                 true => "yes\n",
                 false => "no\n",
             };
+            for how in &ledger.wrong[known..] {
+                let message = "a promise is broken";
+                let fields =
+                    serde_json::json!({ "message": message, "promise": "one user", "how": how });
+                write_line(&self.log, &fields);
+            }
+            drop(ledger);
             is_first = false;
             thread::sleep(EVERY);
             if user.write_all(answer.as_bytes()).is_err() {
@@ -122,7 +139,7 @@ impl Ledger {
                 if !slept {
                     let how = if is_first { "began" } else { "went on" };
                     self.wrong.push(format!(
-                        "{resource}: {this:?} {how} with an older token than {before:?}"
+                        "{resource}: {this} {how} with an older token than {before}"
                     ));
                 }
                 return false;
@@ -130,7 +147,7 @@ impl Ledger {
             let same = pid == before.pid && token == before.token;
             if !same && (token == before.token || runs(before.pid)) {
                 self.wrong
-                    .push(format!("{resource}: {this:?} began beside {before:?}"));
+                    .push(format!("{resource}: {this} began beside {before}"));
             }
         }
         self.uses += 1;
@@ -156,6 +173,13 @@ impl Ledger {
         };
         members.iter().map(uses).collect()
     }
+}
+
+/// Appends a line as `--log-format json` writes them, the time first.
+pub(crate) fn write_line(mut log: &fs::File, fields: &serde_json::Value) {
+    let now = humantime::format_rfc3339_micros(std::time::SystemTime::now());
+    let line = format!(r#"{{"timestamp":"{now}","level":"WARN","fields":{fields}}}"#);
+    let _ = writeln!(log, "{line}");
 }
 
 /// Whether a process can do anything: a stopped one can't, and one that has ended can't.

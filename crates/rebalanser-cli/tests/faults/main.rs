@@ -89,13 +89,14 @@ impl Ground {
             // A silent leader is replaced after 2.5 s instead of 10.
             Kind::ZooKeeper => Ensemble::zookeeper(Duration::from_millis(500))?,
         };
+        let folder = TempDir::new()?;
         let mut ground = Self {
             kind,
             ensemble,
-            judge: Judge::start(),
+            judge: Judge::start(log(folder.path(), "judge")),
             members: Vec::new(),
             named: 0,
-            folder: TempDir::new()?,
+            folder,
             rests_until: Instant::now(),
             seed,
             took: Vec::new(),
@@ -149,7 +150,15 @@ impl Ground {
             .args(["run", "--group", "orders", "--name", &name, "--registry"])
             .arg(&self.ensemble.url)
             .args(["--ttl", &format!("{}s", self.ttl().as_secs())])
-            .args(["--", "bash", "-c", COMMAND, "worker"])
+            .args([
+                "--log-format",
+                "json",
+                "--",
+                "bash",
+                "-c",
+                COMMAND,
+                "worker",
+            ])
             .arg(self.judge.port.to_string())
             .stderr(log(self.folder.path(), &name))
             .spawn();
@@ -175,7 +184,13 @@ impl Ground {
         }
     }
 
-    /// All members' logs in order.
+    /// Logs a fault beside the members' logs.
+    fn note(&self, what: &str) {
+        let fields = serde_json::json!({ "message": "fault", "what": what });
+        judge::write_line(&log(self.folder.path(), "faults"), &fields);
+    }
+
+    /// The end of all logs in order, and how to read the whole.
     fn story(&self) -> String {
         let files = fs::read_dir(self.folder.path())
             .into_iter()
@@ -186,7 +201,11 @@ impl Ground {
         let mut lines: Vec<&str> = logs.lines().collect();
         lines.sort_unstable();
         let from = lines.len().saturating_sub(200);
-        format!("{:?}\n{}", self.took, lines[from..].join("\n"))
+        let (end, folder) = (lines[from..].join("\n"), self.folder.path().display());
+        format!(
+            "{:?}\n{end}\nthe whole story: cargo xtask timeline {folder}",
+            self.took
+        )
     }
 
     /// One fault, from its beginning until all resources are used again.
@@ -196,6 +215,7 @@ impl Ground {
         match fault {
             Fault::KillMember => {
                 let at = self.draw(self.members.len());
+                self.note(&format!("kill -9 of {}", self.members[at].0));
                 self.members.remove(at).1.signal(Signal::KILL);
                 over = Some(Instant::now());
                 // What it ran ends within moments; then nobody works there.
@@ -203,6 +223,7 @@ impl Ground {
             }
             Fault::PauseMember => {
                 let at = self.draw(self.members.len());
+                self.note(&format!("{} stands still for {past:?}", self.members[at].0));
                 self.members[at].1.signal(Signal::STOP);
                 sleep(past);
                 self.members[at].1.signal(Signal::CONT);
@@ -210,6 +231,8 @@ impl Ground {
             }
             Fault::FreezeMember => {
                 let at = self.draw(self.members.len());
+                let name = &self.members[at].0;
+                self.note(&format!("{name} and its commands stand still for {past:?}"));
                 self.judge.puts_to_sleep(&self.members[at].0);
                 let frozen = Frozen::all_of(self.members[at].1.0.id());
                 sleep(past);
@@ -226,6 +249,7 @@ impl Ground {
             Fault::Leave => {
                 let at = self.draw(self.members.len());
                 let (name, mut member) = self.members.remove(at);
+                self.note(&format!("SIGTERM to {name}"));
                 member.signal(Signal::TERM);
                 self.wait(
                     &format!("{name} has left"),
@@ -235,18 +259,24 @@ impl Ground {
             }
             Fault::KillLeader => {
                 let at = self.leader();
+                self.note(&format!("kill -9 of the registry's leader, server {at}"));
                 self.ensemble.end(at, Signal::KILL);
                 self.recover(fault, Instant::now());
+                self.note(&format!("the registry's server {at} starts again"));
                 self.ensemble.start(at)?;
             }
             Fault::PauseLeader => {
                 let at = self.leader();
+                self.note(&format!(
+                    "the registry's leader, server {at}, stands still for 4s"
+                ));
                 self.ensemble.signal(at, Signal::STOP);
                 sleep(Duration::from_secs(4));
                 self.ensemble.signal(at, Signal::CONT);
             }
             Fault::RestartServer => {
                 let at = self.draw(3);
+                self.note(&format!("the registry's server {at} is restarted"));
                 self.ensemble.end(at, Signal::TERM);
                 self.ensemble.start(at)?;
             }
@@ -309,9 +339,10 @@ impl Ground {
         let ledger = self.judge.ledger();
         assert!(
             ledger.wrong.is_empty(),
-            "{:?}: {:#?}",
+            "{:?}: {:#?}\n{}",
             self.kind,
-            ledger.wrong
+            ledger.wrong,
+            self.story()
         );
         let of_bound = |(_, took, bound): &&(Fault, Duration, Duration)| {
             took.as_micros() * 1_000 / bound.as_micros()
@@ -328,6 +359,13 @@ impl Ground {
             ledger.refused,
             worst.unwrap_or_default(),
         )
+    }
+}
+
+impl Drop for Ground {
+    /// The logs of a run that failed stay.
+    fn drop(&mut self) {
+        self.folder.disable_cleanup(std::thread::panicking());
     }
 }
 
