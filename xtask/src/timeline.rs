@@ -5,8 +5,11 @@
 //! answer) the later clock is moved, and that is said. Repeats are folded, lines have at most 100
 //! columns. For the run of a mutant in the simulator it names the first wrong step: the first
 //! line that the same course without the mutation does not have. Does not know what a node is.
+//!
+//! Members of a rebalanser group are nodes here, too; [`holders`] says who worked on what.
 
 mod clocks;
+mod holders;
 mod line;
 mod story;
 
@@ -23,10 +26,10 @@ use line::Line;
 /// Which logs, and what of them.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Logs of one cluster, one for each node, as `--log-format json` writes them
+    /// Logs of one cluster or group, one for each node, as `--log-format json` writes them; or their folder
     files: Vec<PathBuf>,
-    /// Only what concerns this target
-    #[arg(long)]
+    /// Only what concerns this target, or this resource of a group
+    #[arg(long, visible_alias = "resource")]
     target: Option<String>,
     /// From here on: a time as in the logs, or seconds since the first line
     #[arg(long, value_name = "TIME")]
@@ -109,8 +112,16 @@ fn logs_in(directory: &Path) -> Result<Vec<PathBuf>> {
 fn read(files: &[PathBuf]) -> Result<Vec<Line>> {
     let mut lines = Vec::new();
     for file in files {
-        let text = std::fs::read_to_string(file)
-            .with_context(|| format!("can't read {}", file.display()))?;
+        if file.is_dir() {
+            let mut inside = logs_in(file)?;
+            inside.retain(|path| path.is_file());
+            lines.extend(read(&inside)?);
+            continue;
+        }
+        let bytes =
+            std::fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
+        // The commands of `rebalanser run` write to its log, too, and not always text.
+        let text = String::from_utf8_lossy(&bytes);
         let stem = file.file_stem().map(|stem| stem.to_string_lossy());
         lines.extend(line::read(&stem.unwrap_or_default(), &text));
     }
@@ -146,6 +157,9 @@ fn tell(lines: &[Line], options: &Options) -> Result<()> {
     };
     let chosen: Vec<&Line> = lines.iter().filter(is_asked_for).collect();
     for told in story::told(&chosen) {
+        println!("{told}");
+    }
+    for told in holders::told(&lines, options.target.as_deref()) {
         println!("{told}");
     }
     let nodes: BTreeSet<&str> = lines.iter().map(|line| &*line.node).collect();

@@ -14,19 +14,30 @@ pub(super) struct Line {
     pub(super) node: Arc<str>,
     /// The true time, where the simulator wrote it.
     pub(super) world_us: Option<u64>,
+    /// Whether rebalanser wrote it.
+    is_of_group: bool,
     level: String,
     message: String,
     fields: Map<String, Value>,
 }
 
-/// The lines of one file. The node is who says so in its `running` line; else the file's name tells.
+/// The lines of one file. The node is who says so in its `running` or `joins` line; else the file's name tells.
 pub(super) fn read(stem: &str, text: &str) -> Vec<Line> {
     let mut lines: Vec<Line> = text.lines().filter_map(one).collect();
     let running = lines.iter().find(|line| line.message == "running");
-    let named = running.and_then(|line| line.text("node")).map(Arc::from);
+    let joins = lines
+        .iter()
+        .find(|line| line.is_of_group && line.is("joins"));
+    let named = running.and_then(|line| line.text("node"));
+    let named = named.or_else(|| joins?.text("member")).map(Arc::from);
     let node: Arc<str> = named.unwrap_or_else(|| stem.into());
     for line in &mut lines {
         line.node = Arc::clone(&node);
+        if line.is_of_group
+            && let Some(Value::String(member)) = line.fields.remove("member")
+        {
+            line.node = member.into();
+        }
     }
     lines
 }
@@ -48,6 +59,10 @@ fn one(text: &str) -> Option<Line> {
         at: u64::try_from(at.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()?,
         node: "".into(),
         world_us: whole.get("world_us").and_then(Value::as_u64),
+        is_of_group: whole
+            .get("target")
+            .and_then(Value::as_str)
+            .is_some_and(|by| by.starts_with("rebalanser")),
         level: whole.get("level")?.as_str()?.to_owned(),
         message,
         fields,
@@ -71,6 +86,7 @@ impl Line {
     /// Whether it is too fine for a story, unless one asks for all.
     pub(super) fn is_fine(&self) -> bool {
         matches!(&*self.level, "TRACE" | "DEBUG")
+            || (self.is_of_group && (self.is("started") || self.is("stopped")))
     }
 
     /// Whether it is about this target.
@@ -79,7 +95,11 @@ impl Line {
         let among = self
             .text("first")
             .is_some_and(|all| all.split(' ').any(|t| t == target));
-        named("name") || named("target") || among
+        // What happens to a member or to the registry is why a resource moves.
+        let is_cause = self.is("fault")
+            || self.is("a promise is broken")
+            || (self.is_of_group && self.text("resource").is_none());
+        named("name") || named("target") || named("resource") || among || is_cause
     }
 
     fn plain(&self, key: &str) -> String {
@@ -178,6 +198,9 @@ impl Line {
                 f("except")
             ),
             "a promise is broken" => format!("BROKEN {}: {}", f("promise"), f("how")),
+            "work starts" => format!("works on {}, token {}", f("resource"), f("token")),
+            "work must stop" => format!("must stop {}: {}", f("resource"), f("why")),
+            "work has ended" => format!("has stopped {}", f("resource")),
             "fault" => f("what"),
             other => {
                 let rest = self

@@ -68,7 +68,7 @@ fn cut(text: &str, most: usize) -> String {
     format!("{kept}…")
 }
 
-fn clock(at: u64) -> String {
+pub(super) fn clock(at: u64) -> String {
     let text = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_micros(at)).to_string();
     // Without the date, and without the Z.
     text[11..23].to_owned()

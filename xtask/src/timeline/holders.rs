@@ -1,0 +1,116 @@
+//! Who worked on each resource of a group, from when to when and under which token, as the members' logs tell.
+
+use std::collections::BTreeMap;
+
+use super::line::Line;
+use super::story::clock;
+
+/// One start of work, and what became of it.
+struct Turn<'a> {
+    start: &'a Line,
+    why: Option<&'a str>,
+    end: Option<u64>,
+}
+
+/// The turns of each resource, or of `only` this one. `lines` are in the order of time.
+pub(super) fn told(lines: &[Line], only: Option<&str>) -> Vec<String> {
+    let mut told = Vec::new();
+    for (resource, turns) in turns(lines) {
+        if only.is_some_and(|only| only != resource) {
+            continue;
+        }
+        told.push(format!("{}:", resource.escape_debug()));
+        for (at, turn) in turns.iter().enumerate() {
+            told.push(turn.told());
+            told.extend(turns.get(at + 1).and_then(|next| turn.clash(next)));
+        }
+    }
+    told
+}
+
+fn turns(lines: &[Line]) -> BTreeMap<&str, Vec<Turn<'_>>> {
+    let mut all: BTreeMap<&str, Vec<Turn<'_>>> = BTreeMap::new();
+    for line in lines {
+        let (Some(resource), Some(token)) = (line.text("resource"), line.number("token")) else {
+            continue;
+        };
+        let turns = all.entry(resource).or_default();
+        if line.is("work starts") {
+            turns.push(Turn {
+                start: line,
+                why: None,
+                end: None,
+            });
+        } else if let Some(turn) = turns.iter_mut().rfind(|turn| turn.token() == token) {
+            turn.why = turn.why.or(line.text("why"));
+            turn.end = turn.end.or(line.is("work has ended").then_some(line.at));
+        }
+    }
+    all
+}
+
+impl Turn<'_> {
+    fn token(&self) -> u64 {
+        self.start.number("token").unwrap_or(0)
+    }
+
+    fn told(&self) -> String {
+        let end = match self.end {
+            Some(end) => format!(
+                "to {}: {}",
+                clock(end),
+                self.why.unwrap_or("it ended by itself")
+            ),
+            None => "to the end of its log".to_owned(),
+        };
+        let (who, from) = (&self.start.node, clock(self.start.at));
+        format!("  {who} {} {from} {end}", self.token())
+    }
+
+    /// What is suspicious about the next turn. A member that stood still logs an end long after its guard has seen to it.
+    fn clash(&self, next: &Self) -> Option<String> {
+        let (one, other) = (&self.start.node, &next.start.node);
+        if next.token() <= self.token() {
+            return Some(format!("  ! {other} began with no larger token than {one}"));
+        }
+        let early_ms = self.end?.checked_sub(next.start.at + 1)? / 1_000 + 1;
+        Some(format!(
+            "  ! {other} began {early_ms} ms before {one} logged its end"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::line::tests::line;
+    use super::*;
+
+    #[test]
+    fn two_at_once_are_found_in_the_logs_alone() {
+        let (first, second) = (
+            r#","resource":"q","token":5"#,
+            r#","resource":"q","token":6"#,
+        );
+        let lines = [
+            line("ann", 1_000, "work starts", first),
+            line("faults", 2_000, "fault", r#","what":"ann stands still""#),
+            line("ben", 6_000, "work starts", second),
+            line(
+                "ann",
+                8_000,
+                "work must stop",
+                &format!(r#"{first},"why":"late""#),
+            ),
+            line("ann", 8_500, "work has ended", first),
+        ];
+        let expected = [
+            "q:",
+            "  ann 5 00:00:01.000 to 00:00:08.500: late",
+            "  ! ben began 2500 ms before ann logged its end",
+            "  ben 6 00:00:06.000 to the end of its log",
+        ];
+        assert_eq!(told(&lines, None), expected);
+        assert!(told(&lines, Some("other")).is_empty());
+        assert!(lines.iter().all(|line| line.concerns("q")));
+    }
+}
