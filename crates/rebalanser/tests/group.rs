@@ -293,3 +293,27 @@ async fn a_group_without_members_takes_another_strategy() {
         ann.leave().await;
     }
 }
+
+/// Broken by planning for a member that leaves with a grace as for any other that leaves.
+#[tokio::test]
+async fn a_rolling_restart_within_the_grace_moves_nothing() {
+    let (group, floor) = (Group::in_memory("orders"), Floor::default());
+    group.add(numbered(6)).await.unwrap();
+    let join = |name| {
+        let mut config = config(&group, name);
+        config.grace = Duration::from_secs(60);
+        floor.join_with(&group, config)
+    };
+    let names = ["ann", "ben", "cat"];
+    let members = names.map(join);
+    floor.until(&names, 2).await;
+    let starts = floor.starts();
+    let mut back = Vec::new();
+    for (member, name) in members.into_iter().zip(names) {
+        member.leave().await;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        back.push(join(name));
+        floor.until(&names, 2).await;
+    }
+    assert_eq!(floor.starts() - starts, 6, "each once, where it was");
+}

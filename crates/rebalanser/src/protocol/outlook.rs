@@ -31,9 +31,11 @@ impl View {
     fn seats(&self) -> Vec<Seat> {
         let seat = |(name, seen): (&Name, &Seen<Card>)| {
             let card = &seen.value;
-            let door = if card.leaving || self.drained.contains(name) {
+            // A member with a grace is expected back from the moment it begins to leave.
+            let for_good = card.leaving && card.grace_ms == 0;
+            let door = if for_good || self.drained.contains(name) {
                 Door::Out
-            } else if card.life.is_none() {
+            } else if card.leaving || card.life.is_none() {
                 Door::Shut
             } else {
                 Door::Open
