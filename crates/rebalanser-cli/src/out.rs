@@ -19,10 +19,11 @@ static SPOOL: OnceLock<Spool> = OnceLock::new();
 /// Starts logging as `arguments` ask.
 pub(crate) fn log(arguments: &Arguments) {
     let quiet = match arguments.verb {
-        // The registry's engine tells each of its steps.
+        // These two log every failed attempt, dozens a second; what matters of it is said in our own lines.
         Verb::Run(_) | Verb::Serve(_) => Targets::new()
             .with_default(LevelFilter::INFO)
-            .with_target("openraft", LevelFilter::ERROR),
+            .with_target("openraft", LevelFilter::OFF)
+            .with_target("zookeeper_client", LevelFilter::ERROR),
         _ => Targets::new().with_default(LevelFilter::ERROR),
     };
     let filter = arguments.log.clone().unwrap_or(quiet);

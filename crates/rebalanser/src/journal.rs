@@ -36,6 +36,10 @@ pub(crate) fn said(core: &Member, said: &Said) {
         None => "nobody".to_owned(),
     };
     match said {
+        // The watch may show a take before its answer comes; the last holder is then no longer known.
+        Said::Took(name, token, from) if *from == Some(core.life()) => {
+            info!(%member, resource = &**name, "took {name}, token {token}");
+        }
         Said::Took(name, token, from) => {
             info!(%member, resource = &**name, "took {name} from {}, token {token}", who(from));
         }

@@ -61,7 +61,7 @@ impl Turn<'_> {
                 clock(end),
                 self.why.unwrap_or("it ended by itself")
             ),
-            None => "to the end of its log".to_owned(),
+            None => "with no end logged".to_owned(),
         };
         let (who, from) = (&self.start.node, clock(self.start.at));
         format!("  {who} {} {from} {end}", self.token())
@@ -107,7 +107,7 @@ mod tests {
             "q:",
             "  ann 5 00:00:01.000 to 00:00:08.500: late",
             "  ! ben began 2500 ms before ann logged its end",
-            "  ben 6 00:00:06.000 to the end of its log",
+            "  ben 6 00:00:06.000 with no end logged",
         ];
         assert_eq!(told(&lines, None), expected);
         assert!(told(&lines, Some("other")).is_empty());

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
 use openraft::network::RPCOption;
@@ -12,12 +14,16 @@ use openraft::raft::{
 use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
+use tracing::warn;
 
 use super::Types;
 use super::wire::{self, Request, Response};
 
 type Fault<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
+
+/// How often a member that does not answer is talked about.
+const SAY_EVERY: Duration = Duration::from_secs(60);
 
 /// Makes a [`Peer`] for each other member.
 #[derive(Clone, Default)]
@@ -25,6 +31,8 @@ pub(super) struct Peers {
     /// Where members answered a greeting, by id and the address that the log had for them then. If a majority has
     /// moved, as re-created containers do, the log can't learn the new ones before they have elected a leader.
     pub(super) moved: watch::Sender<BTreeMap<(u64, String), String>>,
+    /// When each was last said not to answer.
+    missed: Arc<Mutex<BTreeMap<u64, Instant>>>,
 }
 
 impl Peers {
@@ -60,6 +68,22 @@ impl RaftNetworkFactory<Types> for Peers {
 }
 
 impl Peer {
+    fn missed(&self, error: &io::Error) -> Unreachable {
+        let mut missed = self
+            .peers
+            .missed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if missed
+            .get(&self.id)
+            .is_none_or(|said| said.elapsed() >= SAY_EVERY)
+        {
+            missed.insert(self.id, Instant::now());
+            warn!(address = self.address, %error, "a member of the log does not answer");
+        }
+        Unreachable::new(error)
+    }
+
     /// Whoever has lost its disk comes back at the same address as another member: it must neither
     /// vote nor confirm entries for the one that it was.
     async fn connect(&self) -> io::Result<TcpStream> {
@@ -82,7 +106,7 @@ impl Peer {
             Ok((stream, response))
         });
         let answered: io::Result<_> = asked.await.unwrap_or_else(|late| Err(late.into()));
-        let (stream, response) = answered.map_err(|error| Unreachable::new(&error))?;
+        let (stream, response) = answered.map_err(|error| self.missed(&error))?;
         self.stream = Some(stream);
         Ok(response)
     }
@@ -133,8 +157,6 @@ impl RaftNetwork<Types> for Peer {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use openraft::Vote;
 
     use super::super::{Member, Settings};
