@@ -58,7 +58,8 @@ OfItself(news, belief) ==
     ELSE belief
 
 -----------------------------------------------------------------------------
-(* A peer stops, or comes back knowing nobody's state and no counter.         *)
+(* A peer stops, or comes back knowing nobody's state. It keeps its own       *)
+(* counter over the restart and raises it, where the rule has counters.       *)
 Die(p) ==
     /\ p \in running
     /\ died < Deaths
@@ -69,7 +70,8 @@ Die(p) ==
 Start(p) ==
     /\ p \notin running
     /\ running' = running \cup {p}
-    /\ view' = [view EXCEPT ![p] = [q \in Peers |-> Alive(0)]]
+    /\ view' = [view EXCEPT ![p] = [q \in Peers |->
+            IF q = p /\ Rule = "refute" THEN Alive(view[p][p].counter + 1) ELSE Alive(0)]]
     /\ UNCHANGED <<accused, died>>
 
 (* `p` finds that `q` does not answer: rightly, or wrongly.                   *)
@@ -113,6 +115,9 @@ Agreed ==
 (* Accusations and deaths are few, so they end; then all must come to know    *)
 (* who runs, and keep knowing it.                                             *)
 Converges == <>[]Agreed
+
+(* Since a restart keeps the counter, nobody knows a higher one than the peer.*)
+OwnCounterIsHighest == \A p, q \in Peers: view[p][q].counter <= view[q][q].counter
 
 (* Nobody but the peer itself raises its counter.                             *)
 OnlyOneselfCounts ==
