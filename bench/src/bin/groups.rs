@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 use rebalanser::{Group, Member, Work};
-use registry::{Answer, Key, Memory, Op, Registry, Reply, Revision, Watch};
+use registry::{Answer, Change, Key, Memory, Op, Registry, Reply, Revision, Watch};
 use roundsman_bench::ensemble::Ensemble;
 use roundsman_bench::remote::beside;
 use tokio::runtime::{Builder, Runtime};
@@ -36,6 +36,9 @@ struct Arguments {
     /// How many members share them
     #[arg(long, default_value_t = 100)]
     members: usize,
+    /// How often one joins and one leaves: the times are the median round's, the gaps those of all rounds
+    #[arg(long, default_value_t = 11, value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: u16,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -74,7 +77,7 @@ fn main() -> ExitCode {
         arguments.resources, arguments.members, DEBOUNCE
     );
     println!(
-        "registry   | one joins: even after  moved (fewest)  writes per move  gap p50 / p99 | one leaves: even after  gap p50 / p99 | one crashes: served after (ttl) | at once"
+        "registry   | one joins: even after (worst)  stopped (fewest)  writes per move  gap p50 / p99 | one leaves: even after (worst)  gap p50 / p99 | one crashes: served after (ttl) | at once | a lone write"
     );
     for &kind in &arguments.registries {
         if let Err(error) = measure(kind, &arguments) {
@@ -123,39 +126,48 @@ fn measure(kind: Kind, arguments: &Arguments) -> Result<()> {
     // Beats and plans come to rest.
     thread::sleep(Duration::from_secs(2));
 
-    let joining = ground.step();
+    let (mut joins, mut leaves) = (Vec::new(), Vec::new());
+    for round in 0..usize::from(arguments.rounds) {
+        let joining = ground.step();
+        members.push(ground.join(&runtime, arguments.members + round)?);
+        joins.push(joining.ends(arguments.members + 1)?);
+        thread::sleep(Duration::from_secs(1));
+
+        let leaving = ground.step();
+        runtime.block_on(members.remove(0).leave());
+        leaves.push(leaving.ends(arguments.members)?);
+        thread::sleep(Duration::from_secs(1));
+    }
+    let (joined, left) = (Outcome::sum(&joins), Outcome::sum(&leaves));
+    let lone = runtime.block_on(ground.lone_write())?;
+
     // It has a runtime of its own, which can end without a farewell.
     let doomed = Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
         .build()?;
-    let last = ground.join(&doomed, arguments.members)?;
-    let joined = joining.ends(arguments.members + 1)?;
-    thread::sleep(Duration::from_secs(2));
-
-    let leaving = ground.step();
-    let first = members.swap_remove(0);
-    runtime.block_on(first.leave());
-    let left = leaving.ends(arguments.members)?;
+    let last = ground.join(&doomed, usize::MAX)?;
+    ground.judge.settle(arguments.members + 1)?;
     thread::sleep(Duration::from_secs(2));
 
     let crashing = ground.step();
     doomed.shutdown_timeout(Duration::from_secs(1));
     drop(last);
-    let crashed = crashing.ends(arguments.members - 1)?;
+    let crashed = crashing.ends(arguments.members)?;
 
     println!(
-        "{kind:<10} | {:>21} {:>6} ({:>6}) {:>16.1} {:>14} | {:>22} {:>14} | {:>24} ({:>3} s) | {:>7}",
-        millis(joined.took.saturating_sub(DEBOUNCE)),
-        joined.gaps.len(),
+        "{kind:<10} | {:>29} {:>8} ({:>6}) {:>16.1} {:>14} | {:>30} {:>14} | {:>24} ({:>3} s) | {:>7} | {:>12.1?}",
+        times(&joins, DEBOUNCE),
+        joined.gaps.len().div_ceil(joins.len()),
         arguments.resources / (arguments.members + 1),
         joined.writes as f64 / joined.gaps.len().max(1) as f64,
         joined.gap(),
-        millis(left.took),
+        times(&leaves, Duration::ZERO),
         left.gap(),
         millis(crashed.took),
         kind.ttl().as_secs(),
         ground.judge.ledger().at_once,
+        lone,
     );
     runtime.shutdown_timeout(Duration::from_secs(2));
     Ok(())
@@ -171,12 +183,16 @@ struct Ground {
 }
 
 impl Ground {
-    /// The group, over a connection of its own.
-    fn group(&self) -> Result<Group> {
-        let registry: Arc<dyn Registry> = match &self.url {
+    /// A connection of its own.
+    fn registry(&self) -> Result<Arc<dyn Registry>> {
+        Ok(match &self.url {
             Some(url) => registry::open(url)?,
             None => Arc::new(self.memory.clone()),
-        };
+        })
+    }
+
+    fn group(&self) -> Result<Group> {
+        let registry = self.registry()?;
         let writes = Arc::clone(&self.writes);
         Ok(Group::new(Counted { registry, writes }, "bench"))
     }
@@ -200,6 +216,20 @@ impl Ground {
         })?)
     }
 
+    /// The median time of a write that nobody watches. A gap holds one write, so it can't be shorter.
+    async fn lone_write(&self) -> Result<Duration> {
+        let registry = self.registry()?;
+        let mut times = Vec::new();
+        for _ in 0..21 {
+            let changes = vec![Change::Put("lone/write".into(), b"x"[..].into())];
+            let (begin, compares) = (Instant::now(), Vec::new());
+            registry.submit(Op::Write { compares, changes }).await?;
+            times.push(begin.elapsed());
+        }
+        times.sort_unstable();
+        Ok(times[times.len() / 2])
+    }
+
     /// Something happens now.
     fn step(&self) -> Step<'_> {
         self.judge.ledger().turns.clear();
@@ -219,7 +249,8 @@ struct Counted {
 
 impl Registry for Counted {
     fn submit(&self, op: Op) -> Answer<'_, Reply> {
-        if matches!(op, Op::Write { .. }) {
+        // A write that changes one key only is a sign of life, which is due whether or not anything moves.
+        if matches!(&op, Op::Write { changes, .. } if changes.len() > 1) {
             self.writes.fetch_add(1, Relaxed);
         }
         self.registry.submit(op)
@@ -357,7 +388,27 @@ impl Step<'_> {
     }
 }
 
+/// The median and the longest time of these rounds, without what was waited on purpose.
+fn times(rounds: &[Outcome], waited: Duration) -> String {
+    let mut all: Vec<Duration> = rounds
+        .iter()
+        .map(|round| round.took.saturating_sub(waited))
+        .collect();
+    all.sort_unstable();
+    format!("{} ({})", shown(all.get(all.len() / 2)), shown(all.last()))
+}
+
 impl Outcome {
+    fn sum(rounds: &[Self]) -> Self {
+        let mut gaps: Vec<Duration> = rounds.iter().flat_map(|round| round.gaps.clone()).collect();
+        gaps.sort_unstable();
+        Self {
+            took: rounds.iter().map(|round| round.took).sum(),
+            writes: rounds.iter().map(|round| round.writes).sum(),
+            gaps,
+        }
+    }
+
     fn gap(&self) -> String {
         let at = |part: usize| {
             self.gaps
