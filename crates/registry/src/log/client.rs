@@ -16,6 +16,10 @@ const WITHIN: Duration = Duration::from_secs(4);
 /// Members repeat themselves every half second when nothing happens.
 const SILENCE: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_millis(50);
+/// A member that has not answered by then may hang.
+const SLOW: Duration = Duration::from_secs(1);
+/// For a while it then gets only this long to greet: waiting for it twice would use up a group member's lease.
+const BRIEF: Duration = Duration::from_millis(300);
 
 /// A registry kept by the members of a log. Clones share their connections.
 #[derive(Clone, Debug)]
@@ -37,6 +41,8 @@ struct Known {
     idle: Vec<TcpStream>,
     /// Which of `members` is asked next.
     next: usize,
+    /// The member that may hang, and until when that is assumed.
+    slow: Option<(String, Instant)>,
 }
 
 impl Log {
@@ -86,6 +92,32 @@ impl Shared {
         });
     }
 
+    /// Waits for a member until then. If it is slow, other requests look for another leader meanwhile.
+    async fn wait<T>(
+        &self,
+        address: &str,
+        until: Instant,
+        asked: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        let mut asked = std::pin::pin!(timeout_at(until, asked));
+        if let Ok(answer) = timeout(SLOW, &mut asked).await {
+            return answer?;
+        }
+        self.follow(None);
+        self.known(|known| known.slow = Some((address.to_owned(), Instant::now() + WITHIN)));
+        let answer = asked.await??;
+        self.known(|known| known.slow.take_if(|(slow, _)| slow == address));
+        Ok(answer)
+    }
+
+    async fn connect(&self, address: &str, mut until: Instant) -> io::Result<TcpStream> {
+        let (slow, now) = (self.known(|known| known.slow.clone()), Instant::now());
+        if slow.is_some_and(|(slow, end)| slow == address && now < end) {
+            until = until.min(now + BRIEF);
+        }
+        self.wait(address, until, wire::connect(address)).await
+    }
+
     async fn submit(&self, op: Op) -> Result<Reply, Error> {
         op.check()?;
         let until = Instant::now() + WITHIN;
@@ -96,9 +128,7 @@ impl Shared {
             let (address, idle) = self.whom();
             let connected = match idle {
                 Some(stream) => Ok(stream),
-                None => timeout_at(until, wire::connect(&address))
-                    .await
-                    .unwrap_or_else(|late| Err(late.into())),
+                None => self.connect(&address, until).await,
             };
             let mut stream = match connected {
                 Ok(stream) => stream,
@@ -109,8 +139,8 @@ impl Shared {
                     continue;
                 }
             };
-            let answer = timeout_at(until, wire::ask(&mut stream, &request)).await;
-            let unknown = match answer.unwrap_or_else(|late| Err(late.into())) {
+            let answer = self.wait(&address, until, wire::ask(&mut stream, &request));
+            let unknown = match answer.await {
                 Ok(Response::Reply(reply)) => {
                     self.keep(address, stream);
                     return Ok(reply);
@@ -200,5 +230,36 @@ impl Registry for Log {
         feed::fed(after, |feed| async move {
             shared.feed(prefix, after, feed).await
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Member, Settings};
+    use super::*;
+
+    #[tokio::test]
+    async fn a_leader_that_hangs_is_waited_for_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let settings = Settings {
+            listen: "127.0.0.1:0".to_owned(),
+            join: Vec::new(),
+            folder: folder.path().to_owned(),
+        };
+        let member = Member::start(settings).await.unwrap();
+        member.ready().await;
+        let hangs = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let log = Log::new([member.address().to_string()]);
+        let read = || {
+            log.shared
+                .follow(Some(hangs.local_addr().unwrap().to_string()));
+            log.submit(Op::Read { prefix: "k".into() })
+        };
+        read().await.unwrap();
+        // A greeting alone may take 2 s.
+        timeout(Duration::from_millis(1_900), read())
+            .await
+            .unwrap()
+            .unwrap();
     }
 }
