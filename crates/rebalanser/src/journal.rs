@@ -43,6 +43,9 @@ pub(crate) fn said(core: &Member, said: &Said) {
         Said::Took(name, token, from) => {
             info!(%member, resource = &**name, "took {name} from {}, token {token}", who(from));
         }
+        Said::Evicted(name, life) if name.is_empty() => {
+            info!(%member, "{life} is silent and was evicted");
+        }
         Said::Gave(name, to) => info!(%member, resource = &**name, "gave {name} to {}", who(to)),
         Said::Overdue(name, _) | Said::Ended(name, ..) => {
             warn!(%member, resource = &**name, "{said}");
