@@ -266,3 +266,54 @@ fn a_crashed_member_that_is_waited_for_keeps_its_resources_until_it_is_declared_
         floor.until(&["ben"], 2).await;
     });
 }
+
+#[tokio::test]
+async fn the_time_to_live_outlasts_the_registrys_failover() {
+    for (failover, ttl) in [(3, 10), (11, 20)] {
+        let failover = Duration::from_secs(failover);
+        let group = Group::in_memory("orders").with_failover(failover);
+        assert_eq!(group.config().ttl, Duration::from_secs(ttl));
+        let refused = group.events(group.config().with_ttl(failover)).unwrap_err();
+        assert!(refused.to_string().contains("to replace a failed server"));
+    }
+}
+
+#[tokio::test]
+async fn a_group_without_members_takes_another_strategy() {
+    use rebalanser::Strategy::{GlobalBarrier, Handover, ResourceBarrier};
+    let (group, floor) = (Group::in_memory("orders"), Floor::default());
+    group.add(numbered(2)).await.unwrap();
+    for strategy in [Handover, GlobalBarrier, ResourceBarrier, Handover] {
+        assert_eq!(group.set_strategy(strategy).await, Ok(true));
+        let mut config = config(&group, "ann");
+        config.strategy = strategy;
+        let ann = floor.join_with(&group, config);
+        floor.until(&["ann"], 2).await;
+        assert_eq!(group.set_strategy(Handover).await, Ok(false));
+        ann.leave().await;
+    }
+}
+
+/// Broken by planning for a member that leaves with a grace as for any other that leaves.
+#[tokio::test]
+async fn a_rolling_restart_within_the_grace_moves_nothing() {
+    let (group, floor) = (Group::in_memory("orders"), Floor::default());
+    group.add(numbered(6)).await.unwrap();
+    let join = |name| {
+        let mut config = config(&group, name);
+        config.grace = Duration::from_secs(60);
+        floor.join_with(&group, config)
+    };
+    let names = ["ann", "ben", "cat"];
+    let members = names.map(join);
+    floor.until(&names, 2).await;
+    let starts = floor.starts();
+    let mut back = Vec::new();
+    for (member, name) in members.into_iter().zip(names) {
+        member.leave().await;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        back.push(join(name));
+        floor.until(&names, 2).await;
+    }
+    assert_eq!(floor.starts() - starts, 6, "each once, where it was");
+}

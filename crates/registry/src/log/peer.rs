@@ -1,6 +1,9 @@
 //! How a member reaches the others.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
 use openraft::network::RPCOption;
@@ -10,20 +13,44 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use tracing::warn;
 
 use super::Types;
 use super::wire::{self, Request, Response};
 
 type Fault<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
+/// How often a member that does not answer is talked about.
+const SAY_EVERY: Duration = Duration::from_secs(60);
+
 /// Makes a [`Peer`] for each other member.
-pub(super) struct Peers;
+#[derive(Clone, Default)]
+pub(super) struct Peers {
+    /// Where members answered a greeting, by id and the address that the log had for them then. If a majority has
+    /// moved, as re-created containers do, the log can't learn the new ones before they have elected a leader.
+    pub(super) moved: watch::Sender<BTreeMap<(u64, String), String>>,
+    /// When each was last said not to answer.
+    missed: Arc<Mutex<BTreeMap<u64, Instant>>>,
+}
+
+impl Peers {
+    /// Where to find the member that the log has at `logged`.
+    pub(super) fn address(&self, id: u64, logged: &str) -> String {
+        let moved = self.moved.borrow();
+        moved
+            .get(&(id, logged.to_owned()))
+            .map_or(logged, String::as_str)
+            .to_owned()
+    }
+}
 
 /// A connection to another member, made when it is needed.
 pub(super) struct Peer {
     id: u64,
     address: String,
+    peers: Peers,
     stream: Option<TcpStream>,
 }
 
@@ -34,16 +61,33 @@ impl RaftNetworkFactory<Types> for Peers {
         Peer {
             id,
             address: node.addr.clone(),
+            peers: self.clone(),
             stream: None,
         }
     }
 }
 
 impl Peer {
+    fn missed(&self, error: &io::Error) -> Unreachable {
+        let mut missed = self
+            .peers
+            .missed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if missed
+            .get(&self.id)
+            .is_none_or(|said| said.elapsed() >= SAY_EVERY)
+        {
+            missed.insert(self.id, Instant::now());
+            warn!(address = self.address, %error, "a member of the log does not answer");
+        }
+        Unreachable::new(error)
+    }
+
     /// Whoever has lost its disk comes back at the same address as another member: it must neither
     /// vote nor confirm entries for the one that it was.
     async fn connect(&self) -> io::Result<TcpStream> {
-        let mut stream = wire::connect(&self.address).await?;
+        let mut stream = wire::connect(&self.peers.address(self.id, &self.address)).await?;
         match wire::ask(&mut stream, &Request::Greet).await? {
             Response::Greeted(greeting) if greeting.id == self.id => Ok(stream),
             _ => Err(io::Error::other("another member is there now")),
@@ -62,7 +106,7 @@ impl Peer {
             Ok((stream, response))
         });
         let answered: io::Result<_> = asked.await.unwrap_or_else(|late| Err(late.into()));
-        let (stream, response) = answered.map_err(|error| Unreachable::new(&error))?;
+        let (stream, response) = answered.map_err(|error| self.missed(&error))?;
         self.stream = Some(stream);
         Ok(response)
     }
@@ -113,8 +157,6 @@ impl RaftNetwork<Types> for Peer {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use openraft::Vote;
 
     use super::super::{Member, Settings};
@@ -136,7 +178,9 @@ mod tests {
             panic!("{greeted:?}");
         };
         for (id, is_heard) in [(greeting.id, true), (greeting.id + 1, false)] {
-            let mut peer = Peers.new_client(id, &BasicNode::new(&address)).await;
+            let mut peer = Peers::default()
+                .new_client(id, &BasicNode::new(&address))
+                .await;
             let request = VoteRequest::new(Vote::new(1, 7), None);
             let option = RPCOption::new(Duration::from_secs(5));
             let answer = peer.vote(request, option).await;
