@@ -1,7 +1,9 @@
 //! What is promised, and whether it holds after every step.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::rc::Rc;
 
 use base::{Duration, Time};
 use rebalanser::protocol::record::Keys;
@@ -66,6 +68,8 @@ pub(super) struct Judge {
     works: BTreeMap<Name, Vec<Run>>,
     tokens: BTreeMap<Name, u64>,
     lives: BTreeMap<Life, (Host, u64)>,
+    /// The registry's entries at the last look, and what they mean.
+    parsed: RefCell<(Vec<registry::Entry>, Rc<View>)>,
     looks: Time,
     /// From here on all must be served.
     settled: Time,
@@ -83,6 +87,7 @@ impl Judge {
             works: BTreeMap::new(),
             tokens: BTreeMap::new(),
             lives: BTreeMap::new(),
+            parsed: RefCell::default(),
             looks: Time::ZERO,
             settled: course.plan.calm_from + course.bound(),
         }
@@ -117,10 +122,16 @@ impl Judge {
         ghost.or_else(late)
     }
 
-    fn truth(&self) -> View {
-        let agreed = self.quorum.borrow();
-        let entries: Vec<_> = agreed.state.entries(&self.keys.shared()).cloned().collect();
-        View::of(&self.keys, &entries)
+    /// The group as the registry has it. Parsed anew only after a change, which most looks don't find.
+    fn truth(&self) -> Rc<View> {
+        let mut parsed = self.parsed.borrow_mut();
+        let (agreed, shared) = (self.quorum.borrow(), self.keys.shared());
+        if !agreed.state.entries(&shared).eq(&parsed.0) {
+            let entries: Vec<_> = agreed.state.entries(&shared).cloned().collect();
+            let view = Rc::new(View::of(&self.keys, &entries));
+            *parsed = (entries, view);
+        }
+        Rc::clone(&parsed.1)
     }
 
     fn ends_all(&mut self, host: Host) {
