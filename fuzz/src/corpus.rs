@@ -43,7 +43,7 @@ pub(crate) fn web() -> Definition {
     }
 }
 
-/// What a node has written down of a target's status, from its first outcome to its third death.
+/// What a node has written down of a target's counters while it goes down and up again and again.
 pub(crate) fn statuses() -> Vec<Piece> {
     let mut node = Node::new(Config::default()).expect("the default is valid");
     let mut now = Time(1_000_000);
@@ -54,14 +54,14 @@ pub(crate) fn statuses() -> Vec<Piece> {
         Input::Load(vec![Arc::new(web())].into()),
     ];
     let mut inputs: Vec<Input> = first.into();
-    for round in 0..1_000_u32 {
+    for _ in 0..5_000 {
         for input in std::mem::take(&mut inputs) {
             node.handle(now, input);
         }
         while let Some(output) = node.poll() {
             match output {
                 Output::Probe(check) => {
-                    let finding = if round % 40 < 20 {
+                    let finding = if now.0 % 80_000_000 < 40_000_000 {
                         Finding::Passed
                     } else {
                         Finding::Failed(Reason::Refused)
@@ -88,7 +88,8 @@ pub(crate) fn statuses() -> Vec<Piece> {
             }
         }
         inputs.push(Input::Tick);
-        now += Duration::from_millis(500);
+        // A node that is woken late skips its beats.
+        now = node.deadline().expect("a target is due").max(now);
     }
     pieces.dedup();
     pieces.truncate(64);
