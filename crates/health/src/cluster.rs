@@ -90,7 +90,7 @@ pub(crate) struct Cluster {
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
     pub(crate) vote_rounds: VoteRounds,
     pub(crate) quorum: Quorum,
-    pub(crate) catalog: RevisionTracker,
+    pub(crate) revisions: RevisionTracker,
     /// What the config files of all nodes say.
     pub(crate) readings: BTreeMap<NodeId, Reading>,
     peers: Peers,
@@ -185,7 +185,7 @@ impl Cluster {
             found: BTreeMap::new(),
             vote_rounds: VoteRounds::beginning_at(Rng::new(config.seed ^ 0xca5e).word() >> 32),
             quorum: Quorum::default(),
-            catalog: RevisionTracker::default(),
+            revisions: RevisionTracker::default(),
             readings: BTreeMap::new(),
             peers: Peers::new(known),
             peer_versions: PeerVersions::new(config.wire),
@@ -623,7 +623,7 @@ impl Cluster {
                 0
             },
             wire: m.meta.wire.1,
-            file: self.agrees(m.id, TARGETS, self.catalog.manifest()),
+            file: self.agrees(m.id, TARGETS, self.revisions.manifest()),
         });
         let remembered = self.peers.remembered().map(|other| Seat {
             id: NodeId(0),

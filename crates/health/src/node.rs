@@ -373,7 +373,7 @@ impl Node {
         or(self.handing_over.deadline());
         or(self.readers.deadline());
         or(self.confirmation_probes.deadline());
-        or(self.cluster.catalog.deadline());
+        or(self.cluster.revisions.deadline());
         or(self.own_file.deadline());
         or(self.inquiries.deadline());
         or(self.alerting.deadline());

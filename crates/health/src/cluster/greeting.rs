@@ -22,7 +22,7 @@ const APART_MAX: usize = 64;
 impl Cluster {
     /// The cluster's id; 0 until one is assigned.
     const fn root(&self) -> u64 {
-        self.catalog.manifest().root.id
+        self.revisions.manifest().root.id
     }
 
     /// What to say first at an address, unless a member lives there.
@@ -37,7 +37,7 @@ impl Cluster {
 
     fn is_open_to(&self, address: SocketAddr) -> bool {
         let is_alone = self.membership.living() == 1;
-        let has_nothing = self.catalog.manifest().root.size == 0;
+        let has_nothing = self.revisions.manifest().root.size == 0;
         let is_long_alone = self.now.since(self.began()) >= LONG_ALONE;
         let has_lost_all = self.peers.has_met_somebody() && is_long_alone;
         is_alone && (has_nothing || has_lost_all) || self.unmet.contains(&address)

@@ -94,9 +94,9 @@ impl Node {
     pub(super) fn apply_revision(&mut self) {
         let now = self.now;
         let cluster = &mut self.cluster;
-        let is_vouched =
-            cluster.catalog.has_news() && cluster.is_vouched(TARGETS, cluster.catalog.manifest());
-        if let Some(effective) = cluster.catalog.take(now, is_vouched) {
+        let is_vouched = cluster.revisions.has_news()
+            && cluster.is_vouched(TARGETS, cluster.revisions.manifest());
+        if let Some(effective) = cluster.revisions.take(now, is_vouched) {
             let manifest = effective.manifest;
             let notice = Notice::Revision {
                 revision: manifest.revision,
@@ -133,7 +133,7 @@ impl Node {
         self.cluster
             .write(now, manifest_key(TARGETS), Some(next.encode()));
         // Apply it before it is on disk, so that a further revision gets a higher number.
-        self.cluster.catalog.hear(now, next);
+        self.cluster.revisions.hear(now, next);
         let mut unseen = BTreeSet::new();
         if let Some(written) = self.revisions.file.take().and_then(HeldFile::not_in_effect) {
             unseen.extend(written.iter().map(|d| Arc::clone(&d.name)));
@@ -146,8 +146,8 @@ impl Node {
 
     /// Keeps the local file for repairs if it matches a revision that is not yet in effect.
     pub(super) fn hold_the_file(&mut self, sum: u64, definitions: &[Arc<Definition>]) {
-        let catalog = &self.cluster.catalog;
-        if catalog.manifest().sum == sum && !catalog.is_in_effect() {
+        let revisions = &self.cluster.revisions;
+        if revisions.manifest().sum == sum && !revisions.is_in_effect() {
             self.revisions.file = Some(HeldFile::new(sum, definitions.to_vec()));
         }
     }
@@ -204,19 +204,19 @@ impl Node {
     /// Repairs the winner of two concurrent revisions, if this node has its file.
     fn repair_revision(&mut self) {
         let now = self.now;
-        let catalog = &self.cluster.catalog;
-        let sum = catalog.manifest().sum;
+        let revisions = &self.cluster.revisions;
+        let sum = revisions.manifest().sum;
         let has_it = self
             .revisions
             .file
             .as_ref()
             .is_some_and(|mine| mine.sum == sum);
-        if catalog.is_complete() || catalog.manifest().revision == 0 || !has_it {
+        if revisions.is_complete() || revisions.manifest().revision == 0 || !has_it {
             self.revisions.repair_at = None;
             return;
         }
         // The timer restarts as long as entries keep arriving.
-        let here = catalog.sum();
+        let here = revisions.sum();
         let rank = self.cluster.rank();
         // Staggered by rank, so that usually only one node does the repair.
         let patience = now + REPAIR_AFTER + RANK * rank;
@@ -257,7 +257,7 @@ impl Node {
                 let row = row.map(|row| hash64(row.packed()));
                 let cluster = &mut self.cluster;
                 let content = cluster.store.get(key);
-                cluster.catalog.entry(now, name, content, row);
+                cluster.revisions.entry(now, name, content, row);
             }
             Source::Api => self.apply(Source::Api, name),
         }
@@ -271,7 +271,7 @@ impl Node {
 
     /// The hash of the stored file entry for `name`, in effect or not.
     fn entry_hash(&self, name: &str) -> Option<u64> {
-        self.cluster.catalog.hash(name, self.row_hash(name))
+        self.cluster.revisions.hash(name, self.row_hash(name))
     }
 
     fn apply_file(&mut self, names: Vec<Arc<str>>) {
@@ -286,7 +286,7 @@ impl Node {
         self.set_all(Source::File, &definitions);
         for name in &names {
             let row = self.row_hash(name);
-            self.cluster.catalog.settle(name, row);
+            self.cluster.revisions.settle(name, row);
         }
         self.unmark_defined_orphans();
     }

@@ -78,7 +78,7 @@ impl Node {
     /// The newest revision of a part that was heard of.
     fn manifest(&self, part: &str) -> Manifest {
         if part == TARGETS {
-            return self.cluster.catalog.manifest().clone();
+            return self.cluster.revisions.manifest().clone();
         }
         let held = self.own_file.held.get(part);
         held.map(|held| held.newest.clone()).unwrap_or_default()
@@ -348,7 +348,7 @@ impl Node {
             return;
         };
         if part == TARGETS {
-            self.cluster.catalog.hear(now, manifest);
+            self.cluster.revisions.hear(now, manifest);
         } else {
             self.hear_section(part, manifest);
         }
@@ -437,7 +437,7 @@ impl Node {
             .filter_map(|held| Manifest::decode(held.value?).ok());
         let last = revisions.map(|one| one.revision).max().unwrap_or(0);
         let siblings = held.len();
-        let manifest = self.cluster.catalog.manifest();
+        let manifest = self.cluster.revisions.manifest();
         let mut next = manifest.clone();
         // Older releases pick the highest revision, whichever cluster wrote it.
         next.revision = next.revision.max(last);
@@ -467,6 +467,6 @@ impl Node {
         }
         self.own_file.description = None;
         self.cluster.write(now, key, Some(next.encode()));
-        self.cluster.catalog.hear(now, next);
+        self.cluster.revisions.hear(now, next);
     }
 }

@@ -36,9 +36,9 @@ fn adds_up(scene: &Scene, at: usize) {
         .filter_map(|name| Some(store.get(&definition_key(Source::File, &name))?.to_vec()))
         .collect();
     let (sum, count) = sum_of(contents.iter().map(Vec::as_slice));
-    let catalog = &cluster.catalog;
-    assert_eq!((catalog.sum(), catalog.count()), (sum, count), "n{at}");
-    assert!(catalog.is_complete(), "n{at}");
+    let revisions = &cluster.revisions;
+    assert_eq!((revisions.sum(), revisions.count()), (sum, count), "n{at}");
+    assert!(revisions.is_complete(), "n{at}");
 }
 
 /// Broken by: what is written over is not put aside, or names that were not in the file are not.
