@@ -137,7 +137,7 @@ impl Votes {
     /// The only node that saw the failure, if one of a pair wrote `down` while the other was gone.
     /// Any other `down` has a majority.
     #[must_use]
-    pub fn only_witness(&self, state: State) -> Option<&Arc<str>> {
+    pub fn sole_voter(&self, state: State) -> Option<&Arc<str>> {
         let [mine, other] = &self.votes[..] else {
             return None;
         };

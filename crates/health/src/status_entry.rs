@@ -81,8 +81,8 @@ impl StatusEntry {
     }
 
     /// The only node that saw the target fail, if it is down on a single vote.
-    pub(crate) fn only_witness(&self) -> Option<&Arc<str>> {
-        self.votes.as_ref()?.only_witness(self.status.state)
+    pub(crate) fn sole_voter(&self) -> Option<&Arc<str>> {
+        self.votes.as_ref()?.sole_voter(self.status.state)
     }
 
     /// Reads only `by` from a valid encoded entry; `None` if the entry was chosen among siblings.

@@ -35,7 +35,7 @@ pub(crate) fn error_of(row: &Row, reading: &Reading) -> Option<String> {
     let votes = (row.state() == State::Down).then(|| row.votes()).flatten();
     let sole_voter = votes
         .as_ref()
-        .and_then(|votes| votes.only_witness(State::Down));
+        .and_then(|votes| votes.sole_voter(State::Down));
     let error = if let Some(Finding::Failed(reason)) = reading.last.map(|last| last.finding) {
         failure(reason, reading.detail.as_deref())
     } else if row.is_outage() {

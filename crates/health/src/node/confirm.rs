@@ -155,7 +155,7 @@ impl Node {
     /// Whether the target was declared down by one node of a pair alone.
     fn is_down_on_one_vote(&self, slot: Slot) -> bool {
         let row = self.row(slot);
-        row.state() == State::Down && row.entry().only_witness().is_some()
+        row.state() == State::Down && row.entry().sole_voter().is_some()
     }
 
     /// Whether such a target can now be confirmed because a peer is alive again.
@@ -595,7 +595,7 @@ impl Node {
             self.version.seq += 1;
             let mut transition = *transition;
             transition.seq = self.version.seq;
-            let (detail, sole_voter) = (entry.status.detail.clone(), entry.only_witness().cloned());
+            let (detail, sole_voter) = (entry.status.detail.clone(), entry.sole_voter().cloned());
             self.emit_event(Event {
                 target: row.title(),
                 transition,

@@ -6,10 +6,10 @@ use crate::cluster::Notice;
 const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
 
 /// The node on whose word alone a target is down.
-fn witness(scene: &Scene, at: usize, name: &str) -> Option<String> {
+fn sole_voter(scene: &Scene, at: usize, name: &str) -> Option<String> {
     let row = scene.node(at).view().get(name).expect("it is defined");
     let votes = row.votes()?;
-    votes.only_witness(row.state()).map(ToString::to_string)
+    votes.sole_voter(row.state()).map(ToString::to_string)
 }
 
 /// Two nodes of which the second has died, long enough ago.
@@ -27,7 +27,7 @@ fn the_one_that_is_left_tells_of_outages_also_after_a_restart() {
     scene.everybody_sees("t1", REFUSED);
     scene.run(6);
     assert_eq!(scene.state(0, "t1"), (State::Down, 2));
-    assert_eq!(witness(&scene, 0, "t1").as_deref(), Some("n0"));
+    assert_eq!(sole_voter(&scene, 0, "t1").as_deref(), Some("n0"));
     let said = "t1 2 down seen by n0 alone".to_owned();
     assert!(scene.hosts[0].events.contains(&said));
     scene.kill(0);
@@ -82,7 +82,7 @@ fn the_other_is_asked_when_it_is_back_and_its_word_counts() {
     for at in 0..2 {
         // Both see it fail: the same outage, and not on one word any more.
         assert_eq!(scene.state(at, "t1"), (State::Down, 2), "n{at}");
-        assert_eq!(witness(&scene, at, "t1"), None, "n{at}");
+        assert_eq!(sole_voter(&scene, at, "t1"), None, "n{at}");
         assert_ne!(scene.state(at, "t2").0, State::Down, "n{at}");
     }
 }
