@@ -49,7 +49,7 @@ pub enum Defect {
     /// A suspect is not told that it is one.
     NoBuddy,
     /// A pause of the own process is taken for silence of the others.
-    BlindToStalls,
+    IgnoresOwnStalls,
     /// A member is taken in though another one lives under its name.
     SharedNames,
     /// Who is held for dead is not believed to have left.

@@ -101,7 +101,7 @@ impl Membership {
         Ok(Self {
             rng,
             table: Table::new(config.me.clone()),
-            clock: OwnClock::new(Defect::BlindToStalls.is_in(defect)),
+            clock: OwnClock::new(Defect::IgnoresOwnStalls.is_in(defect)),
             alarms: Alarms::default(),
             phase: Phase::New,
             awareness: Awareness::new(Defect::NoNacks.is_in(defect)),

@@ -470,7 +470,7 @@ fn without_memory_of_the_dead_halves_stay_apart() {
 }
 
 #[test]
-fn blind_to_its_own_stalls_a_node_blames_others() {
+fn unaware_of_its_own_stalls_a_node_blames_others() {
     let wrongly_dead = |defect| -> usize {
         let of_seed = |seed| {
             let mut scene = scene_with(|config| config.defect = defect, Some(3), seed);
@@ -489,7 +489,7 @@ fn blind_to_its_own_stalls_a_node_blames_others() {
         (0..5).map(of_seed).sum()
     };
     assert_eq!(wrongly_dead(Defect::None), 0);
-    assert!(wrongly_dead(Defect::BlindToStalls) > 0);
+    assert!(wrongly_dead(Defect::IgnoresOwnStalls) > 0);
 }
 
 #[test]

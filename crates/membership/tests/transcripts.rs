@@ -390,7 +390,7 @@ fn a_stall_is_noticed_and_delays_every_verdict() {
     };
     assert_eq!(outcome(Defect::None), (Some((State::Suspect, 100)), 1));
     assert_eq!(
-        outcome(Defect::BlindToStalls),
+        outcome(Defect::IgnoresOwnStalls),
         (Some((State::Dead, 100)), 0)
     );
 }

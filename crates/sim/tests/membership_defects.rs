@@ -154,7 +154,7 @@ fn a_suspect_that_nobody_tells_so_objects_too_late() {
 
 #[test]
 fn who_takes_its_own_pause_for_silence_kills_the_innocent() {
-    let edge_defect = EdgeDefect::Core(Defect::BlindToStalls);
+    let edge_defect = EdgeDefect::Core(Defect::IgnoresOwnStalls);
     is_caught_by(edge_defect, Promise::NoFalseDeath, with_a_starved_one);
 }
 

@@ -117,7 +117,7 @@ pub fn redefined(seed: u64) -> Course {
 /// Four nodes with sixty targets. One after the other reaches no target for half a minute, and its
 /// peers all the while; some targets fail meanwhile. At last all fail at once, for everybody.
 #[must_use]
-pub fn blind_nodes(seed: u64) -> Course {
+pub fn isolated_nodes(seed: u64) -> Course {
     let mut rng = Rng::new(seed ^ 0xb11d);
     let span = Duration::from_secs(130);
     let mut plan = Plan::calm(seed, 4, span);
