@@ -66,7 +66,7 @@ enum Command {
     },
     /// The specs, checked by TLC: what must hold, and what must fail
     Specs(specs::Options),
-    /// All nodes' logs as one story; for a mutant in the simulator, its first wrong step
+    /// All nodes' logs as one story; for a planted defect in the simulator, its first wrong step
     Timeline(timeline::Options),
     /// What people install, into target/dist: static programs, a Debian package, a container
     Dist(dist::Options),

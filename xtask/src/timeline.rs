@@ -3,8 +3,8 @@
 //! Reads what `--log-format json` writes (the simulator writes the same). Clocks of different
 //! machines disagree; where one node's line must have come before another's (a question before its
 //! answer) the later clock is moved, and that is said. Repeats are folded, lines have at most 100
-//! columns. For the run of a mutant in the simulator it names the first wrong step: the first
-//! line that the same course without the mutation does not have. Does not know what a node is.
+//! columns. For a run with a planted defect in the simulator it names the first wrong step: the first
+//! line that the same course without the defect does not have. Does not know what a node is.
 //!
 //! Members of a rebalanser group are nodes here, too; [`holders`] says who worked on what.
 

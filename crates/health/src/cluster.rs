@@ -33,8 +33,6 @@ use membership::{Membership, Standing, State};
 use ownership::Ownership;
 use store::Store;
 
-#[cfg(test)]
-pub(crate) use crate::status_entry::StatusEntry;
 pub(crate) use assignments::Assignments;
 pub use config::{ClusterConfig, ClusterError};
 pub(crate) use keys::{

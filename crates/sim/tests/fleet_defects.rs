@@ -93,7 +93,7 @@ fn making_up_for_a_pause_is_a_burst() {
 }
 
 #[test]
-fn a_mark_over_a_pending_verdict_is_a_dishonest_age() {
+fn a_watermark_over_a_pending_verdict_is_a_dishonest_age() {
     is_caught(
         Defect::WatermarkIgnoresPending,
         Kind::Still,
@@ -127,7 +127,7 @@ fn on_bad_links(seed: u64) -> Course {
 }
 
 #[test]
-fn a_mark_over_a_pending_verdict_is_a_dishonest_age_on_bad_links_too() {
+fn a_watermark_over_a_pending_verdict_is_a_dishonest_age_on_bad_links_too() {
     is_caught_on(
         Defect::WatermarkIgnoresPending,
         on_bad_links,
@@ -214,7 +214,7 @@ fn a_takeover_that_begins_the_status_anew_invents_one() {
 }
 
 #[test]
-fn a_mark_of_other_targets_than_are_believed_to_be_the_owners_is_a_dishonest_age() {
+fn a_watermark_of_other_targets_than_are_believed_to_be_the_owners_is_a_dishonest_age() {
     is_caught_on(
         Defect::WatermarkOfOthers,
         provoked::redefined,
@@ -224,7 +224,7 @@ fn a_mark_of_other_targets_than_are_believed_to_be_the_owners_is_a_dishonest_age
 }
 
 #[test]
-fn a_mark_that_skips_a_write_of_its_owner_is_a_dishonest_age() {
+fn a_watermark_that_skips_a_write_of_its_owner_is_a_dishonest_age() {
     is_caught_on(
         Defect::WatermarkSkipsGaps,
         provoked::short_cuts,
@@ -235,7 +235,7 @@ fn a_mark_that_skips_a_write_of_its_owner_is_a_dishonest_age() {
 }
 
 #[test]
-fn a_mark_before_what_it_covers_is_shown_is_a_dishonest_age() {
+fn a_watermark_before_what_it_covers_is_shown_is_a_dishonest_age() {
     is_caught_on(
         Defect::WatermarkBeforeShown,
         provoked::handovers,
@@ -245,7 +245,7 @@ fn a_mark_before_what_it_covers_is_shown_is_a_dishonest_age() {
 }
 
 #[test]
-fn a_mark_of_a_new_owner_that_holds_at_once_is_a_dishonest_age() {
+fn a_watermark_of_a_new_owner_that_holds_at_once_is_a_dishonest_age() {
     is_caught_on(
         Defect::WatermarkHoldsAtOnce,
         provoked::deaf_owners,

@@ -74,7 +74,7 @@ pub(super) fn clock(at: u64) -> String {
     text[11..23].to_owned()
 }
 
-/// The first line of the run of a mutant that the same run without the mutation does not have, or
+/// The first line of a run with a planted defect that the same run without the defect does not have, or
 /// the first that it lacks.
 pub(super) fn first_wrong(broken: &[Line], sound: &[Line]) -> String {
     let (broken, sound) = (in_order(broken), in_order(sound));

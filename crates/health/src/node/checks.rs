@@ -23,7 +23,7 @@ const STANDS_FOR: Duration = Duration::from_secs(5);
 
 /// Whether the last check is recent enough to replace the beat that is due now. After a clock jump
 /// this also drops a beat that comes round a second time.
-pub(super) fn is_had(now: Time, hot: &Hot, jumped: Time) -> bool {
+pub(super) fn is_beat_covered(now: Time, hot: &Hot, jumped: Time) -> bool {
     if hot.last_start == Time::ZERO {
         return false;
     }
@@ -71,7 +71,7 @@ impl Node {
             // Checks of one target never overlap; `run_owed_beat` may still start this one.
             hot.owed = true;
             self.tally.skipped += 1;
-        } else if hot.was_checked && is_had(self.now, hot, self.jumped) {
+        } else if hot.was_checked && is_beat_covered(self.now, hot, self.jumped) {
             // A recent check covers this beat: it was off schedule, or the clock jumped.
         } else if self.pace.has_room(self.now.since(due)) {
             // A queued target starts at its beat, ahead of any backlog of first checks.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use base::Wall;
 
 use super::active_checks::Hot;
-use super::checks::is_had;
+use super::checks::is_beat_covered;
 use super::*;
 use crate::definition::{Definition, Rule, Source};
 use crate::input::{Batch, Check, Diff, Event, Key, Probed, Record, Write};
@@ -817,12 +817,12 @@ fn a_target_that_this_process_has_not_checked_has_had_no_beat() {
         ..Hot::default()
     };
     let now = Time::ZERO + 3 * SECOND;
-    assert!(!is_had(now, &hot, Time::ZERO));
+    assert!(!is_beat_covered(now, &hot, Time::ZERO));
     let checked = Hot {
         last_start: Time::ZERO + SECOND,
         ..hot
     };
-    assert!(is_had(now, &checked, Time::ZERO));
+    assert!(is_beat_covered(now, &checked, Time::ZERO));
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! failed.
 
 use super::*;
-use crate::cluster::{NodeOrigins, StatusEntry, origins_key, status_key};
+use crate::cluster::{NodeOrigins, origins_key, status_key};
+use crate::status_entry::StatusEntry;
 
 /// Runs, and looks all the time at what is said of a target that fails for good since `failed`.
 fn run_honestly(scene: &mut Scene, ms: u64, (name, failed): (&str, Time), case: &str) {
