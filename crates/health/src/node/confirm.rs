@@ -401,7 +401,7 @@ impl Node {
         // Reset the streak, so that the next vote round takes `fall` new failures.
         hot.counters = Counters::new(hot.counters.state);
         let times = self.verdicts.outvoted.entry(slot).or_default();
-        *times += 1;
+        *times = times.saturating_add(1);
         let is_enough = *times >= OUTVOTED_MAX;
         // The same status with new votes: no transition, and so no event.
         let status = self.newest(slot);

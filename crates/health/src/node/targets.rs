@@ -329,6 +329,7 @@ impl Node {
         self.verdicts.outvoted.remove(&slot);
         self.verdicts.ahead.remove(&slot);
         self.verdicts.awaited.remove(&slot);
+        self.otherwise.remove(&slot);
         self.confirmation_probes.forget(slot);
         let gone = ownership::Input::Undefined(slot);
         self.cluster.own_target(now, gone);

@@ -852,3 +852,22 @@ fn a_target_that_is_down_tells_of_another_kind_of_failure_and_stays_down_since_t
     harness.run_for(5 * SECOND);
     assert_eq!(harness.heard.last().unwrap(), "web 4 down>up");
 }
+
+/// Broken once: the count stayed with the slot, and its next target reported a single odd failure.
+#[test]
+fn a_new_target_inherits_no_count_of_other_failures_from_its_slot() {
+    let mut harness = Harness::fresh();
+    for name in ["old", "new"] {
+        harness.set(name, Finding::Failed(Reason::CertExpired));
+        harness.load(&[every_second(name)]);
+        while harness.state(name) != State::Down {
+            harness.run_for(SECOND / 10);
+        }
+        harness.heard.clear();
+        harness.set(name, REFUSED);
+        harness.run_for(2 * SECOND);
+        assert_eq!(harness.heard, [""; 0]);
+        harness.load(&[]);
+        harness.run_for(SECOND);
+    }
+}
