@@ -132,13 +132,13 @@ pub(crate) fn say(notice: &Notice) {
             count,
             first,
         } => moved(*is_taken, other, why, *count, first),
-        Notice::Promise {
+        Notice::WatermarkLate {
             owner,
             interval,
             age,
             is_late,
-        } => promise(owner, *interval, *age, *is_late),
-        Notice::Promised {
+        } => watermark_late(owner, *interval, *age, *is_late),
+        Notice::WatermarkAdvanced {
             interval,
             age,
             except,
@@ -203,8 +203,8 @@ fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>
     }
 }
 
-/// What an owner promises is late, or in time again.
-fn promise(owner: &str, interval: Duration, age: Duration, is_late: bool) {
+/// An owner's watermark is late, or in time again.
+fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool) {
     let (interval_ms, age_ms) = (interval.as_millis(), age.as_millis());
     if is_late {
         tracing::warn!(owner, interval_ms, age_ms, "stale");

@@ -10,13 +10,13 @@ mod assignments;
 mod choice;
 mod config;
 mod files;
+mod freshness;
 mod greeting;
 mod keys;
 mod members;
 mod notice;
 mod packet;
 mod peers;
-mod promises;
 mod reading;
 mod revision;
 mod rounds;
@@ -35,6 +35,7 @@ use store::Store;
 
 pub(crate) use assignments::Assignments;
 pub use config::{ClusterConfig, ClusterError};
+pub(crate) use freshness::OwnWatermark;
 pub(crate) use keys::{
     Kind, NodeOrigins, definition_key, gone_key, kind_of, manifest_key, origins_key, reading_key,
     status_key, unable_key,
@@ -46,7 +47,6 @@ pub use packet::contents;
 pub(crate) use packet::pack;
 pub(crate) use packet::{Ask, Greeting, Inquire, Section, Streak, Tell, VoteReply, Watermark};
 pub(crate) use peers::Known;
-pub(crate) use promises::OwnWatermark;
 pub(crate) use reading::{Reading, Said};
 pub(crate) use revision::{Manifest, RevisionTracker, Root, sum_of};
 pub(crate) use rounds::{Rounds, Stamp};

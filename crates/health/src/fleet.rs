@@ -51,7 +51,7 @@ pub struct Accusation {
 
 /// An accepted watermark.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Promised {
+pub(crate) struct AcceptedWatermark {
     pub(crate) at: Time,
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
@@ -105,7 +105,7 @@ pub struct Fleet {
     pub accusations: Vec<Accusation>,
     pub(crate) names: Arc<Vec<Arc<str>>>,
     /// Sorted by the owner's index and the interval.
-    pub(crate) promised: Vec<((u16, Duration), Promised)>,
+    pub(crate) watermarks: Vec<((u16, Duration), AcceptedWatermark)>,
     /// The time between an owner's watermarks; zero in small clusters.
     pub(crate) spacing: Duration,
     pub(crate) seen: Arc<store::Vector>,
@@ -181,21 +181,21 @@ impl Fleet {
     }
 
     /// The owner's watermark, if it covers this target.
-    pub(crate) fn promise(
+    pub(crate) fn watermark(
         &self,
         owned: Owned,
         name: &str,
         interval: Duration,
-    ) -> Option<&Promised> {
+    ) -> Option<&AcceptedWatermark> {
         let place = (owned.three[0], interval);
-        let at = self.promised.binary_search_by_key(&place, |(of, _)| *of);
-        let (_, promised) = &self.promised[at.ok()?];
+        let at = self.watermarks.binary_search_by_key(&place, |(of, _)| *of);
+        let (_, watermark) = &self.watermarks[at.ok()?];
         let hash = hash64(name.as_bytes());
         let is_mine = self.name(owned.three[0]) == Some(&self.me);
         let spread = if is_mine { Duration::ZERO } else { SPREAD };
-        let agrees = promised.at >= Time(u64::from(owned.since) * TENTH) + spread;
-        let holds = owned.epoch <= promised.epoch && agrees && !promised.except.contains(&hash);
-        holds.then_some(promised)
+        let agrees = watermark.at >= Time(u64::from(owned.since) * TENTH) + spread;
+        let holds = owned.epoch <= watermark.epoch && agrees && !watermark.except.contains(&hash);
+        holds.then_some(watermark)
     }
 }
 

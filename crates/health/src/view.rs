@@ -158,10 +158,10 @@ impl View {
                 is_owned,
             });
         }
-        // A target that has no status yet has not been checked, whatever its owner promises.
+        // A target that has no status yet has not been checked, whatever its owner's watermark says.
         let is_known = row.transition() > 0;
-        let promised = fleet.promise(owned, row.name(), interval);
-        let checked = promised.filter(|_| is_known).map(|promised| promised.at);
+        let watermark = fleet.watermark(owned, row.name(), interval);
+        let checked = watermark.filter(|_| is_known).map(|watermark| watermark.at);
         Some(Freshness {
             checked,
             is_stale: self.is_stale(row, checked.map(|checked| now.since(checked))),

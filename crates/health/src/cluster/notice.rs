@@ -189,7 +189,7 @@ pub enum Notice {
         first: Vec<Arc<str>>,
     },
     /// An owner's watermark has become late, which makes its targets stale, or has recovered.
-    Promise {
+    WatermarkLate {
         /// Whose.
         owner: Arc<str>,
         /// Which targets.
@@ -200,7 +200,7 @@ pub enum Notice {
         is_late: bool,
     },
     /// This node's own watermark, reported every second.
-    Promised {
+    WatermarkAdvanced {
         /// Which targets.
         interval: Duration,
         /// How long ago the last of them was checked.

@@ -118,7 +118,7 @@ impl Streak {
     }
 }
 
-/// An owner's promise: all its targets of this interval were checked at or after a moment.
+/// An owner's statement: all its targets of this interval were checked at or after a moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Watermark {
     pub(crate) owner: NodeId,

@@ -136,7 +136,7 @@ impl Node {
                 self.untold.late.insert(place);
             }
             if is_late != was_late {
-                said.push(Notice::Promise {
+                said.push(Notice::WatermarkLate {
                     owner: name,
                     interval,
                     age,
@@ -144,7 +144,7 @@ impl Node {
                 });
             }
             if owner == self.cluster.me {
-                said.push(Notice::Promised {
+                said.push(Notice::WatermarkAdvanced {
                     interval,
                     age,
                     except: held.except.len(),

@@ -422,13 +422,13 @@ impl Node {
             base::hash64(row.name().as_bytes())
         };
         let watermarks = self.cluster.rounds.watermarks();
-        let promises = watermarks.map(|(interval, at, total, behind)| OwnWatermark {
+        let own = watermarks.map(|(interval, at, total, behind)| OwnWatermark {
             interval,
             at,
             total,
             except: behind.iter().map(name_of).collect(),
         });
-        let promises: Vec<OwnWatermark> = promises.collect();
-        self.cluster.publish_watermarks(now, promises);
+        let own: Vec<OwnWatermark> = own.collect();
+        self.cluster.publish_watermarks(now, own);
     }
 }

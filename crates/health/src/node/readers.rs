@@ -7,7 +7,7 @@ use base::{Duration, Time};
 
 use super::{Defect, Node};
 use crate::cluster::Cluster;
-use crate::fleet::{Fleet, Promised, Seat};
+use crate::fleet::{AcceptedWatermark, Fleet, Seat};
 
 /// The least time between two snapshots, unless an answer waits for one.
 const EVERY: Duration = Duration::from_millis(200);
@@ -22,7 +22,7 @@ pub(super) struct Readers {
     /// The earliest time for the next snapshot.
     due: Time,
     seats: Arc<[Seat]>,
-    promised: BTreeMap<(u16, Duration), Promised>,
+    watermarks: BTreeMap<(u16, Duration), AcceptedWatermark>,
     /// The store's change counter when it was last polled.
     growths: u64,
     /// The cached version vector, with the change counter that it was built at.
@@ -36,7 +36,7 @@ impl Default for Readers {
             are_seats_old: true,
             due: Time::ZERO,
             seats: Arc::default(),
-            promised: BTreeMap::new(),
+            watermarks: BTreeMap::new(),
             growths: 0,
             shown: (u64::MAX, Arc::default()),
         }
@@ -71,7 +71,7 @@ impl Readers {
         let mut news = Vec::new();
         if std::mem::take(&mut self.are_seats_old) {
             self.seats = cluster.seats().into();
-            self.promised.clear();
+            self.watermarks.clear();
             let held = cluster.watermarks.held();
             news.extend(held.map(|(place, held)| (*place, held.clone())));
         }
@@ -80,15 +80,15 @@ impl Readers {
         for ((owner, interval), held) in news {
             let name = cluster.name_of(owner);
             let place = cluster.assignments.place(&name);
-            let promise = Promised {
+            let watermark = AcceptedWatermark {
                 at: held.at,
                 epoch: held.epoch,
                 except: held.except,
             };
             // Two node ids may share a name; the newer watermark wins.
-            let known = self.promised.get(&(place, interval));
-            if known.is_none_or(|known| known.at <= promise.at) {
-                self.promised.insert((place, interval), promise);
+            let known = self.watermarks.get(&(place, interval));
+            if known.is_none_or(|known| known.at <= watermark.at) {
+                self.watermarks.insert((place, interval), watermark);
             }
         }
     }
@@ -106,7 +106,7 @@ impl Node {
         }
         (readers.is_old, readers.due) = (false, now + EVERY);
         readers.take_watermarks(&mut self.cluster);
-        let promised = readers.promised.iter();
+        let accepted = readers.watermarks.iter();
         let fleet = Fleet {
             me: Arc::clone(&self.cluster.name),
             is_alone: self.config.cluster.is_alone,
@@ -114,7 +114,7 @@ impl Node {
             is_ready: self.cluster.is_ready(),
             accusations: self.cluster.accusations.iter().cloned().collect(),
             names: Arc::clone(self.cluster.assignments.names()),
-            promised: promised.map(|(of, p)| (*of, p.clone())).collect(),
+            watermarks: accepted.map(|(of, p)| (*of, p.clone())).collect(),
             spacing: self.cluster.spacing(),
             seen: readers.seen(&self.cluster.store, Defect::of(self.config.defect)),
             version: self.cluster.store.version().unwrap_or_default(),

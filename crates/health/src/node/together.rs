@@ -2,7 +2,7 @@
 //!
 //! `together/asked.rs` has what owners are asked, `together/missed.rs` what is caught up with,
 //! `together/forgotten.rs` what becomes of the writes of who is forgotten, `together/moved.rs` how
-//! nodes find each other that are not where they were, `together/promised.rs` what watermarks wait for.
+//! nodes find each other that are not where they were, `together/watermarks.rs` what watermarks wait for.
 //! Delays are a millisecond and nothing is lost unless a test cuts it; the simulator does the rest.
 
 mod alerted;
@@ -18,13 +18,13 @@ mod moved;
 mod once;
 mod opinions;
 mod pair;
-mod promised;
 mod redefined;
 mod revisions;
 mod scene;
 mod told;
 mod unheard;
 mod versions;
+mod watermarks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

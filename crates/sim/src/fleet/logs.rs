@@ -331,7 +331,7 @@ fn told(notice: &Notice) -> Told {
             };
             ("INFO", message, fields)
         }
-        Notice::Promise {
+        Notice::WatermarkLate {
             owner,
             interval,
             age,
@@ -345,7 +345,7 @@ fn told(notice: &Notice) -> Told {
             let message = if *is_late { "stale" } else { "fresh again" };
             ("INFO", message, fields)
         }
-        Notice::Promised {
+        Notice::WatermarkAdvanced {
             interval,
             age,
             except,

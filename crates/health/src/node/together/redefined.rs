@@ -241,7 +241,7 @@ fn nobody_is_said_to_be_late_with_a_promise_of_no_target() {
     for host in &scene.hosts {
         let notices = host.notices.iter();
         let late: Vec<_> = notices
-            .filter(|n| matches!(n, Notice::Promise { is_late: true, .. }))
+            .filter(|n| matches!(n, Notice::WatermarkLate { is_late: true, .. }))
             .collect();
         assert!(late.is_empty(), "{late:?}");
     }
