@@ -1,4 +1,4 @@
-//! The hot figures of owned targets: what changes with every outcome.
+//! The figures of owned targets: what changes with every outcome.
 //!
 //! Atomics beside the view, only for targets that are checked here. One writer (the driver), any
 //! number of readers (API, page, metrics), no lock: a reader may see one figure newer than another.

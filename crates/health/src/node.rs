@@ -156,7 +156,7 @@ pub struct Node {
     schedule: Schedule,
     pace: Pace,
     uplink: Uplink,
-    hot: ActiveChecks,
+    active: ActiveChecks,
     /// Slots whose counters have changed since the last `flush_counters`.
     dirty: Vec<Slot>,
     flush_at: Time,
@@ -243,7 +243,7 @@ impl Node {
             schedule: Schedule::default(),
             pace: Pace::new(config.in_flight_max),
             uplink: Uplink::default(),
-            hot: ActiveChecks::default(),
+            active: ActiveChecks::default(),
             dirty: Vec::new(),
             flush_at: Time::ZERO,
             off_beat: Vec::new(),
@@ -416,22 +416,22 @@ impl Node {
     #[must_use]
     pub fn explain(&self, slot: Slot) -> Option<Explanation> {
         let row = self.rows.get(slot)?;
-        let hot = &self.hot[slot.index()];
-        if !hot.is_live {
+        let active = &self.active[slot.index()];
+        if !active.is_live {
             return Some(Explanation {
                 state: row.state(),
                 ..Explanation::default()
             });
         }
-        let phase = crate::schedule::phase(row.name(), hot.interval);
-        let next = Schedule::next_of(self.clock.node(self.now), hot.interval, phase);
+        let phase = crate::schedule::phase(row.name(), active.interval);
+        let next = Schedule::next_of(self.clock.node(self.now), active.interval, phase);
         Some(Explanation {
-            state: hot.counters.state,
-            failures: hot.counters.failures,
-            successes: hot.counters.successes,
-            window: hot.counters.window,
-            in_flight: hot.in_flight,
-            next_due: (hot.counters.state != State::Paused && hot.role != Role::None)
+            state: active.counters.state,
+            failures: active.counters.failures,
+            successes: active.counters.successes,
+            window: active.counters.window,
+            in_flight: active.in_flight,
+            next_due: (active.counters.state != State::Paused && active.role != Role::None)
                 .then(|| self.clock.time(next)),
         })
     }

@@ -22,7 +22,7 @@ pub struct Row {
     definition: Arc<[u8]>,
     /// The status with its votes, perhaps behind its key.
     status: Arc<[u8]>,
-    /// Where its hot figures lie.
+    /// Where its figures lie.
     pub slot: Slot,
     /// Where the status's bytes begin. The highest bit says that the API defines the same name.
     at: u16,

@@ -2,7 +2,7 @@
 //!
 //! A view is a list of chunks behind counted pointers; a change replaces only the touched
 //! chunks and swaps the whole. Readers hold a view as long as they like and take no lock.
-//! Hot figures (latency, last check) are not in it: they change with every outcome.
+//! Figures (latency, last check) are not in it: they change with every outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

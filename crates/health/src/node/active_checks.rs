@@ -15,7 +15,7 @@ use crate::verdict::Counters;
 
 /// What every outcome touches, in one cache line.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Hot {
+pub(super) struct ActiveCheck {
     pub(super) counters: Counters,
     pub(super) last_start: Time,
     pub(super) interval: Duration,
@@ -54,17 +54,17 @@ pub(super) enum Role {
     ActiveStandby,
 }
 
-/// A sparse map from slot to [`Hot`].
+/// A sparse map from slot to [`ActiveCheck`].
 #[derive(Debug, Default)]
 pub(super) struct ActiveChecks {
     /// By slot: the index into `hots` plus one, or 0 if the target is not checked.
     places: Vec<u32>,
-    hots: Vec<Hot>,
+    hots: Vec<ActiveCheck>,
     slots: Vec<Slot>,
     free: Vec<u32>,
     /// For unchecked slots, reads return `nothing` and writes go to `lost`.
-    nothing: Hot,
-    lost: Hot,
+    nothing: ActiveCheck,
+    lost: ActiveCheck,
     /// Higher than the ticket of any removed entry, so that a late outcome cannot match a reused
     /// slot.
     last: u32,
@@ -72,45 +72,45 @@ pub(super) struct ActiveChecks {
 
 impl ActiveChecks {
     /// Adds or replaces the entry of a target that is checked from now on.
-    pub(super) fn warm(&mut self, slot: Slot, hot: Hot) {
+    pub(super) fn activate(&mut self, slot: Slot, active: ActiveCheck) {
         make_room(&mut self.places, slot);
         if self.places.len() <= slot.index() {
             self.places.resize(slot.index() + 1, 0);
         }
-        let hot = Hot {
+        let active = ActiveCheck {
             ticket: Ticket(self.last),
-            ..hot
+            ..active
         };
         let known = self.places[slot.index()];
         if known > 0 {
-            self.cool(slot);
+            self.deactivate(slot);
         }
         let place = self.free.pop().unwrap_or_else(|| {
             let place = u32::try_from(self.hots.len()).expect("fewer than slots");
             make_room(&mut self.hots, Slot(place));
-            self.hots.push(Hot::default());
+            self.hots.push(ActiveCheck::default());
             self.slots.push(slot);
             place
         });
-        self.hots[place as usize] = hot;
+        self.hots[place as usize] = active;
         self.slots[place as usize] = slot;
         self.places[slot.index()] = place + 1;
     }
 
     /// A target is not checked any more.
-    pub(super) fn cool(&mut self, slot: Slot) {
+    pub(super) fn deactivate(&mut self, slot: Slot) {
         let place = self.places.get_mut(slot.index()).map(std::mem::take);
         if let Some(place) = place.and_then(|place| place.checked_sub(1)) {
-            let hot = std::mem::take(&mut self.hots[place as usize]);
-            self.last = self.last.max(hot.ticket.0.wrapping_add(1));
+            let active = std::mem::take(&mut self.hots[place as usize]);
+            self.last = self.last.max(active.ticket.0.wrapping_add(1));
             self.free.push(place);
         }
     }
 
     /// All checked targets, in arbitrary order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &Hot)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &ActiveCheck)> {
         let all = self.slots.iter().copied().zip(&self.hots);
-        all.filter(|(_, hot)| hot.is_live)
+        all.filter(|(_, active)| active.is_live)
     }
 
     fn place(&self, slot: usize) -> Option<usize> {
@@ -120,20 +120,20 @@ impl ActiveChecks {
 }
 
 impl Index<usize> for ActiveChecks {
-    type Output = Hot;
+    type Output = ActiveCheck;
 
-    fn index(&self, slot: usize) -> &Hot {
+    fn index(&self, slot: usize) -> &ActiveCheck {
         self.place(slot)
             .map_or(&self.nothing, |place| &self.hots[place])
     }
 }
 
 impl IndexMut<usize> for ActiveChecks {
-    fn index_mut(&mut self, slot: usize) -> &mut Hot {
+    fn index_mut(&mut self, slot: usize) -> &mut ActiveCheck {
         if let Some(place) = self.place(slot) {
             return &mut self.hots[place];
         }
-        self.lost = Hot::default();
+        self.lost = ActiveCheck::default();
         &mut self.lost
     }
 }
@@ -142,10 +142,10 @@ impl IndexMut<usize> for ActiveChecks {
 mod tests {
     use super::*;
 
-    fn hot() -> Hot {
-        Hot {
+    fn active() -> ActiveCheck {
+        ActiveCheck {
             is_live: true,
-            ..Hot::default()
+            ..ActiveCheck::default()
         }
     }
 
@@ -154,32 +154,34 @@ mod tests {
         let mut active_checks = ActiveChecks::default();
         active_checks[7].in_flight = true;
         assert!(!active_checks[7].in_flight && active_checks.iter().next().is_none());
-        active_checks.warm(Slot(7), hot());
+        active_checks.activate(Slot(7), active());
         active_checks[7].in_flight = true;
         active_checks[8].in_flight = true;
         assert!(active_checks[7].in_flight && !active_checks[8].in_flight);
-        active_checks.cool(Slot(7));
+        active_checks.deactivate(Slot(7));
         assert!(!active_checks[7].in_flight && active_checks.iter().next().is_none());
     }
 
     #[test]
     fn a_ticket_of_an_earlier_time_is_never_given_again() {
         let mut active_checks = ActiveChecks::default();
-        active_checks.warm(Slot(1), hot());
+        active_checks.activate(Slot(1), active());
         active_checks[1].ticket = Ticket(41);
-        active_checks.cool(Slot(1));
-        active_checks.warm(Slot(2), hot());
-        active_checks.warm(Slot(1), hot());
+        active_checks.deactivate(Slot(1));
+        active_checks.activate(Slot(2), active());
+        active_checks.activate(Slot(1), active());
         assert!(active_checks[1].ticket.0 > 41 && active_checks[2].ticket.0 > 41);
     }
 
     #[test]
     fn places_are_used_again_and_belong_to_one_slot_each() {
         let mut active_checks = ActiveChecks::default();
-        (0..10).for_each(|n| active_checks.warm(Slot(n), hot()));
+        (0..10).for_each(|n| active_checks.activate(Slot(n), active()));
         (0..10).for_each(|n| active_checks[n].counters.failures = n as u16);
-        (0..10).step_by(2).for_each(|n| active_checks.cool(Slot(n)));
-        (20..25).for_each(|n| active_checks.warm(Slot(n), hot()));
+        (0..10)
+            .step_by(2)
+            .for_each(|n| active_checks.deactivate(Slot(n)));
+        (20..25).for_each(|n| active_checks.activate(Slot(n), active()));
         assert_eq!(active_checks.hots.len(), 10);
         let mut slots: Vec<u32> = active_checks.iter().map(|(slot, _)| slot.0).collect();
         slots.sort_unstable();

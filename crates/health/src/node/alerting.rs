@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Version, Wall};
 
 use super::Node;
-use super::active_checks::{Hot, Role};
+use super::active_checks::{ActiveCheck, Role};
 use crate::alerts::{self, Able, Alerts, Key, Patterns, Plan, Silence, Subject, Warning};
 use crate::defect::Defect;
 use crate::input::{self, Answer, Output, Request, Write};
@@ -229,9 +229,9 @@ impl Node {
 
     /// Whether a target that this node owns or is a standby of is up but has begun to fail.
     fn does_anybody_fail(&self) -> bool {
-        let fails = |(_, hot): (Slot, &Hot)| {
-            let counters = &hot.counters;
-            hot.role == Role::Owner && counters.state == State::Up && counters.failures > 0
+        let fails = |(_, active): (Slot, &ActiveCheck)| {
+            let counters = &active.counters;
+            active.role == Role::Owner && counters.state == State::Up && counters.failures > 0
         };
         let is_up = |name: &str| {
             let slot = self.known(name).map(|entry| entry.slot);
@@ -241,7 +241,7 @@ impl Node {
         let heard = self.streaks.heard();
         let mut fresh =
             heard.filter(|(at, streak)| streak.failures > 0 && self.now.since(*at) < STREAK_COUNTS);
-        self.hot.iter().any(fails) || fresh.any(|(_, streak)| is_up(&streak.target))
+        self.active.iter().any(fails) || fresh.any(|(_, streak)| is_up(&streak.target))
     }
 
     fn write_alerts(&mut self, write: u64, key: &Key, value: Option<Vec<u8>>) {
@@ -342,7 +342,7 @@ impl Node {
 
     /// Replaces a target's warnings. Ignored unless this node owns the target.
     pub(super) fn warn(&mut self, slot: Slot, warnings: &[Warning]) {
-        let is_owner = self.hot[slot.index()].role == Role::Owner;
+        let is_owner = self.active[slot.index()].role == Role::Owner;
         let Some(row) = self.rows.get(slot).filter(|_| is_owner) else {
             return;
         };

@@ -6,7 +6,7 @@
 use base::{Duration, Slot, Time, Wall};
 
 use super::Node;
-use super::active_checks::{Hot, Role};
+use super::active_checks::{ActiveCheck, Role};
 use super::yielding::Unable;
 use crate::input::{Check, Output, Probed};
 use crate::outcome::{Doubt, Finding, Reason};
@@ -23,12 +23,12 @@ const STANDS_FOR: Duration = Duration::from_secs(5);
 
 /// Whether the last check is recent enough to replace the beat that is due now. After a clock jump
 /// this also drops a beat that comes round a second time.
-pub(super) fn is_beat_covered(now: Time, hot: &Hot, jumped: Time) -> bool {
-    if hot.last_start == Time::ZERO {
+pub(super) fn is_beat_covered(now: Time, active: &ActiveCheck, jumped: Time) -> bool {
+    if active.last_start == Time::ZERO {
         return false;
     }
-    let since = now.since(hot.last_start);
-    since < hot.interval / 2 && (since < STANDS_FOR || hot.last_start <= jumped)
+    let since = now.since(active.last_start);
+    since < active.interval / 2 && (since < STANDS_FOR || active.last_start <= jumped)
 }
 
 impl Node {
@@ -43,7 +43,7 @@ impl Node {
     pub(super) fn beat(&mut self) {
         let node_now = self.clock.node(self.now);
         for slot in self.pace.forget_if_late(self.now) {
-            self.hot[slot.index()].waits = false;
+            self.active[slot.index()].waits = false;
             self.tally.skipped += 1;
         }
         while let Some(next) = self.schedule.next(node_now) {
@@ -53,50 +53,50 @@ impl Node {
             }
         }
         while let Some((slot, due)) = self.pace.release(self.now) {
-            let hot = &mut self.hot[slot.index()];
+            let active = &mut self.active[slot.index()];
             // The target may have been deleted, moved or paused while it was queued.
-            let is_checked = hot.is_live && hot.role != Role::None;
-            let is_asked = is_checked && hot.counters.state != State::Paused;
-            if std::mem::take(&mut hot.waits) && is_asked && !hot.in_flight {
+            let is_checked = active.is_live && active.role != Role::None;
+            let is_asked = is_checked && active.counters.state != State::Paused;
+            if std::mem::take(&mut active.waits) && is_asked && !active.in_flight {
                 self.start(slot, due.unwrap_or(self.now));
             }
         }
     }
 
     fn due(&mut self, slot: Slot, due: Time) {
-        let hot = &mut self.hot[slot.index()];
-        if hot.role == Role::None {
+        let active = &mut self.active[slot.index()];
+        if active.role == Role::None {
             // The target is being removed from the schedule.
-        } else if hot.in_flight {
+        } else if active.in_flight {
             // Checks of one target never overlap; `run_owed_beat` may still start this one.
-            hot.owed = true;
+            active.owed = true;
             self.tally.skipped += 1;
-        } else if hot.was_checked && is_beat_covered(self.now, hot, self.jumped) {
+        } else if active.was_checked && is_beat_covered(self.now, active, self.jumped) {
             // A recent check covers this beat: it was off schedule, or the clock jumped.
         } else if self.pace.has_room(self.now.since(due)) {
             // A queued target starts at its beat, ahead of any backlog of first checks.
-            hot.waits = false;
+            active.waits = false;
             self.start(slot, due);
-        } else if hot.waits {
+        } else if active.waits {
             self.tally.skipped += 1;
         } else {
-            hot.waits = true;
+            active.waits = true;
             self.pace.wait(slot, Some(due));
         }
     }
 
     pub(super) fn start(&mut self, slot: Slot, due: Time) {
-        let hot = &mut self.hot[slot.index()];
-        hot.ticket.0 = hot.ticket.0.wrapping_add(1);
-        hot.in_flight = true;
-        hot.owed = false;
-        hot.was_checked = true;
-        hot.last_start = self.now;
+        let active = &mut self.active[slot.index()];
+        active.ticket.0 = active.ticket.0.wrapping_add(1);
+        active.in_flight = true;
+        active.owed = false;
+        active.was_checked = true;
+        active.last_start = self.now;
         self.pace.started(self.now);
         self.tally.started += 1;
         self.outputs.push_back(Output::Probe(Check {
             slot,
-            ticket: hot.ticket,
+            ticket: active.ticket,
             due,
         }));
     }
@@ -114,11 +114,11 @@ impl Node {
     /// A check that ends just after its target's next beat must not cost that beat: a silent
     /// target whose timeout is its interval would be asked only every other time.
     fn run_owed_beat(&mut self, slot: Slot) {
-        let hot = &mut self.hot[slot.index()];
-        if !std::mem::take(&mut hot.owed) || hot.in_flight || self.is_stopping {
+        let active = &mut self.active[slot.index()];
+        if !std::mem::take(&mut active.owed) || active.in_flight || self.is_stopping {
             return;
         }
-        let interval = hot.interval;
+        let interval = active.interval;
         let row = self.row(slot);
         let phase = crate::schedule::phase(row.name(), interval);
         let next = Schedule::next_of(self.clock.node(self.now), interval, phase);
@@ -132,30 +132,30 @@ impl Node {
 
     fn count(&mut self, probed: Probed) {
         let asks = self.is_heard(probed.slot);
-        let hot = &mut self.hot[probed.slot.index()];
-        if !hot.is_live || hot.ticket != probed.ticket || !hot.in_flight {
+        let active = &mut self.active[probed.slot.index()];
+        if !active.is_live || active.ticket != probed.ticket || !active.in_flight {
             // The target was removed or redefined while the probe ran.
             self.tally.dropped += 1;
             return;
         }
-        hot.in_flight = false;
+        active.in_flight = false;
         let judged = verdict::judge(&probed);
-        let was_silent = hot.is_silent;
+        let was_silent = active.is_silent;
         match judged {
             Finding::Inconclusive(_) => {}
-            Finding::Passed => hot.is_silent = false,
-            Finding::Failed(reason) => hot.is_silent = reason.is_silent(),
+            Finding::Passed => active.is_silent = false,
+            Finding::Failed(reason) => active.is_silent = reason.is_silent(),
         }
-        let is_up = hot.counters.state == State::Up;
-        let answered = is_up && hot.counters.failures == 0 && !was_silent;
-        let is_first = !std::mem::replace(&mut hot.was_heard, true);
+        let is_up = active.counters.state == State::Up;
+        let answered = is_up && active.counters.failures == 0 && !was_silent;
+        let is_first = !std::mem::replace(&mut active.was_heard, true);
         let balance = Balance {
             now: self.now,
-            started: hot.last_start,
-            interval: hot.interval,
+            started: active.last_start,
+            interval: active.interval,
             is_up,
             answered,
-            resumed: is_first && is_up && hot.counters.failures > 0,
+            resumed: is_first && is_up && active.counters.failures > 0,
             up: self.counts.up,
             asks,
         };
@@ -173,17 +173,17 @@ impl Node {
                 return self.rest(probed.slot);
             }
             Finding::Inconclusive(doubt) => {
-                hot.held += u8::from(doubt == Doubt::NothingAnswers && hot.held < u8::MAX);
+                active.held += u8::from(doubt == Doubt::NothingAnswers && active.held < u8::MAX);
                 return;
             }
         };
-        let before = hot.counters;
-        let held = std::mem::take(&mut hot.held);
+        let before = active.counters;
+        let held = std::mem::take(&mut active.held);
         if !passed && held > 0 && self.uplink.gives_back(&probed, reason) {
             // The outage is real, so the failures withheld for a suspect uplink count after all.
-            hot.counters.fail_before(hot.rule, held.into());
+            active.counters.fail_before(active.rule, held.into());
         }
-        let next = hot.counters.step(hot.rule, passed);
+        let next = active.counters.step(active.rule, passed);
         if !passed && next.is_none() && self.fails_otherwise(probed.slot, reason) {
             return self.tell_otherwise(probed.slot, reason, probed.detail);
         }
@@ -197,7 +197,7 @@ impl Node {
 
     /// Counters changed: they are written within a second.
     pub(super) fn mark_dirty(&mut self, slot: Slot) {
-        if !std::mem::replace(&mut self.hot[slot.index()].dirty, true) {
+        if !std::mem::replace(&mut self.active[slot.index()].dirty, true) {
             if self.dirty.is_empty() {
                 self.flush_at = self.now + FLUSH_AFTER;
             }

@@ -68,17 +68,17 @@ impl Node {
         why: Why,
         is_answered: bool,
     ) {
-        let hot = &mut self.hot[slot.index()];
-        let rule = hot.rule;
-        match (hot.role, next) {
+        let active = &mut self.active[slot.index()];
+        let rule = active.rule;
+        match (active.role, next) {
             (Role::None, _) => {}
             // A standby counts but never writes, so it stops one step short of a verdict.
-            (Role::ActiveStandby, Some(State::Down)) => hot.counters = before.held(rule),
-            (Role::ActiveStandby, Some(_)) => hot.counters = before,
+            (Role::ActiveStandby, Some(State::Down)) => active.counters = before.held(rule),
+            (Role::ActiveStandby, Some(_)) => active.counters = before,
             (Role::ActiveStandby, None) => {}
             (Role::Owner | Role::HandingOver, Some(State::Down)) if self.must_ask(slot) => {
                 // The state must not change before the votes are in, so undo the transition.
-                self.hot[slot.index()].counters = before.held(rule);
+                self.active[slot.index()].counters = before.held(rule);
                 self.mark_dirty(slot);
                 self.ask_peers(slot, why, is_answered);
             }
@@ -86,7 +86,7 @@ impl Node {
             (Role::Owner | Role::HandingOver, None)
                 if why.0 != Reason::None && self.can_be_confirmed_now(slot) =>
             {
-                if self.hot[slot.index()].counters != before {
+                if self.active[slot.index()].counters != before {
                     self.mark_dirty(slot);
                 }
                 self.ask_peers(slot, why, is_answered);
@@ -96,10 +96,10 @@ impl Node {
                 self.declare(slot, state, why.0, why.1);
             }
             (Role::Owner | Role::HandingOver, None) => {
-                if self.hot[slot.index()].counters.failures == 0 {
+                if self.active[slot.index()].counters.failures == 0 {
                     self.drop_vote_round(slot);
                 }
-                if self.hot[slot.index()].counters != before {
+                if self.active[slot.index()].counters != before {
                     self.mark_dirty(slot);
                 }
             }
@@ -110,20 +110,20 @@ impl Node {
     /// Counts the last check towards the watermark, unless a verdict is pending.
     pub(super) fn rest(&mut self, slot: Slot) {
         let now = self.now;
-        let hot = &self.hot[slot.index()];
+        let active = &self.active[slot.index()];
         // An unconfirmed outage keeps its failure count, but its status has been written.
-        let said = hot.counters.state == State::Unknown && self.is_unconfirmed(slot);
+        let said = active.counters.state == State::Unknown && self.is_unconfirmed(slot);
         let ignores = Defect::WatermarkIgnoresPending.is_in(self.config.defect);
-        if hot.role != Role::Owner || !(hot.counters.is_at_rest() || said || ignores) {
+        if active.role != Role::Owner || !(active.counters.is_at_rest() || said || ignores) {
             return;
         }
-        let (interval, began, stamp) = (hot.interval, hot.last_start, hot.stamp);
+        let (interval, began, stamp) = (active.interval, active.last_start, active.stamp);
         if self.verdicts.awaited.contains(&slot) {
             // The watermark would vouch for a status that is not shown yet.
             return;
         }
         let rounds = &mut self.cluster.rounds;
-        self.hot[slot.index()].stamp = rounds.rested(now, slot, interval, began, stamp);
+        self.active[slot.index()].stamp = rounds.rested(now, slot, interval, began, stamp);
     }
 
     fn is_unconfirmed(&self, slot: Slot) -> bool {
@@ -166,7 +166,7 @@ impl Node {
     /// Opens a vote round and asks the next nodes in the target's ownership order to probe it.
     fn ask_peers(&mut self, slot: Slot, (reason, detail): Why, is_answered: bool) {
         let now = self.now;
-        let checked = self.hot[slot.index()].last_start;
+        let checked = self.active[slot.index()].last_start;
         let definition = self.row(slot).definition();
         let asks_once = Defect::AsksOnce.is_in(self.config.defect);
         if asks_once && self.is_unconfirmed(slot) {
@@ -300,8 +300,8 @@ impl Node {
                     self.declare_with(slot, State::Unknown, why, Some(votes));
                 }
                 // The round stays open for late votes; the next failure asks again.
-                let hot = &mut self.hot[slot.index()];
-                hot.counters.failures = hot.rule.fall;
+                let active = &mut self.active[slot.index()];
+                active.counters.failures = active.rule.fall;
                 self.rest(slot);
             }
         }
@@ -397,9 +397,9 @@ impl Node {
 
     /// Keeps the status of a target that the peers see pass, and marks it as contested.
     fn outvoted(&mut self, slot: Slot, votes: Votes) {
-        let hot = &mut self.hot[slot.index()];
+        let active = &mut self.active[slot.index()];
         // Reset the streak, so that the next vote round takes `fall` new failures.
-        hot.counters = Counters::new(hot.counters.state);
+        active.counters = Counters::new(active.counters.state);
         let times = self.verdicts.outvoted.entry(slot).or_default();
         *times = times.saturating_add(1);
         let is_enough = *times >= OUTVOTED_MAX;
@@ -423,12 +423,15 @@ impl Node {
     }
 
     pub(super) fn declare_with(&mut self, slot: Slot, to: State, why: Why, votes: Option<Votes>) {
-        if !matches!(self.hot[slot.index()].role, Role::Owner | Role::HandingOver) {
+        if !matches!(
+            self.active[slot.index()].role,
+            Role::Owner | Role::HandingOver
+        ) {
             return;
         }
         let at = self.clock.wall(self.now);
         let newest = self.newest(slot);
-        self.hot[slot.index()].counters = Counters::new(to);
+        self.active[slot.index()].counters = Counters::new(to);
         if self.streaks.is_kept(self.row(slot).name()) {
             // The counters on disk belong to the previous status and must be removed.
             self.mark_dirty(slot);
@@ -526,16 +529,16 @@ impl Node {
         } else {
             self.uncover_if_foreign(slot, &entry, version.origin);
         }
-        let hot = &mut self.hot[slot.index()];
+        let active = &mut self.active[slot.index()];
         // While a newer local write is in flight, the counters already belong to that one.
-        if !is_behind && hot.counters.state != entry.status.state {
-            hot.counters = Counters::new(entry.status.state);
+        if !is_behind && active.counters.state != entry.status.state {
+            active.counters = Counters::new(entry.status.state);
         }
-        if row.transition() == 0 && !std::mem::replace(&mut hot.was_checked, true) {
+        if row.transition() == 0 && !std::mem::replace(&mut active.was_checked, true) {
             // Another node has checked it, so cancel the early first check.
-            hot.waits = false;
+            active.waits = false;
         }
-        if self.hot[slot.index()].role == Role::Owner {
+        if self.active[slot.index()].role == Role::Owner {
             self.collapse(slot);
             self.pause_or_resume(slot);
         }
@@ -560,11 +563,11 @@ impl Node {
             owned.anew(now);
         }
         self.staging.own(slot, owned);
-        let hot = &mut self.hot[slot.index()];
-        if hot.role == Role::Owner && !is_paused {
-            let stamp = std::mem::take(&mut hot.stamp);
+        let active = &mut self.active[slot.index()];
+        if active.role == Role::Owner && !is_paused {
+            let stamp = std::mem::take(&mut active.stamp);
             let rounds = &mut self.cluster.rounds;
-            rounds.unsettle(now, slot, hot.interval, stamp);
+            rounds.unsettle(now, slot, active.interval, stamp);
         }
     }
 
@@ -578,10 +581,10 @@ impl Node {
         self.counts.remove(row.state());
         self.counts.add(State::Unknown);
         let status = Status::new(self.clock.wall(self.now));
-        self.hot[slot.index()].counters = Counters::new(State::Unknown);
+        self.active[slot.index()].counters = Counters::new(State::Unknown);
         self.place(row.with_status(&status, &None));
         self.recount(slot);
-        if self.hot[slot.index()].role == Role::Owner {
+        if self.active[slot.index()].role == Role::Owner {
             self.drop_vote_round(slot);
             self.pause_or_resume(slot);
         }
@@ -635,8 +638,8 @@ impl Node {
             return;
         }
         for slot in self.live_slots() {
-            let hot = &self.hot[slot.index()];
-            if hot.is_live && hot.role == Role::Owner && !hot.in_flight {
+            let active = &self.active[slot.index()];
+            if active.is_live && active.role == Role::Owner && !active.in_flight {
                 self.start(slot, self.now);
             }
         }

@@ -166,7 +166,7 @@ impl Node {
 
     /// Probes a target once; `from`, perhaps this node itself, is told what comes of it.
     pub(super) fn probe_for(&mut self, from: NodeId, vote_round: u64, slot: Slot) {
-        if self.hot[slot.index()].role == Role::None && !self.is_probed_for_others(slot) {
+        if self.active[slot.index()].role == Role::None && !self.is_probed_for_others(slot) {
             // The agent has prepared probes only for the targets that are checked here.
             let row = self.row(slot).clone();
             let definition = row.definition();
@@ -232,7 +232,7 @@ impl Node {
         } else {
             self.give_opinion(from, vote_round, probed.slot, finding);
         }
-        let is_mine = self.hot[probed.slot.index()].role != Role::None;
+        let is_mine = self.active[probed.slot.index()].role != Role::None;
         if self.is_live(probed.slot) && !is_mine && !self.is_probed_for_others(probed.slot) {
             self.outputs.push_back(Output::Undefine(probed.slot));
         }

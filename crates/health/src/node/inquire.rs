@@ -122,7 +122,7 @@ impl Node {
     /// Whether this node owns the slot's target.
     #[must_use]
     pub fn owns(&self, slot: Slot) -> bool {
-        self.hot[slot.index()].role == Role::Owner
+        self.active[slot.index()].role == Role::Owner
     }
 
     fn ask_owner(

@@ -153,7 +153,7 @@ impl Node {
     }
 
     fn is_heard_since(&self, slot: Slot, cut: Time) -> bool {
-        let is_mine = self.hot[slot.index()].role == Role::Owner;
+        let is_mine = self.active[slot.index()].role == Role::Owner;
         is_mine && self.cluster.quorum.is_met(cut, 0) && self.must_ask(slot)
     }
 
@@ -243,7 +243,7 @@ impl Node {
     /// Drops samples that can no longer be voted on, so that others replace them.
     fn renew_samples(&mut self) {
         let is_one = |slot: &Slot| {
-            let is_mine = self.is_live(*slot) && self.hot[slot.index()].role == Role::Owner;
+            let is_mine = self.is_live(*slot) && self.active[slot.index()].role == Role::Owner;
             let is_asked = is_mine && !self.row(*slot).is_paused();
             is_asked && self.row(*slot).state() != State::Down && self.must_ask(*slot)
         };

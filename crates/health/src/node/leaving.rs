@@ -3,7 +3,7 @@
 use base::{Duration, Slot};
 
 use super::Node;
-use super::active_checks::{Hot, Role};
+use super::active_checks::{ActiveCheck, Role};
 use crate::input::{Answer, Output, Request};
 
 /// How long a node that leaves waits for anybody who could take its targets.
@@ -60,11 +60,13 @@ impl Node {
             return;
         };
         self.housekeeping_at = now + LOOK_EVERY;
-        let is_held = |(_, hot): (Slot, &Hot)| matches!(hot.role, Role::Owner | Role::HandingOver);
+        let is_held = |(_, active): (Slot, &ActiveCheck)| {
+            matches!(active.role, Role::Owner | Role::HandingOver)
+        };
         let is_alone = self.cluster.membership.living() <= 1;
         // If all nodes stop together, none takes over. Wait briefly for one that is just starting.
         let is_last = now >= since + HEIR_PATIENCE && !self.cluster.is_anybody_usable();
-        if is_alone || is_last || now >= until || !self.hot.iter().any(is_held) {
+        if is_alone || is_last || now >= until || !self.active.iter().any(is_held) {
             self.leaving = None;
             self.cluster.leave(now);
         }

@@ -19,8 +19,8 @@ const HEARD: Duration = Duration::from_mins(1);
 impl Node {
     /// Whether a target that is down has now failed in another way as often as it takes to go down.
     pub(super) fn fails_otherwise(&mut self, slot: Slot, reason: Reason) -> bool {
-        let hot = &self.hot[slot.index()];
-        if hot.counters.state != State::Down || hot.role != Role::Owner {
+        let active = &self.active[slot.index()];
+        if active.counters.state != State::Down || active.role != Role::Owner {
             return false;
         }
         let status = self.row(slot).status();
@@ -29,7 +29,7 @@ impl Node {
             self.otherwise.remove(&slot);
             return false;
         }
-        let fall = hot.rule.fall;
+        let fall = active.rule.fall;
         let (other, count) = self.otherwise.entry(slot).or_default();
         *count = match other.is_other_kind(reason) {
             true => 1,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time};
 use ownership::Change;
 
-use super::active_checks::{Hot, Role};
+use super::active_checks::{ActiveCheck, Role};
 use super::{Defect, Node};
 use crate::clock::{NodeTime, micros};
 use crate::cluster::{OwnWatermark, Stamp};
@@ -82,7 +82,7 @@ impl Node {
         let me = Arc::clone(&self.cluster.name);
         let me = self.cluster.assignments.place(&me);
         let [first, second, _] = self.staging.owned(slot).three;
-        first == me || second == me || self.hot[slot.index()].role != Role::None
+        first == me || second == me || self.active[slot.index()].role != Role::None
     }
 
     /// A planted defect: targets of the dead are nobody's.
@@ -135,8 +135,8 @@ impl Node {
             && suspects
                 .iter()
                 .any(|name| self.cluster.assignments.place(name) == first);
-        let role = self.hot[slot.index()].role;
-        let interval = self.hot[slot.index()].interval;
+        let role = self.active[slot.index()].role;
+        let interval = self.active[slot.index()].interval;
         match role {
             _ if first == me => self.set_role(slot, Role::Owner, lapse),
             Role::Owner => {
@@ -190,15 +190,15 @@ impl Node {
 
     /// Gives this node a role for the target, starting its checks if necessary.
     fn set_role(&mut self, slot: Slot, role: Role, lapse: Option<Lapse>) {
-        let was = self.hot[slot.index()].role;
+        let was = self.active[slot.index()].role;
         if was == role {
             return;
         }
         if was == Role::None {
             let row = self.row(slot).clone();
-            self.warm(slot, &row.definition(), Counters::new(row.state()));
+            self.activate(slot, &row.definition(), Counters::new(row.state()));
         }
-        self.hot[slot.index()].role = role;
+        self.active[slot.index()].role = role;
         if was == Role::None {
             self.begin_to_check(slot, lapse);
         }
@@ -211,11 +211,11 @@ impl Node {
             // Only the owner collapses siblings, so some may be left from before the takeover.
             self.collapse(slot);
             let begins_anew = Defect::TakeoverBeginsAnew.is_in(self.config.defect);
-            if begins_anew && self.hot[slot.index()].was_checked {
+            if begins_anew && self.active[slot.index()].was_checked {
                 self.declare(slot, State::Unknown, crate::outcome::Reason::None, None);
             }
             if Defect::StreakInventsDown.is_in(self.config.defect)
-                && self.hot[slot.index()].counters.failures > 0
+                && self.active[slot.index()].counters.failures > 0
             {
                 self.declare(slot, State::Down, crate::outcome::Reason::Refused, None);
             }
@@ -257,8 +257,8 @@ impl Node {
     /// Enters an owned target into the watermark rounds as not yet checked.
     pub(super) fn own_again(&mut self, slot: Slot) {
         let now = self.now;
-        let interval = self.hot[slot.index()].interval;
-        self.hot[slot.index()].stamp = Stamp::default();
+        let interval = self.active[slot.index()].interval;
+        self.active[slot.index()].stamp = Stamp::default();
         let is_paused = self.row(slot).is_paused();
         if !is_paused {
             self.cluster.rounds.join(now, slot, interval);
@@ -269,29 +269,29 @@ impl Node {
         let row = self.row(slot).clone();
         let state = row.state();
         let streak = self.streak_of(&row);
-        let hot = &mut self.hot[slot.index()];
-        let fall = hot.rule.fall;
+        let active = &mut self.active[slot.index()];
+        let fall = active.rule.fall;
         // An inherited streak is capped, so a verdict needs at least one check by this node.
-        hot.counters = Counters {
+        active.counters = Counters {
             failures: streak.as_ref().map_or(0, |s| s.failures.min(fall - 1)),
             successes: streak
                 .as_ref()
-                .map_or(0, |s| s.successes.min(hot.rule.rise - 1)),
+                .map_or(0, |s| s.successes.min(active.rule.rise - 1)),
             window: streak.as_ref().map_or(0, |s| s.window),
             ..Counters::new(state)
         };
-        hot.ticket.0 = hot.ticket.0.wrapping_add(1);
-        hot.in_flight = false;
-        hot.owed = false;
+        active.ticket.0 = active.ticket.0.wrapping_add(1);
+        active.in_flight = false;
+        active.owed = false;
         // A target with a status waits for its beat. A lone node checks early, because no peer
         // covered its downtime.
-        hot.was_checked = row.transition() > 0
+        active.was_checked = row.transition() > 0
             && !self.config.cluster.is_alone
             && !Defect::TakeoverWithoutPhase.is_in(self.config.defect);
-        hot.was_heard = false;
-        hot.last_start = Time::ZERO;
-        if Defect::TakeoverWithoutPhase.is_in(self.config.defect) && !hot.waits {
-            hot.waits = true;
+        active.was_heard = false;
+        active.last_start = Time::ZERO;
+        if Defect::TakeoverWithoutPhase.is_in(self.config.defect) && !active.waits {
+            active.waits = true;
             self.pace.wait(slot, None);
         }
         let definition = row.definition();
@@ -305,9 +305,9 @@ impl Node {
 
     /// A target that is checked here from now on may have missed its last beat.
     fn note_missed(&mut self, slot: Slot, definition: &Definition, lapse: Lapse) {
-        let hot = &self.hot[slot.index()];
+        let active = &self.active[slot.index()];
         let is_left = Defect::MissedIsMissed.is_in(self.config.defect);
-        if definition.paused || !hot.was_checked || hot.waits || is_left {
+        if definition.paused || !active.was_checked || active.waits || is_left {
             return;
         }
         let interval = definition.interval;
@@ -321,8 +321,8 @@ impl Node {
         let mut missed = std::mem::take(&mut self.missed);
         missed.sort_unstable();
         for (_, slot) in missed {
-            let hot = &mut self.hot[slot.index()];
-            if hot.role != Role::None && !std::mem::replace(&mut hot.waits, true) {
+            let active = &mut self.active[slot.index()];
+            if active.role != Role::None && !std::mem::replace(&mut active.waits, true) {
                 self.pace.catch_up(slot);
             }
         }
@@ -330,7 +330,7 @@ impl Node {
 
     /// Checks a target no longer.
     fn stop_checking(&mut self, slot: Slot) {
-        let was = std::mem::replace(&mut self.hot[slot.index()].role, Role::None);
+        let was = std::mem::replace(&mut self.active[slot.index()].role, Role::None);
         if was == Role::None {
             return;
         }
@@ -341,7 +341,7 @@ impl Node {
         }
         let definition = self.row(slot).definition();
         self.leave_beat(slot, &definition);
-        self.hot.cool(slot);
+        self.active.deactivate(slot);
         // A running confirmation probe still needs the definition and removes it when it ends.
         if !self.is_probed_for_others(slot) {
             self.outputs.push_back(Output::Undefine(slot));
@@ -350,9 +350,9 @@ impl Node {
 
     /// What only an owner keeps of a target is dropped.
     pub(super) fn disown(&mut self, slot: Slot) {
-        let Hot {
+        let ActiveCheck {
             interval, stamp, ..
-        } = self.hot[slot.index()];
+        } = self.active[slot.index()];
         let now = self.now;
         let is_paused = self.row(slot).is_paused();
         if !is_paused {
@@ -370,7 +370,7 @@ impl Node {
             let Some(slot) = self.handing_over.take_due(now) else {
                 return;
             };
-            if self.hot[slot.index()].role == Role::HandingOver {
+            if self.active[slot.index()].role == Role::HandingOver {
                 self.stop_checking(slot);
                 // This node may now be the first standby of a suspected owner.
                 self.update_role(slot, None);
@@ -395,14 +395,14 @@ impl Node {
         let now = self.now;
         for (interval, round) in self.cluster.rounds.overdue(now) {
             let behind = self.cluster.rounds.behind(interval);
-            let hangs = |(slot, hot): &(Slot, &Hot)| {
-                hot.role == Role::Owner
-                    && hot.interval == interval
-                    && hot.stamp != round
-                    && hot.counters.state != State::Paused
+            let hangs = |(slot, active): &(Slot, &ActiveCheck)| {
+                active.role == Role::Owner
+                    && active.interval == interval
+                    && active.stamp != round
+                    && active.counters.state != State::Paused
                     && !behind.contains(slot)
             };
-            let hanging = self.hot.iter().filter(hangs);
+            let hanging = self.active.iter().filter(hangs);
             let mut slots: Vec<Slot> = hanging.map(|(slot, _)| slot).collect();
             slots.sort_unstable();
             slots.truncate(HANGING_MAX);

@@ -81,9 +81,9 @@ impl Node {
             return;
         }
         for slot in std::mem::take(&mut self.dirty) {
-            let hot = &mut self.hot[slot.index()];
+            let active = &mut self.active[slot.index()];
             // The target may have been removed or handed over since it was marked.
-            if !std::mem::take(&mut hot.dirty) || !hot.is_live || hot.role != Role::Owner {
+            if !std::mem::take(&mut active.dirty) || !active.is_live || active.role != Role::Owner {
                 continue;
             }
             if self.is_alone() {
@@ -96,7 +96,7 @@ impl Node {
     }
 
     fn keep_counters(&mut self, slot: Slot) {
-        let counters = self.hot[slot.index()].counters;
+        let counters = self.active[slot.index()].counters;
         let name = self.row(slot).title();
         if counters == Counters::new(counters.state) {
             return self.drop_counters(&name);
@@ -125,7 +125,7 @@ impl Node {
     }
 
     fn tell_standbys(&mut self, slot: Slot) {
-        let counters = self.hot[slot.index()].counters;
+        let counters = self.active[slot.index()].counters;
         let row = self.row(slot);
         let streak = Streak {
             target: row.title(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use base::Slot;
 
-use super::active_checks::{Hot, Role};
+use super::active_checks::{ActiveCheck, Role};
 use super::{Beat, Node};
 use crate::catalogue::{Entry, Winner};
 use crate::cluster::{definition_key, status_key};
@@ -173,9 +173,9 @@ impl Node {
         }
         let on: Vec<Beat> = on.into_iter().map(|(beat, _)| beat).collect();
         for &(slot, interval, _) in &on {
-            let hot = &mut self.hot[slot.index()];
-            if interval > FIRST_CHECK_AFTER && !hot.was_checked && !hot.waits {
-                hot.waits = true;
+            let active = &mut self.active[slot.index()];
+            if interval > FIRST_CHECK_AFTER && !active.was_checked && !active.waits {
+                active.waits = true;
                 self.pace.wait(slot, None);
             }
         }
@@ -244,7 +244,7 @@ impl Node {
     /// Another definition under the same name: the status stays, and the counters too unless
     /// the target is asked in another way.
     fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
-        let role = self.hot[slot.index()].role;
+        let role = self.active[slot.index()].role;
         if role != Role::None {
             self.leave_beat(slot, &before.definition);
         }
@@ -256,29 +256,29 @@ impl Node {
         }
         let kept = self.kept(&after);
         let definition = after.definition;
-        let hot = &mut self.hot[slot.index()];
-        hot.interval = definition.interval;
-        hot.rule = definition.rule;
-        hot.owed = false;
+        let active = &mut self.active[slot.index()];
+        active.interval = definition.interval;
+        active.rule = definition.rule;
+        active.owed = false;
         let asked_otherwise = before.definition.probe != definition.probe
             || before.definition.rule != definition.rule;
         if asked_otherwise && !self.is_booting {
-            hot.counters = Counters::new(hot.counters.state);
+            active.counters = Counters::new(active.counters.state);
             // A new ticket discards the outcome of a probe that is still running.
-            hot.ticket.0 = hot.ticket.0.wrapping_add(1);
-            hot.in_flight = false;
+            active.ticket.0 = active.ticket.0.wrapping_add(1);
+            active.in_flight = false;
             // Check early, so that the operator sees soon whether the change works.
-            hot.was_checked = false;
+            active.was_checked = false;
             // The old counters must not come back after a crash.
             self.mark_dirty(slot);
         }
         if definition.paused {
             // Discard the running probe, which belongs to no watermark round any more. Setting the
             // state also stops a queued check from starting.
-            let hot = &mut self.hot[slot.index()];
-            hot.ticket.0 = hot.ticket.0.wrapping_add(1);
-            hot.in_flight = false;
-            hot.counters = Counters::new(State::Paused);
+            let active = &mut self.active[slot.index()];
+            active.ticket.0 = active.ticket.0.wrapping_add(1);
+            active.in_flight = false;
+            active.counters = Counters::new(State::Paused);
         }
         if role != Role::None {
             self.join_beat(slot, &definition);
@@ -301,7 +301,7 @@ impl Node {
 
     fn end(&mut self, slot: Slot) {
         let is_defined = self.is_defined(slot);
-        let role = self.hot[slot.index()].role;
+        let role = self.active[slot.index()].role;
         if role == Role::Owner {
             self.disown(slot);
         }
@@ -314,7 +314,7 @@ impl Node {
         if role != Role::None {
             self.leave_beat(slot, &row.definition());
         }
-        self.hot.cool(slot);
+        self.active.deactivate(slot);
         self.try_again(row.name());
         if matches!(role, Role::Owner | Role::HandingOver) {
             self.unwrite_status(row.name());
@@ -336,15 +336,15 @@ impl Node {
     }
 
     /// Creates the counters and timers of a target that is checked from now on.
-    pub(super) fn warm(&mut self, slot: Slot, definition: &Definition, counters: Counters) {
-        let hot = Hot {
+    pub(super) fn activate(&mut self, slot: Slot, definition: &Definition, counters: Counters) {
+        let active = ActiveCheck {
             counters,
             interval: definition.interval,
             rule: definition.rule,
             is_live: true,
-            ..Hot::default()
+            ..ActiveCheck::default()
         };
-        self.hot.warm(slot, hot);
+        self.active.activate(slot, active);
     }
 
     /// Whether there is a target in a slot.
@@ -354,7 +354,7 @@ impl Node {
 
     /// Whether the agent holds a prepared probe for this slot.
     fn is_defined(&self, slot: Slot) -> bool {
-        self.hot[slot.index()].role != Role::None || self.is_probed_for_others(slot)
+        self.active[slot.index()].role != Role::None || self.is_probed_for_others(slot)
     }
 
     /// The encoded definition for a row. It shares the store's bytes if they are equal, and is a

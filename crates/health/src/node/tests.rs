@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use base::Wall;
 
-use super::active_checks::Hot;
+use super::active_checks::ActiveCheck;
 use super::checks::is_beat_covered;
 use super::*;
 use crate::definition::{Definition, Rule, Source};
@@ -812,15 +812,15 @@ fn a_restart_in_the_middle_of_a_cut_alarms_nobody() {
 /// checked when time began, and its beat was left out.
 #[test]
 fn a_target_that_this_process_has_not_checked_has_had_no_beat() {
-    let hot = Hot {
+    let active = ActiveCheck {
         interval: 10 * SECOND,
-        ..Hot::default()
+        ..ActiveCheck::default()
     };
     let now = Time::ZERO + 3 * SECOND;
-    assert!(!is_beat_covered(now, &hot, Time::ZERO));
-    let checked = Hot {
+    assert!(!is_beat_covered(now, &active, Time::ZERO));
+    let checked = ActiveCheck {
         last_start: Time::ZERO + SECOND,
-        ..hot
+        ..active
     };
     assert!(is_beat_covered(now, &checked, Time::ZERO));
 }

@@ -16,7 +16,7 @@ fn who_hands_over_twice_goes_on_each_time_until_the_new_owner_can_know() {
         .find(|name| scene.owner_host(name) == 1)
         .expect("it has its share");
     let slot = scene.node(0).view().get(&name).expect("defined").slot;
-    let role = |scene: &Scene| scene.node(0).hot[slot.index()].role;
+    let role = |scene: &Scene| scene.node(0).active[slot.index()].role;
     let until = |scene: &mut Scene, wanted: Role| {
         for _ in 0..5_000 {
             if role(scene) == wanted {
