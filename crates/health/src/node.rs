@@ -1,7 +1,10 @@
 //! One whole node: the only place where scheduling, verdicts, the cluster and the view meet.
 //!
 //! Drive it with [`Node::handle`] and [`Node::poll`]; start reading at [`Node::handle`], where each
-//! input is one line. A lone node is a cluster of one and runs the same code. Targets live in dense
+//! input is one line. A lone node is a cluster of one; it only keeps its streaks on disk, for lack
+//! of standbys, and applies its file without a revision.
+//!
+//! Targets live in dense
 //! arrays indexed by slot, so the work per outcome and per beat (a target's due time) does not grow
 //! with their number. Does not know sockets, disks, YAML or HTTP.
 

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | 1 | watermarks stand by themselves, each with its owner and write |
 //! | 2 | watermarks of one owner share them: 16 bytes and more less for each further interval of an owner |
+//! | 3 | as 2; a node that reads it knows more probes than plain `http` and `tcp` |
 //!
 //! Does not know what else is in a packet.
 

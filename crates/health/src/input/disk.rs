@@ -10,7 +10,7 @@ pub enum Key {
     /// A verdict in the making: a target's counters with its status, on a node alone. In releases before
     /// this one all statuses of such a node lay here.
     Status(Arc<str>),
-    /// A definition made through the API, in releases before this one and on a node alone.
+    /// A definition made through the API, as a lone node of an older release kept it.
     Definition(Arc<str>),
     /// The node's id, and the members that it knew.
     Members,
