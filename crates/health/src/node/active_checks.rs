@@ -2,7 +2,7 @@
 //!
 //! A node shows all targets but checks only some, so an unchecked target costs one index entry.
 //! Reading such a slot yields the default and writes to it are discarded: call
-//! [`ActiveChecks::warm`] first. Does not know why a target is checked.
+//! [`ActiveChecks::activate`] first. Does not know why a target is checked.
 
 use std::ops::{Index, IndexMut};
 

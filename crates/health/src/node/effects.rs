@@ -184,7 +184,7 @@ impl Node {
         }
     }
 
-    /// A request is answered once this write is on a second disk, or on the only one.
+    /// Answers a request once this write is on a second disk, or after [`ACK_PATIENCE`] without one.
     pub(super) fn answer_when_safe(&mut self, version: Version, request: Request, answer: Answer) {
         let until = self.now + ACK_PATIENCE;
         self.flushes.acks.insert(version, (until, request, answer));
