@@ -59,7 +59,7 @@ impl Member {
         still.map_or(Duration::ZERO, |since| since + self.config.ttl * 2)
     }
 
-    fn looks(&self) -> bool {
+    pub(super) fn looks(&self) -> bool {
         match self.phase {
             Phase::Entering { after } => self.now.long < after || self.namesake().is_some(),
             Phase::Present => self.rank() < WATCHERS || self.is_leaderless(),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use registry::{Change, Event, Op, State};
+use registry::{Change, Event, Op, Reply, State};
 
 use super::super::record::{Keys, Place};
 use super::super::{Answer, Birth, Config, Ending, Input, Member, Output, Said, Strategy};
@@ -28,6 +28,8 @@ struct Table {
     now: Duration,
     seats: Vec<Seat>,
     tokens: BTreeMap<String, u64>,
+    /// How many writes the registry has refused.
+    refused: usize,
 }
 
 fn config(name: &str) -> Config {
@@ -43,6 +45,7 @@ impl Table {
             now: Duration::ZERO,
             seats: Vec::new(),
             tokens: BTreeMap::new(),
+            refused: 0,
         };
         for name in resources {
             table.put(&Place::Resource((*name).into()), b"{}");
@@ -106,6 +109,7 @@ impl Table {
         match output {
             Output::Submit(ticket, op) if seat.reaches => {
                 let (reply, events) = self.state.apply(&op);
+                self.refused += usize::from(matches!(reply, Reply::Refused { .. }));
                 if seat.hears {
                     let answer = Input::Answered(ticket, Answer::Reply(reply));
                     seat.core.handle(self.now, answer);
@@ -383,4 +387,17 @@ fn a_registry_that_was_wiped_or_restored_is_named_and_work_goes_on_under_newer_t
         assert_eq!(table.counts(), [1, 1]);
         assert!(table.seats[0].works.keys().ne(table.seats[1].works.keys()));
     }
+}
+
+/// Broken once: who had watched the beats for a while tried to evict everybody a time to live later.
+#[test]
+fn a_member_that_no_longer_watches_the_beats_evicts_nobody() {
+    let mut table = Table::new(&["a"], &[]);
+    // Some of the newcomers rank before a watcher, and take its place.
+    for nth in 0..20 {
+        table.sit(config(&format!("m{nth}")));
+        table.pass(Duration::from_secs(2));
+    }
+    table.pass(TTL * 2);
+    assert_eq!(table.refused, 0);
 }

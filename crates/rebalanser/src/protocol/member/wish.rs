@@ -313,6 +313,11 @@ impl Member {
 
     /// Removes who has been silent for its whole time to live.
     fn eviction(&self) -> Option<Wish> {
+        // To a member that no longer reads the beats everybody seems silent. Its evictions would all be
+        // refused, but in a group that started together they are n² writes.
+        if !self.looks() {
+            return None;
+        }
         let silent = self.beats.silent(self.now.short);
         let (life, still) = silent
             .filter(|(life, _)| *life != self.life)
