@@ -26,7 +26,7 @@ fn is_closed(store: &Store, origin: Origin) -> bool {
 #[test]
 fn a_write_under_a_closed_origin_opens_it_again_and_is_carried_on() {
     let (mut scene, away, origin) = closed_while_away();
-    assert!(is_closed(&scene.store(1), origin));
+    assert!(is_closed(scene.store(1), origin));
     scene.bring_back(3, away);
     let alone = Input::Peers {
         live: Vec::new(),
@@ -38,7 +38,7 @@ fn a_write_under_a_closed_origin_opens_it_again_and_is_carried_on() {
     scene.join(1, 3);
     let written = "written while away";
     assert_eq!(scene.get(1, "other").as_deref(), Some(written));
-    assert!(!is_closed(&scene.store(1), origin));
+    assert!(!is_closed(scene.store(1), origin));
     scene.run(30 * SECOND);
     for (id, store) in (1..).zip(scene.stores()) {
         assert!(is_closed(store, origin), "on {id}");
@@ -60,7 +60,7 @@ fn news_is_left_alone_by_who_has_not_heard_of_a_closing() {
     scene.boot(1);
     scene.connect_all();
     scene.run(10 * SECOND);
-    assert!(is_closed(&scene.store(1), before));
+    assert!(is_closed(scene.store(1), before));
     scene.bring_back(3, away);
     scene.connect_all();
     scene.world.intercept();
