@@ -1,4 +1,4 @@
-//! Members of rebalanser's groups on a registry of several servers, in the world of [`crate::cluster`].
+//! Members of rebalanser's groups on a registry of several servers, in the simulated [`world`].
 //!
 //! The members are the very cores that the library drives. The registry is [`registry::State`] behind servers that are cut
 //! off, stand still or lose their leader, so that writes come late, twice given up and applied all the same. Work on a
