@@ -1,5 +1,6 @@
 //! Origins that are closed, copies that are late, disks that are slow: found by the simulator.
 
+use super::scene::is_news;
 use super::*;
 
 /// A write under a third node's origin, which the others then close while the third is away.
@@ -67,7 +68,13 @@ fn news_is_left_alone_by_who_has_not_heard_of_a_closing() {
     scene.put(1, "k", "newest");
     scene.world.skip(SECOND);
     scene.give(1, Input::Tick);
-    scene.deliver_news(&[3]);
+    let news = scene
+        .world
+        .intercept()
+        .into_iter()
+        .find(is_news)
+        .expect("it is told at once");
+    scene.give(3, Input::Received(NodeId(1), news.way, news.bytes));
     assert_eq!(scene.store(3).entries(b"k").len(), 1);
     assert_eq!(scene.store(3).counters().late, 1);
     scene.run(20 * SECOND);
@@ -128,7 +135,7 @@ fn a_write_beyond_a_gap_is_seen_and_is_not_all_that_came_before() {
     let last = scene.store(2).version().expect("it has written");
     assert!(scene.store(2).has_all_up_to(last));
     scene.take_out(2);
-    scene.deliver_news(&[1, 2]);
+    scene.deliver_news();
     assert!(scene.store(1).is_satisfied(last));
     assert!(!scene.store(1).has_all_up_to(last));
     assert!(!scene.store(1).claims_all_up_to(last));
@@ -147,7 +154,7 @@ fn a_delete_beyond_a_gap_does_not_keep_its_origin_open() {
     scene.give(3, Input::Tick);
     let origin = scene.store(3).origin().expect("it has written");
     scene.take_out(3);
-    scene.deliver_news(&[1, 2]);
+    scene.deliver_news();
     let seen = scene.store(1).vector().seen;
     assert!(
         seen.iter()

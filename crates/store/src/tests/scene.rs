@@ -17,7 +17,7 @@ fn id_at(address: SocketAddr) -> u64 {
     address.port().into()
 }
 
-fn is_news(packet: &Packet) -> bool {
+pub(super) fn is_news(packet: &Packet) -> bool {
     matches!(Message::decode(&packet.bytes), Ok(Message::News { .. }))
 }
 
@@ -190,10 +190,10 @@ impl Scene {
         );
     }
 
-    /// Of all that is under way only the news for these stores arrives.
-    pub(super) fn deliver_news(&mut self, to: &[u64]) {
+    /// Of all that is under way only the news arrives.
+    pub(super) fn deliver_news(&mut self) {
         for packet in self.world.intercept() {
-            if is_news(&packet) && to.contains(&id_at(packet.to)) {
+            if is_news(&packet) {
                 self.deliver(packet);
             }
         }
