@@ -16,9 +16,10 @@ use crate::specs;
 use crate::tools::{self, TOOLS, on_workspace};
 
 /// What needs neither another program nor a process of its own: unit tests, transcripts, and the
-/// simulator's promises.
-const QUICK: &str = "kind(lib) | kind(bin) | binary(transcripts) | \
-    (package(roundsman-sim) & (binary(lone) | binary(fleet) | binary(membership) | binary(groups) | binary(store_promises)))";
+/// simulator's promises. Left to the full run: the labs, and slow tests of the simulator's own workings.
+const QUICK: &str = "(kind(lib) | kind(bin) | binary(transcripts) | \
+    (package(roundsman-sim) & (binary(lone) | binary(fleet) | binary(membership) | binary(groups) | binary(store)))) \
+    - package(roundsman-maelstrom) - test(the_same_seed) - test(unaware_of_its_own_stalls)";
 /// How many seeds each promise is held against then.
 const QUICK_SEEDS: &str = "20";
 
