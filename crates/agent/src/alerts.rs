@@ -69,6 +69,7 @@ impl Alerting {
     pub(crate) fn plan(&self, now: Wall, is_new: bool) -> Plan {
         Plan {
             is_new,
+            elsewhere: Vec::new(),
             sinks: self.sinks.iter().map(|way| way.sink.clone()).collect(),
             windows: self.windows.iter().flat_map(|w| w.silences(now)).collect(),
         }

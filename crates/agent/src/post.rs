@@ -89,7 +89,11 @@ impl Postman {
         let (stream, request) = self.begin(post).await?;
         let answer = exchange(stream, request, max).await;
         answer.map_err(|answer| match answer {
-            Answer::Refused(why) | Answer::Lost(why) | Answer::Later(_, why) => why.to_string(),
+            Answer::Refused(why)
+            | Answer::Rejected(why)
+            | Answer::Partial(_, why)
+            | Answer::Lost(why)
+            | Answer::Later(_, why) => why.to_string(),
             Answer::Heard => "no answer".to_owned(),
         })
     }

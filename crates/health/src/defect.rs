@@ -52,6 +52,18 @@ pub enum Defect {
     NobodyStepsIn,
     /// What is answered late changes nothing.
     LateAnswersAreForgotten,
+    /// A message that keeps failing is never split.
+    FailedBatchesStayWhole,
+    /// A message to a keyed sink combines several groups.
+    GroupsShareAMessage,
+    /// A sink's failure state remains when nothing is pending.
+    FailureNeverClears,
+    /// Any dependency that is down suppresses, whether or not the sink is notified of it.
+    UnnotifiedCauseSuppresses,
+    /// The members of a dependency cycle suppress each other.
+    CyclesSuppress,
+    /// Silences are deleted by one node's wall clock.
+    WallClockDeletesSilences,
 }
 
 impl Defect {

@@ -228,6 +228,7 @@ fn alert(item: &Item, act: Act, origin: &Origin) -> Value {
     };
     let one = Message {
         id: 0,
+        reached: Vec::new(),
         sink: "".into(),
         act,
         // It hears the same again and again, and reminds people by itself.

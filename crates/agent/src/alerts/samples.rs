@@ -65,6 +65,7 @@ pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
 fn message(sink: &str, act: Act, items: Vec<Item>) -> Message {
     Message {
         id: 0,
+        reached: Vec::new(),
         sink: sink.into(),
         act,
         items,

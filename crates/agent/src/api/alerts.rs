@@ -182,7 +182,12 @@ pub(super) async fn test(
     match app.front.test_alert(&name).await? {
         None => Err(Problem::not_found(format!("no sink is named '{name}'"))),
         Some(Answer::Heard) => Ok(Json(json!({ "status": "heard" }))),
-        Some(Answer::Refused(why) | Answer::Lost(why)) => unheard(&why),
+        Some(
+            Answer::Refused(why)
+            | Answer::Lost(why)
+            | Answer::Rejected(why)
+            | Answer::Partial(_, why),
+        ) => unheard(&why),
         Some(Answer::Later(wait, why)) => unheard(&format!("{why}; it wants {wait:?} of peace")),
     }
 }

@@ -142,7 +142,9 @@ impl Office {
         let count = message.items.len();
         let (result, why) = match answer {
             Answer::Heard => ("heard", None),
-            Answer::Refused(why) => ("refused", Some(why)),
+            Answer::Refused(why) | Answer::Rejected(why) | Answer::Partial(_, why) => {
+                ("refused", Some(why))
+            }
             Answer::Lost(why) => ("lost", Some(why)),
             Answer::Later(_, why) => ("postponed", Some(why)),
         };

@@ -15,8 +15,10 @@ pub struct Message {
     pub sink: Arc<str>,
     /// What it is.
     pub act: Act,
-    /// What it tells, the worst first; never empty.
+    /// The alerts, oldest first. Never empty, and all of one [`Kind`].
     pub items: Vec<Item>,
+    /// Recipients that already have this message, from [`Answer::Partial`].
+    pub reached: Vec<u64>,
 }
 
 /// What a message tells.
@@ -93,7 +95,11 @@ impl End {
 pub enum Answer {
     /// Delivered.
     Heard,
-    /// Definitely not delivered: the sink refused the message or was unreachable.
+    /// Delivered to these recipients only. The others are retried.
+    Partial(Vec<u64>, Arc<str>),
+    /// Not delivered because of a permanent error: the same request would fail again.
+    Rejected(Arc<str>),
+    /// Definitely not delivered: the sink was unreachable or refused the credentials.
     Refused(Arc<str>),
     /// Possibly delivered.
     Lost(Arc<str>),

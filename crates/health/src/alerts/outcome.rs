@@ -58,11 +58,11 @@ impl Alerts {
                     times: 1,
                 });
             }
-            Answer::Refused(why) => {
+            Answer::Refused(why) | Answer::Rejected(why) => {
                 delivery.refused.extend(attempt.fresh);
                 self.fail(sink, delivery, (now, wall), why);
             }
-            Answer::Lost(why) => {
+            Answer::Lost(why) | Answer::Partial(_, why) => {
                 self.may_have_heard(sink, delivery, &attempt);
                 if !is_late {
                     // A late attempt was already counted as failed when it timed out.

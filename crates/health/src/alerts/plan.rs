@@ -14,7 +14,9 @@ use super::quiet::{Matcher, Silence};
 pub struct Plan {
     /// Every sink once, by name.
     pub sinks: Vec<Sink>,
-    /// The maintenance windows that are open or come next.
+    /// Sinks of the cluster that this node cannot send to, because it lacks a secret or a file.
+    pub elsewhere: Vec<Arc<str>>,
+    /// The maintenance windows that have just closed, are open or come next.
     pub windows: Vec<Silence>,
     /// The config has just changed and may have fixed a sink, so back-offs are reset.
     pub is_new: bool,
@@ -37,6 +39,8 @@ pub struct Sink {
     pub repeat: Option<Duration>,
     /// After this a message without an answer counts as lost.
     pub deadline: Duration,
+    /// The receiver tracks incidents by group key, so all items of a message must share one.
+    pub is_keyed: bool,
 }
 
 impl Sink {
@@ -54,6 +58,7 @@ impl Sink {
             remind: None,
             repeat: None,
             deadline: Duration::from_secs(10),
+            is_keyed: false,
         }
     }
 }

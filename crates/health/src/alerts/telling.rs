@@ -248,6 +248,7 @@ impl Alerts {
             sink: Arc::clone(&sink.name),
             act,
             items: self.items(delivery, act, &items, wall),
+            reached: Vec::new(),
         };
         delivery.attempt = Some(Attempt {
             message,

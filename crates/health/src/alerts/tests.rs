@@ -25,6 +25,7 @@ impl Office {
     fn with(sink: Sink) -> Self {
         let plan = Plan {
             sinks: vec![sink],
+            elsewhere: Vec::new(),
             windows: Vec::new(),
             is_new: false,
         };

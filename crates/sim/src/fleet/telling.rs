@@ -162,6 +162,7 @@ fn plan() -> Plan {
     });
     Plan {
         sinks: sinks.into(),
+        elsewhere: Vec::new(),
         windows: Vec::new(),
         is_new: false,
     }

@@ -17,6 +17,7 @@ fn scene(hosts: usize, targets: usize, knowing: &[usize]) -> Scene {
 fn learn(scene: &mut Scene, at: usize) {
     let plan = Plan {
         sinks: vec![Sink::new("oncall")],
+        elsewhere: Vec::new(),
         windows: Vec::new(),
         is_new: false,
     };
