@@ -71,15 +71,6 @@ pub struct Recalled {
     pub silent: Vec<Arc<str>>,
 }
 
-/// Whom a reader asks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Care {
-    /// The owner and its standbys: nothing is missing that one of them knows.
-    All,
-    /// The owner: for many targets at once.
-    Owner,
-}
-
 impl Memory {
     /// Starts the thread over the history file of this directory; `seed` is random.
     ///
@@ -145,21 +136,10 @@ impl Memory {
         me: &Arc<str>,
         (view, rows): (&View, &[&Row]),
         slices: Vec<Slice>,
-        care: Care,
     ) -> Recalled {
         let whom = |row: &Row| {
             let owners = view.owners(row.slot).filter(|name| *name != me);
-            match care {
-                Care::All => owners.cloned().collect(),
-                Care::Owner => {
-                    let owner = view.owners(row.slot).next();
-                    owner
-                        .filter(|name| *name != me)
-                        .into_iter()
-                        .cloned()
-                        .collect()
-                }
-            }
+            owners.cloned().collect()
         };
         let targets = rows.iter().map(|row| (name_of(row.name()), whom(row)));
         let (reply, answer) = oneshot::channel();

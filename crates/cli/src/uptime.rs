@@ -54,13 +54,13 @@ fn all(node: &Client, wish: &Uptime) -> Result<Vec<Value>, Failure> {
         let mut asked = pairs.clone();
         asked.extend(cursor.as_deref().map(|cursor| ("cursor", cursor)));
         let mut page = node.get(&format!("/v1/uptime{}", query(&asked)))?;
-        if page["partial"] == Value::Bool(true) && !is_partial {
+        if page["silent"][0].is_string() && !is_partial {
             is_partial = true;
             let silent = page["silent"].as_array().into_iter().flatten();
             let silent: Vec<&str> = silent.filter_map(Value::as_str).collect();
             let silent = silent.join(", ");
             out::complain(format!(
-                "{silent} did not answer in time: what it knows is missing here"
+                "{silent} did not respond in time; rows marked partial may lack data"
             ));
         }
         if let Value::Array(more) = page["items"].take() {
@@ -80,10 +80,15 @@ fn line(item: &Value) -> [String; 8] {
     let latency = &item["latency_ms"];
     let time = |key: &str| latency[key].as_f64().map_or_else(nothing, millis);
     let percent = item["uptime_percent"].as_f64();
+    let mark = if item["partial"] == true {
+        " (partial)"
+    } else {
+        ""
+    };
     let apdex = item["apdex"].as_f64();
     [
         text(item, "target"),
-        percent.map_or_else(nothing, percent_in_words),
+        percent.map_or_else(nothing, percent_in_words) + mark,
         span(long(&item["down_ms"])),
         span(long(&item["up_ms"]) + long(&item["down_ms"])),
         time("p50"),

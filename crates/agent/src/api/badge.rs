@@ -39,8 +39,18 @@ pub(super) async fn badge(
             let state = row.state();
             (state.name().to_owned(), colour_of(state))
         }
-        "uptime" => uptime(of_one(front, &name, over).await),
-        "latency" => latency(of_one(front, &name, over).await),
+        "uptime" | "latency" => {
+            let window = of_one(front, &name, over).await;
+            let window = window.ok_or_else(|| Problem::no_target(&name))?;
+            let (text, colour) = if what == "uptime" {
+                uptime(&window)
+            } else {
+                latency(&window)
+            };
+            // Incomplete data can show an outage, but not that there was none.
+            let is_doubtful = window.is_partial() && colour == GREEN;
+            (window.marked(text), if is_doubtful { GREY } else { colour })
+        }
         other => {
             return Err(Problem::bad_request(format!(
                 "'show' is state, uptime or latency, not '{other}'"
@@ -80,8 +90,8 @@ const fn colour_of(state: health::State) -> &'static str {
     }
 }
 
-fn uptime(uptime: Option<Uptime>) -> (String, &'static str) {
-    match uptime.and_then(|uptime| uptime.percent()) {
+fn uptime(uptime: &Uptime) -> (String, &'static str) {
+    match uptime.percent() {
         None => ("no data".to_owned(), GREY),
         Some(percent) => {
             let colour = match percent {
@@ -94,8 +104,8 @@ fn uptime(uptime: Option<Uptime>) -> (String, &'static str) {
     }
 }
 
-fn latency(uptime: Option<Uptime>) -> (String, &'static str) {
-    match uptime.and_then(|uptime| uptime.latency(50)) {
+fn latency(uptime: &Uptime) -> (String, &'static str) {
+    match uptime.latency(50) {
         None => ("no data".to_owned(), GREY),
         Some(median) => {
             let colour = match median {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::targets::{Name, Page, name_of};
 use super::{AppState, Filter, Problem, Query};
 use crate::front::Front;
-use crate::history::{Care, Uptime, cell_percent, slice};
+use crate::history::{Uptime, cell_percent, slice};
 use crate::text::{millis, rfc3339, whole_millis};
 
 /// What another node knows of so many targets over a week fits one message.
@@ -38,11 +38,10 @@ pub(super) async fn one(
     let slices = vec![slice(over, now)];
     let memory = &front.memory;
     let recalled = memory
-        .recall(&front.identity.name, (&view, &[row]), slices, Care::All)
+        .recall(&front.identity.name, (&view, &[row]), slices)
         .await;
     let past = recalled.pasts.into_iter().next().unwrap_or_default();
     let mut answer = to_json(row, &past, (asked, over), now);
-    answer["partial"] = (!recalled.silent.is_empty()).into();
     answer["silent"] = names(&recalled.silent);
     if with_periods {
         answer["periods"] = periods(&past);
@@ -69,14 +68,16 @@ pub(super) async fn list(
     let slices = vec![slice(over, now)];
     let memory = &front.memory;
     let recalled = memory
-        .recall(&front.identity.name, (&view, &rows), slices, Care::Owner)
+        .recall(&front.identity.name, (&view, &rows), slices)
         .await;
     let items = rows.iter().zip(&recalled.pasts);
     let items = items.map(|(row, past)| to_json(row, past, (asked, over), now));
+    let items: Vec<Value> = items.collect();
+    let is_partial = items.iter().any(|item| item["partial"] == true);
     Ok(Json(json!({
-        "items": items.collect::<Vec<Value>>(),
+        "items": items,
         "next": next,
-        "partial": !recalled.silent.is_empty(),
+        "partial": is_partial,
         "silent": names(&recalled.silent),
     })))
 }
@@ -121,6 +122,7 @@ fn to_json(row: &Row, past: &Past, (asked, over): (&str, Duration), now: Wall) -
         "unseen_ms": whole_millis(uptime.unseen()),
         "latency_ms": latencies(|rank| uptime.latency(rank)),
         "apdex": uptime.apdex(),
+        "partial": uptime.is_partial(),
     })
 }
 
@@ -142,10 +144,14 @@ fn periods(past: &Past) -> Value {
             "latency_ms": latencies(|rank| sum.latency(rank).map(Duration::from_micros)),
         })
     };
-    past.iter().map(one).collect::<Vec<Value>>().into()
+    past.iter()
+        .filter(|(_, cell)| !cell.is_empty())
+        .map(one)
+        .collect::<Vec<Value>>()
+        .into()
 }
 
-/// How one target was in the last `over`, as its owner knows.
+/// How one target was in the last `over`.
 pub(super) async fn of_one(front: &Front, name: &str, over: Duration) -> Option<Uptime> {
     let view = front.view.load_full();
     let row = view.get(name)?;
@@ -153,7 +159,7 @@ pub(super) async fn of_one(front: &Front, name: &str, over: Duration) -> Option<
     let slices = vec![slice(over, now)];
     let memory = &front.memory;
     let recalled = memory
-        .recall(&front.identity.name, (&view, &[row]), slices, Care::All)
+        .recall(&front.identity.name, (&view, &[row]), slices)
         .await;
     let past = recalled.pasts.into_iter().next()?;
     Some(Uptime::of(&past, over, now))

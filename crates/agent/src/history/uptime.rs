@@ -65,6 +65,27 @@ impl Uptime {
         percent(self.sum.up_ms, self.sum.down_ms)
     }
 
+    /// Whether data of this window is known to be missing.
+    pub(crate) const fn is_partial(&self) -> bool {
+        self.sum.is_partial
+    }
+
+    /// The percentage as pages and badges show it: "99.95 %", "99.95 % (partial)" or "–".
+    pub(crate) fn label(&self) -> String {
+        self.marked(
+            self.percent()
+                .map_or_else(|| "–".to_owned(), percent_in_words),
+        )
+    }
+
+    /// Appends "(partial)" to a figure of this window if data is missing.
+    pub(crate) fn marked(&self, text: String) -> String {
+        match self.is_partial() {
+            true => text + " (partial)",
+            false => text,
+        }
+    }
+
     /// The slowest response time of the fastest `rank` percent.
     pub(crate) fn latency(&self, rank: u64) -> Option<Duration> {
         self.sum.latency(rank).map(Duration::from_micros)

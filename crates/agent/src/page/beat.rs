@@ -32,13 +32,13 @@ pub(super) fn beat(past: &Past, uptime: &Uptime) -> Markup {
 /// "99.98 % up, down for 12 m 5 s".
 pub(super) fn say(uptime: &Uptime) -> String {
     let Some(percent) = uptime.percent() else {
-        return "nothing seen yet".to_owned();
+        return uptime.marked("nothing seen yet".to_owned());
     };
     let mut said = format!("{} up", percent_in_words(percent));
     if !uptime.down().is_zero() {
         said += &format!(", down for {}", words::span(uptime.down()));
     }
-    said
+    uptime.marked(said)
 }
 
 fn cell(past: &Past, ring: Ring, period: u32) -> Cell {

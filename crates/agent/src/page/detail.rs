@@ -23,7 +23,7 @@ use crate::api::{
 };
 use crate::discover::found_by;
 use crate::front::Front;
-use crate::history::{Care, Uptime, slice};
+use crate::history::{Uptime, slice};
 
 /// How long the page waits for the driver, which gives the owner half a second.
 const PATIENCE: Duration = Duration::from_millis(750);
@@ -86,7 +86,7 @@ async fn remembered(front: &Front, name: &str) -> Past {
     let memory = &front.memory;
     let rows: (&View, &[&Row]) = (&view, &[row]);
     let recalled = memory
-        .recall(&front.identity.name, rows, windows.to_vec(), Care::All)
+        .recall(&front.identity.name, rows, windows.to_vec())
         .await;
     recalled.pasts.into_iter().next().unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use super::overview::{Piles, Wish};
 use super::{beat, parts, words};
 use crate::api::{encode_segment, error_of, held_back, masked, quiet_in_a_word};
 use crate::front::Front;
-use crate::history::{Uptime, percent_in_words};
+use crate::history::Uptime;
 
 const ROWS: usize = 100;
 
@@ -110,7 +110,7 @@ fn line(front: &Front, row: &OpenRow, past: &Past, (now, wall): (Time, Wall)) ->
             @let uptime = Uptime::of(past, BEATS, wall);
             td.beats {
                 (beat::beat(past, &uptime))
-                @if let Some(percent) = uptime.percent() { span { (percent_in_words(percent)) } }
+                @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) } }
             }
             td.latency { @if let Some(last) = reading.last { (words::latency(last.latency)) } }
             td.error {

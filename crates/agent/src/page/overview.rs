@@ -14,7 +14,7 @@ use super::layout::Frame;
 use super::{answer, groups, list, nodes, parts, sinks, trouble, wall};
 use crate::api::{AppState, Filter, Freshness, Overview, Query};
 use crate::front::Front;
-use crate::history::{Care, slice};
+use crate::history::slice;
 
 /// Parameters of the page besides the filter's.
 const OWN: [&str; 3] = ["page", "fragment", "wall"];
@@ -55,9 +55,7 @@ pub(super) async fn show(State(app): State<Arc<AppState>>, query: Query) -> Resp
     let slices = vec![slice(list::BEATS, wall)];
     let memory = &front.memory;
     let rows = (&*view, &*shown.rows);
-    let recalled = memory
-        .recall(&front.identity.name, rows, slices, Care::Owner)
-        .await;
+    let recalled = memory.recall(&front.identity.name, rows, slices).await;
     let content = html! {
         (tiles(&overview, &wish))
         div.floor {

@@ -12,7 +12,7 @@ use maud::{DOCTYPE, Markup, html};
 use super::{answer, assets, beat, parts};
 use crate::api::{AppState, rfc3339};
 use crate::front::Front;
-use crate::history::{Care, Recalled, Uptime, percent_in_words, slice};
+use crate::history::{Recalled, Uptime, slice};
 
 /// The label that makes a target public. `true` shows its own name, any other text that text.
 const LABEL: &str = "status_page";
@@ -47,7 +47,7 @@ pub(super) async fn show(State(app): State<Arc<AppState>>) -> Response {
     let memory = &front.memory;
     let slices = vec![slice(MONTH, now)];
     let recalled = memory
-        .recall(&front.identity.name, (&view, &rows), slices, Care::Owner)
+        .recall(&front.identity.name, (&view, &rows), slices)
         .await;
     answer(front, page(front, &shown, &recalled, now))
 }
@@ -128,7 +128,7 @@ fn service(
             span class={ "state " (look) } { (parts::shape(look)) (word)
                 @if word == "down" { small { " for " (parts::ago(row.since(), now)) } } }
             (beat::beat(past, uptime))
-            span.quiet { (uptime.percent().map_or_else(|| "–".to_owned(), percent_in_words)) }
+            span.quiet { (uptime.label()) }
         }
     }
 }

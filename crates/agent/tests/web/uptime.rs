@@ -73,6 +73,7 @@ pub(crate) fn remember_a_year(front: &Arc<Front>) {
                     down_ms: down as u32,
                     score: 250,
                     steps: [10, 12, 19, 30, 60].map(|tenths| Step::of(base * tenths / 12)),
+                    ..Cell::default()
                 };
                 records.push(Record {
                     name: base::hash64(row.name().as_bytes()),

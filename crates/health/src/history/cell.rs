@@ -20,6 +20,10 @@ pub struct Cell {
     pub score: u8,
     /// Response times by [`RANKS`]; of the time while it was up.
     pub steps: [Step; 5],
+    /// Results of this period are known to be missing.
+    pub is_partial: bool,
+    /// An outage in this period may have been left out on purpose, as during maintenance.
+    pub has_exclusion: bool,
 }
 
 /// Bytes of a stored cell.
@@ -82,6 +86,7 @@ impl Cell {
             down_ms: millis(spans >> 20),
             score: bytes[6],
             steps: std::array::from_fn(|at| Step(bytes[7 + at])),
+            ..Self::default()
         };
         Sum::of([cell]).within(ring)
     }
@@ -98,6 +103,9 @@ pub struct Sum {
     pub up_ms: u64,
     /// How long it was down.
     pub down_ms: u64,
+    /// Results of some period are known to be missing.
+    pub is_partial: bool,
+    has_exclusion: bool,
     /// Scores by the time that they stand for, and that time.
     score: (u64, u64),
     /// How much of the up time had which response time.
@@ -117,6 +125,8 @@ impl Sum {
     fn add(&mut self, cell: &Cell) {
         self.up_ms += u64::from(cell.up_ms);
         self.down_ms += u64::from(cell.down_ms);
+        self.is_partial |= cell.is_partial;
+        self.has_exclusion |= cell.has_exclusion;
         if cell.score > 0 {
             self.score.0 += u64::from(cell.score) * cell.seen_ms();
             self.score.1 += cell.seen_ms();
@@ -165,6 +175,8 @@ impl Sum {
             down_ms: down as u32,
             score: (score + seen / 2).checked_div(seen).unwrap_or(0) as u8,
             steps: RANKS.map(|rank| self.step(rank)),
+            is_partial: self.is_partial,
+            has_exclusion: self.has_exclusion,
         }
     }
 }
@@ -196,6 +208,7 @@ mod tests {
             down_ms: down_s * 1_000,
             score: 255,
             steps: micros.map(Step::of),
+            ..Cell::default()
         }
     }
 

@@ -142,6 +142,7 @@ impl Running {
             down_ms: self.down_ms,
             score: score.map_or(0, |score| 1 + score as u8),
             steps: self.steps(),
+            ..Cell::default()
         }
     }
 

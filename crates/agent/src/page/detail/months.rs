@@ -30,7 +30,7 @@ pub(super) fn card(past: &Past, chosen: Option<&str>, now: Wall) -> Markup {
                     li {
                         a href={ "?over=" (Uptime::WINDOWS[index].0) } aria-current=[is_chosen.then_some("true")] {
                             span.name { (NAMES[index]) }
-                            b { (uptime.percent().map_or_else(|| "–".to_owned(), percent_in_words)) }
+                            b { (uptime.label()) }
                         }
                     }
                 }
@@ -78,6 +78,7 @@ fn chart(past: &Past, uptime: &Uptime) -> Markup {
     let (first, last) = uptime.periods;
     let cells = past.range((uptime.ring, first)..=(uptime.ring, last));
     let points: Vec<Point> = cells
+        .filter(|(_, cell)| !cell.is_empty())
         .map(|((_, period), cell)| point(*period, *cell))
         .collect();
     let times = points.iter().filter_map(|point| point.times);
