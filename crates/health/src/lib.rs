@@ -22,6 +22,7 @@ mod outcome;
 mod pace;
 mod reach;
 mod record;
+pub mod redact;
 mod row;
 mod rows;
 mod schedule;

@@ -9,7 +9,6 @@ use serde::ser::{SerializeMap, Serializer};
 use serde_json::Value;
 
 use super::failure::{code, error_of};
-use crate::config::hide_query;
 use crate::discover::found_by;
 use crate::figures::Reading;
 use crate::front::Front;
@@ -130,53 +129,11 @@ impl<'a> Target<'a> {
                 Some(_) => "discover",
                 None => row.source.name(),
             },
-            address: masked(definition.probe.address()),
+            address: definition.probe.safe_address(),
             shadowed: row.shadowed(),
             quiet: super::alerts::quiet(front, row),
         }
     }
 }
 
-/// `address` with user, password and sensitive parts of the query hidden.
-///
-/// Works on text, because an address may hold `${…}` and then is no URL yet. What stands before
-/// the last `@` of the authority is hidden, even where it only might be a password.
-pub fn masked(address: &str) -> Cow<'_, str> {
-    let start = address.find("://").map_or(0, |at| at + 3);
-    let end = address[start..]
-        .find(['/', '?', '#'])
-        .map_or(address.len(), |at| start + at);
-    let shown = match address[start..end].rfind('@') {
-        None => Cow::Borrowed(address),
-        Some(at) => Cow::Owned(format!(
-            "{}***{}",
-            &address[..start],
-            &address[start + at..]
-        )),
-    };
-    if shown.contains('?') {
-        Cow::Owned(hide_query(&shown))
-    } else {
-        shown
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn user_and_password_of_an_address_are_hidden() {
-        let cases = [
-            ("http://a:b@h/x@y", "http://***@h/x@y"),
-            ("https://h/x?u=a@b", "https://h/x?u=a@b"),
-            ("${USER}:p@h:80", "***@h:80"),
-            ("http://a:p@w@h", "http://***@h"),
-            ("h:80", "h:80"),
-            ("http://h/?token=x", "http://h/?token=***"),
-        ];
-        for (address, shown) in cases {
-            assert_eq!(masked(address), shown);
-        }
-    }
-}
+pub use health::redact::url as masked;

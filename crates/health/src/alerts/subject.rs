@@ -132,7 +132,7 @@ impl Subject {
             group: definition.group.clone(),
             labels: definition.labels.clone(),
             depends_on: alerting.map_or_else(Box::default, |a| a.depends_on.clone()),
-            address: definition.probe.address().into(),
+            address: definition.probe.safe_address().into(),
             state: status.state,
             since: status.since,
             reason: match status.reason {

@@ -8,7 +8,7 @@ use super::codec::put_flag;
 
 /// A program whose exit status counts as a Nagios plugin's: 0 is well, 1 a warning, 3 unknown, and
 /// all else a failure.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Exec {
     /// The program and its arguments, each may hold `${…}`. One text alone is the shell's to read.
     pub command: Box<[Box<str>]>,

@@ -10,7 +10,7 @@ use super::tls::{get_auth, get_tls, put_auth, put_tls};
 use super::{Auth, Close, Family, Tls};
 
 /// An HTTP/1.1 request and what is expected of the answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Http {
     /// `http://` or `https://`, may hold `${…}`.
     pub url: Box<str>,

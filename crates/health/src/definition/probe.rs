@@ -4,6 +4,8 @@
 //! wrongly. So a probe that asks for what older nodes would leave out lies under a tag of its own.
 //! Does not know how any of them is made.
 
+use std::borrow::Cow;
+
 use base::wire::{DecodeError, Reader, Writer};
 
 use super::dns::{get_dns, put_dns};
@@ -15,6 +17,7 @@ use super::push::{get_push, put_push};
 use super::tcp::{get_tcp, put_tcp};
 use super::udp::{get_udp, put_udp};
 use super::{Auth, Dns, Exec, Grpc, Http, Icmp, Push, SecretSource, Tcp, Tls, Udp};
+use crate::redact;
 
 /// How a target is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +70,14 @@ impl Probe {
         kind_of(self.tag()).expect("every tag has a kind")
     }
 
-    /// What the probe asks, unexpanded: a URL, `host:port`, a name or a program; of a push nothing.
+    /// The address without secrets, for pages, API responses and notifications.
+    #[must_use]
+    pub fn safe_address(&self) -> Cow<'_, str> {
+        redact::url(self.address())
+    }
+
+    /// The URL, `host:port`, name or program, unexpanded; empty for a push target. A URL may
+    /// contain credentials, so display [`Self::safe_address`] instead.
     #[must_use]
     pub fn address(&self) -> &str {
         match self {
@@ -77,7 +87,10 @@ impl Probe {
             Self::Dns(dns) => &dns.name,
             Self::Icmp(icmp) => &icmp.address,
             Self::Grpc(grpc) => &grpc.address,
-            Self::Exec(exec) => exec.command.first().map_or("", |program| program),
+            Self::Exec(exec) => exec
+                .command
+                .first()
+                .map_or("", |first| redact::program(first)),
             Self::Push(_) => "",
         }
     }

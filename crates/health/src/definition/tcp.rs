@@ -77,7 +77,7 @@ pub enum StartTls {
 }
 
 /// One step of a dialogue.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum Step {
     /// Send this text as it is (write `\r\n` yourself); `${…}` is expanded.
     Send(Box<str>),

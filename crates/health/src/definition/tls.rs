@@ -50,7 +50,7 @@ pub enum TlsVersion {
 }
 
 /// Who is asking.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum Auth {
     /// HTTP basic authentication.
     Basic(Box<str>, SecretSource),
@@ -59,7 +59,7 @@ pub enum Auth {
 }
 
 /// Where a secret comes from; never the secret itself once it is behind `${…}` or in a file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum SecretSource {
     /// Text that is expanded on the probing node.
     Text(Box<str>),

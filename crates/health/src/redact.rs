@@ -1,0 +1,203 @@
+//! The parts of a definition that are safe to display.
+//!
+//! A name rarely reveals whether its value is a credential, so values are hidden unless they are
+//! known to be harmless. These functions take unexpanded text: `${NAME}` only refers to a secret
+//! and is displayed.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use crate::{Auth, Exec, Http, SecretSource, Step};
+
+/// The placeholder for a secret.
+pub const HIDDEN: &str = "***";
+
+/// Returns `text` if it consists of `${NAME}` references only, and `***` otherwise.
+#[must_use]
+pub fn hide(text: &str) -> &str {
+    let is_reference = |part: &str| {
+        let name = part.strip_prefix("${").and_then(|p| p.strip_suffix('}'));
+        name.is_some_and(is_identifier)
+    };
+    match text.split_inclusive('}').all(is_reference) {
+        true => text,
+        false => HIDDEN,
+    }
+}
+
+fn is_identifier(text: &str) -> bool {
+    text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
+}
+
+/// Whether a header, parameter, option or variable of this name usually holds a secret.
+#[must_use]
+pub fn is_sensitive(name: &str) -> bool {
+    const PARTS: &str =
+        "auth cookie token secret pass pwd credential session key signature community";
+    let name = name.to_ascii_lowercase();
+    PARTS.split(' ').any(|part| name.contains(part))
+        || matches!(&*name, "sig" | "pw" | "pin" | "code" | "otp" | "jwt")
+}
+
+/// Whether a parameter is a plain setting, such as `full=true` or `format=prometheus`.
+#[must_use]
+pub fn is_harmless(name: &str, value: &str) -> bool {
+    const SETTINGS: &str = "action check exclude format lang level mode module output probe service status type verbose view";
+    let is_setting = || SETTINGS.split(' ').any(|known| known == name);
+    is_identifier(value) && !is_sensitive(name) && (value.len() <= 5 || is_setting())
+}
+
+/// A URL or `host:port` with its userinfo, query values and fragment hidden.
+#[must_use]
+pub fn url(address: &str) -> Cow<'_, str> {
+    if !address.contains(['@', '?', '#', ';']) {
+        return Cow::Borrowed(address);
+    }
+    Cow::Owned(match split_userinfo(address) {
+        Some((scheme, _, rest)) => format!("{scheme}{HIDDEN}@{}", parameters(rest)),
+        None => parameters(address),
+    })
+}
+
+/// Splits an address into its scheme with `://`, its userinfo, and the text after the `@`.
+#[must_use]
+pub fn split_userinfo(address: &str) -> Option<(&str, &str, &str)> {
+    let scheme = address.find("://");
+    let scheme = scheme.filter(|&end| !address[..end].contains(['/', '?', '#', '@']));
+    let (scheme, rest) = address.split_at(scheme.map_or(0, |end| end + 3));
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
+    // An unescaped `/` in a password ends the authority early and leaves an invalid port.
+    let has_bad_port = authority
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_err() && !port.ends_with([']', '}']));
+    let at = if has_bad_port && !authority.contains('@') {
+        rest
+    } else {
+        authority
+    }
+    .rfind('@')?;
+    Some((scheme, &rest[..at], &rest[at + 1..]))
+}
+
+/// Hides the values in the query, fragment and `;name=value` path parameters of a URL.
+#[must_use]
+pub fn parameters(url: &str) -> String {
+    let Some(start) = url.find(['?', '#', ';']) else {
+        return url.to_owned();
+    };
+    let mut shown = url[..=start].to_owned();
+    for part in url[start + 1..].split_inclusive(['&', '#']) {
+        let pair = part.trim_end_matches(['&', '#']);
+        match pair.split_once('=') {
+            Some((name, value)) if !value.trim_matches('=').is_empty() => {
+                let value = if is_harmless(name, value) {
+                    value
+                } else {
+                    hide(value)
+                };
+                shown.extend([name, "=", value]);
+            }
+            // A flag, or a bare token that may end in base64 padding.
+            _ if is_harmless(pair, pair.trim_end_matches('=')) => shown.push_str(pair),
+            _ => shown.push_str(hide(pair)),
+        }
+        shown.push_str(&part[pair.len()..]);
+    }
+    shown
+}
+
+/// The program of a command, without arguments or leading `NAME=value` assignments.
+#[must_use]
+pub fn program(command: &str) -> &str {
+    // After a quote or substitution, only a shell can determine where the value ends.
+    let is_assignment =
+        |word: &str| word.contains('=') && !word.contains(['\'', '"', '\\', '`', '(', '{']);
+    let word = command.split_whitespace().find(|word| !is_assignment(word));
+    let is_path = |word: &&str| {
+        word.chars()
+            .all(|c| c.is_alphanumeric() || "/._-+~${}".contains(c))
+    };
+    word.filter(is_path).unwrap_or("sh")
+}
+
+impl fmt::Debug for Http {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Http")
+            .field("method", &self.method)
+            .field("url", &url(&self.url))
+            .field("expect", &self.expect)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Exec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Exec")
+            .field("program", &self.command.first().map(|first| program(first)))
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Send(text) => write!(f, "Send({})", hide(text)),
+            Self::Bytes(_) => write!(f, "Bytes({HIDDEN})"),
+            Self::Expect(pattern) => write!(f, "Expect({pattern:?})"),
+        }
+    }
+}
+
+impl fmt::Debug for Auth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Basic(user, password) => write!(f, "Basic({}, {password:?})", hide(user)),
+            Self::Bearer(token) => write!(f, "Bearer({token:?})"),
+        }
+    }
+}
+
+impl fmt::Debug for SecretSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => write!(f, "Text({})", hide(text)),
+            Self::File(path) => write!(f, "File({path:?})"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_keeps_its_host_path_and_plain_settings() {
+        for (address, shown) in [
+            ("h:80", "h:80"),
+            ("http://a:b@h/x@y", "http://***@h/x@y"),
+            ("http://[::1]/@me", "http://[::1]/@me"),
+            ("${USER}:p@h:80", "***@h:80"),
+            ("http://a:p@w@h", "http://***@h"),
+            ("http://a:p/w@h", "http://***@h"),
+            ("http://h/?token=x&n=1", "http://h/?token=***&n=1"),
+            ("http://h/?appid=hunter2", "http://h/?appid=***"),
+            ("http://h/?aHVudGVyMg==", "http://h/?***"),
+            ("http://h/?verbose&k=${K}", "http://h/?verbose&k=${K}"),
+            ("http://h/;sid=hunter2#t=hunter2", "http://h/;sid=***#t=***"),
+        ] {
+            assert_eq!(url(address), shown);
+        }
+    }
+
+    #[test]
+    fn a_command_is_shown_as_its_program() {
+        for (command, shown) in [
+            ("/bin/check -p hunter2", "/bin/check"),
+            ("PGPASSWORD=hunter2 psql", "psql"),
+            ("PGPASSWORD='a hunter2 b' psql", "sh"),
+            ("check<<<hunter2", "sh"),
+        ] {
+            assert_eq!(program(command), shown);
+        }
+    }
+}
