@@ -40,6 +40,7 @@ pub(crate) fn web() -> Definition {
         labels: Box::new([("team".into(), "pay".into()), ("env".into(), "prod".into())]),
         group: Some("shop".into()),
         alerting: None,
+        networks: None,
     }
 }
 

@@ -169,5 +169,6 @@ fn definition(index: u32) -> Arc<Definition> {
         labels: Box::default(),
         group: None,
         alerting: None,
+        networks: None,
     })
 }

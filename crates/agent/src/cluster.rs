@@ -31,7 +31,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Semaphore, oneshot};
 
 pub use crate::meters::Reason;
-pub use address::{Address, FOUND_MAX, resolve, resolve_others};
+pub use address::{Address, FOUND_MAX, peers_among, resolve};
 pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Place, length};
 pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_MAX, UNAUTHENTICATED_PER_IP};
 pub use keyring::{KEYS_MAX, Keyring, KeyringError, fresh_key};

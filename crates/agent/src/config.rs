@@ -52,7 +52,9 @@ use ipnet::IpNet;
 pub(crate) use begin::{Rest, begin};
 use building::parse_all;
 pub use discover::Discovery;
-pub(crate) use discover::{FOUND_BY, Found, List, RecordKind, Records, Service};
+pub(crate) use discover::{
+    FOUND_BY, Found, List, RecordKind, Records, Service, without_credentials,
+};
 pub(crate) use export::hide_query;
 pub use export::target_to_json;
 pub use fault::{FAULTS_MAX, Fault};

@@ -637,7 +637,5 @@ impl Driver {
 }
 
 fn guard(front: &Front) -> Arc<Guard> {
-    Arc::new(Guard {
-        allow: front.settings.load().allow_targets.clone(),
-    })
+    Arc::new(Guard::opening(front.settings.load().allow_targets.clone()))
 }

@@ -113,6 +113,7 @@ fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {
         labels: Box::default(),
         group: None,
         alerting: None,
+        networks: None,
     })
 }
 

@@ -105,6 +105,9 @@ pub(crate) struct Cluster {
     has_company: bool,
     /// Addresses to join, contacted from the first tick on.
     join: Vec<SocketAddr>,
+    /// The latest result of resolving the join list, and when to try its addresses again.
+    resolved: BTreeSet<SocketAddr>,
+    rejoin_at: Time,
     /// Join addresses at which no member has ever been met.
     unmet: BTreeSet<SocketAddr>,
     /// The addresses of live members.
@@ -196,6 +199,8 @@ impl Cluster {
             wanted: None,
             has_company,
             join,
+            resolved: BTreeSet::new(),
+            rejoin_at: Time::ZERO,
             unmet,
             places: BTreeMap::new(),
             apart: BTreeSet::new(),

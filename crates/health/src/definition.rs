@@ -61,6 +61,9 @@ pub struct Definition {
     pub group: Option<Arc<str>>,
     /// When people are warned, and whose outage explains this one; `None` for the defaults.
     pub alerting: Option<Box<Alerting>>,
+    /// The only networks that the probe may connect to, in CIDR notation and separated by spaces.
+    /// It comes from a discovery source and is stored here so that every node enforces it.
+    pub networks: Option<Arc<str>>,
 }
 
 impl Definition {

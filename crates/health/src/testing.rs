@@ -19,5 +19,6 @@ pub(crate) fn definition(name: &str) -> Arc<Definition> {
         labels: Box::default(),
         group: None,
         alerting: None,
+        networks: None,
     })
 }

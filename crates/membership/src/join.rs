@@ -11,7 +11,7 @@ use crate::message::{BUCKETS, Builder, Claim, Message};
 use crate::table::bucket;
 
 /// The most join addresses kept, and how many are tried at a time.
-const MOST_SEEDS: usize = 64;
+const MOST_SEEDS: usize = 256;
 const TRIED: usize = 3;
 /// After this many failed attempts, about a second, a node considers itself alone.
 const IN_VAIN: u32 = 3;
@@ -48,8 +48,9 @@ impl Membership {
                 continue;
             }
             if self.seeds.silent.len() >= MOST_SEEDS {
+                // Addresses that never responded must not keep a new one out.
                 self.counters.over_bounds += 1;
-                break;
+                self.seeds.silent.remove(0);
             }
             self.seeds.silent.push(address);
         }
@@ -82,7 +83,13 @@ impl Membership {
         }
         let anywhere = usize::try_from(self.rng.below(silent as u64)).expect("below a length");
         let first = self.seeds.next.unwrap_or(anywhere);
-        let tried = silent.min(TRIED);
+        // If the first few do not respond, a long list may be mostly dead: cover it in 16 attempts.
+        let share = if self.seeds.attempts > 0 {
+            silent / 16
+        } else {
+            0
+        };
+        let tried = silent.min(TRIED.max(share));
         self.seeds.next = Some((first + tried) % silent);
         for i in 0..tried {
             let address = self.seeds.silent[(first + i) % silent];

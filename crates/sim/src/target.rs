@@ -16,6 +16,7 @@ pub(crate) fn definition(name: &str, interval_ms: u64, timeout_ms: u64) -> Defin
         labels: Box::default(),
         group: None,
         alerting: None,
+        networks: None,
     }
 }
 

@@ -1,8 +1,10 @@
 //! Where other nodes may be found: `HOST:PORT`, looked up anew each time.
 
 use std::fmt;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::str::FromStr;
+use std::time::Duration;
 
 /// Addresses that one look-up gives at most.
 pub const FOUND_MAX: usize = 256;
@@ -54,27 +56,31 @@ impl fmt::Display for Address {
     }
 }
 
-/// The same as [`resolve`] without what stands for this node itself, whose cluster address is `own`.
-///
-/// A list that all nodes share names each of them, perhaps by a name with several addresses, or by
-/// one that leads to loopback on the machine itself: nobody else is to be expected there.
+/// The addresses in `found`, the results for one name, at which another node may listen. `own` is
+/// this node's cluster address.
 #[must_use]
-pub fn resolve_others(addresses: &[Address], own: SocketAddr) -> Vec<SocketAddr> {
-    let is_own = |found: &SocketAddr| {
-        let is_here = found.ip().is_loopback() && !own.ip().is_loopback();
-        found.port() == own.port() && (found.ip() == own.ip() || is_here)
+pub fn peers_among(mut found: Vec<SocketAddr>, own: SocketAddr) -> Vec<SocketAddr> {
+    let is_own = |address: &SocketAddr| {
+        // Many hosts files map the machine's own name to loopback.
+        let is_alias = address.ip().is_loopback() && !own.ip().is_loopback();
+        address.port() == own.port() && (address.ip() == own.ip() || is_alias)
     };
-    let mut others = Vec::new();
-    for address in addresses {
-        let found = resolve(std::slice::from_ref(address));
-        if !found.iter().any(is_own) {
-            others.extend(found);
-        }
+    // The cluster port is bound to one address, so it cannot send to the other family.
+    let is_reachable = |address: &SocketAddr| address.is_ipv4() == own.is_ipv4();
+    if found.iter().any(is_reachable) {
+        found.retain(is_reachable);
     }
-    others.sort_unstable();
-    others.dedup();
-    others.truncate(FOUND_MAX);
-    others
+    let names_this_node = found.iter().any(is_own);
+    found.retain(|address| !(is_own(address) || names_this_node && is_idle_interface(*address)));
+    found
+}
+
+/// Whether this is another address of this machine on which no node listens. It would otherwise
+/// count as a missing member and keep a single node from confirming outages.
+fn is_idle_interface(address: SocketAddr) -> bool {
+    UdpSocket::bind((address.ip(), 0)).is_ok()
+        && TcpStream::connect_timeout(&address, Duration::from_millis(200))
+            .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
 /// Every socket address that `addresses` stand for now, each once, in their order; what can't be
@@ -152,14 +158,36 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_expected_where_the_node_itself_is() {
-        let own = |text: &str| text.parse::<SocketAddr>().unwrap();
-        let list = read(&["localhost:7718", "127.0.0.1:7719", "10.0.0.1:7718"]);
-        let others = resolve_others(&list, own("127.0.0.1:7718"));
-        assert_eq!(others, [own("10.0.0.1:7718"), own("127.0.0.1:7719")]);
-        // The machine's own name leads to loopback in many a hosts file.
-        let others = resolve_others(&list, own("10.0.0.1:7718"));
-        assert_eq!(others, [own("127.0.0.1:7719")]);
+    fn a_name_for_all_nodes_yields_the_other_nodes() {
+        let listener = std::net::TcpListener::bind("127.0.0.2:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let at = |ip: &str| SocketAddr::new(ip.parse().unwrap(), port);
+        for (own, found, peers) in [
+            (
+                "192.0.2.1",
+                "192.0.2.2 192.0.2.1 192.0.2.3",
+                "192.0.2.2 192.0.2.3",
+            ),
+            (
+                "192.0.2.1",
+                "2001:db8::1 2001:db8::2 192.0.2.1 192.0.2.2",
+                "192.0.2.2",
+            ),
+            (
+                "2001:db8::1",
+                "2001:db8::1 2001:db8::2 192.0.2.1",
+                "2001:db8::2",
+            ),
+            ("192.0.2.1", "127.0.1.1 ::1", ""),
+            (
+                "127.0.0.1",
+                "::1 127.0.0.1 127.0.0.2 127.0.0.3",
+                "127.0.0.2",
+            ),
+        ] {
+            let all = |ips: &str| ips.split_whitespace().map(at).collect::<Vec<_>>();
+            assert_eq!(peers_among(all(found), at(own)), all(peers), "{found}");
+        }
     }
 
     #[test]

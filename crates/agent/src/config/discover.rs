@@ -4,6 +4,7 @@
 //! address put where the kind of probe wants it. So whatever a target may say, the item may, too.
 //! Does not know how a list is fetched (`crate::discover`).
 
+mod credentials;
 mod define;
 #[cfg(test)]
 mod tests;
@@ -15,10 +16,11 @@ use std::sync::Arc;
 use base::Duration;
 use health::Auth;
 
+pub(crate) use self::credentials::without_credentials;
 use super::connection;
 use super::fault::{Position, shown};
 use super::http::{self, Pairs};
-use super::sections::Defaults;
+use super::sections::{Defaults, network};
 use super::take::{Fields, Reading};
 use super::verify::Check;
 use super::yaml::{Key, Kind, Node};
@@ -28,6 +30,8 @@ use crate::post::Route;
 pub(crate) const FOUND_BY: &str = "discovered_by";
 /// The label that chooses one of `probes`.
 const MODULE: &str = "module";
+/// The most networks in `allow_targets`; every target stores them.
+const NETWORKS_MAX: usize = 256;
 /// Keys that an item of `discover` shares with a target.
 const SHARED: [&str; 10] = [
     "interval",
@@ -50,6 +54,8 @@ pub struct Discovery {
     pub(crate) list: List,
     /// How often the list is asked for.
     pub(crate) refresh: Duration,
+    /// `allow_targets`, in the form of [`health::Definition::networks`].
+    pub(crate) networks: Option<Arc<str>>,
     template: Template,
 }
 
@@ -181,6 +187,8 @@ fn item(reading: &mut Reading<'_>, node: Node<'_>, defaults: Defaults) -> Option
             }
         }
     }
+    let networks = fields.take("allow_targets");
+    let networks = networks.map(|node| allowed(reading, node, probe.iter().chain(probes.values())));
     let rules = fields.take("relabel_configs");
     let rules = rules.map_or_else(Vec::new, |node| self::rules(reading, node));
     let name_from = fields.read(reading, "name_from", Reading::expanded);
@@ -224,8 +232,36 @@ fn item(reading: &mut Reading<'_>, node: Node<'_>, defaults: Defaults) -> Option
         name,
         list,
         refresh,
+        networks,
         template,
     })
+}
+
+/// The networks of `allow_targets`.
+fn allowed<'p>(
+    reading: &mut Reading<'_>,
+    node: Node<'_>,
+    probes: impl Iterator<Item = &'p Probe>,
+) -> Arc<str> {
+    let at = node.at;
+    let mut settings = probes.flat_map(|probe| &probe.settings);
+    if settings.any(|(key, _)| key.text == "proxy") {
+        let message = "'allow_targets' cannot be enforced through a 'proxy'; remove one of them";
+        reading.fault(at, message);
+    }
+    let items = reading.list("allow_targets", node).unwrap_or_default();
+    if items.len() > NETWORKS_MAX {
+        let count = items.len();
+        reading.fault(
+            at,
+            format!(
+                "'allow_targets' has {count} networks (limit: {NETWORKS_MAX}); use wider ranges"
+            ),
+        );
+    }
+    let networks = items.iter().filter_map(|item| network(reading, item));
+    let networks: Vec<String> = networks.map(|network| network.to_string()).collect();
+    networks.join(" ").into()
 }
 
 /// Prometheus' rules, as they are.

@@ -126,7 +126,7 @@ fn token(reading: &mut Reading<'_>, fields: &mut Fields<'_>) -> Option<Secret> {
     reading.value(at, printable.then_some(secret).ok_or(message.to_owned()))
 }
 
-fn network(reading: &mut Reading<'_>, node: &Tree<'_>) -> Option<IpNet> {
+pub(super) fn network(reading: &mut Reading<'_>, node: &Tree<'_>) -> Option<IpNet> {
     let text = reading.expanded("allow_targets", node)?;
     let network = match text.parse::<IpAddr>() {
         Ok(address) => Ok(IpNet::from(address)),

@@ -144,6 +144,7 @@ fn rest(
         labels: labels.unwrap_or_default(),
         group,
         alerting,
+        networks: None,
     };
     // Everything it checks has been checked with a better position; this keeps it so.
     let checked = definition.check().map_err(|error| error.to_string());

@@ -69,7 +69,7 @@ impl Service {
                 return Ok((head, body));
             };
             let next = post.url.join(to);
-            let next = next.map_err(|error| format!("it leads to '{to}': {error}"))?;
+            let next = next.map_err(|error| format!("invalid redirect location: {error}"))?;
             if next.origin() != post.url.origin() {
                 // What the service may know is not for whoever it names.
                 post.headers
@@ -136,6 +136,8 @@ impl Service {
             return Err("it answers with more than 64 MiB".to_owned());
         }
         let text = String::from_utf8(body).map_err(|_| "its answer is not UTF-8".to_owned())?;
+        // Relabeling can copy this label into names.
+        let url = config::without_credentials(&url);
         let found = groups::in_json(&text)?.into_iter();
         Ok(Listing {
             found: found.map(|one| one.noting("__meta_url", &url)).collect(),

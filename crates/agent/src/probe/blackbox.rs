@@ -62,7 +62,7 @@ impl Wish {
             module,
             target: target.to_owned(),
             hostname: String::new(),
-            guard: Arc::new(Guard { allow }),
+            guard: Arc::new(Guard::opening(allow)),
         })
     }
 }

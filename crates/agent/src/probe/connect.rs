@@ -113,10 +113,10 @@ pub(super) async fn directly(
 /// Whether whoever made the target may lead it to `address`.
 pub(super) fn allowed(run: &Run<'_>, address: SocketAddr) -> Result<(), Fault> {
     let guard = run.prepared.guard.as_ref();
-    match guard.and_then(|guard| guard.denies(address.ip())) {
+    match guard.and_then(|guard| Some((guard.denies(address.ip())?, guard.setting()))) {
         None => Ok(()),
-        Some(range) => {
-            let detail = format!("{address} is {range}; api.allow_targets opens ranges");
+        Some((range, setting)) => {
+            let detail = format!("{address} is {range}; {setting} opens ranges");
             Err(Fault::new(Reason::Denied, detail))
         }
     }

@@ -1,4 +1,4 @@
-//! Which addresses a target made through the API may not lead to.
+//! Restricts the addresses of API targets, and of discovered targets whose source has an allow-list.
 //!
 //! Checked after resolution, on the node that connects, for every connection and every redirect:
 //! a name that resolves to loopback is as good as loopback. Targets from files are exempt.
@@ -24,6 +24,8 @@ pub enum Trust {
 pub struct Guard {
     /// `api.allow_targets`: these are not denied.
     pub allow: Vec<IpNet>,
+    /// All other addresses are denied too.
+    is_exclusive: bool,
 }
 
 /// Addresses under which clouds tell a machine its secrets, outside the link-local ranges.
@@ -35,6 +37,32 @@ const METADATA: [IpAddr; 4] = [
 ];
 
 impl Guard {
+    /// Denies the internal ranges, except for `allow`.
+    #[must_use]
+    pub const fn opening(allow: Vec<IpNet>) -> Self {
+        Self {
+            allow,
+            is_exclusive: false,
+        }
+    }
+
+    /// Denies everything except [`health::Definition::networks`].
+    pub(super) fn only(networks: &str) -> Self {
+        let allow = networks.split(' ').filter_map(|one| one.parse().ok());
+        Self {
+            allow: allow.collect(),
+            is_exclusive: true,
+        }
+    }
+
+    /// The setting that would allow a denied address.
+    pub(super) const fn setting(&self) -> &'static str {
+        match self.is_exclusive {
+            true => "allow_targets of the discovery source",
+            false => "api.allow_targets",
+        }
+    }
+
     /// Why `address` may not be connected to, in two words; `None` when it may.
     #[must_use]
     pub fn denies(&self, address: IpAddr) -> Option<&'static str> {
@@ -43,7 +71,7 @@ impl Guard {
         if opened(address) || inner.is_some_and(|ip| opened(ip.into())) {
             return None;
         }
-        range_of(inner.map_or(address, IpAddr::V4))
+        range_of(inner.map_or(address, IpAddr::V4)).or(self.is_exclusive.then_some("not allowed"))
     }
 }
 
@@ -125,9 +153,7 @@ mod tests {
 
     #[test]
     fn an_allowed_range_opens_itself_and_nothing_else() {
-        let guard = Guard {
-            allow: vec!["127.0.0.0/8".parse().unwrap()],
-        };
+        let guard = Guard::opening(vec!["127.0.0.0/8".parse().unwrap()]);
         assert_eq!(guard.denies("127.0.0.1".parse().unwrap()), None);
         assert_eq!(guard.denies("::ffff:127.0.0.1".parse().unwrap()), None);
         assert!(guard.denies("169.254.0.1".parse().unwrap()).is_some());

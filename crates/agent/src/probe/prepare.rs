@@ -131,7 +131,11 @@ pub fn prepare(
         faults: Vec::new(),
     };
     let guard = match trust {
-        Trust::File => None,
+        Trust::File => definition
+            .networks
+            .as_deref()
+            .map(Guard::only)
+            .map(Arc::new),
         Trust::Api(guard) => Some(guard),
     };
     let prepared = match &definition.probe {

@@ -222,6 +222,7 @@ fn itself(front: &Front) -> Arc<Definition> {
         labels: Box::default(),
         group: None,
         alerting: None,
+        networks: None,
     })
 }
 

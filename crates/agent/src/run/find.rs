@@ -1,64 +1,71 @@
-//! Where others are: names of the join list, looked up while the node runs.
+//! Resolves the names in `cluster.join` for as long as the node runs.
 //!
-//! A name server that does not answer delays nothing: each name is asked for on a thread of its own,
-//! and what is found goes to the driver. Does not know who answers there.
+//! Each name is resolved on its own thread, so that a slow name server delays nothing else. The
+//! driver always receives the current addresses of all names together.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use base::Duration;
 
-use crate::cluster::{Address, resolve_others};
+use crate::cluster::{Address, peers_among, resolve};
 use crate::driver::Message;
 use crate::front::Front;
 
-/// How long after a look-up the next one begins, as long as nobody has answered.
-const AGAIN: Duration = Duration::from_secs(10);
-/// The same after one that found nothing.
-const SOON: Duration = Duration::from_secs(2);
+/// The time between lookups while the node has no peer.
+const WHILE_ALONE: Duration = Duration::from_secs(2);
+/// The time between lookups afterwards: a new record may lead to nodes that formed another group.
+const WITH_PEERS: Duration = Duration::from_secs(15);
 
-/// How often the same is done among others: a part of them may only now be there to be found.
-const ROUNDS: usize = 6;
-
-/// Those that need no look-up, without this node itself.
+/// The join addresses that need no lookup, without this node's own.
 pub(super) fn known(join: &[Address], own: SocketAddr) -> Vec<SocketAddr> {
-    let literal = join.iter().filter(|address| address.literal().is_some());
-    resolve_others(&literal.cloned().collect::<Vec<_>>(), own)
+    let literal = join.iter().filter_map(Address::literal);
+    literal
+        .flat_map(|one| peers_among(vec![one], own))
+        .collect()
 }
 
-/// Looks up every name of the list, again and again; `own` is this node's own address.
+/// Starts the lookups; `own` is this node's cluster address.
 pub(super) fn others(
     (join, own): (&[Address], SocketAddr),
     front: &Arc<Front>,
     queue: &SyncSender<Message>,
 ) {
-    for name in join {
-        tokio::spawn(find((name.clone(), own), Arc::clone(front), queue.clone()));
-    }
-}
-
-async fn find((name, own): (Address, SocketAddr), front: Arc<Front>, queue: SyncSender<Message>) {
-    loop {
-        let asked = [name.clone()];
-        let found = tokio::task::spawn_blocking(move || resolve_others(&asked, own)).await;
-        let found = found.unwrap_or_default();
-        let pause = if found.is_empty() { SOON } else { AGAIN };
-        if !found.is_empty() {
-            let _ = queue.try_send(Message::Found(found));
-        }
-        tokio::time::sleep(pause).await;
-        for _ in 0..ROUNDS {
-            if is_alone(&front) {
-                break;
+    let results = Arc::new(Mutex::new(BTreeMap::new()));
+    for (index, name) in join.iter().cloned().enumerate() {
+        let (front, queue, results) = (Arc::clone(front), queue.clone(), Arc::clone(&results));
+        tokio::spawn(async move {
+            loop {
+                // A failed lookup keeps the previous addresses.
+                if let Some(peers) = look_up(name.clone(), own).await {
+                    let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+                    results.insert(index, peers);
+                    let all = results.values().flatten().copied().collect();
+                    let _ = queue.try_send(Message::Found(all));
+                }
+                tokio::time::sleep(pause(&front)).await;
             }
-            tokio::time::sleep(AGAIN).await;
-        }
+        });
     }
 }
 
-fn is_alone(front: &Front) -> bool {
+async fn look_up(name: Address, own: SocketAddr) -> Option<Vec<SocketAddr>> {
+    let lookup = move || {
+        let found = resolve(&[name]);
+        (!found.is_empty()).then(|| peers_among(found, own))
+    };
+    tokio::task::spawn_blocking(lookup).await.ok()?
+}
+
+fn pause(front: &Front) -> Duration {
     let view = front.view.load();
-    view.fleet()
-        .is_none_or(|fleet| fleet.seen_of_known().0 <= 1)
+    match view
+        .fleet()
+        .is_some_and(|fleet| fleet.seen_of_known().0 > 1)
+    {
+        true => WITH_PEERS,
+        false => WHILE_ALONE,
+    }
 }

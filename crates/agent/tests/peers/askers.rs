@@ -65,6 +65,7 @@ pub(crate) fn roundsman(stand: &Stand) -> Vec<Asked> {
             labels: Box::default(),
             group: None,
             alerting: None,
+            networks: None,
         };
         let prepared = prepare(&definition, Trust::File, &shared).expect("the definition is good");
         let outcome = runtime.block_on(probe_once(&prepared, &shared, TIMEOUT));

@@ -21,7 +21,7 @@ pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
 /// The same among more than a dozen members.
 const SEEK_SLOWLY: Duration = Duration::from_secs(30);
 /// The most join addresses kept for retries; further ones are only passed to membership.
-const JOIN_MAX: usize = 64;
+const JOIN_MAX: usize = 1_024;
 /// Accusations that are remembered at most.
 const ACCUSATIONS_MAX: usize = 64;
 /// How long a dead member holds up the store's garbage collection.
@@ -49,14 +49,23 @@ impl Cluster {
         }
     }
 
-    /// Others may be found at these addresses too.
+    /// Takes the addresses that the join list resolves to now, in place of the previous ones.
     pub(crate) fn join(&mut self, now: Time, mut addresses: Vec<SocketAddr>) {
+        let before = std::mem::replace(&mut self.resolved, addresses.iter().copied().collect());
+        // A withdrawn record must stop counting as a member that has yet to be met.
+        for gone in before.difference(&self.resolved) {
+            self.join.retain(|address| address != gone);
+            self.is_count_old |= self.unmet.remove(gone);
+        }
         let mine = self.membership.me().address;
         addresses.retain(|address| *address != mine && !self.places.contains_key(address));
-        if addresses.is_empty() {
+        // Every name reports after each of its lookups; unchanged results are retried rarely.
+        let is_due = before != self.resolved || now >= self.rejoin_at;
+        if addresses.is_empty() || self.is_leaving || !is_due {
             return;
         }
-        self.has_company |= !addresses.is_empty();
+        self.rejoin_at = now + SEEK_SLOWLY;
+        self.has_company = true;
         for &address in &addresses {
             self.find_at(address);
         }

@@ -36,6 +36,9 @@ pub fn encode(definition: &Definition) -> Vec<u8> {
     if let Some(alerting) = &definition.alerting {
         w.field(20, |w| alerting.put(w));
     }
+    if let Some(networks) = &definition.networks {
+        w.field_bytes(40, networks.as_bytes());
+    }
     w.finish()
 }
 
@@ -54,6 +57,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
         labels: Box::default(),
         group: None,
         alerting: None,
+        networks: None,
     };
     while let Some((tag, mut field)) = r.field()? {
         match tag {
@@ -73,6 +77,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
             9 => labels.push((field.text()?.into(), field.text()?.into())),
             10 => rest.group = Some(field.rest_text()?.into()),
             20 => rest.alerting = Some(Box::new(Alerting::get(field)?)),
+            40 => rest.networks = Some(field.rest_text()?.into()),
             _ => probe = get_probe(tag, field)?.or(probe),
         }
     }

@@ -12,6 +12,7 @@ mod forgotten;
 mod handed;
 mod hostile;
 mod isolation;
+mod joining;
 mod mass;
 mod missed;
 mod moved;

@@ -368,6 +368,7 @@ fn file_of(size: Size) -> Vec<Arc<Definition>> {
             labels: Box::default(),
             group: None,
             alerting: None,
+            networks: None,
         };
         Arc::new(match size.is_rich {
             true => enriched(plain),

@@ -27,6 +27,7 @@ fn fleet(targets: u32, local: bool, span_s: u64) -> Plan {
             labels: Box::default(),
             group: None,
             alerting: None,
+            networks: None,
         }));
         let server = Server {
             local,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use health::Definition;
 
+use super::credentials::{Credentials, userinfo, without_credentials};
 use super::{Discovery, FOUND_BY, Found, MODULE, Probe, Template};
 use crate::config::fault::{Faults, Position, shown};
 use crate::config::take::{Env, Reading};
@@ -24,12 +25,32 @@ impl Discovery {
         let mut reading = Reading::new(env);
         let mut defined = BTreeMap::new();
         let mut wrong = Vec::new();
-        for one in found {
-            let Some(one) = &self.template.relabelled(one) else {
+        for listed in found {
+            let Some(one) = &self.template.relabelled(listed) else {
                 continue;
             };
-            let name = self.template.title(&self.name, one);
-            match self.template.target(&mut reading, &self.name, one) {
+            let credentials = Credentials::of([listed, one]);
+            // Only values that relabeling made, and URLs, can hold a copy of the credentials.
+            let labels = one.labels.iter().map(|(label, value)| {
+                let is_plain =
+                    listed.labels.get(label) == Some(value) && !value.contains(['@', '?']);
+                let value = if is_plain {
+                    value.clone()
+                } else {
+                    credentials.remove(value)
+                };
+                (label.clone(), value)
+            });
+            let public = Found {
+                address: without_credentials(&one.address),
+                labels: labels.collect(),
+            };
+            let name = self.template.title(&self.name, &public);
+            let target = self
+                .template
+                .target(&mut reading, &self.name, &public, &Place::of(one));
+            let networks = self.networks.clone();
+            match target.map(|target| Definition { networks, ..target }) {
                 Ok(definition) => match defined.get(&*name) {
                     None => drop(defined.insert(name.into(), definition)),
                     Some(first) if *first == definition => {}
@@ -38,7 +59,10 @@ impl Discovery {
                         shown(&name)
                     )),
                 },
-                Err(why) => wrong.push(format!("{}: {why}", shown(&one.address))),
+                Err(why) => {
+                    let why = credentials.remove(&why);
+                    wrong.push(format!("{}: {why}", shown(&public.address)));
+                }
             }
         }
         (defined, wrong)
@@ -55,7 +79,7 @@ impl Template {
                 address: "target.example:443".to_owned(),
                 labels: module.map(label).into_iter().collect(),
             };
-            match self.tree(name, &sample) {
+            match self.tree(name, &sample, &Place::of(&sample)) {
                 Ok(tree) => drop(target::item(reading, tree, &self.defaults)),
                 Err(why) => reading.fault(self.at, why),
             }
@@ -91,8 +115,9 @@ impl Template {
         reading: &mut Reading<'_>,
         name: &str,
         found: &Found,
+        place: &Place<'_>,
     ) -> Result<Definition, String> {
-        let tree = self.tree(name, found)?;
+        let tree = self.tree(name, found, place)?;
         if let (_, Some(definition)) = target::item(reading, tree, &self.defaults) {
             return Ok(definition);
         }
@@ -119,7 +144,7 @@ impl Template {
     }
 
     /// The target as it would stand in `targets`.
-    fn tree(&self, name: &str, found: &Found) -> Result<Node<'_>, String> {
+    fn tree(&self, name: &str, found: &Found, place: &Place<'_>) -> Result<Node<'_>, String> {
         let at = self.at;
         let probe = match self.module(found) {
             Some(module) => self.probes.get(module).ok_or_else(|| {
@@ -140,7 +165,7 @@ impl Template {
         let title = self.title(name, found);
         let mut pairs = vec![
             (key("name"), literal(at, &title)),
-            (probe.kind.clone(), probe.aim(&Place::of(found))?),
+            (probe.kind.clone(), probe.aim(place)?),
             (key("labels"), self.labels(name, found)),
         ];
         let keys = self
@@ -210,7 +235,14 @@ impl Probe {
                 let own = Some(place.path).filter(|path| !matches!(*path, "" | "/"));
                 let path = own.map(escaped).or(path).unwrap_or_else(|| "/".to_owned());
                 let query = escaped(&place.query);
-                ("url", format!("{scheme}://{host}{colon}{path}{query}"))
+                if place.userinfo.contains(['/', '?', '#']) {
+                    return Err("percent-encode '/', '?' and '#' in its password".to_owned());
+                }
+                let login = escaped(place.userinfo);
+                (
+                    "url",
+                    format!("{scheme}://{login}{host}{colon}{path}{query}"),
+                )
             }
             "tcp" | "udp" | "grpc" if port.is_none() => {
                 return Err("it has no port; name one as 'port' of the probe".to_owned());
@@ -237,6 +269,8 @@ impl Probe {
 /// Prometheus say of the URL that it would scrape.
 struct Place<'a> {
     scheme: Option<&'a str>,
+    /// With its `@`; only `http` probes use it.
+    userinfo: &'a str,
     /// IPv6 stands in brackets.
     host: Cow<'a, str>,
     port: Option<&'a str>,
@@ -272,6 +306,7 @@ impl<'a> Place<'a> {
             Some((scheme, rest)) => (Some(scheme), rest),
             None => (None, address),
         };
+        let (userinfo, rest) = rest.split_at(userinfo(address).len());
         let end = rest.find(['/', '?']).unwrap_or(rest.len());
         let (authority, path) = rest.split_at(end);
         let is_bare = !authority.starts_with('[') && authority.matches(':').count() > 1;
@@ -282,6 +317,7 @@ impl<'a> Place<'a> {
         };
         Self {
             scheme,
+            userinfo,
             host,
             port,
             path,

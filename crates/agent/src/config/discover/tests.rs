@@ -181,3 +181,62 @@ fn labels_for_prometheus_say_what_is_asked_of_whom() {
     );
     assert!(wrong.concat().contains("listed again"), "{wrong:?}");
 }
+
+fn only_source(settings: &str) -> Result<Discovery, String> {
+    let text = format!("discover: [{{ name: d, file_sd: {{ files: a.json }}, {settings} }}]");
+    let config = parse("f", &text, &|_| None);
+    config
+        .map(|config| config.discover.unwrap()[0].clone())
+        .map_err(|faults| format!("{faults:?}"))
+}
+
+#[test]
+fn credentials_reach_the_probe_but_no_name_label_or_error() {
+    let rules = "relabel_configs: [{ source_labels: [__address__], target_label: instance }, \
+        { source_labels: [__address__], regex: '.*[:=](M[A-Z]+)(@.*)?', target_label: part }]";
+    for (address, is_valid) in [
+        ("http://user:MARKER@web.example:8080/x", true),
+        ("https://MARKER@web.example/", true),
+        ("user:MARKER@[fd00::1]:80", true),
+        ("http://web.example/?page=1&token=MARKER", true),
+        ("http://user:MARKER@web example/", false),
+        ("http://user:MARKER/MARKER@web.example/", false),
+    ] {
+        for more in [
+            "probe: http",
+            "probe: http, name_from: instance",
+            "probe: tcp",
+        ] {
+            let source = only_source(&format!("{more}, {rules}")).unwrap();
+            let labels = [("db".to_owned(), "postgres://u:MARKER2@db/".to_owned())].into();
+            let found = [Found {
+                address: address.to_owned(),
+                labels,
+            }]
+            .into();
+            let (defined, errors) = source.define(&found, &|_| None);
+            let shown: Vec<_> = defined.values().map(|d| (&d.name, &d.labels)).collect();
+            let shown = format!("{shown:?} {errors:?}");
+            assert!(!shown.contains("MARKER"), "{shown}");
+            let uses_them = defined
+                .values()
+                .any(|d| String::from_utf8_lossy(&health::encode_definition(d)).contains("MARKER"));
+            assert_eq!(
+                uses_them,
+                is_valid && more.contains("http"),
+                "{address}: {shown}"
+            );
+        }
+    }
+}
+
+#[test]
+fn probes_that_an_allow_list_cannot_restrict_are_refused() {
+    let proxied = "allow_targets: [10.0.0.0/8], probe: { http: { proxy: 'http://p:1' } }";
+    assert!(
+        only_source(proxied)
+            .unwrap_err()
+            .contains("cannot be enforced")
+    );
+    assert!(only_source("probe: { exec: { command: [date] } }").is_err());
+}

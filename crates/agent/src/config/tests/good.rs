@@ -133,6 +133,7 @@ fn the_short_form_of_a_target_has_every_default() {
         labels: Box::default(),
         group: None,
         alerting: None,
+        networks: None,
     };
     assert_eq!(shop, expected);
     let db = target("  tcp: '[::1]:80'");

@@ -323,6 +323,7 @@ fn definition() -> impl Strategy<Value = Definition> {
         let (paused, labels, group, alerting) = looks;
         let timeout = interval.as_micros() * u128::from(part) / 1_000;
         Definition {
+            networks: None,
             name: name.into(),
             probe,
             interval,

@@ -92,7 +92,7 @@ fn no_program_is_run_that_this_machine_has_not_allowed() {
     let outcome = ask_prepared(&prepared, &shared, Duration::from_secs(10));
     assert_eq!(outcome.finding, Finding::Inconclusive(Doubt::Unable));
     shared.allow_programs(true);
-    let through_the_api = Trust::Api(Guard { allow: Vec::new() }.into());
+    let through_the_api = Trust::Api(Guard::default().into());
     let refused = prepare(&define(exec(&["exit 0"])), through_the_api, &shared);
     assert!(
         refused

@@ -562,7 +562,7 @@ fn a_target_made_through_the_api_reaches_no_denied_address_not_even_by_redirect(
     let timeout = std::time::Duration::from_secs(10);
     let ask = |url: &str, allow: &[&str]| {
         let allow = allow.iter().map(|net| net.parse().unwrap()).collect();
-        let trust = Trust::Api(Arc::new(Guard { allow }));
+        let trust = Trust::Api(Arc::new(Guard::opening(allow)));
         let definition = define(Probe::Http(Box::new(Http::get(url))));
         let prepared = prepare(&definition, trust, &shared).unwrap();
         ask_prepared(&prepared, &shared, timeout)

@@ -159,7 +159,7 @@ fn a_header_may_come_out_of_a_file() {
     let mut http = Http::get(&format!("http://{address}/"));
     http.header_files = [("X-Key".into(), file.path().to_str().unwrap().into())].into();
     assert_passed(&ask_http(http.clone()));
-    let api = || Trust::Api(Guard { allow: Vec::new() }.into());
+    let api = || Trust::Api(Guard::default().into());
     let probe = health::Probe::Http(Box::new(http));
     assert!(prepare(&define(probe), api(), &Shared::new()).is_err());
     let proxied = health::Probe::Http(Box::new(through("http://shop.test/", "")));

@@ -80,6 +80,7 @@ pub(super) fn define(probe: Probe) -> Definition {
         labels: Box::default(),
         group: None,
         alerting: None,
+        networks: None,
     }
 }
 

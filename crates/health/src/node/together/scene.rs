@@ -72,6 +72,8 @@ pub(super) struct Agent {
     /// What it told sinks, which hear everything.
     pub(super) alerts: Vec<crate::alerts::Message>,
     pub(super) has_left: bool,
+    /// It knows no address until it is given [`Input::Join`].
+    pub(super) joins_by_name: bool,
     /// The newest wire version that it speaks.
     pub(super) wire: u8,
 }
@@ -115,6 +117,15 @@ impl Scene {
     }
 
     pub(super) fn with_file(hosts: usize, file: Vec<Arc<Definition>>) -> Self {
+        Self::with_agents(hosts, file, |_, _| {})
+    }
+
+    /// `set_up` adjusts each agent before its first start.
+    pub(super) fn with_agents(
+        hosts: usize,
+        file: Vec<Arc<Definition>>,
+        set_up: impl Fn(usize, &mut Agent),
+    ) -> Self {
         let mut scene = Self {
             world: world::World::scripted(1, Link::distant(1)),
             hosts: Vec::new(),
@@ -133,6 +144,7 @@ impl Scene {
                 wire: WIRE,
                 ..Agent::default()
             });
+            set_up(at, &mut scene.hosts[at]);
         }
         // All listen before the first one speaks.
         (0..hosts).for_each(|at| scene.start(at));
@@ -151,14 +163,15 @@ impl Scene {
         self.hosts[at].names.clear();
         let seed = at as u64 * 1_000 + self.world.life(host(at)) + 1;
         let others = (0..self.hosts.len()).filter(|other| *other != at);
+        let seeks = self.hosts[at].joins_by_name;
         let cluster = ClusterConfig {
             is_alone: false,
             name: format!("n{at}").into(),
             address: self.world.address(host(at)),
             zone: "".into(),
             weight: 1,
-            join: others.map(address).collect(),
-            seeks: false,
+            join: others.filter(|_| !seeks).map(address).collect(),
+            seeks,
             seed,
             // Another where the host has moved to.
             fresh_id: match self.world.address(host(at)) == address(at) {

@@ -1,0 +1,64 @@
+//! Keeps credentials in discovered addresses out of names, labels and error messages.
+
+use super::Found;
+use crate::config::hide_query;
+
+/// A shorter password is not searched for on its own, because it would match ordinary text.
+const SEARCHED_MIN: usize = 6;
+
+/// The user and password of an address, with the `@` that ends them.
+pub(super) fn userinfo(address: &str) -> &str {
+    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let host = authority.rsplit(['@', ']']).next().unwrap_or_default();
+    // An invalid port suggests a password with an unescaped slash.
+    let is_cut = host
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_err());
+    let searched = if is_cut { rest } else { authority };
+    searched.rfind('@').map_or("", |at| &rest[..=at])
+}
+
+/// An address without user and password, and with `***` for sensitive query parameters.
+pub(crate) fn without_credentials(address: &str) -> String {
+    hide_query(&address.replacen(userinfo(address), "", 1))
+}
+
+/// The credentials of one list entry. Relabeling can copy any part of an address to any label.
+pub(super) struct Credentials(Vec<(String, &'static str)>);
+
+impl Credentials {
+    /// Collects them from an entry before and after relabeling.
+    pub(super) fn of(versions: [&Found; 2]) -> Self {
+        let mut secrets = Vec::new();
+        for found in versions {
+            let urls = found.labels.values().filter(|value| value.contains("://"));
+            for address in urls.chain([&found.address]) {
+                let userinfo = userinfo(address);
+                let login = userinfo.trim_end_matches('@');
+                if !login.is_empty() {
+                    secrets.push((userinfo.to_owned(), ""));
+                }
+                let password = login
+                    .split_once(':')
+                    .map_or(login, |(_, password)| password);
+                let pairs = address.split(['?', '&', '#']).skip(1);
+                let hidden = pairs.filter(|pair| hide_query(&format!("?{pair}"))[1..] != **pair);
+                let values = hidden.filter_map(|pair| Some(pair.split_once('=')?.1));
+                let long = values
+                    .chain([password])
+                    .filter(|text| text.len() >= SEARCHED_MIN);
+                secrets.extend(long.map(|text| (text.to_owned(), "***")));
+            }
+        }
+        Self(secrets)
+    }
+
+    /// A label value or error message without these credentials.
+    pub(super) fn remove(&self, text: &str) -> String {
+        let secrets = self.0.iter();
+        secrets.fold(hide_query(text), |text, (secret, shown)| {
+            text.replace(secret, shown)
+        })
+    }
+}
