@@ -25,7 +25,7 @@ use thiserror::Error;
 
 pub use alerting::Alerting;
 pub use codec::{decode, encode};
-pub(crate) use codec::{group_in, is_newer_in, is_paused_in, kind_in, name_in, pace_in};
+pub(crate) use codec::{group_in, is_newer_in, is_paused_in, kind_in, labels_in, name_in, pace_in};
 pub use dns::{Dns, Transport};
 pub use exec::Exec;
 pub use grpc::Grpc;

@@ -204,6 +204,11 @@ impl Row {
         definition::group_in(&self.definition)
     }
 
+    /// The target's labels, read without decoding its definition.
+    pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        definition::labels_in(&self.definition)
+    }
+
     /// Its probe's kind, as in config and API.
     #[must_use]
     pub fn kind(&self) -> &'static str {

@@ -115,6 +115,12 @@ pub(crate) fn group_in(bytes: &[u8]) -> Option<&str> {
     field.rest_text().ok()
 }
 
+/// The labels in an encoded definition that was read before.
+pub(crate) fn labels_in(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
+    let labels = fields_in(bytes).filter(|(tag, _)| *tag == 9);
+    labels.filter_map(|(_, mut field)| Some((field.text().ok()?, field.text().ok()?)))
+}
+
 /// The probe's kind in an encoded definition that was read before.
 pub(crate) fn kind_in(bytes: &[u8]) -> &'static str {
     let kind = fields_in(bytes).find_map(|(tag, _)| kind_of(tag));
