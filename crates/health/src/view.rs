@@ -4,10 +4,12 @@
 //! chunks and swaps the whole. Readers hold a view as long as they like and take no lock.
 //! Figures (latency, last check) are not in it: they change with every outcome.
 
+mod index;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Version};
+use base::{Duration, Slot, Time, Version, Wall};
 
 use crate::fleet::{self, Fleet, Freshness, Owned};
 use crate::row::{OpenRow, Row};
@@ -75,6 +77,7 @@ pub struct View {
     pub version: Version,
     rows: Rows,
     by_name: Arc<[Slot]>,
+    index: index::Index,
     counts: Counts,
     /// Owner and standbys by slot, in chunks.
     owners: Vec<Arc<[Owned; CHUNK]>>,
@@ -89,6 +92,7 @@ impl View {
             version: Version::default(),
             rows: Rows::default(),
             by_name: Arc::new([]),
+            index: index::Index::default(),
             counts: Counts::default(),
             owners: Vec::new(),
             fleet: None,
@@ -117,11 +121,15 @@ impl View {
 
     /// All targets by name, those after `after` only if given.
     pub fn rows(&self, after: Option<&str>) -> impl Iterator<Item = &Row> {
-        let from = after.map_or(0, |after| {
+        let from = self.position_after(after);
+        self.by_name[from..].iter().map(|&slot| self.at(slot))
+    }
+
+    fn position_after(&self, after: Option<&str>) -> usize {
+        after.map_or(0, |after| {
             self.by_name
                 .partition_point(|&slot| self.at(slot).name() <= after)
-        });
-        self.by_name[from..].iter().map(|&slot| self.at(slot))
+        })
     }
 
     /// The cluster; `None` on a node alone.
@@ -159,7 +167,8 @@ impl View {
             });
         }
         // A target that has no status yet has not been checked, whatever its owner's watermark says.
-        let is_known = row.transition() > 0;
+        // A push target is the exception: it has none while its first heartbeat is not yet due.
+        let is_known = row.transition() > 0 || row.kind() == "push";
         let watermark = fleet.watermark(owned, row.name(), interval);
         let checked = watermark.filter(|_| is_known).map(|watermark| watermark.at);
         Some(Freshness {
@@ -175,6 +184,19 @@ impl View {
         let fleet = self.fleet();
         let spacing = fleet.map_or(Duration::ZERO, |fleet| fleet.spacing);
         row.state() != State::Paused && fleet::is_stale(age, row.pace(), spacing)
+    }
+
+    /// Whether a target that another node checks is stale.
+    ///
+    /// A watermark can take two intervals to cover a new target. A status is written right after a
+    /// check, so a recent status is fresh too, and so is a target that has just been defined.
+    #[must_use]
+    pub fn is_stale_remotely(&self, row: &Row, now: Time, wall: impl FnOnce() -> Wall) -> bool {
+        // The writer's clock may be ahead, but a time far in the future is no evidence.
+        let status_age = || Duration::from_millis(wall().0.abs_diff(row.since().0));
+        self.freshness(row, now)
+            .is_none_or(|freshness| freshness.is_stale)
+            && self.is_stale(row, Some(status_age()))
     }
 
     pub(crate) fn owned(&self, slot: Slot) -> Owned {
@@ -260,6 +282,7 @@ impl View {
         let mut next = self.clone();
         next.version = version;
         let mut renamed = Vec::new();
+        let mut is_redefined = false;
         // Of several changes of one slot the last counts.
         let changes: BTreeMap<Slot, Option<Row>> = changes.into_iter().collect();
         for (slot, row) in changes {
@@ -270,6 +293,7 @@ impl View {
             if let Some(new) = row.as_ref() {
                 next.counts.add(new.state());
             }
+            is_redefined |= old.map(Row::packed) != row.as_ref().map(Row::packed);
             if old.map(Row::name) != row.as_ref().map(Row::name) {
                 renamed.push(slot);
             }
@@ -279,6 +303,9 @@ impl View {
         }
         for &chunk in chunks {
             next.rows.take_chunk(chunk, rows);
+        }
+        if is_redefined {
+            next.index = index::Index::default();
         }
         if !renamed.is_empty() {
             // The name index costs O(n), so a mere status change must not rebuild it.
@@ -324,7 +351,6 @@ mod tests {
     use crate::definition::Source;
     use crate::status::Status;
     use crate::testing::definition;
-    use base::Wall;
 
     fn row(slot: u32, name: &str, state: State) -> (Slot, Option<Row>) {
         let status = Status {

@@ -110,6 +110,8 @@ pub(crate) struct VoteRounds {
     fresh: BTreeSet<u64>,
     /// Rounds with enough failures that wait for a quorum, by their first failure.
     awaiting_quorum: BTreeSet<(Time, u64)>,
+    /// Votes received during the current input, including those for rounds that have ended.
+    pub(crate) received: Vec<(NodeId, VoteReply)>,
     last: u64,
 }
 
@@ -173,8 +175,14 @@ impl VoteRounds {
         self.due.is_empty()
     }
 
+    /// Whether a round, overdue or not, has a vote that has not been evaluated.
+    pub(crate) fn has_new_votes(&self) -> bool {
+        !self.fresh.is_empty()
+    }
+
     /// Records a vote. Duplicates and votes from nodes that were not asked are ignored.
     pub(crate) fn record(&mut self, now: Time, from: NodeId, reply: VoteReply) {
+        self.received.push((from, reply.clone()));
         let Some(vote_round) = self.open.get_mut(&reply.vote_round) else {
             return;
         };

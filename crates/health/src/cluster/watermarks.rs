@@ -128,11 +128,17 @@ impl Watermarks {
         };
         let at = Time(at);
         let known = self.newest.get(&place);
+        let has_newer_version = |known: &Waiting| {
+            let (old, new) = (known.version, watermark.version);
+            old.origin == new.origin && old.seq < new.seq
+        };
         let is_news = |known: &Waiting| match known.sum == watermark.sum && at <= known.at + SLACK {
             // Same round: news only with fewer exceptions. A newly checked target must not wait for
             // the next round, which may take an hour.
             true => at + SLACK >= known.at && holds_of_more(&watermark.except, &known.except),
-            false => at >= known.at,
+            // The targets may change within a round, and jitter can make its second watermark look
+            // older than its first. The version orders them.
+            false => at >= known.at || at + SLACK >= known.at && has_newer_version(known),
         };
         if !known.is_none_or(is_news) {
             return false;

@@ -4,6 +4,8 @@
 //! and is shown as contested, since the fault is probably the owner's. The voters' side is in
 //! `confirmation_probes.rs`.
 
+mod amend;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -48,6 +50,7 @@ pub(super) struct Verdicts {
     pub(super) awaited: BTreeSet<Slot>,
     /// How many times in a row this node was outvoted.
     pub(super) outvoted: BTreeMap<Slot, u8>,
+    amendments: amend::Amendments,
     /// When a missing quorum was last logged.
     told_lacking: Option<Time>,
     /// Statuses without a definition, since when.
@@ -98,6 +101,7 @@ impl Node {
             (Role::Owner | Role::HandingOver, None) => {
                 if self.active[slot.index()].counters.failures == 0 {
                     self.drop_vote_round(slot);
+                    self.clear_contested(slot);
                 }
                 if self.active[slot.index()].counters != before {
                     self.mark_dirty(slot);
@@ -232,11 +236,17 @@ impl Node {
         });
     }
 
-    /// Ends the vote rounds that can be decided, and repeats unanswered requests.
+    /// Acts on new votes and expired vote rounds.
     pub(super) fn rule(&mut self) {
+        self.rule_open_rounds();
+        self.add_late_votes();
+    }
+
+    /// Ends the vote rounds that can be decided, and repeats unanswered requests.
+    fn rule_open_rounds(&mut self) {
         let now = self.now;
         let cluster = &mut self.cluster;
-        if cluster.vote_rounds.is_empty() {
+        if cluster.vote_rounds.is_empty() && !cluster.vote_rounds.has_new_votes() {
             return;
         }
         let quorum = &cluster.quorum;
@@ -305,6 +315,7 @@ impl Node {
                 self.rest(slot);
             }
         }
+        self.expect_late_votes(vote_round);
     }
 
     /// Adjusts a ruling for a target that is down on a single vote, or for a suspect uplink.
@@ -483,6 +494,7 @@ impl Node {
         match self.held_write(name).0 {
             Some((entry, version)) => {
                 self.note_found(&entry.by, version);
+                self.verdicts.amendments.track(row.slot, &entry);
                 let bytes = self.share_status(name, version);
                 row.with_entry(bytes, entry.status.state)
             }
@@ -507,6 +519,7 @@ impl Node {
         self.note_found(&entry.by, version);
         let bytes = self.share_status(name, version);
         self.verdicts.awaited.remove(&slot);
+        self.verdicts.amendments.track(slot, &entry);
         let is_mine = self
             .verdicts
             .ahead

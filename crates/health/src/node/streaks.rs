@@ -1,8 +1,8 @@
 //! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and
 //! restarts.
 //!
-//! An owner sends them to its standbys; a lone node writes them to disk. An inherited streak never
-//! makes a verdict without at least one new check.
+//! An owner sends them to its standbys; a lone node writes the lasting ones to disk, and all of
+//! them at shutdown. An inherited streak never makes a verdict without at least one new check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,6 +21,9 @@ use crate::verdict::Counters;
 /// The most streaks remembered for other owners.
 const MOST: usize = 100_000;
 
+/// A lone node saves a run of failures once its first and last check are this far apart.
+const SAVE_AFTER: Duration = Duration::from_secs(5);
+
 /// How long a received streak stays valid; after that, later checks have outdated it.
 fn counts_for(interval: Duration) -> Duration {
     Duration::from_secs(60).max(interval * 2)
@@ -32,6 +35,8 @@ pub(super) struct Streaks {
     heard: BTreeMap<Arc<str>, (Time, Streak)>,
     /// Targets of this node whose counters are on its disk.
     kept: BTreeSet<Arc<str>>,
+    /// Targets whose counters are saved only at shutdown.
+    unsaved: BTreeSet<Slot>,
 }
 
 impl Streaks {
@@ -77,6 +82,12 @@ impl Node {
 
     /// Sends dirty counters to the standbys, or on a lone node to the disk.
     pub(super) fn flush_counters(&mut self) {
+        if self.is_stopping && !self.streaks.unsaved.is_empty() {
+            for slot in std::mem::take(&mut self.streaks.unsaved) {
+                self.mark_dirty(slot);
+            }
+            self.flush_at = self.now;
+        }
         if self.dirty.is_empty() || self.now < self.flush_at {
             return;
         }
@@ -95,10 +106,32 @@ impl Node {
         self.send_all();
     }
 
+    /// Whether a target's counters justify a commit, which writes about 25 kB.
+    ///
+    /// Isolated failures are common, and losing one in a crash delays nothing, because a lone node
+    /// checks its targets early after a start.
+    fn is_worth_saving(&self, slot: Slot) -> bool {
+        let active = &self.active[slot.index()];
+        let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
+        // A node in a crash loop must still reach a verdict.
+        let has_just_started =
+            active.last_start.since(self.cluster.began()) < active.interval.max(SAVE_AFTER);
+        failing_for >= SAVE_AFTER
+            || active.counters.successes > 0
+            || has_just_started
+            || self.is_stopping
+    }
+
     fn keep_counters(&mut self, slot: Slot) {
         let counters = self.active[slot.index()].counters;
         let name = self.row(slot).title();
         if counters == Counters::new(counters.state) {
+            self.streaks.unsaved.remove(&slot);
+            return self.drop_counters(&name);
+        }
+        if !self.is_worth_saving(slot) {
+            self.streaks.unsaved.insert(slot);
+            // An outdated streak on disk could cause a false verdict after a crash.
             return self.drop_counters(&name);
         }
         let value = record::encode_status(&self.newest(slot), &counters);

@@ -1,6 +1,7 @@
 //! One node driven by hand: virtual time, a disk that answers when told, targets that are a map.
 
 mod disks;
+mod writes;
 
 use std::collections::BTreeMap;
 
@@ -27,6 +28,7 @@ struct Harness {
     names: BTreeMap<Slot, Arc<str>>,
     disk: BTreeMap<Key, Vec<u8>>,
     disk_works: bool,
+    commits: u64,
     unconfirmed: Vec<Batch>,
     /// Started checks that never come back while this is set.
     hang: bool,
@@ -61,6 +63,7 @@ impl Harness {
             names: BTreeMap::new(),
             disk,
             disk_works: true,
+            commits: 0,
             unconfirmed: Vec::new(),
             hang: false,
             hung: Vec::new(),
@@ -92,6 +95,7 @@ impl Harness {
         match output {
             Output::Probe(check) => self.probe(check),
             Output::Persist { batch, writes, .. } => {
+                self.commits += 1;
                 for write in writes {
                     match write {
                         Write::Set(key, value) => drop(self.disk.insert(key, value)),
