@@ -74,6 +74,8 @@ pub(crate) fn statuses() -> Vec<Piece> {
                         late: Duration::ZERO,
                         timeout: Duration::from_secs(2),
                         local: true,
+                        latency: None,
+                        cert_expiry: None,
                         detail: Some("connection refused".into()),
                     }));
                 }

@@ -160,6 +160,8 @@ fn answer(now: Time, output: &Output) -> Option<Input> {
             late: Duration::ZERO,
             timeout: Duration::from_secs(1),
             local: true,
+            latency: None,
+            cert_expiry: None,
             detail: None,
         })),
         Output::Inquired(inquiry, _) => Some(Input::Tell(*inquiry, Box::default())),

@@ -152,6 +152,8 @@ fn passed(check: Check) -> Probed {
         late: Duration::ZERO,
         timeout: Duration::from_secs(2),
         local: false,
+        latency: None,
+        cert_expiry: None,
         detail: None,
     }
 }

@@ -4,6 +4,8 @@
 //! clock skips happens right after it; in an hour that comes twice it happens once.
 //! Does not know what happens.
 
+use base::Wall;
+use health::Schedule;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
@@ -168,6 +170,16 @@ impl Cron {
     }
 }
 
+/// The last run at or before `at` and the first run after it: the node's [`health::Calendar`].
+pub(crate) fn runs_around(schedule: &Schedule, at: Wall) -> Option<(Wall, Wall)> {
+    let cron: Cron = schedule.cron.parse().ok()?;
+    let zone = TimeZone::get(&schedule.zone).ok()?;
+    let time = |millis| Timestamp::from_millisecond(millis).ok();
+    let previous = cron.last(time(at.0)?, &zone)?;
+    let next = cron.after(time(at.0.checked_add(1)?)?, &zone, 1).pop()?;
+    Some((Wall(previous.as_millisecond()), Wall(next.as_millisecond())))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -194,6 +206,17 @@ mod tests {
         // 02:30 comes twice on this one: it opens once.
         let found = opens("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 2);
         assert_eq!(found, ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]);
+    }
+
+    #[test]
+    fn the_run_after_fridays_is_mondays() {
+        let (cron, zone) = ("0 3 * * mon-fri".into(), "Europe/Berlin".into());
+        let at = |text: &str| Wall(text.parse::<Timestamp>().unwrap().as_millisecond());
+        let (friday, monday) = (at("2026-10-23T01:00:00Z"), at("2026-10-26T02:00:00Z"));
+        assert_eq!(
+            runs_around(&Schedule { cron, zone }, friday),
+            Some((friday, monday))
+        );
     }
 
     #[test]

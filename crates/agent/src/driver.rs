@@ -8,12 +8,12 @@
 
 mod alerts;
 mod courier;
+mod heartbeats;
 mod measure;
 mod prepare;
 mod reload;
 mod remember;
 mod shortage;
-mod warnings;
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
@@ -113,7 +113,7 @@ pub(crate) struct Driver {
     preparer: Preparer,
     is_leaving: bool,
     jobs: Vec<Job>,
-    /// Outcomes of checks that could not be started, fed back in the same turn.
+    /// Outcomes of checks that need no worker or could not be started, fed back in the same turn.
     unable: Vec<Finished>,
     in_hand: Option<Finished>,
     waiting: BTreeMap<Request, Reply>,
@@ -141,6 +141,8 @@ pub(crate) struct Driver {
     unsynced_since: Option<Time>,
     /// What the node had dropped when it was counted last.
     dropped: Dropped,
+    /// How many refused API connections the node has been informed of.
+    api_refused: u64,
     remembered: Remembered,
 }
 
@@ -253,6 +255,7 @@ impl Driver {
             synced: Batch(0),
             unsynced_since: None,
             dropped: Dropped::default(),
+            api_refused: 0,
             remembered: Remembered::default(),
         };
         let runs_programs = driver.front.settings.load().runs_programs;
@@ -319,7 +322,9 @@ impl Driver {
         if self.synced >= self.loaded {
             self.front.pulse.turn(self.front.clock.now());
         }
+        self.take_heartbeats();
         if self.front.clock.now() >= self.wall_at {
+            self.report_refusals();
             self.tell_wall_clock();
         }
         self.give(Input::Tick);
@@ -400,6 +405,8 @@ impl Driver {
                 late: finished.late,
                 timeout: finished.timeout,
                 local: finished.local,
+                latency: Some(finished.outcome.phases.total()).filter(|took| !took.is_zero()),
+                cert_expiry: finished.outcome.cert_expiry,
                 detail: match finished.outcome.finding {
                     Finding::Passed => None,
                     _ => finished.outcome.detail.clone(),
@@ -428,10 +435,7 @@ impl Driver {
     fn carry_out(&mut self, output: Output) {
         match output {
             Output::Probe(check) => self.probe(check),
-            Output::Judged(slot, finding) => {
-                self.judged(slot, finding);
-                self.heed(slot);
-            }
+            Output::Judged(slot, finding) => self.judged(slot, finding),
             Output::Persist { batch, writes } => {
                 self.last_batch = batch;
                 self.unsynced_since
@@ -447,7 +451,7 @@ impl Driver {
             Output::Send(to, way, bytes) => self.send(to, way, bytes),
             Output::Notice(notice) => notices::say(&notice),
             Output::Alert(message) => self.alert(message),
-            Output::Heartbeat(target, last) => self.shared.hear(target, last),
+            Output::Heartbeat(check, outcome) => self.job_checked(check, *outcome),
             Output::Warned(target, warnings) => self.front.warned(target, warnings),
             Output::Board(board) => self.front.board.store(board),
             Output::Refused { name, at } => {
@@ -529,10 +533,7 @@ impl Driver {
 
     fn ask(&mut self, ask: Ask) {
         // While the disk fails, writes are refused by dropping the reply channel.
-        let is_write = matches!(
-            ask,
-            Ask::Put(..) | Ask::Delete(..) | Ask::Silence(..) | Ask::Heartbeat(..)
-        );
+        let is_write = matches!(ask, Ask::Put(..) | Ask::Delete(..) | Ask::Silence(..));
         if is_write && self.disk.state().is_failing.load(Relaxed) {
             return;
         }
@@ -568,10 +569,7 @@ impl Driver {
                 let request = self.wait_for(Reply::Other(reply));
                 self.give(Input::Silence(request, silence));
             }
-            Ask::Heartbeat(target, heartbeat, reply) => {
-                let request = self.wait_for(Reply::Other(reply));
-                self.give(Input::Heartbeat(request, target, heartbeat));
-            }
+            Ask::Heartbeats(_) => self.take_heartbeats(),
             Ask::Test(sink, reply) => self.courier.test(&sink, self.front.clock.wall(), reply),
             Ask::Backup(reply) => self.disk.snapshot(reply),
             Ask::Reload(cause, reply) => {
@@ -614,6 +612,7 @@ impl Driver {
 
     /// Writes what still waits, for at most a second.
     fn wind_up(mut self, messages: &Receiver<Message>) {
+        self.take_heartbeats();
         self.give(Input::Stop);
         self.remembered.is_due = true;
         self.hand_over();

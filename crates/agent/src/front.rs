@@ -3,6 +3,8 @@
 //! Reading takes no lock and sends no message. Asking goes through the driver's one queue and
 //! comes back through a one-shot channel. Does not know HTTP.
 
+mod inbox;
+
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -15,6 +17,7 @@ use health::{Account, Answer, Cause, Definition, Diff, Heartbeat, Missing, Row, 
 use ipnet::IpNet;
 use tokio::sync::oneshot;
 
+pub use self::inbox::Inbox;
 use crate::clock::Clock;
 use crate::config::{Config, Discovery, Fault, Metrics, Modules, Readers};
 use crate::disk::Snapshot;
@@ -64,6 +67,8 @@ pub struct Front {
     pub board: ArcSwap<Board>,
     /// How targets were in the last months.
     pub memory: Memory,
+    /// Heartbeats that wait for the driver.
+    pub(crate) heartbeats: Arc<Inbox>,
     asks: Box<dyn Asks>,
 }
 
@@ -142,8 +147,8 @@ pub enum Ask {
     Account(Arc<str>, oneshot::Sender<Told>),
     /// Silence alerts, or change or end a silence.
     Silence(Box<Silence>, oneshot::Sender<Answer>),
-    /// A target told by itself how it is.
-    Heartbeat(Arc<str>, Box<Heartbeat>, oneshot::Sender<Answer>),
+    /// Heartbeats wait in this inbox.
+    Heartbeats(Arc<Inbox>),
     /// Send a test to a sink; `None` when there is none of this name.
     Test(Arc<str>, oneshot::Sender<Option<alerting::Answer>>),
     /// Read all that is on disk, for a backup.
@@ -231,6 +236,7 @@ impl Front {
             warnings: RwLock::default(),
             board: ArcSwap::default(),
             memory: Memory::default(),
+            heartbeats: Arc::default(),
             asks,
         }
     }
@@ -287,14 +293,18 @@ impl Front {
             .await
     }
 
-    /// Takes a target's heartbeat; answered once another node has it, too.
-    pub async fn heartbeat(
+    /// Submits a heartbeat at once, even if the future is dropped. The future completes when
+    /// another node has stored the heartbeat too.
+    pub fn heartbeat(
         &self,
         target: &str,
         heartbeat: Heartbeat,
-    ) -> Result<Answer, Unanswered> {
-        self.ask(|reply| Ask::Heartbeat(target.into(), Box::new(heartbeat), reply))
-            .await
+    ) -> impl Future<Output = Result<Answer, Unanswered>> {
+        let (reply, answer) = oneshot::channel();
+        self.heartbeats.put(target, heartbeat, reply);
+        // This only wakes the driver. If its queue is full, it is awake already.
+        self.asks.ask(Ask::Heartbeats(Arc::clone(&self.heartbeats)));
+        self.response(answer)
     }
 
     /// All that is on disk at a moment after this was asked.
@@ -361,6 +371,10 @@ impl Front {
                 Unanswered::Busy
             });
         }
+        self.response(answer).await
+    }
+
+    async fn response<T>(&self, answer: oneshot::Receiver<T>) -> Result<T, Unanswered> {
         match tokio::time::timeout(Duration::from_secs(5), answer).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(_)) if self.meters.store_failing.get() > 0 => Err(Unanswered::Disk),

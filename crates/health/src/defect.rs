@@ -42,6 +42,20 @@ pub enum Defect {
     WatermarkHoldsAtOnce,
     /// Whoever has moved is spoken to where it was first.
     FormerAddress,
+    /// The age of a heartbeat counts from when a process first reads it.
+    RestartResetsDeadline,
+    /// The age of a heartbeat is computed from the receiver's wall clock.
+    StampsAreTrusted,
+    /// A missed deadline is recomputed from the current definition and clock.
+    MissIsForgotten,
+    /// A successful run overwrites a failed one that has not been shown.
+    SuccessHidesFailure,
+    /// A heartbeat that could not be received counts as missed.
+    DowntimeBlamesJobs,
+    /// A new owner ignores the stored warnings.
+    OwnerForgetsWarnings,
+    /// The last warning of a target is never deleted.
+    WarningsNeverEnd,
     /// A sink is told before it is written down that it may hear.
     TellsBeforeWriting,
     /// An end is told only where an answer came to the beginning.

@@ -1,72 +1,107 @@
-//! What a target told of itself last, as every node knows it.
+//! Heartbeats of `push` targets, and when the next one is due.
 //!
-//! Does not know when the next is due.
+//! `record.rs` is the replicated state of a job, `job.rs` decides whether it is late, and
+//! `node/heartbeats.rs` connects both to the node. The rules are in docs/heartbeats.md. Does not
+//! know HTTP, cron syntax or time zones.
 
-use base::wire::{DecodeError, Reader, Writer};
+mod job;
+mod record;
+
 use base::{Duration, Wall};
 
-/// A sign of life that a target gave by itself.
+use crate::definition::{Push, Schedule};
+pub(crate) use job::{Job, Now};
+pub(crate) use record::Record;
+
+/// The most that a heartbeat may precede its scheduled run, because the job's clock may be ahead.
+const EARLY_MAX: Duration = Duration::from_mins(2);
+
+/// The result of one run, as a job reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// When it came.
-    pub at: Wall,
-    /// Whether the target said that it is well.
+    /// Whether the run succeeded.
     pub is_well: bool,
-    /// How long it took, as it says.
+    /// How long the run took.
     pub took: Option<Duration>,
-    /// What it said.
+    /// A one-line summary. For a failure, the last lines of the output follow.
     pub words: Box<str>,
 }
 
-impl Heartbeat {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut w = Writer::new();
-        w.field(1, |w| w.signed(self.at.0));
-        if !self.is_well {
-            w.field_bytes(2, &[]);
-        }
-        if let Some(took) = self.took {
-            w.field_number(3, u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
-        }
-        w.field_bytes(4, self.words.as_bytes());
-        w.finish()
-    }
+/// A pure function that returns the last run of a schedule at or before a time, and the first run
+/// after it. It returns `None` if the schedule has no runs or its time zone is unknown.
+#[derive(Clone, Copy, Debug)]
+pub struct Calendar(pub fn(&Schedule, Wall) -> Option<(Wall, Wall)>);
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut r = Reader::new(bytes);
-        let mut heartbeat = Self {
-            at: Wall(0),
-            is_well: true,
-            took: None,
-            words: "".into(),
-        };
-        while let Some((tag, mut field)) = r.field()? {
-            match tag {
-                1 => heartbeat.at = Wall(field.signed()?),
-                2 => heartbeat.is_well = false,
-                3 => heartbeat.took = Some(Duration::from_micros(field.number()?)),
-                4 => heartbeat.words = field.rest_text()?.into(),
-                _ => {}
-            }
-        }
-        Ok(heartbeat)
+impl Default for Calendar {
+    fn default() -> Self {
+        Self(|_, _| None)
     }
+}
+
+/// Function addresses cannot be compared reliably, and a process has only one calendar.
+impl PartialEq for Calendar {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Calendar {}
+
+impl Calendar {
+    /// The time from a heartbeat at `at` until the next one is due, without the grace period.
+    fn due_after(self, push: &Push, at: Wall) -> Option<Duration> {
+        let Some(schedule) = &push.schedule else {
+            return Some(push.every);
+        };
+        let (previous, mut next) = self.0(schedule, at)?;
+        // The tolerance shrinks with the gap between runs, so that a slow or late run is not
+        // mistaken for an early start of the next.
+        let idle = between(previous, next).saturating_sub(push.grace);
+        if between(at, next) <= EARLY_MAX.min(idle / 20) {
+            next = self.0(schedule, next)?.1;
+        }
+        Some(between(at, next))
+    }
+}
+
+/// The time from `from` to `until`; zero if `until` is earlier.
+fn between(from: Wall, until: Wall) -> Duration {
+    Duration::from_millis(u64::try_from(until.0.saturating_sub(from.0)).unwrap_or(0))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Seconds until the next heartbeat is due, for runs every `period` seconds.
+    fn due_after(period: i64, grace: u64, at: i64) -> u64 {
+        let calendar = Calendar(|schedule, at| {
+            let period = schedule.cron.parse::<i64>().ok()? * 1_000;
+            let previous = at.0 - at.0 % period;
+            Some((Wall(previous), Wall(previous + period)))
+        });
+        let (cron, zone) = (period.to_string().into(), "UTC".into());
+        let push = Push {
+            schedule: Some(Box::new(Schedule { cron, zone })),
+            grace: Duration::from_secs(grace),
+            ..Push::every(Duration::ZERO)
+        };
+        let due = calendar.due_after(&push, Wall(at * 1_000));
+        due.expect("a next run").as_secs()
+    }
+
     #[test]
-    fn a_heartbeat_is_read_as_it_was_written() {
-        for is_well in [true, false] {
-            let heartbeat = Heartbeat {
-                at: Wall(1_700_000_000_000),
-                is_well,
-                took: is_well.then(|| Duration::from_millis(7)),
-                words: "12 files ü".into(),
-            };
-            assert_eq!(Heartbeat::decode(&heartbeat.encode()), Ok(heartbeat));
-        }
+    fn the_heartbeat_of_one_run_does_not_count_for_the_next() {
+        assert_eq!(due_after(60, 5, 1), 59);
+        assert_eq!(due_after(60, 5, 55), 5, "a late run");
+        assert_eq!(due_after(60, 60, 59), 1, "a slow run within its grace");
+        assert_eq!(due_after(300, 30, 200), 100);
+    }
+
+    #[test]
+    fn a_job_whose_clock_is_slightly_ahead_is_on_time() {
+        assert_eq!(due_after(60, 5, 59), 61);
+        assert_eq!(due_after(3_600, 360, 3_490), 3_710);
+        assert_eq!(due_after(86_400, 3_600, 86_100), 300);
     }
 }

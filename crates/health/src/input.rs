@@ -20,8 +20,8 @@ use crate::definition::Definition;
 use crate::definition::Source;
 use crate::file::File;
 use crate::heartbeat::Heartbeat;
-use crate::outcome::Finding;
 pub use crate::outcome::Probed;
+use crate::outcome::{Finding, Outcome};
 pub use crate::status::Event;
 use crate::view::View;
 
@@ -67,8 +67,8 @@ pub enum Input {
     Silence(Request, Box<Silence>),
     /// A `push` target sent a heartbeat.
     Heartbeat(Request, Arc<str>, Box<Heartbeat>),
-    /// The current warnings of this slot's target; given when they change.
-    Warn(Slot, Vec<Warning>),
+    /// The API has refused connections, which may have carried heartbeats.
+    RequestsRefused,
     /// This batch, and with it all earlier ones, is on disk.
     Persisted(Batch),
     /// The deadline has come.
@@ -122,8 +122,9 @@ pub enum Output {
     Notice(Box<Notice>),
     /// Tell a sink this, and say what became of it: [`Input::Alerted`].
     Alert(Box<Message>),
-    /// The last heartbeat of a target, whichever node took it; `None` when the target is gone.
-    Heartbeat(Arc<str>, Option<Heartbeat>),
+    /// The node has checked a `push` target itself. Record the outcome like that of a probe, and
+    /// return it at once with [`Input::Probed`].
+    Heartbeat(Check, Box<Outcome>),
     /// A target's current warnings, whichever node found them; empty if there are none.
     Warned(Arc<str>, Arc<[Warning]>),
     /// What holds alerts back, and how it stands with each sink.

@@ -67,7 +67,7 @@ pub use definition::{
 };
 pub use file::{Cause, File, Targets};
 pub use fleet::{Accusation, Fleet, Freshness, Seat, Vote, Votes};
-pub use heartbeat::Heartbeat;
+pub use heartbeat::{Calendar, Heartbeat};
 pub use input::{
     Answer, Batch, Check, Diff, Event, Input, Inquiry, Key, Output, Probed, Record, Request, Write,
 };

@@ -21,6 +21,7 @@ mod heartbeats;
 mod inquire;
 mod isolation;
 mod leaving;
+mod leftovers;
 mod notices;
 mod older;
 mod origins;
@@ -31,6 +32,7 @@ mod restore;
 mod streaks;
 mod targets;
 mod told;
+mod warnings;
 mod yielding;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -45,6 +47,7 @@ use crate::catalogue::Catalogue;
 use crate::clock::{NodeClock, NodeTime};
 use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known};
 use crate::defect::Defect;
+use crate::heartbeat::Calendar;
 use crate::input::{Answer, Input, Output, Request};
 use crate::outcome::Reason;
 use crate::pace::Pace;
@@ -63,12 +66,15 @@ use definitions::Revisions;
 use effects::Flushes;
 use file::OwnFile;
 use handing_over::HandingOver;
+use heartbeats::Heartbeats;
 use inquire::Inquiries;
 use isolation::Isolation;
+use leftovers::Leftovers;
 use notices::Untold;
 use origins::Origins;
 use readers::Readers;
 use streaks::Streaks;
+use warnings::Thresholds;
 use yielding::Yielding;
 
 /// Settings that are fixed for the lifetime of a node.
@@ -87,6 +93,8 @@ pub struct Config {
     pub cluster: ClusterConfig,
     /// How silences match regular expressions. Default: not at all.
     pub patterns: Patterns,
+    /// Evaluates the cron schedules of `push` targets. Default: no schedule has any run.
+    pub calendar: Calendar,
     /// A planted defect, to prove that the tests catch it.
     #[doc(hidden)]
     pub defect: Option<Defect>,
@@ -101,6 +109,7 @@ impl Default for Config {
             view_every: Duration::from_millis(50),
             cluster: ClusterConfig::alone(1),
             patterns: Patterns::default(),
+            calendar: Calendar::default(),
             defect: None,
         }
     }
@@ -195,6 +204,9 @@ pub struct Node {
     /// Pending requests to other owners for a target's recent outcomes.
     inquiries: Inquiries,
     alerting: Box<Alerting>,
+    heartbeats: Heartbeats,
+    thresholds: Thresholds,
+    leftovers: Leftovers,
     flushes: Flushes,
     readers: Readers,
     /// Rate limiting and batching of notices.
@@ -267,6 +279,9 @@ impl Node {
             origins: Origins::default(),
             inquiries: Inquiries::default(),
             alerting: Box::new(alerting),
+            heartbeats: Heartbeats::default(),
+            thresholds: Thresholds::default(),
+            leftovers: Leftovers::default(),
             flushes: Flushes::default(),
             readers: Readers::default(),
             untold: Untold::default(),
@@ -317,7 +332,7 @@ impl Node {
             Input::Heartbeat(request, target, heartbeat) => {
                 self.take_heartbeat(request, target, *heartbeat);
             }
-            Input::Warn(slot, warnings) => self.warn(slot, &warnings),
+            Input::RequestsRefused => self.heartbeats_refused(),
             Input::Tick => {}
             Input::Stop => self.stop(),
         }

@@ -445,6 +445,10 @@ pub struct Probed {
     pub timeout: Duration,
     /// The target's address is on this machine: no uplink can be at fault.
     pub local: bool,
+    /// How long the target took to respond, if that is known.
+    pub latency: Option<Duration>,
+    /// When the certificate expires, if the probe saw one.
+    pub cert_expiry: Option<Wall>,
     /// What differs from check to check.
     pub detail: Option<Arc<str>>,
 }

@@ -167,6 +167,8 @@ mod tests {
             late: Duration::from_millis(late_ms),
             timeout: Duration::from_secs(1),
             local,
+            latency: None,
+            cert_expiry: None,
             detail: None,
         }
     }

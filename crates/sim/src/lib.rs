@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`lone`] | one node on a machine in trouble: schedule, verdicts, disk |
 //! | [`fleet`] | whole nodes in a cluster; also what `roundsman simulate` runs |
+//! | [`jobs`] | heartbeats and warnings under restarts, disk faults and wrong clocks |
 //! | [`membership`], [`store`], [`history`] | one protocol each |
 //! | [`groups`] | rebalanser's members and their registry |
 //! | [`spec_trace`] | runs of membership and store, written down for TLC |
@@ -15,6 +16,7 @@
 pub mod fleet;
 pub mod groups;
 pub mod history;
+pub mod jobs;
 pub mod lone;
 pub mod membership;
 pub mod spec_trace;

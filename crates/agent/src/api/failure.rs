@@ -11,6 +11,8 @@ pub(crate) fn failure(reason: Reason, detail: Option<&str>) -> Option<String> {
         return None;
     }
     let words = reason.words();
+    // Further lines are a job's output, which does not fit a table.
+    let detail = detail.and_then(|detail| detail.lines().next());
     Some(match detail.filter(|detail| !detail.is_empty()) {
         None => words,
         Some(detail) => format!("{words}: {detail}"),

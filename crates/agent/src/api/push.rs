@@ -1,36 +1,44 @@
-//! Heartbeats: what targets tell of themselves, as cron jobs do at their end.
+//! Receives the heartbeats of `push` targets.
 //!
-//! `GET` does as well as `POST`, since that is what a crontab's `curl` sends. Start reading at
-//! [`push`].
-//! Does not know when a heartbeat is due.
+//! Every authorized request counts, whatever its query and body. `GET` is accepted because that is
+//! what `curl` sends by default. Start reading at [`push`]. Does not know when a heartbeat is due.
 
-use std::collections::BTreeMap;
+mod excerpt;
+mod fields;
+mod report;
+
 use std::sync::Arc;
 
 use axum::Json;
-use axum::body::Body;
+use axum::body::{Body, BodyDataStream};
 use axum::extract::State;
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use base::Duration;
-use health::{Heartbeat, Probe, SecretSource, Source};
+use health::{Answer, Probe, SecretSource, Source};
 use serde_json::{Value, json};
-use url::form_urlencoded;
+use tokio::time::{Instant, timeout_at};
+use tokio_stream::StreamExt as _;
 
+use self::report::Report;
 use super::access::{has_writers_token, may_read, shown_token};
 use super::targets::{Name, name_of};
-use super::writes::{is_same, read};
+use super::writes::is_same;
 use super::{AppState, Problem, Query};
 use crate::expand::expand;
-use crate::front::Front;
+use crate::front::{Front, Unanswered};
 use crate::secret;
 
-/// So much of what a target says is kept.
-const WORDS_MAX: usize = 200;
+/// How long an unfinished body delays a success, which has a deadline to meet.
+const SUCCESS_WAIT: Duration = Duration::from_millis(500);
+/// How long an unfinished body delays a failure, whose notification should carry the last lines.
+const FAILURE_WAIT: Duration = Duration::from_secs(5);
+/// Reading ends after a pause this long, or after this time in all.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+const BODY_MAX: Duration = Duration::from_secs(60);
 
 /// `POST` and `GET /v1/push/{name}`.
 pub(super) async fn push(
     State(app): State<Arc<AppState>>,
-    method: Method,
     name: Name,
     query: Query,
     headers: HeaderMap,
@@ -38,36 +46,60 @@ pub(super) async fn push(
 ) -> Result<Json<Value>, Problem> {
     let front = &*app.front;
     let name = name_of(name)?;
-    query.allow(&["status", "exit", "msg", "ping", "token"], &[])?;
     let (token, source) = expected(front, &name, &headers)?;
     if let Some(token) = token {
         let shown = query.get("token").or_else(|| shown_token(&headers));
         authorize(front, (&token, source), shown, &headers)?;
     }
-    let text = match method == Method::POST {
-        true => read(body).await?,
-        false => String::new(),
-    };
-    let fields = fields(&text);
-    let said = Said {
-        query: &query,
-        fields: &fields,
-    };
-    let is_well = is_well(said.get("status"), said.get("exit"))?;
-    let took = said.get("ping").map(millis).transpose()?;
-    let said = match said.get("msg") {
-        Some(words) => words.to_owned(),
-        None if fields.is_empty() => text,
-        None => String::new(),
-    };
-    let heartbeat = Heartbeat {
-        at: front.clock.wall(),
-        is_well,
-        took,
-        words: words(&said).into(),
-    };
-    front.heartbeat(&name, heartbeat).await?;
-    Ok(Json(json!({ "status": "heard" })))
+    let (report, is_complete) = receive(front, &name, &query, body).await;
+    let (heartbeat, mut warnings) = report.heartbeat(&query);
+    if !is_complete {
+        warnings.push("the body was cut off or too slow; only its beginning was read".to_owned());
+    }
+    match front.heartbeat(&name, heartbeat).await {
+        Ok(Answer::NotFound) => Err(Problem::no_target(&name)),
+        Ok(_) if warnings.is_empty() => Ok(Json(json!({ "status": "heard" }))),
+        Ok(_) => Ok(Json(json!({ "status": "heard", "warnings": warnings }))),
+        Err(Unanswered::Disk) => {
+            let detail = "the heartbeat counts, but the store file cannot be written (disk full?), so a restart may lose it";
+            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with("retry-after", "1"))
+        }
+        Err(why) => Err(why.into()),
+    }
+}
+
+/// Reads a body, and returns whether it was complete. If it is slow, the result so far is
+/// submitted in the meantime.
+async fn receive(front: &Front, name: &str, query: &Query, body: Body) -> (Report, bool) {
+    let (mut body, mut report) = (body.into_data_stream(), Report::default());
+    let began = Instant::now();
+    for (wait, is_well) in [(SUCCESS_WAIT, true), (FAILURE_WAIT, false)] {
+        if let Ok(is_complete) = timeout_at(began + wait, read(&mut body, &mut report)).await {
+            return (report, is_complete);
+        }
+        let (heartbeat, _) = report.heartbeat(query);
+        // The rest of the body may still report a failure, so this must not end an outage.
+        let is_down = front
+            .view
+            .load()
+            .get(name)
+            .is_some_and(|row| row.is_outage());
+        if heartbeat.is_well == is_well && !is_down {
+            drop(front.heartbeat(name, heartbeat));
+        }
+    }
+    let ended = timeout_at(began + BODY_MAX, read(&mut body, &mut report)).await;
+    (report, ended == Ok(true))
+}
+
+async fn read(body: &mut BodyDataStream, report: &mut Report) -> bool {
+    loop {
+        match tokio::time::timeout(IDLE_MAX, body.next()).await {
+            Ok(Some(Ok(bytes))) => report.extend(&bytes),
+            Ok(None) => return true,
+            Ok(Some(Err(_))) | Err(_) => return false,
+        }
+    }
 }
 
 /// What a heartbeat of this target must show, and who says so; `None` if that was shown or nothing
@@ -144,103 +176,4 @@ fn not_let_in() -> Problem {
         "a heartbeat needs the target's token, in the header 'Authorization: Bearer TOKEN' or as '?token=TOKEN'",
     )
     .with("www-authenticate", "Bearer realm=\"roundsman\"")
-}
-
-/// What a heartbeat says by name, in its address or in its body.
-struct Said<'a> {
-    query: &'a Query,
-    fields: &'a BTreeMap<String, String>,
-}
-
-impl<'a> Said<'a> {
-    fn get(&self, key: &'static str) -> Option<&'a str> {
-        let field = || self.fields.get(key).map(String::as_str);
-        self.query.get(key).or_else(field)
-    }
-}
-
-/// What a body says by name, as a form or as JSON; nothing if it is a text, such as a log.
-fn fields(body: &str) -> BTreeMap<String, String> {
-    const KNOWN: [&str; 4] = ["status", "exit", "msg", "ping"];
-    let body = body.trim();
-    let written = |value: Value| match value {
-        Value::String(text) => text,
-        other => other.to_string(),
-    };
-    let pairs: Vec<(String, String)> = match serde_json::from_str(body) {
-        Ok(Value::Object(object)) => object.into_iter().map(|(k, v)| (k, written(v))).collect(),
-        _ if body.contains('\n') => Vec::new(),
-        _ => form_urlencoded::parse(body.as_bytes())
-            .into_owned()
-            .collect(),
-    };
-    let is_known = |(key, _): &(String, String)| KNOWN.contains(&&**key);
-    pairs.into_iter().filter(is_known).collect()
-}
-
-/// `status=down` and any `exit` but 0 tell of a failure.
-fn is_well(status: Option<&str>, exit: Option<&str>) -> Result<bool, Problem> {
-    let by_status = match status {
-        None | Some("up") => true,
-        Some("down") => false,
-        Some(other) => {
-            let detail = format!("'status' is 'up' or 'down', not '{other}'");
-            return Err(Problem::bad_request(detail));
-        }
-    };
-    let code = exit.map(str::parse::<i64>).transpose();
-    let code = code.map_err(|_| Problem::bad_request("'exit' is an exit status, such as 0"))?;
-    Ok(by_status && code.unwrap_or(0) == 0)
-}
-
-fn millis(text: &str) -> Result<Duration, Problem> {
-    let millis = text.parse::<f64>().ok();
-    let span = millis.and_then(|millis| Duration::try_from_secs_f64(millis / 1e3).ok());
-    span.ok_or_else(|| Problem::bad_request("'ping' is how long it took, in milliseconds"))
-}
-
-/// The first line, without what moves a terminal's cursor.
-fn words(said: &str) -> String {
-    let line = said.lines().map(str::trim).find(|line| !line.is_empty());
-    let plain = line.unwrap_or_default().chars().filter(|c| !c.is_control());
-    plain.take(WORDS_MAX).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_body_that_names_a_failure_is_one() {
-        let well = |body: &str| {
-            let fields = fields(body);
-            let said = |key: &str| fields.get(key).map(String::as_str);
-            is_well(said("status"), said("exit")).unwrap()
-        };
-        for body in [
-            "status=down&msg=disk+full",
-            "exit=3",
-            r#"{"status": "down", "msg": "disk full"}"#,
-            r#"{"exit": 3}"#,
-        ] {
-            assert!(!well(body), "{body}");
-        }
-        for body in [
-            "",
-            "status=up",
-            "backup done, a=b",
-            "log\nstatus=down",
-            "[1]",
-        ] {
-            assert!(well(body), "{body}");
-        }
-        assert_eq!(fields("status=down&msg=disk+full")["msg"], "disk full");
-    }
-
-    #[test]
-    fn of_a_log_the_first_line_is_kept() {
-        assert_eq!(words("\n  backup done \r\nmore"), "backup done");
-        assert_eq!(words("\u{1b}[31mred"), "[31mred");
-        assert_eq!(words(""), "");
-    }
 }

@@ -22,7 +22,7 @@ impl<S: Sync> FromRequestParts<S> for Query {
 }
 
 impl Query {
-    fn read(text: &str) -> Self {
+    pub(super) fn read(text: &str) -> Self {
         Self(
             form_urlencoded::parse(text.as_bytes())
                 .into_owned()
@@ -45,6 +45,11 @@ impl Query {
             }
         }
         Ok(())
+    }
+
+    /// The names of all parameters.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(key, _)| key.as_str())
     }
 
     /// The value of `key`; an empty one counts as not given, as forms send it.

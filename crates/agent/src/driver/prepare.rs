@@ -10,7 +10,6 @@ use std::sync::mpsc::{Sender, channel};
 use base::{Duration, Slot};
 use health::{Check, Definition, Doubt, Finding, Outcome, Source};
 
-use super::warnings::Warned;
 use super::{Driver, Message};
 use crate::probe::{self, Finished, Job, Prepared, Shared, Trust};
 
@@ -27,8 +26,6 @@ pub(super) struct Defined {
     is_reading: bool,
     /// Checks that came before that.
     held: Vec<Check>,
-    /// What people are warned of, where there may be anything.
-    pub(super) warned: Option<Box<Warned>>,
 }
 
 /// The thread that reads files.
@@ -56,7 +53,6 @@ impl Driver {
             outfit: None,
             is_reading: false,
             held: Vec::new(),
-            warned: None,
         };
         self.prepare(slot, &mut defined);
         self.defined.insert(slot, defined);

@@ -29,7 +29,6 @@ mod legacy;
 mod names;
 mod prepare;
 mod proxy;
-mod push;
 mod question;
 mod reach;
 mod redirect;
@@ -52,7 +51,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use base::Slot;
-use health::{Heartbeat, Outcome, Phase, Reason};
+use health::{Outcome, Phase, Reason};
 
 pub use blackbox::{Exporter, Found, Wish};
 pub use guard::{Guard, Trust};
@@ -74,7 +73,6 @@ pub struct Shared {
     tls: tls::Setups,
     patterns: Mutex<Patterns>,
     programs: exec::Programs,
-    heartbeats: push::Heartbeats,
 }
 
 impl Shared {
@@ -87,11 +85,6 @@ impl Shared {
     /// Whether programs may be run for targets; they may not at first.
     pub fn allow_programs(&self, are_allowed: bool) {
         self.programs.are_allowed.store(are_allowed, Relaxed);
-    }
-
-    /// The last heartbeat of a target, whichever node took it; `None` when the target is gone.
-    pub fn hear(&self, target: Arc<str>, heartbeat: Option<Heartbeat>) {
-        self.heartbeats.hear(target, heartbeat);
     }
 
     /// Reads again what probes take from the machine itself: the certificates that it trusts.
@@ -149,7 +142,11 @@ impl Run<'_> {
             Ask::Udp(lines) => Box::pin(udp::ask(self, lines)).await,
             Ask::Grpc(ask) => Box::pin(grpc::ask(self, ask)).await,
             Ask::Exec(ask) => Box::pin(exec::ask(self, ask)).await,
-            Ask::Push(ask) => push::ask(self, ask),
+            // A node checks heartbeats itself, so only `roundsman check` gets here.
+            Ask::Push => {
+                self.trace.note("no heartbeat has come yet");
+                Ok(())
+            }
         }
     }
 

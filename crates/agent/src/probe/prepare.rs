@@ -10,7 +10,6 @@ mod exec;
 mod grpc;
 mod http;
 mod icmp;
-mod push;
 mod tcp;
 mod udp;
 
@@ -39,7 +38,6 @@ use super::grpc::AskGrpc;
 use super::icmp::AskIcmp;
 use super::names::Names;
 use super::proxy::Proxy;
-use super::push::AskPush;
 use super::tls::{Secure, Speech, Terms};
 use super::{Guard, Shared, Trust};
 
@@ -98,7 +96,7 @@ pub(super) enum Ask {
     Udp(Box<[Line]>),
     Grpc(Box<AskGrpc>),
     Exec(Box<AskExec>),
-    Push(Box<AskPush>),
+    Push,
 }
 
 /// What is said over a TCP connection, and how TLS is asked for.
@@ -146,7 +144,7 @@ pub fn prepare(
         Probe::Icmp(icmp) => work.icmp(icmp, guard),
         Probe::Grpc(grpc) => work.grpc(grpc, guard),
         Probe::Exec(exec) => work.exec(&definition.name, exec),
-        Probe::Push(push) => work.push(&definition.name, push),
+        Probe::Push(_) => Some(Prepared::here(Ask::Push)),
     };
     match prepared {
         Some(prepared) if work.faults.is_empty() => Ok(prepared),

@@ -85,6 +85,7 @@ impl Boot {
         let listen = transport.as_ref().map(Transport::address);
         let node = Node::new(health::Config {
             in_flight_max: limits.in_flight,
+            calendar: health::Calendar(crate::cron::runs_around),
             patterns: health::alerting::Patterns(crate::alerts::fits),
             fresh_origin: Origin(entropy(front.clock)),
             cluster: self.seat(listen),

@@ -3,14 +3,17 @@
 //! hyper speaks HTTP/1.1; what is ours is the bound on how many are open, the limits on slow
 //! clients and the end within a second once the node stops.
 
+use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::{Request, Uri};
+use axum::http::{Request, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
 use base::Duration;
 use hyper::server::conn::http1;
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -58,6 +61,7 @@ pub async fn serve(listener: TcpListener, front: Arc<Front>, max_connections: us
                 Err(_) => turn_away(&stream, &front),
             },
             Err(error) => {
+                front.meters.api_refused.add(1);
                 tracing::warn!(%error, "API connection not accepted");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
@@ -87,12 +91,12 @@ async fn converse(
     stream: TcpStream,
     router: Router,
     front: Arc<Front>,
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) {
     let _slower = stream.set_nodelay(true);
     let secured = front.settings.load().secured.clone();
     let Some(secured) = secured else {
-        return speak(Patience::new(stream), router, front).await;
+        return speak(Patience::new(stream), router, front, permit).await;
     };
     // The first byte of TLS is 22; a letter is HTTP from somebody who wrote http:// by mistake.
     let mut first = [0];
@@ -106,7 +110,7 @@ async fn converse(
     let acceptor = TlsAcceptor::from(secured.0);
     let shaken = tokio::time::timeout(HEAD_WAIT, acceptor.accept(Patience::new(stream))).await;
     match shaken {
-        Ok(Ok(stream)) => speak(stream, router, front).await,
+        Ok(Ok(stream)) => speak(stream, router, front, permit).await,
         Ok(Err(error)) => tracing::debug!(%error, "no TLS with a client of the API"),
         Err(_) => tracing::debug!("no TLS in time with a client of the API"),
     }
@@ -116,16 +120,25 @@ const SPEAKS_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
     content-type: text/plain\r\nconnection: close\r\n\r\n\
     this port speaks https\n";
 
-async fn speak<S>(stream: S, router: Router, front: Arc<Front>)
+async fn speak<S>(stream: S, router: Router, front: Arc<Front>, permit: OwnedSemaphorePermit)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let known = Arc::clone(&front);
-    let router = router.map_request(move |request| without(&known.prefix(), request));
+    let permit = Arc::new(permit);
+    let service = service_fn(move |request| {
+        let request = without(&known.prefix(), request);
+        let is_heartbeat = request.uri().path().starts_with("/v1/push/");
+        let mut response: Responding = Box::pin(router.clone().oneshot(request));
+        if is_heartbeat {
+            response = detach(response, Arc::clone(&permit));
+        }
+        response
+    });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_WAIT)
-        .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router));
+        .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
@@ -137,6 +150,18 @@ where
     if let Err(error) = ended {
         tracing::debug!(%error, "API connection ended");
     }
+}
+
+type Responding = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+
+/// Runs a handler to its end. Otherwise hyper cancels it when the client disconnects.
+fn detach(response: Responding, permit: Arc<OwnedSemaphorePermit>) -> Responding {
+    let task = tokio::spawn(async move {
+        let _permit = permit;
+        response.await
+    });
+    let failed = |_| Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response());
+    Box::pin(async move { task.await.unwrap_or_else(failed) })
 }
 
 /// A proxy may pass the path on as people typed it, or without what leads to this node.

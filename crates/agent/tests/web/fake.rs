@@ -378,7 +378,11 @@ impl Asks for Driver {
                 self.silence(*silence);
                 let _ = reply.send(Answer::Accepted);
             }
-            Ask::Heartbeat(_, _, reply) => drop(reply.send(Answer::Accepted)),
+            Ask::Heartbeats(inbox) => {
+                for (_, reply) in inbox.take().into_values().flatten() {
+                    let _ = reply.send(Answer::Accepted);
+                }
+            }
             Ask::Test(_, reply) => drop(reply.send(None)),
             // There is no disk here.
             Ask::Backup(reply) => drop(reply),

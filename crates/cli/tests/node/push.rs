@@ -39,7 +39,7 @@ fn a_job_is_up_while_its_heartbeats_come_whichever_node_takes_them() {
         (&reason["reason"], &reason["error"]),
         (
             &"failure_reported".into(),
-            &"failure reported: disk full".into()
+            &"failure reported: disk full (exit status 3)".into()
         )
     );
     fleet.wait_until("it is up again", |fleet| {

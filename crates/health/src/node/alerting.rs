@@ -26,16 +26,14 @@ const STREAK_COUNTS: Duration = Duration::from_secs(5);
 pub(super) struct Alerting {
     core: Alerts,
     /// Whether any sink is configured.
-    is_watching: bool,
+    pub(super) is_watching: bool,
     /// Targets whose rows have changed, and those that are gone.
     touched: Vec<Slot>,
     gone: Vec<Arc<str>>,
-    warnings: BTreeMap<Arc<str>, Arc<[Warning]>>,
-    /// When each target's last heartbeat came, and whether it was well.
-    pub(super) heartbeats: BTreeMap<Arc<str>, (Wall, bool)>,
+    pub(super) warnings: BTreeMap<Arc<str>, Arc<[Warning]>>,
     /// This node's latest write per key, until it is on disk. Until then the store returns an older
     /// value.
-    ahead: BTreeMap<Vec<u8>, Version>,
+    pub(super) ahead: BTreeMap<Vec<u8>, Version>,
     /// Writes that are not yet on a second disk.
     unsafe_yet: BTreeMap<Version, u64>,
     /// Members in trouble, since when.
@@ -58,7 +56,6 @@ impl Alerting {
             touched: Vec::new(),
             gone: Vec::new(),
             warnings: BTreeMap::new(),
-            heartbeats: BTreeMap::new(),
             ahead: BTreeMap::new(),
             unsafe_yet: BTreeMap::new(),
             lost: BTreeMap::new(),
@@ -78,8 +75,7 @@ impl Alerting {
 
     /// A target is gone.
     pub(super) fn lose(&mut self, name: &str) {
-        let is_noted = self.warnings.contains_key(name) || self.heartbeats.contains_key(name);
-        if self.is_watching || is_noted {
+        if self.is_watching {
             self.gone.push(name.into());
         }
     }
@@ -202,14 +198,6 @@ impl Node {
             if self.known(&name).is_some() {
                 continue;
             }
-            // Every node sees the deletion; one is enough to clean up.
-            let is_mine = self.cluster.is_first();
-            if is_mine && self.alerting.warnings.contains_key(&name) {
-                self.keep_entry(Key::Warnings(Arc::clone(&name)), None);
-            }
-            if is_mine && self.alerting.heartbeats.contains_key(&name) {
-                self.keep_entry(Key::Heartbeat(Arc::clone(&name)), None);
-            }
             self.tell_alerts(alerts::Input::Subject(name, None));
         }
         for slot in touched {
@@ -275,8 +263,16 @@ impl Node {
     }
 
     fn hear_entry(&mut self, key: Key, live: Vec<Vec<u8>>) {
+        if let Key::Told(_, subject) = &key
+            && !live.is_empty()
+        {
+            self.heartbeats.notified(subject);
+        }
         match &key {
-            Key::Heartbeat(target) => return self.hear_heartbeat(target, &live),
+            Key::Heartbeat(target) => {
+                self.hear_heartbeat(target, &live);
+                return self.find_leftovers(target, false);
+            }
             Key::Warnings(target) => {
                 let read = live
                     .last()
@@ -289,6 +285,7 @@ impl Node {
                     None => self.alerting.warnings.remove(target),
                 };
                 self.touch_named(target);
+                self.find_leftovers(target, false);
             }
             Key::Isolation(node) => {
                 if live.is_empty() {
@@ -338,20 +335,6 @@ impl Node {
         let key = Key::Silence(Arc::clone(&silence.id));
         let version = self.keep_entry(key, Some(silence.encode()));
         self.answer_when_safe(version, request, Answer::Accepted);
-    }
-
-    /// Replaces a target's warnings. Ignored unless this node owns the target.
-    pub(super) fn warn(&mut self, slot: Slot, warnings: &[Warning]) {
-        let is_owner = self.active[slot.index()].role == Role::Owner;
-        let Some(row) = self.rows.get(slot).filter(|_| is_owner) else {
-            return;
-        };
-        let name = row.title();
-        let known = self.alerting.warnings.get(&name);
-        if known.map_or(&[][..], |known| known) != warnings {
-            let value = (!warnings.is_empty()).then(|| Warning::encode_all(warnings));
-            self.keep_entry(Key::Warnings(name), value);
-        }
     }
 
     /// Writes an alert entry on the node's own behalf and applies it locally at once.

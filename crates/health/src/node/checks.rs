@@ -36,6 +36,7 @@ impl Node {
         if self.clock.hear(self.now, wall) {
             self.jumped = self.now;
             self.schedule.anchor(self.clock.node(self.now));
+            self.redate_jobs();
         }
     }
 
@@ -94,11 +95,8 @@ impl Node {
         active.last_start = self.now;
         self.pace.started(self.now);
         self.tally.started += 1;
-        self.outputs.push_back(Output::Probe(Check {
-            slot,
-            ticket: active.ticket,
-            due,
-        }));
+        let ticket = active.ticket;
+        self.begin_check(Check { slot, ticket, due });
     }
 
     pub(super) fn probed(&mut self, probed: Probed) {
@@ -139,6 +137,8 @@ impl Node {
             return;
         }
         active.in_flight = false;
+        self.update_warnings(&probed);
+        let active = &mut self.active[probed.slot.index()];
         let judged = verdict::judge(&probed);
         let was_silent = active.is_silent;
         match judged {

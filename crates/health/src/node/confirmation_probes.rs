@@ -182,11 +182,11 @@ impl Node {
             .insert((slot, ticket), (from, vote_round));
         self.pace.started(now);
         self.tally.opinions += 1;
-        self.outputs.push_back(Output::Probe(Check {
+        self.begin_check(Check {
             slot,
             ticket,
             due: now,
-        }));
+        });
     }
 
     pub(super) fn is_probed_for_others(&self, slot: Slot) -> bool {

@@ -61,12 +61,14 @@ impl Node {
     pub(super) fn turn(&mut self) {
         let now = self.now;
         let away = now.since(std::mem::replace(&mut self.last_turn, now));
+        self.note_stall(away);
         if self.cluster.deadline() <= now {
             self.cluster.tick(now);
         }
         self.carry_all();
         self.after_a_pause(away);
         self.mind_a_pause(away);
+        self.allow_for_restart();
         self.rule();
         self.make_confirmation_probes();
         self.ask_again();
@@ -234,6 +236,8 @@ impl Node {
         self.retire_earlier_origins();
         self.forget_old_streaks();
         self.sweep_statuses();
+        self.sweep_leftovers();
+        self.stamp_jobs();
         self.answer_the_late();
         self.go_when_nothing_is_left();
     }

@@ -1,55 +1,344 @@
-//! Heartbeats of `push` targets.
+//! Stores the heartbeats of `push` targets and makes their checks.
 //!
-//! Any node may receive one and writes it to the store, where the target's owner finds it. Does not
-//! know when a heartbeat is due.
+//! Any node may receive a heartbeat. Owners and voters evaluate the same replicated record, so a
+//! deadline does not depend on which process checks it, or since when. Start reading at
+//! [`Node::begin_check`]. `heartbeat/job.rs` decides whether a job is late.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Node;
-use crate::alerts::Key;
-use crate::heartbeat::Heartbeat;
-use crate::input::{Answer, Output, Request};
+use base::{Duration, Slot, Time, Version, hash64};
 
-/// The least time between two stored heartbeats with the same result, in milliseconds.
-const WRITTEN_EVERY: i64 = 1_000;
+use super::active_checks::Role;
+use super::{Defect, Node};
+use crate::alerts::Key;
+use crate::definition::{Definition, Probe, Push};
+use crate::heartbeat::{Heartbeat, Job, Now, Record};
+use crate::input::{Answer, Check, Output, Request};
+use crate::outcome::{Doubt, Finding, Outcome, Phase, Reason};
+use crate::status::State;
+
+/// The least time between two stored successes of one job.
+const WRITTEN_EVERY: Duration = Duration::from_millis(500);
+/// A gap this long between two inputs means that the process was stalled. Requests that waited in
+/// a socket meanwhile get the same time to arrive.
+const STALL: Duration = Duration::from_millis(2_500);
+/// After a stall this long, clients may have given up.
+const LONG_STALL: Duration = Duration::from_secs(10);
+/// How long old writes keep arriving after this node was out of contact.
+const CATCH_UP: Duration = Duration::from_secs(4);
+/// How long a failed run keeps its target down: at least until all senders have seen it, and at
+/// most until the longest batching delay of notifications has passed.
+const HOLD_MIN: Duration = Duration::from_secs(2);
+const HOLD_MAX: Duration = Duration::from_secs(20);
+
+/// The jobs of the whole cluster.
+#[derive(Debug, Default)]
+pub(super) struct Heartbeats {
+    jobs: BTreeMap<Arc<str>, Job>,
+    /// The slots of `push` targets, so that other checks need not decode their definitions.
+    slots: BTreeSet<Slot>,
+    /// Jobs whose stamps have not been compared with this node's clock yet.
+    unstamped: BTreeSet<Arc<str>>,
+    /// Jobs that were read from disk, until the node is ready.
+    restored: Vec<Arc<str>>,
+    /// Until this time, a record that arrives may be old.
+    catching_up_until: Time,
+    /// Until this time, a heartbeat may still be waiting in a socket.
+    draining_until: Time,
+}
+
+impl Heartbeats {
+    /// Notes a slot's new definition, or its removal.
+    pub(super) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
+        let Some(definition) = definition.filter(|d| matches!(d.probe, Probe::Push(_))) else {
+            self.slots.remove(&slot);
+            return;
+        };
+        self.slots.insert(slot);
+        if let Some(job) = self.jobs.get_mut(&definition.name) {
+            job.reschedule();
+        }
+    }
+
+    pub(super) fn has_record(&self, target: &str) -> bool {
+        self.jobs.contains_key(target)
+    }
+
+    pub(super) fn is_push(&self, slot: Slot) -> bool {
+        self.slots.contains(&slot)
+    }
+
+    /// Notes that a notification about a target has been recorded.
+    pub(super) fn notified(&mut self, target: &str) {
+        if let Some(job) = self.jobs.get_mut(target) {
+            job.is_notified = true;
+        }
+    }
+}
 
 impl Node {
-    /// Stores a heartbeat and answers once it is on two disks.
+    /// Requests a probe. A `push` target needs none, and its outcome is known at once.
+    pub(super) fn begin_check(&mut self, check: Check) {
+        let output = match self.push_of(check.slot) {
+            Some(push) => Output::Heartbeat(check, Box::new(self.check_job(check.slot, &push))),
+            None => Output::Probe(check),
+        };
+        self.outputs.push_back(output);
+    }
+
+    fn push_of(&self, slot: Slot) -> Option<Box<Push>> {
+        if !self.heartbeats.is_push(slot) {
+            return None;
+        }
+        match &self.rows.get(slot)?.definition().probe {
+            Probe::Push(push) => Some(push.clone()),
+            _ => None,
+        }
+    }
+
+    fn check_job(&mut self, slot: Slot, push: &Push) -> Outcome {
+        let (name, status, now) = (self.row(slot).title(), self.newest(slot), self.clocks());
+        let role = self.active[slot.index()].role;
+        let writes = matches!(role, Role::Owner | Role::HandingOver);
+        self.refresh_job(&name);
+        if writes && !self.heartbeats.has_record(&name) {
+            self.set_job(&name, Record::expecting(now.wall), true);
+            self.store_job(&name);
+        }
+        if writes {
+            self.settle_failure(slot, &name, status.is_outage());
+        }
+        let waiting = Outcome::new(Finding::Inconclusive(Doubt::Waiting));
+        let Some(job) = self.heartbeats.jobs.get_mut(&name) else {
+            return waiting;
+        };
+        if Defect::MissIsForgotten.is_in(self.config.defect) {
+            job.record.is_missed = false;
+        }
+        let (finding, detail) = job.evaluate(push, &status, now);
+        let mut outcome = Outcome::new(finding);
+        outcome.detail = (!detail.is_empty()).then(|| detail.into());
+        if let Some(took) = job.record.last.as_ref().and_then(|last| last.took) {
+            outcome.phases.add(Phase::Processing, took);
+        }
+        if finding == Finding::Failed(Reason::Missed) && !job.record.is_missed {
+            if self.now < self.heartbeats.draining_until {
+                return waiting;
+            }
+            if writes {
+                job.record.is_missed = true;
+                self.store_job(&name);
+            }
+        }
+        outcome
+    }
+
+    /// Lets successes count again once a failed run has been shown and notified.
+    fn settle_failure(&mut self, slot: Slot, name: &Arc<str>, is_outage: bool) {
+        let Some(job) = self.heartbeats.jobs.get_mut(name) else {
+            return;
+        };
+        job.down_since = is_outage.then(|| job.down_since.unwrap_or(self.now));
+        job.is_notified &= is_outage;
+        let hold = match (self.alerting.is_watching, job.is_notified) {
+            (false, _) => Duration::ZERO,
+            (true, true) => HOLD_MIN,
+            (true, false) => HOLD_MAX,
+        };
+        let is_shown = job.down_since.is_some_and(|at| self.now.since(at) >= hold);
+        // Voters of an older release see only the success, and would never confirm the failure.
+        let is_outvoted = self.verdicts.outvoted.get(&slot).is_some_and(|n| *n > 1);
+        if job.record.pending_failure().is_some() && (is_shown || is_outvoted) {
+            job.record.settle_failure();
+            self.store_job(name);
+        }
+    }
+
+    /// Counts a heartbeat at once, and responds when it is on two disks.
     pub(super) fn take_heartbeat(
         &mut self,
         request: Request,
         target: Arc<str>,
         heartbeat: Heartbeat,
     ) {
-        let is_news = self
-            .alerting
-            .heartbeats
-            .get(&target)
-            .is_none_or(|(at, is_well)| {
-                // The difference is negative if the clock was set back.
-                *is_well != heartbeat.is_well || (heartbeat.at.0 - at.0).abs() >= WRITTEN_EVERY
-            });
-        if !is_news {
+        let slot = self.known(&target).map(|entry| entry.slot);
+        let Some(slot) = slot.filter(|slot| self.heartbeats.is_push(*slot)) else {
+            return self.answer(request, Answer::NotFound);
+        };
+        let now = self.clocks();
+        self.refresh_job(&target);
+        let job = self.heartbeats.jobs.get(&target);
+        let recent = job.filter(|job| job.age(now) < WRITTEN_EVERY && !job.record.is_missed);
+        let last = recent.and_then(|job| job.record.last.as_ref());
+        if last.is_some_and(|last| last.is_well && heartbeat.is_well || *last == heartbeat) {
             return self.answer(request, Answer::Accepted);
         }
-        let version = self.keep_entry(Key::Heartbeat(target), Some(heartbeat.encode()));
+        let mut record = Record::after(job.map(|job| &job.record), heartbeat, now.wall);
+        record.receiver = Some(hash64(self.cluster.name.as_bytes()));
+        if self.row(slot).is_paused() || Defect::SuccessHidesFailure.is_in(self.config.defect) {
+            record.settle_failure();
+        }
+        self.set_job(&target, record, true);
+        let version = self.store_job(&target);
         self.answer_when_safe(version, request, Answer::Accepted);
     }
 
-    /// Applies a target's stored heartbeat. Among siblings the latest wins.
+    /// Applies the stored values of a job's key.
     pub(super) fn hear_heartbeat(&mut self, target: &Arc<str>, live: &[Vec<u8>]) {
-        let read = live
-            .iter()
-            .filter_map(|bytes| Heartbeat::decode(bytes).ok());
-        let last = read.max_by_key(|heartbeat| heartbeat.at);
-        match &last {
-            Some(last) => {
-                let known = (last.at, last.is_well);
-                self.alerting.heartbeats.insert(Arc::clone(target), known);
-            }
-            None => drop(self.alerting.heartbeats.remove(target)),
+        let records = live.iter().filter_map(|bytes| Record::decode(bytes).ok());
+        let Some(record) = records.reduce(Record::merge) else {
+            self.heartbeats.jobs.remove(target);
+            return;
+        };
+        self.set_job(target, record, self.is_in_contact());
+        self.heartbeats.unstamped.insert(Arc::clone(target));
+        if self.is_booting {
+            self.heartbeats.restored.push(Arc::clone(target));
         }
-        self.outputs
-            .push_back(Output::Heartbeat(Arc::clone(target), last));
+    }
+
+    /// Merges what peers have sent but the disk has not confirmed yet. A stalled disk must not hide
+    /// a heartbeat, and the next write would supersede it.
+    fn refresh_job(&mut self, target: &Arc<str>) {
+        let key = Key::Heartbeat(Arc::clone(target)).to_bytes();
+        let known = self.heartbeats.jobs.get(target);
+        if known.is_none() && self.alerting.ahead.contains_key(&key) {
+            // The store still holds a record that this node has deleted.
+            return;
+        }
+        let held = self.cluster.store.entries(&key);
+        let stored = held
+            .iter()
+            .filter_map(|held| Record::decode(held.value?).ok());
+        let records = stored.chain(known.map(|job| job.record.clone()));
+        if let Some(record) = records.reduce(Record::merge) {
+            self.set_job(target, record, self.is_in_contact());
+        }
+    }
+
+    fn set_job(&mut self, target: &Arc<str>, record: Record, is_live: bool) {
+        let now = self.clocks();
+        if let Some(job) = self.heartbeats.jobs.get_mut(target) {
+            return job.update(record, now, is_live);
+        }
+        let job = Job::new(record, now, is_live);
+        self.heartbeats.jobs.insert(Arc::clone(target), job);
+    }
+
+    fn store_job(&mut self, target: &Arc<str>) -> Version {
+        self.refresh_job(target);
+        let value = self.heartbeats.jobs[target].record.encode();
+        self.keep_entry(Key::Heartbeat(Arc::clone(target)), Some(value))
+    }
+
+    /// Whether peers' writes reach this node as they are made.
+    fn is_in_contact(&self) -> bool {
+        match Defect::of(self.config.defect) {
+            Some(Defect::RestartResetsDeadline) => true,
+            Some(Defect::StampsAreTrusted) => false,
+            _ => {
+                let is_awake = self.now.since(self.last_turn) <= STALL;
+                is_awake && self.cluster.is_ready() && self.now > self.heartbeats.catching_up_until
+            }
+        }
+    }
+
+    fn clocks(&self) -> Now {
+        Now {
+            time: self.now,
+            wall: self.clock.wall(self.now),
+            calendar: self.config.calendar,
+        }
+    }
+
+    /// Dates all heartbeats again, after the wall clock was set.
+    pub(super) fn redate_jobs(&mut self) {
+        let now = self.clocks();
+        for (name, job) in &mut self.heartbeats.jobs {
+            job.recompute(now);
+            self.heartbeats.unstamped.insert(Arc::clone(name));
+        }
+    }
+
+    /// Accounts for a stall of this process; `away` is the time since the previous input.
+    pub(super) fn note_stall(&mut self, away: Duration) {
+        if self.is_booting {
+            return;
+        }
+        if away > STALL {
+            self.heartbeats.catching_up_until = self.now + CATCH_UP;
+            self.heartbeats.draining_until = self.now + STALL;
+        }
+        if away > LONG_STALL {
+            self.heartbeats_refused();
+        }
+    }
+
+    /// Extends the deadlines that fell into this node's downtime, once it has caught up.
+    pub(super) fn allow_for_restart(&mut self) {
+        if self.is_booting || !self.cluster.is_ready() {
+            self.heartbeats.catching_up_until = self.now + CATCH_UP;
+            return;
+        }
+        for name in std::mem::take(&mut self.heartbeats.restored) {
+            self.extend_deadline(&name, true);
+        }
+    }
+
+    /// Extends the deadlines of the jobs whose requests this node may just have refused.
+    pub(super) fn heartbeats_refused(&mut self) {
+        for name in self.heartbeats.jobs.keys().cloned().collect::<Vec<_>>() {
+            self.extend_deadline(&name, false);
+        }
+    }
+
+    fn extend_deadline(&mut self, name: &Arc<str>, is_restart: bool) {
+        let slot = self.known(name).map(|entry| entry.slot);
+        let Some((slot, push)) = slot.and_then(|slot| Some((slot, self.push_of(slot)?))) else {
+            return;
+        };
+        let (row, now, is_alone) = (self.row(slot).clone(), self.clocks(), self.is_alone());
+        let is_watched = row.state() != State::Paused && !row.is_outage();
+        self.refresh_job(name);
+        let Some(job) = self.heartbeats.jobs.get_mut(name).filter(|_| is_watched) else {
+            return;
+        };
+        let me = hash64(self.cluster.name.as_bytes());
+        let reports_here = is_alone || job.record.receiver.is_none_or(|node| node == me);
+        let may_be_lost = match is_restart {
+            // A running owner would have noticed the deadline by now, so all nodes were down.
+            true if job.record.last.is_some() => {
+                reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
+            }
+            true => false,
+            false => reports_here,
+        };
+        let is_planted = Defect::DowntimeBlamesJobs.is_in(self.config.defect);
+        if may_be_lost && !is_planted && job.extend(&push, now, !is_restart) {
+            self.store_job(name);
+        }
+    }
+
+    /// Records this node's clock where it disagrees with a heartbeat's stamps. Runs once a second.
+    pub(super) fn stamp_jobs(&mut self) {
+        if self.cluster.membership.living() * 2 <= self.cluster.others() + 1 {
+            self.heartbeats.catching_up_until = self.now + CATCH_UP;
+        }
+        if self.is_booting || !self.cluster.is_ready() {
+            return;
+        }
+        let now = self.clocks();
+        for name in std::mem::take(&mut self.heartbeats.unstamped) {
+            // Only the owner and its standbys write, however large the cluster is.
+            let is_responsible = self.known(&name).is_some_and(|entry| {
+                let mut owners = self.cluster.ownership.owners(entry.slot);
+                owners.any(|member| member.name == self.cluster.name)
+            });
+            let job = self.heartbeats.jobs.get_mut(&name);
+            if is_responsible && job.is_some_and(|job| job.add_own_stamp(now)) {
+                self.store_job(&name);
+            }
+        }
     }
 }

@@ -144,7 +144,16 @@ impl Node {
     ) -> Effect {
         let catalogue = &mut self.catalogue;
         let (slot, before, after) = catalogue.set(name, source, definition, &self.rows);
-        self.settle(slot, before, after)
+        let winner = after.as_ref().map(|winner| &*winner.definition);
+        if before.is_none() && winner.is_none() {
+            return Effect::None;
+        }
+        self.heartbeats.define(slot, winner);
+        self.thresholds.define(slot, winner);
+        let was_owner = self.active[slot.index()].role == Role::Owner;
+        let effect = self.settle(slot, before, after);
+        self.find_leftovers(name, was_owner);
+        effect
     }
 
     /// Applies the schedule changes of the current input as one batch.

@@ -203,6 +203,8 @@ fn probed(check: Check, finding: Finding) -> Input {
         late: Duration::ZERO,
         timeout: SECOND,
         local: false,
+        latency: None,
+        cert_expiry: None,
         detail: None,
     })
 }

@@ -283,6 +283,8 @@ impl Process {
                 late: now.since(began + after),
                 timeout,
                 local: false,
+                latency: None,
+                cert_expiry: None,
                 detail: None,
             }),
         );

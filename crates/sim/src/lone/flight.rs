@@ -93,6 +93,8 @@ impl Run {
             late: *late,
             timeout: definition.timeout,
             local: *local,
+            latency: None,
+            cert_expiry: None,
             detail: None,
         };
         let outputs = self

@@ -167,6 +167,8 @@ impl Subject {
                     late: Duration::ZERO,
                     timeout: Duration::from_secs(1),
                     local: true,
+                    latency: None,
+                    cert_expiry: None,
                     detail: None,
                 };
                 self.node.handle(self.now, Input::Probed(probed));

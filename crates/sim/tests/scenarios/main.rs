@@ -8,6 +8,7 @@ mod fleet_defects;
 mod groups;
 mod groups_defects;
 mod history;
+mod jobs;
 mod lone;
 mod lone_defects;
 mod lone_scenarios;

@@ -363,6 +363,8 @@ impl Scene {
                         late: Duration::ZERO,
                         timeout: Duration::from_millis(500),
                         local: is_local || !self.hosts[at].is_remote,
+                        latency: None,
+                        cert_expiry: None,
                         detail: None,
                     }),
                 );

@@ -1,0 +1,180 @@
+//! Finds the fields of a heartbeat in a JSON object, a form or a multipart form.
+//!
+//! A parser would need the whole body and would reject what shell scripts send: truncated
+//! documents, and logs pasted in without escaping. This scanner streams, and keeps what it has
+//! found. The first byte selects the format, because `curl -d` labels everything as a form.
+
+use percent_encoding::percent_decode;
+
+use super::excerpt::Excerpt;
+
+/// The names of the fields.
+pub(super) const NAMES: [&str; 4] = ["status", "exit", "msg", "ping"];
+/// Longer keys are truncated.
+const KEY_MAX: usize = 256;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Format {
+    #[default]
+    Unknown,
+    Json,
+    Form,
+    Multipart,
+    /// No fields follow.
+    Text,
+}
+
+/// The state of a scan.
+#[derive(Debug, Default)]
+pub(super) struct Fields {
+    format: Format,
+    /// The raw value of each of [`NAMES`], followed by that of all other fields.
+    values: [Excerpt; NAMES.len() + 1],
+    /// The key being read.
+    key: Vec<u8>,
+    /// The index of the value being read.
+    current: Option<usize>,
+    /// JSON: the nesting depth, and the position within a string.
+    depth: usize,
+    in_string: bool,
+    is_escaped: bool,
+    /// Multipart: the delimiter line, the field that the headers name, and the current line.
+    boundary: Vec<u8>,
+    part: Vec<u8>,
+    line: Excerpt,
+}
+
+impl Fields {
+    pub(super) fn scan(&mut self, bytes: &[u8]) {
+        for &byte in bytes {
+            if self.format == Format::Unknown {
+                self.format = match byte {
+                    b'{' => Format::Json,
+                    b'-' => Format::Multipart,
+                    // White space and a byte order mark.
+                    b' ' | b'\t' | b'\r' | b'\n' | 0xef | 0xbb | 0xbf => continue,
+                    _ => Format::Form,
+                };
+            }
+            match self.format {
+                Format::Json => self.json(byte),
+                Format::Form => self.form(byte),
+                Format::Multipart => self.multipart(byte),
+                Format::Unknown | Format::Text => return,
+            }
+        }
+    }
+
+    /// The decoded value of one of [`NAMES`], or of the other fields for any other name.
+    pub(super) fn get(&self, name: &str) -> Option<String> {
+        let raw = self.values[index(name.as_bytes())].bytes();
+        let text = String::from_utf8_lossy(raw);
+        let text = match self.format {
+            Format::Json if text == "null" => return None,
+            Format::Json => unescape(&text),
+            Format::Form => {
+                let text = text.replace('+', " ");
+                percent_decode(text.as_bytes()).decode_utf8_lossy().into()
+            }
+            Format::Multipart => text.into(),
+            Format::Unknown | Format::Text => return None,
+        };
+        Some(text.trim().to_owned()).filter(|text| !text.is_empty())
+    }
+
+    /// Whether the body consists of fields rather than plain output.
+    pub(super) fn is_structured(&self) -> bool {
+        let has_parts = self.format == Format::Multipart && !self.part.is_empty();
+        has_parts || NAMES.iter().any(|name| self.get(name).is_some())
+    }
+
+    fn append(&mut self, byte: u8) {
+        match self.current {
+            Some(at) => self.values[at].extend(&[byte]),
+            None if self.key.len() < KEY_MAX => self.key.push(byte),
+            None => {}
+        }
+    }
+
+    fn begin_value(&mut self) {
+        let at = index(&self.key);
+        self.key.clear();
+        match at == NAMES.len() {
+            true => self.values[at].extend(b"\n"),
+            false => self.values[at] = Excerpt::default(),
+        }
+        self.current = Some(at);
+    }
+
+    fn end_value(&mut self) {
+        self.key.clear();
+        self.current = None;
+    }
+
+    fn json(&mut self, byte: u8) {
+        if self.in_string {
+            self.in_string = self.is_escaped || byte != b'"';
+            self.is_escaped = !self.is_escaped && byte == b'\\';
+            if self.in_string {
+                self.append(byte);
+            }
+            return;
+        }
+        match byte {
+            _ if byte.is_ascii_whitespace() => {}
+            // Something follows the object, so this is a log with one object per line.
+            _ if self.depth == 0 && self.current.is_some() => self.format = Format::Text,
+            b'"' => self.in_string = true,
+            b'{' | b'[' => self.depth += 1,
+            b'}' | b']' => self.depth = self.depth.saturating_sub(1),
+            b':' if self.depth == 1 && self.current.is_none() => self.begin_value(),
+            b',' if self.depth == 1 => self.end_value(),
+            _ => self.append(byte),
+        }
+    }
+
+    fn form(&mut self, byte: u8) {
+        let is_first_key = |fields: &Self| {
+            fields.current.is_none() && fields.values.iter().all(|v| v.bytes().is_empty())
+        };
+        match byte {
+            b'&' => self.end_value(),
+            b'=' if self.current.is_none() => self.begin_value(),
+            b' ' | b'\n' if is_first_key(self) => self.format = Format::Text,
+            _ => self.append(byte),
+        }
+    }
+
+    fn multipart(&mut self, byte: u8) {
+        self.line.extend(&[byte]);
+        if byte != b'\n' {
+            return;
+        }
+        let whole = std::mem::take(&mut self.line);
+        let line = whole.bytes().trim_ascii_end();
+        if self.boundary.is_empty() {
+            self.boundary = line.to_vec();
+        } else if line.starts_with(&self.boundary) {
+            self.end_value();
+        } else if let Some(at) = self.current {
+            self.values[at].extend(whole.bytes());
+        } else if line.is_empty() {
+            self.key.clone_from(&self.part);
+            self.begin_value();
+        } else if let Some((_, rest)) = String::from_utf8_lossy(line).split_once("; name=") {
+            let name = rest.split(';').next().unwrap_or_default();
+            self.part = name.trim_matches('"').into();
+        }
+    }
+}
+
+fn index(name: &[u8]) -> usize {
+    let known = NAMES.iter().position(|known| known.as_bytes() == name);
+    known.unwrap_or(NAMES.len())
+}
+
+/// Decodes the content of a JSON string. If it is malformed, only line breaks are decoded.
+fn unescape(text: &str) -> String {
+    let quoted = format!("\"{}\"", text.replace('\n', "\\n"));
+    serde_json::from_str(&quoted).unwrap_or_else(|_| text.replace("\\n", "\n"))
+}

@@ -1,0 +1,45 @@
+//! Passes heartbeats to the node, and records the checks that the node makes of them.
+
+use base::Duration;
+use health::{Check, Input, Outcome};
+
+use super::{Driver, Reply};
+use crate::probe::Finished;
+
+impl Driver {
+    /// Empties the inbox. Unlike other writes, heartbeats count even while the disk fails.
+    pub(super) fn take_heartbeats(&mut self) {
+        for (target, waiting) in self.front.heartbeats.take() {
+            for (heartbeat, reply) in waiting {
+                let request = self.wait_for(Reply::Other(reply));
+                self.give(Input::Heartbeat(
+                    request,
+                    target.clone(),
+                    Box::new(heartbeat),
+                ));
+            }
+        }
+    }
+
+    /// Reports connections that the API has refused since the last call.
+    pub(super) fn report_refusals(&mut self) {
+        let refused = self.front.meters.api_refused.get();
+        if std::mem::replace(&mut self.api_refused, refused) != refused {
+            self.give(Input::RequestsRefused);
+        }
+    }
+
+    /// Completes the check of a `push` target in this turn, without a worker.
+    pub(super) fn job_checked(&mut self, check: Check, outcome: Outcome) {
+        let now = self.front.clock.now();
+        self.unable.push(Finished {
+            check,
+            started: now,
+            finished: now,
+            outcome,
+            late: Duration::ZERO,
+            timeout: Duration::ZERO,
+            local: true,
+        });
+    }
+}

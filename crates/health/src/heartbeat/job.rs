@@ -1,0 +1,229 @@
+//! Decides whether a job is late, from its replicated record and this node's clocks.
+//!
+//! A node that sees a heartbeat arrive measures its age on the monotonic clock, so no wall clock
+//! matters. Only a node that learns of it later relies on the record's stamps. Start reading at
+//! [`Job::evaluate`]. Does not know the store or who owns the target.
+
+use base::{Duration, Time, Wall};
+
+use super::record::STAMPS_MAX;
+use super::{Calendar, Record, between};
+use crate::definition::Push;
+use crate::outcome::{Doubt, Finding, Reason};
+use crate::status::{State, Status};
+
+/// Clock readings that differ by at most this much agree.
+const TOLERANCE: Duration = Duration::from_secs(3);
+/// The longest extra wait for a heartbeat that could not be received.
+const EXTENSION_MAX: Duration = Duration::from_hours(1);
+/// A heartbeat may be sent this long before it is due.
+const JITTER: Duration = Duration::from_secs(1);
+
+/// The current time on both clocks, and the calendar.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Now {
+    pub(crate) time: Time,
+    pub(crate) wall: Wall,
+    pub(crate) calendar: Calendar,
+}
+
+/// How the age of a heartbeat is known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Basis {
+    /// This node saw it arrive.
+    Arrival,
+    /// It was computed from a stamp.
+    Stamp,
+    /// All stamps were in the future, so the age counts from when this node read them.
+    Guess,
+}
+
+/// A job's record with the age of its last heartbeat.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) record: Record,
+    /// A monotonic time, and the heartbeat's age at that time.
+    anchor: (Time, Duration),
+    basis: Basis,
+    /// The age at which the next heartbeat is due; cached because calendars are slow.
+    due: Option<Duration>,
+    /// When a check here first found the target down.
+    pub(crate) down_since: Option<Time>,
+    /// A notification about the target has been recorded since it was last up.
+    pub(crate) is_notified: bool,
+}
+
+impl Job {
+    /// `is_live` means that the record was written a moment ago.
+    pub(crate) fn new(record: Record, now: Now, is_live: bool) -> Self {
+        let mut job = Self {
+            record,
+            anchor: (now.time, Duration::ZERO),
+            basis: if is_live {
+                Basis::Arrival
+            } else {
+                Basis::Guess
+            },
+            due: None,
+            down_since: None,
+            is_notified: false,
+        };
+        job.recompute(now);
+        job
+    }
+
+    /// Replaces the record. The age is kept unless the record is about another heartbeat.
+    pub(crate) fn update(&mut self, record: Record, now: Now, is_live: bool) {
+        if record.rank() != self.record.rank() {
+            // A wait that replaces another began earlier, so it is not new.
+            let is_live = is_live && record.last.is_some();
+            *self = Self {
+                down_since: self.down_since,
+                is_notified: self.is_notified,
+                ..Self::new(record, now, is_live)
+            };
+            return;
+        }
+        let has_new_stamp = record.stamps != self.record.stamps;
+        self.record = record;
+        if has_new_stamp && self.basis == Basis::Stamp {
+            self.recompute(now);
+        }
+    }
+
+    /// Recomputes what depends on the wall clock or on the stamps.
+    pub(crate) fn recompute(&mut self, now: Now) {
+        self.reschedule();
+        // A stamp in the future is certainly wrong. Of the others, the latest cannot cause a false
+        // alert as long as one of them is right.
+        let mut stamps = self.record.stamps.iter();
+        let Some(stamp) = stamps.rfind(|at| between(now.wall, **at) <= TOLERANCE) else {
+            return;
+        };
+        let age = between(*stamp, now.wall);
+        if self.basis == Basis::Guess || self.basis == Basis::Stamp && age < self.age(now) {
+            (self.anchor, self.basis) = ((now.time, age), Basis::Stamp);
+        }
+    }
+
+    /// Forgets the cached due time, because the schedule may have changed.
+    pub(crate) const fn reschedule(&mut self) {
+        self.due = None;
+    }
+
+    /// The time since the last heartbeat, or since the first one became expected.
+    pub(crate) fn age(&self, now: Now) -> Duration {
+        self.anchor.1 + now.time.since(self.anchor.0)
+    }
+
+    fn arrival(&self, now: Now) -> Wall {
+        let age = i64::try_from(self.age(now).as_millis()).unwrap_or(i64::MAX);
+        Wall(now.wall.0.saturating_sub(age))
+    }
+
+    /// Adds the time of arrival on this node's clock if no stamp agrees with it, so that the age
+    /// survives a restart. Returns whether the record changed.
+    pub(crate) fn add_own_stamp(&mut self, now: Now) -> bool {
+        let (own, stamps) = (self.arrival(now), &self.record.stamps);
+        let differs = |at: &Wall| Duration::from_millis(at.0.abs_diff(own.0)) > TOLERANCE;
+        let is_needed = stamps.len() < STAMPS_MAX && stamps.iter().all(differs);
+        if is_needed {
+            self.record.add_stamp(own);
+        }
+        is_needed
+    }
+
+    fn due(&mut self, push: &Push, now: Now) -> Option<Duration> {
+        if self.due.is_none() {
+            self.due = now.calendar.due_after(push, self.arrival(now));
+        }
+        self.due
+    }
+
+    /// How long ago the grace period ended; zero if it has not.
+    pub(crate) fn overdue(&mut self, push: &Push, now: Now) -> Duration {
+        let due = self.due(push, now).unwrap_or(Duration::MAX);
+        self.age(now).saturating_sub(due).saturating_sub(push.grace)
+    }
+
+    /// Waits for the following run if a heartbeat may have been sent while it could not be received.
+    /// Returns whether the record changed.
+    ///
+    /// Unless `may_renew` is set, this happens once per heartbeat, so that a node that keeps
+    /// restarting still reports the job.
+    pub(crate) fn extend(&mut self, push: &Push, now: Now, may_renew: bool) -> bool {
+        let (age, extension) = (self.age(now), self.record.extension);
+        let is_due = self.due(push, now).is_some_and(|due| age + JITTER >= due);
+        let renews = may_renew && self.overdue(push, now) < EXTENSION_MAX;
+        if !is_due || self.record.is_missed || !(extension.is_zero() || renews) {
+            return false;
+        }
+        let next = now.calendar.due_after(push, now.wall).unwrap_or_default();
+        let wait = next.saturating_add(push.grace).min(EXTENSION_MAX);
+        // A renewal is written only once half of the grace period has been used up.
+        let is_needed = extension + push.grace.min(wait) / 2 < age + wait;
+        if is_needed {
+            self.record.extension = age + wait;
+        }
+        is_needed
+    }
+
+    /// The finding of a check, and its detail.
+    pub(crate) fn evaluate(&mut self, push: &Push, status: &Status, now: Now) -> (Finding, String) {
+        let failed = self.record.last.as_ref().filter(|last| !last.is_well);
+        let failure = failed.map(|last| &*last.words);
+        if let Some(words) = failure.or(self.record.pending_failure()) {
+            return (Finding::Failed(Reason::Reported), words.to_owned());
+        }
+        if self.due(push, now).is_none() {
+            let why = "the schedule has no runs, or this node does not know its time zone";
+            return (Finding::Inconclusive(Doubt::Unable), why.to_owned());
+        }
+        // Only a heartbeat ends an outage. A longer period, a pause or another clock does not.
+        let stays_down = self.record.is_missed && status.state != State::Up
+            || self.record.last.is_none() && status.is_outage();
+        if !stays_down && self.overdue(push, now).is_zero() {
+            let last = self.record.last.as_ref();
+            let words = last.map_or("no heartbeat has come yet", |last| &last.words);
+            return (Finding::Passed, words.to_owned());
+        }
+        if !stays_down && let Some(why) = self.reason_to_wait(push, status, now) {
+            return (Finding::Inconclusive(Doubt::Waiting), why.to_owned());
+        }
+        let age = span(self.age(now));
+        let expected = match push.schedule {
+            Some(_) => "on its schedule".to_owned(),
+            None => format!("every {}", span(push.every)),
+        };
+        let detail = match self.record.last {
+            Some(_) => format!("the last came {age} ago, expected {expected}"),
+            None => "none has come yet".to_owned(),
+        };
+        (Finding::Failed(Reason::Missed), detail)
+    }
+
+    fn reason_to_wait(&self, push: &Push, status: &Status, now: Now) -> Option<&'static str> {
+        // A longer remainder than the limit was computed with a wrong clock.
+        let left = self.record.extension.checked_sub(self.age(now));
+        if left.is_some_and(|left| left <= EXTENSION_MAX + TOLERANCE) {
+            return Some("the heartbeat was due while the node could not receive it");
+        }
+        let resumed = status.recent.iter().rfind(|t| t.from == State::Paused)?.at;
+        let wait = now.calendar.due_after(push, resumed)?;
+        let since = Duration::from_millis(now.wall.0.abs_diff(resumed.0));
+        (since <= wait.saturating_add(push.grace)).then_some("no run was due since the pause ended")
+    }
+}
+
+/// Formats a duration to the second, such as `1h30m`.
+fn span(span: Duration) -> String {
+    let mut left = span.as_secs().max(1);
+    let mut text = String::new();
+    for (size, unit) in [(86_400, 'd'), (3_600, 'h'), (60, 'm'), (1, 's')] {
+        if left >= size {
+            text += &format!("{}{unit}", left / size);
+            left %= size;
+        }
+    }
+    text
+}

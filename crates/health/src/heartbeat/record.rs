@@ -1,0 +1,248 @@
+//! The replicated state of a job.
+//!
+//! Any node writes heartbeats and the owner adds its findings, so concurrent writes are normal.
+//! [`Record::merge`] combines them in any order. Older releases read and write only fields 1 to 4.
+
+use base::wire::{DecodeError, Reader, Writer};
+use base::{Duration, Wall};
+
+use super::Heartbeat;
+use crate::clock::micros;
+
+/// The most clock readings kept for one heartbeat: the receiver's, the owner's and two standbys'.
+pub(super) const STAMPS_MAX: usize = 4;
+
+/// The last heartbeat of a job, or the start of the wait for its first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Record {
+    /// A hybrid logical timestamp, which orders heartbeats even if a clock is wrong.
+    pub(super) order: i64,
+    /// `None` until the job reports for the first time.
+    pub(crate) last: Option<Heartbeat>,
+    /// The time of arrival on each clock that disagrees with the others; sorted, never empty.
+    pub(crate) stamps: Vec<Wall>,
+    /// A hash of the name of the node that received the heartbeat.
+    pub(crate) receiver: Option<u64>,
+    /// An owner saw the deadline pass.
+    pub(crate) is_missed: bool,
+    /// The age that the heartbeat may reach because its successor could not be received.
+    pub(crate) extension: Duration,
+    /// The latest failed run. Later successes carry it along.
+    pub(crate) failure: Option<Failure>,
+}
+
+/// A failed run. The derived ordering decides a merge.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Failure {
+    order: i64,
+    /// The failure has been shown as an outage.
+    is_settled: bool,
+    words: Box<str>,
+}
+
+impl Record {
+    /// The record of a job whose first heartbeat is expected from `now` on.
+    pub(crate) fn expecting(now: Wall) -> Self {
+        Self {
+            order: now.0,
+            stamps: vec![now],
+            ..Self::default()
+        }
+    }
+
+    /// The record that replaces `previous` when a heartbeat arrives.
+    pub(crate) fn after(previous: Option<&Self>, heartbeat: Heartbeat, now: Wall) -> Self {
+        let order = previous.map_or(now.0, |last| now.0.max(last.order.saturating_add(1)));
+        let failure = match heartbeat.is_well {
+            true => previous.and_then(|previous| previous.failure.clone()),
+            false => Some(Failure {
+                order,
+                is_settled: false,
+                words: heartbeat.words.clone(),
+            }),
+        };
+        Self {
+            order,
+            last: Some(heartbeat),
+            failure,
+            ..Self::expecting(now)
+        }
+    }
+
+    /// The output of a failed run that has not been shown as an outage yet.
+    pub(crate) fn pending_failure(&self) -> Option<&str> {
+        let pending = self.failure.as_ref().filter(|failure| !failure.is_settled);
+        pending.map(|failure| &*failure.words)
+    }
+
+    /// Marks the failure as shown. It is kept so that a concurrent write cannot bring it back.
+    pub(crate) fn settle_failure(&mut self) {
+        if let Some(failure) = &mut self.failure {
+            failure.is_settled = true;
+            failure.words = "".into();
+        }
+    }
+
+    /// Identifies the heartbeat; the greater one wins. Without any heartbeat the earlier wait wins.
+    pub(super) fn rank(&self) -> (bool, i64, Option<u64>) {
+        match self.last {
+            Some(_) => (true, self.order, self.receiver),
+            None => (false, self.order.saturating_neg(), None),
+        }
+    }
+
+    /// Combines two concurrent writes.
+    pub(crate) fn merge(mut self, mut other: Self) -> Self {
+        if other.rank() > self.rank() {
+            std::mem::swap(&mut self, &mut other);
+        }
+        if other.rank() == self.rank() {
+            self.is_missed |= other.is_missed;
+            self.extension = self.extension.max(other.extension);
+            other.stamps.iter().for_each(|at| self.add_stamp(*at));
+        }
+        self.failure = self.failure.max(other.failure);
+        self
+    }
+
+    pub(super) fn add_stamp(&mut self, at: Wall) {
+        if let Err(place) = self.stamps.binary_search(&at) {
+            self.stamps.insert(place, at);
+            self.stamps.truncate(STAMPS_MAX);
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        // An older release keeps the last stamp, and takes the start of the wait for a successful
+        // heartbeat. That gives it the same deadline.
+        for at in &self.stamps {
+            w.field(1, |w| w.signed(at.0));
+        }
+        if let Some(last) = &self.last {
+            if !last.is_well {
+                w.field_bytes(2, &[]);
+            }
+            if let Some(took) = last.took {
+                w.field_number(3, micros(took));
+            }
+            w.field_bytes(4, last.words.as_bytes());
+        }
+        w.field(5, |w| w.signed(self.order));
+        if let Some(receiver) = self.receiver {
+            w.field_number(6, receiver);
+        }
+        if self.is_missed {
+            w.field_bytes(7, &[]);
+        }
+        if !self.extension.is_zero() {
+            w.field_number(8, micros(self.extension));
+        }
+        if let Some(failure) = &self.failure {
+            w.field(9, |w| {
+                w.signed(failure.order);
+                w.number(u64::from(failure.is_settled));
+                w.bytes(failure.words.as_bytes());
+            });
+        }
+        w.finish()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (mut r, mut record) = (Reader::new(bytes), Self::default());
+        let (mut is_well, mut took, mut words, mut order) = (true, None, None, None);
+        while let Some((tag, mut field)) = r.field()? {
+            match tag {
+                1 => record.add_stamp(Wall(field.signed()?)),
+                2 => is_well = false,
+                3 => took = Some(Duration::from_micros(field.number()?)),
+                4 => words = Some(field.rest_text()?.into()),
+                5 => order = Some(field.signed()?),
+                6 => record.receiver = Some(field.number()?),
+                7 => record.is_missed = true,
+                8 => record.extension = Duration::from_micros(field.number()?),
+                9 => {
+                    record.failure = Some(Failure {
+                        order: field.signed()?,
+                        is_settled: field.number()? != 0,
+                        words: field.text()?.into(),
+                    });
+                }
+                _ => {}
+            }
+        }
+        if record.stamps.is_empty() {
+            record.add_stamp(Wall(0));
+        }
+        record.order = order.unwrap_or(record.stamps[0].0);
+        record.last = words.map(|words| Heartbeat {
+            is_well,
+            took,
+            words,
+        });
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run(is_well: bool) -> Heartbeat {
+        Heartbeat {
+            is_well,
+            took: Some(Duration::from_millis(7)),
+            words: "12 files ü".into(),
+        }
+    }
+
+    fn merged(a: &Record, b: &Record) -> Record {
+        let merged = a.clone().merge(b.clone());
+        assert_eq!(merged, b.clone().merge(a.clone()));
+        merged
+    }
+
+    #[test]
+    fn records_round_trip() {
+        let full = Record {
+            stamps: vec![Wall(-3), Wall(9)],
+            receiver: Some(4),
+            is_missed: true,
+            extension: Duration::from_secs(5),
+            ..Record::after(None, run(false), Wall(9))
+        };
+        for record in [Record::expecting(Wall(1)), full] {
+            assert_eq!(Record::decode(&record.encode()), Ok(record));
+        }
+    }
+
+    #[test]
+    fn a_heartbeat_of_an_older_release_is_read() {
+        let mut w = Writer::new();
+        w.field(1, |w| w.signed(9));
+        w.field_number(3, 7_000);
+        w.field_bytes(4, "12 files ü".as_bytes());
+        let expected = Record::after(None, run(true), Wall(9));
+        assert_eq!(Record::decode(&w.finish()), Ok(expected));
+    }
+
+    #[test]
+    fn a_new_heartbeat_wins_over_the_owners_writes_even_if_its_clock_is_behind() {
+        let mut old = Record::after(None, run(true), Wall(500));
+        let new = Record::after(Some(&old), run(true), Wall(20));
+        old.is_missed = true;
+        assert_eq!(merged(&old, &new), new);
+        let (early, late) = (Record::expecting(Wall(800)), Record::expecting(Wall(900)));
+        assert_eq!(merged(&late, &new), new);
+        assert_eq!(merged(&late, &early), early);
+    }
+
+    #[test]
+    fn a_failure_survives_a_concurrent_success_until_it_is_settled() {
+        let mut failed = Record::after(None, run(false), Wall(1));
+        let both = merged(&failed, &Record::after(None, run(true), Wall(2)));
+        assert_eq!(both.pending_failure(), Some("12 files ü"));
+        failed.settle_failure();
+        assert_eq!(merged(&failed, &both).pending_failure(), None);
+    }
+}

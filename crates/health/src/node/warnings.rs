@@ -1,0 +1,149 @@
+//! Decides when a target is slow or its certificate expires soon.
+//!
+//! The stored warnings are the starting point of every decision, and only a passing check can end
+//! one. A restart, a takeover, an edit or an outage therefore neither ends nor repeats a warning.
+//! Does not know who is notified.
+
+use std::collections::BTreeMap;
+
+use base::wire::{Reader, Writer};
+use base::{Duration, Slot};
+
+use super::active_checks::Role;
+use super::{Defect, Node};
+use crate::alerts::{Key, Warning};
+use crate::clock::micros;
+use crate::definition::{Alerting, Definition};
+use crate::outcome::{Finding, Probed};
+
+/// This many checks in a row begin or end a latency warning.
+const IN_A_ROW: u8 = 3;
+/// The field of the stored value that holds the `cert_valid_for` it was written under.
+const THRESHOLD_TAG: u64 = 3;
+
+/// The thresholds of the targets that have their own.
+#[derive(Debug, Default)]
+pub(super) struct Thresholds(BTreeMap<Slot, Threshold>);
+
+#[derive(Debug)]
+struct Threshold {
+    latency: Option<Duration>,
+    cert_valid_for: Option<Duration>,
+    /// Whether the last checks were slow, and how many in a row. Losing it only delays a change.
+    streak: (bool, u8),
+}
+
+impl Thresholds {
+    /// Notes a slot's new definition, or its removal.
+    pub(super) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
+        let old = self.0.remove(&slot);
+        let alerting = definition.and_then(|definition| definition.alerting.as_deref());
+        if let Some(new) = alerting.filter(|a| a.latency.or(a.cert_valid_for).is_some()) {
+            let same = old.filter(|old| old.latency == new.latency);
+            let threshold = Threshold {
+                latency: new.latency,
+                cert_valid_for: new.cert_valid_for,
+                streak: same.map_or((false, 0), |old| old.streak),
+            };
+            self.0.insert(slot, threshold);
+        }
+    }
+}
+
+impl Node {
+    /// Updates a target's warnings from the outcome of its owner's check.
+    pub(super) fn update_warnings(&mut self, probed: &Probed) {
+        let slot = probed.slot;
+        let threshold = self.thresholds.0.get(&slot);
+        let may_warn = threshold.is_some() || probed.cert_expiry.is_some();
+        let active = &self.active[slot.index()];
+        if active.role != Role::Owner || !may_warn && self.alerting.warnings.is_empty() {
+            return;
+        }
+        let valid_for = threshold.and_then(|threshold| threshold.cert_valid_for);
+        let valid_for = valid_for.unwrap_or(Alerting::CERT_VALID_FOR);
+        let stored = self.alerting.warnings.get(self.row(slot).name()).cloned();
+        let stored = stored.as_deref().unwrap_or_default();
+        let forgets = Defect::OwnerForgetsWarnings.is_in(self.config.defect) && !active.was_heard;
+        let find = |is_slow| {
+            let mut all = stored.iter().filter(|_| !forgets);
+            all.find(|w| matches!(w, Warning::Slow(..)) == is_slow)
+                .cloned()
+        };
+        let certificate = self.certificate_warning(probed, find(false), valid_for);
+        let slow = self.latency_warning(probed, find(true));
+        let warnings: Vec<Warning> = certificate.into_iter().chain(slow).collect();
+        let is_stuck = Defect::WarningsNeverEnd.is_in(self.config.defect) && warnings.is_empty();
+        if warnings != stored && !is_stuck {
+            let mut w = Writer::new();
+            w.raw(&Warning::encode_all(&warnings));
+            w.field_number(THRESHOLD_TAG, micros(valid_for));
+            let value = (!warnings.is_empty()).then(|| w.finish());
+            self.keep_entry(Key::Warnings(self.row(slot).title()), value);
+        }
+    }
+
+    fn certificate_warning(
+        &self,
+        probed: &Probed,
+        stored: Option<Warning>,
+        valid_for: Duration,
+    ) -> Option<Warning> {
+        let (seen, now) = (probed.cert_expiry, self.clock.wall(self.now));
+        let found = seen.and_then(|ends| Warning::of_certificate(ends, now, valid_for));
+        let Some(Warning::Certificate(ends, steps)) = stored else {
+            return found;
+        };
+        let is_replaced = match found {
+            // A failed check may have stopped before it reached the certificate in question.
+            _ if seen != Some(ends) => {
+                probed.finding == Finding::Passed || seen.is_some_and(|seen| seen < ends)
+            }
+            Some(Warning::Certificate(_, now)) => now > steps,
+            // The same certificate under the same threshold: this clock is behind the writer's.
+            _ => self.stored_threshold(probed.slot) != Some(micros(valid_for)),
+        };
+        if is_replaced { found } else { stored }
+    }
+
+    fn stored_threshold(&self, slot: Slot) -> Option<u64> {
+        let key = Key::Warnings(self.row(slot).title()).to_bytes();
+        let mut r = Reader::new(self.cluster.store.get(&key)?);
+        let mut fields = std::iter::from_fn(|| r.field().ok()?);
+        fields
+            .find(|(tag, _)| *tag == THRESHOLD_TAG)?
+            .1
+            .number()
+            .ok()
+    }
+
+    fn latency_warning(&mut self, probed: &Probed, stored: Option<Warning>) -> Option<Warning> {
+        let passed = probed.finding == Finding::Passed;
+        let threshold = self.thresholds.0.get_mut(&probed.slot);
+        let Some((limit, streak)) = threshold.and_then(|t| Some((t.latency?, &mut t.streak)))
+        else {
+            return stored.filter(|_| !passed);
+        };
+        let Some(took) = probed.latency.filter(|_| passed) else {
+            // A failure interrupts a recovery, but not a series of slow responses.
+            if !streak.0 {
+                streak.1 = 0;
+            }
+            return stored;
+        };
+        let is_slow = took > limit;
+        if is_slow && took.saturating_sub(probed.late) <= limit {
+            // The checker's own delay explains the excess.
+            return stored;
+        }
+        let before = if streak.0 == is_slow { streak.1 } else { 0 };
+        *streak = (is_slow, before.saturating_add(1));
+        if is_slow == stored.is_some() {
+            streak.1 = 0;
+        }
+        if streak.1 < IN_A_ROW {
+            return stored;
+        }
+        is_slow.then(|| Warning::Slow(self.clock.wall(self.now), took, limit))
+    }
+}

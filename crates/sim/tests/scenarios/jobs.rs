@@ -1,0 +1,204 @@
+//! Heartbeats and warnings: drawn faults, planted defects, and scripted edge cases.
+
+use base::Duration;
+use health::alerting::{Act, Kind};
+use health::{Defect, Definition, Finding, Input, Outcome, Reason, State};
+use sim::jobs::{Invariant, Rig, job, response, run, site};
+use world::Host;
+
+#[test]
+fn invariants_hold_on_a_lone_node() {
+    for seed in world::seeds(40) {
+        assert_eq!(run(seed, 1, None), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn invariants_hold_in_a_cluster() {
+    for seed in world::seeds(20) {
+        assert_eq!(run(seed, 3, None), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn each_planted_defect_violates_its_invariant() {
+    for (defect, hosts, invariant) in [
+        (Defect::RestartResetsDeadline, 1, Invariant::SilentJobIsDown),
+        (Defect::StampsAreTrusted, 3, Invariant::PunctualJobIsUp),
+        (Defect::DowntimeBlamesJobs, 1, Invariant::PunctualJobIsUp),
+        (Defect::SuccessHidesFailure, 3, Invariant::FailureIsNotified),
+        (Defect::MissIsForgotten, 1, Invariant::RecoveryHasEvidence),
+        (
+            Defect::OwnerForgetsWarnings,
+            3,
+            Invariant::RecoveryHasEvidence,
+        ),
+        (Defect::WarningsNeverEnd, 1, Invariant::WarningIsSentOnce),
+    ] {
+        let mut violations = (0..40).filter_map(|seed| run(seed, hosts, Some(defect)));
+        assert!(
+            violations.any(|broken| broken.promise == invariant),
+            "{defect:?} survived"
+        );
+    }
+}
+
+/// A lone node and a cluster, each with a job that is due every 20 s and has just reported.
+fn rigs() -> [Rig; 2] {
+    [1, 3].map(|hosts| {
+        let mut rig = Rig::new(1, hosts, vec![job("job", 20)], None);
+        rig.run(10);
+        assert!(rig.push("job", true));
+        rig
+    })
+}
+
+#[track_caller]
+fn expect_after(rig: &mut Rig, seconds: u64, state: State) {
+    rig.run(seconds);
+    let states = rig.states("job");
+    let is_shown = !states.is_empty() && states.values().all(|shown| *shown == state);
+    assert!(is_shown, "{states:?} at {} s", rig.second());
+}
+
+#[test]
+fn a_recreated_job_inherits_nothing() {
+    for mut rig in rigs() {
+        rig.push("job", false);
+        expect_after(&mut rig, 40, State::Down);
+        rig.reload(vec![job("other", 900)]);
+        rig.run(3);
+        rig.reload(vec![job("job", 20)]);
+        expect_after(&mut rig, 24, State::Up);
+        expect_after(&mut rig, 8, State::Down);
+    }
+}
+
+#[test]
+fn a_job_removed_while_its_node_was_stopped_leaves_nothing_behind() {
+    let [mut rig, _] = rigs();
+    rig.kill(Host(0));
+    rig.reload(Vec::new());
+    rig.start(Host(0));
+    rig.run(40);
+    rig.reload(vec![job("job", 20)]);
+    expect_after(&mut rig, 10, State::Up);
+}
+
+#[test]
+fn a_pause_neither_causes_nor_ends_an_outage() {
+    let pause = |rig: &mut Rig| {
+        rig.reload(vec![Definition {
+            paused: true,
+            ..job("job", 20)
+        }]);
+        expect_after(rig, 40, State::Paused);
+        rig.reload(vec![job("job", 20)]);
+    };
+    for mut rig in rigs() {
+        pause(&mut rig);
+        expect_after(&mut rig, 24, State::Unknown);
+        expect_after(&mut rig, 8, State::Down);
+        pause(&mut rig);
+        expect_after(&mut rig, 5, State::Down);
+        rig.push("job", true);
+        expect_after(&mut rig, 3, State::Up);
+    }
+}
+
+#[test]
+fn a_node_that_keeps_restarting_waits_only_once() {
+    let [mut rig, _] = rigs();
+    for _ in 0..12 {
+        rig.run(4);
+        rig.start(Host(0));
+    }
+    expect_after(&mut rig, 3, State::Down);
+}
+
+#[test]
+fn heartbeats_lost_with_a_full_disk_raise_no_alert() {
+    for mut rig in rigs() {
+        rig.run(1);
+        rig.hosts().for_each(|host| rig.fill_disk(host, true));
+        for run in 0..6 {
+            expect_after(&mut rig, 19, State::Up);
+            rig.push("job", true);
+            if run == 3 {
+                rig.hosts().for_each(|host| rig.kill(host));
+                rig.hosts().for_each(|host| rig.start(host));
+            }
+        }
+        assert_eq!(rig.notifications, []);
+    }
+}
+
+#[test]
+fn refused_connections_postpone_the_deadline() {
+    for mut rig in rigs() {
+        for _ in 0..90 {
+            rig.hosts()
+                .for_each(|host| rig.give(host, Input::RequestsRefused));
+            expect_after(&mut rig, 1, State::Up);
+        }
+        expect_after(&mut rig, 30, State::Down);
+    }
+}
+
+#[test]
+fn a_deadline_survives_the_replacement_of_all_nodes_with_one_wrong_clock() {
+    for (seed, skew) in (0..6).zip([-3_600, 3_600].into_iter().cycle()) {
+        let mut rig = Rig::new(seed, 3, vec![job("job", 90)], None);
+        rig.skews[0] = skew;
+        rig.run(10);
+        rig.push("job", true);
+        for host in rig.hosts() {
+            rig.run(20);
+            rig.kill(host);
+            rig.disk(host).content_mut().clear();
+            rig.start(host);
+        }
+        expect_after(&mut rig, 34, State::Up);
+        expect_after(&mut rig, 7, State::Down);
+    }
+}
+
+#[test]
+fn warnings_end_with_passing_checks_only() {
+    let mut target = site("https://site.test/");
+    let mut rig = Rig::new(1, 1, vec![target.clone()], None);
+    let sent = |rig: &mut Rig, outcome, seconds| {
+        rig.outcomes.insert("site", outcome);
+        rig.run(seconds);
+        let all = rig
+            .notifications
+            .drain(..)
+            .map(|(act, item)| (act, item.kind));
+        all.filter(|(_, kind)| *kind != Kind::Outage)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(sent(&mut rig, response(500, 90), 2), []);
+    assert_eq!(
+        sent(&mut rig, response(10, 10), 9),
+        [(Act::Begins, Kind::Certificate)]
+    );
+    assert_eq!(
+        sent(&mut rig, response(500, 10), 9),
+        [(Act::Begins, Kind::Slow)]
+    );
+    let fast_error = Outcome {
+        finding: Finding::Failed(Reason::Status(502)),
+        ..response(10, 90)
+    };
+    assert_eq!(sent(&mut rig, fast_error, 9), []);
+    assert_eq!(
+        sent(&mut rig, response(10, 10), 9),
+        [(Act::Ends, Kind::Slow)]
+    );
+    target.alerting.get_or_insert_default().cert_valid_for = Some(Duration::from_hours(24));
+    rig.reload(vec![target]);
+    assert_eq!(
+        sent(&mut rig, response(10, 10), 9),
+        [(Act::Ends, Kind::Certificate)]
+    );
+}
