@@ -9,6 +9,7 @@
 
 mod backend;
 mod file;
+mod loss;
 mod restore;
 mod snapshot;
 
@@ -252,7 +253,10 @@ impl Writer {
             None if self.store.syncs.has_failed.load(Relaxed) => self.store.renew()?,
             None => self.store.reopen()?,
         };
-        let write = database.begin_write()?;
+        let mut write = database.begin_write()?;
+        // With one phase, damage to the last commit looks like a torn write after a crash, and the
+        // database silently rolls back acknowledged writes.
+        write.set_two_phase_commit(true);
         {
             let mut table = write.open_table(RECORDS)?;
             for (key, value) in &self.pending {
@@ -484,6 +488,45 @@ mod tests {
             }
             assert!(std::fs::metadata(&path).unwrap().len() > 0);
         }
+    }
+
+    #[test]
+    fn damage_to_the_last_commit_before_a_crash_is_reported() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("store.redb");
+        let (sender, synced) = std::sync::mpsc::channel();
+        let disk = Disk::start(open(directory.path()).unwrap().0, move |batch| {
+            sender.send(batch).unwrap()
+        });
+        disk.write(Batch(1), vec![set("a", "acknowledged")]);
+        synced.recv().unwrap();
+        let mut bytes = std::fs::read(&path).unwrap();
+        drop(disk);
+        let at = bytes.windows(12).position(|part| part == b"acknowledged");
+        bytes[at.unwrap()] ^= 1;
+        std::fs::write(&path, bytes).unwrap();
+        assert!(matches!(
+            open(directory.path()),
+            Err(OpenError::Corrupt { .. })
+        ));
+    }
+
+    #[test]
+    fn a_commit_to_a_small_store_writes_at_most_40_kb() {
+        let directory = tempfile::tempdir().unwrap();
+        let records = (0..1_200).map(|i| set(&format!("t{i}"), &"x".repeat(80)));
+        write_and_close(directory.path(), vec![records.collect()]);
+        let (store, _) = open(directory.path()).unwrap();
+        let syncs = Arc::clone(&store.syncs);
+        syncs.written.store(0, Relaxed);
+        let (sender, synced) = std::sync::mpsc::channel();
+        let disk = Disk::start(store, move |batch| sender.send(batch).unwrap());
+        for n in 1..=20 {
+            disk.write(Batch(n), vec![set(&format!("t{n}"), "y")]);
+            synced.recv().unwrap();
+        }
+        let each = syncs.written.load(Relaxed) / 20;
+        assert!(each <= 40_000, "{each}");
     }
 
     #[test]

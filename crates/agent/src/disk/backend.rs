@@ -23,6 +23,9 @@ pub(super) struct Syncs {
     /// How many shall fail, for tests.
     #[cfg(test)]
     pub(super) to_fail: AtomicU64,
+    /// Bytes written, in whole blocks, for tests.
+    #[cfg(test)]
+    pub(super) written: AtomicU64,
 }
 
 impl Syncs {
@@ -73,6 +76,10 @@ impl StorageBackend for Watched {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        #[cfg(test)]
+        self.syncs
+            .written
+            .fetch_add(data.len().next_multiple_of(BLOCK) as u64, Relaxed);
         self.file.write(offset, data)
     }
 

@@ -15,6 +15,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, Tab
 use thiserror::Error;
 
 use super::backend::{Overlay, Syncs, Watched};
+use super::loss;
 
 pub(super) const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
 pub(super) const ABOUT: TableDefinition<'_, &str, u64> = TableDefinition::new("about");
@@ -91,6 +92,12 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
         source,
     })?;
     let path = path_in(directory);
+    if let Some(how) = loss::detect(&path)? {
+        tracing::error!(
+            path = %path.display(),
+            "the store file is {how} in a data directory that has been used; creating a new one. Silences, statuses and targets created through the API are lost unless other nodes have them or a backup is restored"
+        );
+    }
     // The database asserts its invariants; on damaged bytes an assertion is a finding, not a bug.
     let quiet = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
@@ -139,6 +146,7 @@ fn open_checked(path: &Path) -> Result<(Store, Vec<Record>), OpenError> {
         if let Err(error) = std::fs::set_permissions(path, owner_only) {
             tracing::warn!(%error, path = %path.display(), "can't make the store file private");
         }
+        loss::mark_created(path);
         store.database = (!is_doubtful).then_some(database);
     }
     Ok((store, records))

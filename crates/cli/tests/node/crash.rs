@@ -127,6 +127,19 @@ fn a_damaged_store_file_is_named_and_not_replaced() {
 }
 
 #[test]
+fn a_missing_store_file_is_reported_in_a_used_data_directory_only() {
+    let mut node = Node::start("");
+    node.kill();
+    assert!(!node.log().contains("the store file is"));
+    std::fs::remove_file(node.data().join("store.redb")).expect("removed");
+    node.spawn();
+    node.wait_ready();
+    node.wait("the loss is logged", || {
+        node.log().contains("the store file is missing")
+    });
+}
+
+#[test]
 fn a_disk_that_fails_hides_nothing_and_is_used_again_when_it_works() {
     let targets = Targets::start();
     let config = config(&targets);
