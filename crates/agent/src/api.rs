@@ -58,6 +58,7 @@ pub const OPENAPI: &str = include_str!("api/openapi.json");
 pub(crate) struct AppState {
     pub(crate) front: Arc<Front>,
     overview: overview::Kept,
+    pub(crate) public: crate::page::PublicPage,
     /// Room for streams of events.
     streams: Arc<Semaphore>,
 }
@@ -68,11 +69,12 @@ impl AppState {
         Self {
             front,
             overview: overview::Kept::default(),
+            public: crate::page::PublicPage::default(),
             streams: Arc::new(Semaphore::new(streams)),
         }
     }
 
-    /// What holds for all targets together, from this view or one at most 250 ms older.
+    /// What holds for all targets together, from this view or a recent one.
     pub(crate) fn overview(&self, freshness: Freshness) -> Arc<Overview> {
         self.overview.get(&self.front, freshness)
     }

@@ -491,6 +491,7 @@ impl Driver {
                     let _ = reply.send(told);
                 }
             }
+            Output::Posted(from, bytes) if crate::latency::receive(&self.front, &from, &bytes) => {}
             Output::Posted(from, bytes) => self.front.memory.heard(from, bytes),
             Output::Loaded(diff) => {
                 // A clustered node is ready only once it has also caught up with its peers.
@@ -572,6 +573,7 @@ impl Driver {
             Ask::Heartbeats(_) => self.take_heartbeats(),
             Ask::Test(sink, reply) => self.courier.test(&sink, self.front.clock.wall(), reply),
             Ask::Backup(reply) => self.disk.snapshot(reply),
+            Ask::Post(to, bytes) => self.give(Input::Post(to, bytes)),
             Ask::Reload(cause, reply) => {
                 self.reloading.push(reply);
                 self.reload(cause);

@@ -24,6 +24,7 @@ use crate::disk::Snapshot;
 use crate::events::Events;
 use crate::figures::Figures;
 use crate::history::{Memory, Surroundings};
+use crate::latency::Latencies;
 use crate::log::Log;
 use crate::meters::Meters;
 use crate::probe::Exporter;
@@ -69,6 +70,7 @@ pub struct Front {
     pub memory: Memory,
     /// Heartbeats that wait for the driver.
     pub(crate) heartbeats: Arc<Inbox>,
+    pub(crate) latencies: Latencies,
     asks: Box<dyn Asks>,
 }
 
@@ -153,6 +155,8 @@ pub enum Ask {
     Test(Arc<str>, oneshot::Sender<Option<alerting::Answer>>),
     /// Read all that is on disk, for a backup.
     Backup(oneshot::Sender<Snapshot>),
+    /// Send a message to the node with this name.
+    Post(Arc<str>, Vec<u8>),
     /// Read the config file again.
     Reload(Cause, oneshot::Sender<Result<Diff, Vec<Fault>>>),
 }
@@ -237,6 +241,7 @@ impl Front {
             board: ArcSwap::default(),
             memory: Memory::default(),
             heartbeats: Arc::default(),
+            latencies: Latencies::default(),
             asks,
         }
     }
@@ -362,6 +367,11 @@ impl Front {
         self.ask(|reply| Ask::Reload(cause, reply)).await
     }
 
+    /// Sends a message to another node, or drops it if the queue is full.
+    pub(crate) fn post(&self, to: Arc<str>, message: Vec<u8>) {
+        self.asks.ask(Ask::Post(to, message));
+    }
+
     async fn ask<T>(&self, make: impl FnOnce(oneshot::Sender<T>) -> Ask) -> Result<T, Unanswered> {
         let (reply, answer) = oneshot::channel();
         if !self.asks.ask(make(reply)) {
@@ -424,18 +434,15 @@ impl Front {
     /// time in which there should have been one.
     #[must_use]
     pub fn is_stale(&self, row: &Row, now: Time) -> bool {
-        let age = self.age(row, now).or_else(|| self.awaited(row, now));
-        self.view.load().is_stale(row, age)
-    }
-
-    /// For how long a first check of `row` is awaited: since this node asks it, or since there is
-    /// such a target.
-    fn awaited(&self, row: &Row, now: Time) -> Option<Duration> {
-        if self.is_checked_here(row) {
-            return self.figures.since(row.slot).map(|since| now.since(since));
+        let view = self.view.load();
+        if !self.is_checked_here(row) {
+            return view.is_stale_remotely(row, now, || self.clock.wall());
         }
-        let age = self.clock.wall().0 - row.since().0;
-        let age = u64::try_from(age).ok().filter(|_| row.transition() == 0)?;
-        Some(Duration::from_millis(age))
+        let checked = self.figures.checked_at(row.slot);
+        // An inherited status has an unknown age, so it is trusted only until the first attempt.
+        let is_awaited =
+            |_: &Time| row.transition() == 0 || self.figures.read(row.slot).last.is_none();
+        let since = checked.or_else(|| self.figures.since(row.slot).filter(is_awaited));
+        view.is_stale(row, since.map(|since| now.since(since)))
     }
 }

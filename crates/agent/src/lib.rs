@@ -21,6 +21,7 @@ pub mod front;
 pub mod history;
 mod host;
 pub mod import;
+mod latency;
 pub mod log;
 pub mod meters;
 mod notices;

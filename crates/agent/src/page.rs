@@ -21,6 +21,7 @@ mod words;
 
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
@@ -30,7 +31,7 @@ use crate::api::AppState;
 use crate::front::Front;
 pub(crate) use assets::is_asset;
 use layout::Frame;
-pub(crate) use public::public_name;
+pub(crate) use public::{PublicPage, public_name};
 
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \
     img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'self'; \
@@ -91,6 +92,10 @@ fn trouble(app: &AppState, status: StatusCode, title: &str, why: &str) -> Respon
 
 /// `markup` as an answer that runs nothing but our own script, with its links as a proxy needs them.
 fn answer(front: &Front, markup: Markup) -> Response {
+    html_response(with_prefix(front, markup).into())
+}
+
+fn with_prefix(front: &Front, markup: Markup) -> String {
     let mut text = markup.into_string();
     let prefix = front.prefix();
     if !prefix.is_empty() {
@@ -102,6 +107,10 @@ fn answer(front: &Front, markup: Markup) -> Response {
             );
         }
     }
+    text
+}
+
+fn html_response(body: Body) -> Response {
     let policy = HeaderValue::from_static(POLICY);
     let headers = [
         (
@@ -114,5 +123,5 @@ fn answer(front: &Front, markup: Markup) -> Response {
             HeaderValue::from_static("same-origin"),
         ),
     ];
-    (headers, text).into_response()
+    (headers, body).into_response()
 }

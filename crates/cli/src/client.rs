@@ -8,6 +8,7 @@ use std::io::{self, BufReader};
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
 use ureq::http::{Response, StatusCode};
@@ -142,6 +143,13 @@ impl Client {
     pub(crate) fn get(&self, path: &str) -> Result<Value, Trouble> {
         let request = || self.http.get(format!("{}{path}", self.base));
         self.document(self.read(request))
+    }
+
+    /// Like [`Self::get`], but decodes into `T`, which is much cheaper for large documents.
+    pub(crate) fn get_as<T: DeserializeOwned>(&self, path: &str) -> Result<T, Trouble> {
+        let request = || self.http.get(format!("{}{path}", self.base));
+        let text = self.body(&mut self.accepted(self.read(request))?)?;
+        serde_json::from_str(&text).map_err(|error| self.not_a_node(error))
     }
 
     /// What a request for reading is answered with.

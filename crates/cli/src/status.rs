@@ -3,124 +3,147 @@
 use std::process::ExitCode;
 
 use health::State;
-use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::arguments::Status;
-use crate::client::{Client, Trouble, query};
+use crate::client::{Client, query};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{ago, cut, millis, pad, span, text, thousands};
+use crate::table::{ago, cut, millis, pad, plain, span, thousands};
 
 /// How many targets are asked for at once.
 const PAGE: &str = "1000";
 
-/// All pages as one document.
-#[derive(Debug, Serialize)]
-struct Listing {
+/// One page of targets, or all pages as one document.
+#[derive(Debug, Deserialize, Serialize)]
+struct Listing<T> {
+    #[serde(default)]
     version: Value,
+    #[serde(default)]
     coverage: Value,
-    items: Vec<Value>,
+    items: Vec<T>,
+    #[serde(skip_serializing)]
+    next: Option<String>,
+}
+
+/// The fields of a target that the table and the exit status need.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Target {
+    name: String,
+    state: String,
+    since: Option<String>,
+    reason: Option<String>,
+    owner: Option<IgnoredAny>,
+    age_ms: Option<u64>,
+    stale: bool,
+    latency_ms: Option<f64>,
+    error: Option<String>,
+    doubt: Option<String>,
+    quiet: Value,
 }
 
 /// Lists the targets.
 pub(crate) fn status(node: &Client, status: &Status) -> Result<ExitCode, Failure> {
-    let mut listing = fetch(node, status)?;
-    if status.json {
-        out::json(&listing);
+    let targets = if status.json {
+        print_json(&fetch(node, status)?)?
     } else {
-        listing.items.sort_by_cached_key(|target| {
-            (rank(target), target["name"].as_str().map(str::to_owned))
-        });
-        let rows: Vec<Row> = listing.items.iter().map(Row::of).collect();
-        let layout = Layout::of(&rows, out::columns());
-        if !rows.is_empty() {
-            out::say(layout.heading());
-        }
-        let coloured = out::is_coloured();
-        for row in &rows {
-            out::say(layout.line(row, coloured));
-        }
-        out::say(totals(&listing));
-    }
+        let mut targets = fetch(node, status)?.items;
+        print_table(&mut targets);
+        targets
+    };
     let is_filtered = status.group.is_some() || !status.label.is_empty();
-    if listing.items.is_empty() && is_filtered && status.state.is_empty() {
+    if targets.is_empty() && is_filtered && status.state.is_empty() {
         out::complain("no target is in this group or has these labels: look at their spelling");
         if !status.fail_on.is_empty() {
             return Ok(ExitCode::from(2));
         }
     }
-    let is_bad = |target: &Value| {
+    let is_bad = |target: &Target| {
         let is_meant = |state: &State| match state {
             State::Down => is_outage(target),
             other => self::state(target) == Some(*other),
         };
         status.fail_on.iter().any(is_meant)
     };
-    let matches = listing.items.iter().any(is_bad);
+    let matches = targets.iter().any(is_bad);
     Ok(ExitCode::from(if matches { 3 } else { 0 }))
 }
 
-fn fetch(node: &Client, status: &Status) -> Result<Listing, Failure> {
+/// Prints the targets as the node sent them, and returns them decoded.
+fn print_json(listing: &Listing<Box<RawValue>>) -> Result<Vec<Target>, Failure> {
+    let targets = listing
+        .items
+        .iter()
+        .map(|raw| serde_json::from_str(raw.get()));
+    let targets = targets.collect::<Result<_, _>>().map_err(|error| {
+        Failure::Other(plain(&format!("the node sent an invalid target: {error}")))
+    })?;
+    out::json(listing);
+    Ok(targets)
+}
+
+fn print_table(targets: &mut [Target]) {
+    targets.sort_by_cached_key(|target| (rank(target), target.name.clone()));
+    let rows: Vec<Row> = targets.iter().map(Row::of).collect();
+    let layout = Layout::of(&rows, out::columns());
+    if !rows.is_empty() {
+        out::say(layout.heading());
+    }
+    let coloured = out::is_coloured();
+    // Each call of `say` is a system call.
+    for rows in rows.chunks(1_000) {
+        let lines: Vec<String> = rows.iter().map(|row| layout.line(row, coloured)).collect();
+        out::say(lines.join("\n"));
+    }
+    out::say(totals(targets));
+}
+
+fn fetch<T: DeserializeOwned>(node: &Client, status: &Status) -> Result<Listing<T>, Failure> {
     let states: Vec<&str> = status.state.iter().map(|state| state.name()).collect();
     let states = states.join(",");
     let mut pairs = vec![("limit", PAGE)];
     pairs.extend((!states.is_empty()).then_some(("state", states.as_str())));
     pairs.extend(status.group.as_deref().map(|group| ("group", group)));
     pairs.extend(status.label.iter().map(|label| ("label", label.as_str())));
-    let mut listing = Listing {
-        version: Value::Null,
-        coverage: Value::Null,
-        items: Vec::new(),
+    let get = |cursor: Option<&str>| {
+        let mut pairs = pairs.clone();
+        pairs.extend(cursor.map(|cursor| ("cursor", cursor)));
+        node.get_as::<Listing<T>>(&format!("/v1/targets{}", query(&pairs)))
     };
-    let mut cursor: Option<String> = None;
-    loop {
-        let mut page = page(node, &pairs, cursor.as_deref())?;
-        let Value::Array(items) = page["items"].take() else {
-            return Err(Failure::Other(
-                "the node sent no list of targets".to_owned(),
-            ));
-        };
-        listing.items.extend(items);
-        listing.coverage = page["coverage"].take();
-        if listing.version.is_null() {
-            listing.version = page["version"].take();
-        }
-        let next = page["next"].as_str().map(str::to_owned);
-        if next.is_none() {
-            return Ok(listing);
-        }
-        if next == cursor {
+    let mut listing = get(None)?;
+    while listing.next.is_some() {
+        let page = get(listing.next.as_deref())?;
+        if page.next == listing.next {
             return Err(Failure::Other(
                 "the node sent the same page twice".to_owned(),
             ));
         }
-        cursor = next;
+        listing.items.extend(page.items);
+        (listing.coverage, listing.next) = (page.coverage, page.next);
     }
+    Ok(listing)
 }
 
-fn page(node: &Client, pairs: &[(&str, &str)], cursor: Option<&str>) -> Result<Value, Trouble> {
-    let mut pairs = pairs.to_vec();
-    pairs.extend(cursor.map(|cursor| ("cursor", cursor)));
-    node.get(&format!("/v1/targets{}", query(&pairs)))
-}
-
-fn state(target: &Value) -> Option<State> {
-    State::from_name(target["state"].as_str()?)
+fn state(target: &Target) -> Option<State> {
+    State::from_name(&target.state)
 }
 
 /// Whether it is down, or fails while too few members answer to confirm it: people need to know
 /// of both.
-fn is_outage(target: &Value) -> bool {
+fn is_outage(target: &Target) -> bool {
     state(target) == Some(State::Down) || is_unconfirmed(target)
 }
 
-fn is_unconfirmed(target: &Value) -> bool {
-    state(target) == Some(State::Unknown) && target["reason"] == "unconfirmed"
+fn is_unconfirmed(target: &Target) -> bool {
+    state(target) == Some(State::Unknown) && target.reason.as_deref() == Some("unconfirmed")
 }
 
 /// Worst first; a state of a later version after the ones that we know.
-fn rank(target: &Value) -> usize {
+fn rank(target: &Target) -> usize {
     let state = match is_outage(target) {
         true => Some(State::Down),
         false => state(target),
@@ -130,19 +153,19 @@ fn rank(target: &Value) -> usize {
 }
 
 /// The last line: how many targets are in each state, and what the answer does not cover.
-fn totals(listing: &Listing) -> String {
-    let all = listing.items.len();
+fn totals(targets: &[Target]) -> String {
+    let all = targets.len();
     let count = |wanted| {
-        let of = |target: &&Value| state(target) == Some(wanted);
-        listing.items.iter().filter(of).count()
+        let of = |target: &&Target| state(target) == Some(wanted);
+        targets.iter().filter(of).count()
     };
     let mut parts: Vec<String> = State::ALL
         .into_iter()
         .map(|state| format!("{} {}", thousands(count(state)), state.name()))
         .collect();
-    let stale = |target: &&Value| target["stale"] == Value::Bool(true);
-    let unowned = |target: &&Value| target["owner"].is_null();
-    let listed = || listing.items.iter();
+    let stale = |target: &&Target| target.stale;
+    let unowned = |target: &&Target| target.owner.is_none();
+    let listed = || targets.iter();
     for (number, what) in [
         (listed().filter(stale).count(), "stale"),
         (listed().filter(unowned).count(), "unowned"),
@@ -151,7 +174,7 @@ fn totals(listing: &Listing) -> String {
             parts.push(format!("{number} {what}"));
         }
     }
-    let unconfirmed = listing.items.iter().filter(|target| is_unconfirmed(target));
+    let unconfirmed = targets.iter().filter(|target| is_unconfirmed(target));
     let unconfirmed = unconfirmed.count();
     if unconfirmed > 0 {
         parts.push(format!("{unconfirmed} unconfirmed"));
@@ -171,17 +194,13 @@ struct Row {
 }
 
 impl Row {
-    fn of(target: &Value) -> Self {
-        let latency = target["latency_ms"].as_f64().map(millis);
-        let span = target["since"].as_str().and_then(ago).map(span);
-        let mut error = text(target, "error");
-        if error.is_empty() {
-            error = text(target, "doubt");
-        }
-        if target["stale"] == Value::Bool(true) {
-            let age = target["age_ms"]
-                .as_u64()
-                .map(std::time::Duration::from_millis);
+    fn of(target: &Target) -> Self {
+        let latency = target.latency_ms.map(millis);
+        let span = target.since.as_deref().and_then(ago).map(span);
+        let error = target.error.as_deref().or(target.doubt.as_deref());
+        let mut error = plain(error.unwrap_or_default());
+        if target.stale {
+            let age = target.age_ms.map(std::time::Duration::from_millis);
             let age = age.map_or_else(
                 || "stale".to_owned(),
                 |age| format!("stale for {}", self::span(age)),
@@ -192,7 +211,7 @@ impl Row {
                 format!("{age}; {error}")
             };
         }
-        let quiet = match target["quiet"]["kind"].as_str() {
+        let quiet = match target.quiet["kind"].as_str() {
             None => "",
             Some("window") => "in maintenance",
             Some("acknowledgement") => "in hand",
@@ -203,9 +222,9 @@ impl Row {
         let parts = parts.into_iter().filter(|part| !part.is_empty());
         let error = parts.collect::<Vec<_>>().join("; ");
         Self {
-            state: text(target, "state"),
+            state: plain(&target.state),
             is_outage: is_outage(target),
-            name: text(target, "name"),
+            name: plain(&target.name),
             span: span.unwrap_or_else(|| "-".to_owned()),
             latency: latency.unwrap_or_else(|| "-".to_owned()),
             error,

@@ -35,6 +35,9 @@ pub(super) async fn badge(
             ("in maintenance".to_owned(), GREY)
         }
         "state" if row.is_unconfirmed() => ("unconfirmed".to_owned(), RED),
+        "state" if row.state() == health::State::Up && front.is_stale(&row, front.clock.now()) => {
+            ("stale".to_owned(), AMBER)
+        }
         "state" => {
             let state = row.state();
             (state.name().to_owned(), colour_of(state))

@@ -1,7 +1,7 @@
 //! Which targets are meant: state, group, labels, free text. API and page use the same.
 
 use base::Time;
-use health::{Row, State};
+use health::{Row, State, View};
 
 use super::failure::error_of;
 use super::{Problem, Query, masked};
@@ -45,6 +45,18 @@ impl Filter {
         *self == Self::default()
     }
 
+    /// The targets after `after` that may match, by name; [`Self::matches`] decides.
+    pub(crate) fn candidates<'a>(
+        &self,
+        view: &'a View,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = &'a Row> + use<'a> {
+        let occurs = |state: &State| view.counts().of(*state) > 0;
+        let can_match = self.states.is_empty() || self.states.iter().any(occurs);
+        let rows = view.candidates(after, self.group.as_deref(), &self.labels);
+        rows.take(if can_match { usize::MAX } else { 0 })
+    }
+
     /// Whether `row` is meant.
     pub(crate) fn matches(&self, front: &Front, row: &Row, now: Time) -> bool {
         (self.states.is_empty() || self.states.contains(&row.state()))
@@ -79,9 +91,7 @@ fn label(text: &str) -> Result<(String, String), Problem> {
 }
 
 fn has_label(row: &Row, (key, value): &(String, String)) -> bool {
-    let definition = row.definition();
-    let mut labels = definition.labels.iter();
-    labels.any(|(k, v)| **k == **key && **v == **value)
+    row.labels().any(|(k, v)| k == key && v == value)
 }
 
 fn mentions(front: &Front, row: &Row, text: &str) -> bool {

@@ -1,7 +1,7 @@
 //! What holds for all targets together: fresh, stale, by group.
 //!
-//! Costs a walk over every target, so it is kept for a moment: paging through 100,000 targets
-//! walks them once per 250 ms and not once per page.
+//! An overview costs a pass over all targets, so it is cached. Lists reuse it for a time that grows
+//! with the number of targets, which keeps its share of their cost constant.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,12 +13,15 @@ use crate::front::Front;
 
 /// How long an overview may be shown although targets were checked since.
 const KEPT_FOR: Duration = Duration::from_millis(250);
+/// How long lists reuse an overview, per target: 5 s at 100,000 targets.
+const KEPT_PER_TARGET: Duration = Duration::from_micros(50);
 
 /// All targets together, at one moment.
 #[derive(Debug)]
 pub(crate) struct Overview {
     /// What it was made from.
     pub(crate) view: Arc<View>,
+    /// When the pass ended. Counted from its start, a slow pass would expire at once.
     at: Time,
     /// How many targets were checked too long ago.
     pub(crate) stale: usize,
@@ -43,7 +46,7 @@ pub(crate) struct Group {
 /// How old an overview may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Freshness {
-    /// At most 250 ms, even if a target changed its state since.
+    /// 250 ms, or longer above 5,000 targets, even if a target has changed its state since.
     Recent,
     /// Made from the view of now; which targets are stale may be 250 ms old.
     ThisView,
@@ -55,11 +58,10 @@ pub(super) struct Kept(Mutex<Option<Arc<Overview>>>);
 
 impl Kept {
     pub(super) fn get(&self, front: &Front, freshness: Freshness) -> Arc<Overview> {
-        let (view, now) = (front.view.load_full(), front.clock.now());
         let mut kept = self.0.lock().expect("nobody panics while holding it");
+        let (view, now) = (front.view.load_full(), front.clock.now());
         if let Some(last) = kept.as_ref()
-            && now.since(last.at) <= KEPT_FOR
-            && (freshness == Freshness::Recent || Arc::ptr_eq(&last.view, &view))
+            && last.is_valid(&view, now, freshness)
         {
             return Arc::clone(last);
         }
@@ -73,6 +75,15 @@ impl Overview {
     /// How many targets people are to take for outages.
     pub(crate) fn outages(&self) -> usize {
         self.view.counts().down + self.unconfirmed
+    }
+
+    fn is_valid(&self, view: &Arc<View>, now: Time, freshness: Freshness) -> bool {
+        let age = now.since(self.at);
+        let targets = self.view.len().min(view.len()) as u32;
+        match freshness {
+            Freshness::Recent => age <= KEPT_FOR.max(KEPT_PER_TARGET * targets),
+            Freshness::ThisView => age <= KEPT_FOR && Arc::ptr_eq(&self.view, view),
+        }
     }
 
     fn of(front: &Front, view: Arc<View>, now: Time) -> Self {
@@ -103,11 +114,67 @@ impl Overview {
             .collect();
         Self {
             view,
-            at: now,
+            at: front.clock.now(),
             stale,
             unconfirmed,
             unowned,
             groups,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::{Slot, Version, Wall};
+    use health::{Definition, OpenRow, Probe, Rule, Source, Status, Tcp};
+
+    use super::*;
+
+    fn row(n: u32) -> OpenRow {
+        let definition = Definition {
+            name: format!("t{n:05}").into(),
+            probe: Probe::Tcp(Box::new(Tcp::connect("db.example:1"))),
+            interval: Duration::from_secs(10),
+            timeout: Duration::from_secs(2),
+            rule: Rule::default(),
+            confirm: 0,
+            paused: false,
+            labels: Box::default(),
+            group: None,
+            alerting: None,
+            networks: None,
+        };
+        let status = Status::new(Wall(0));
+        OpenRow::new(
+            Slot(n),
+            definition.into(),
+            (Source::File, false),
+            status,
+            None,
+        )
+    }
+
+    #[test]
+    fn the_targets_visited_per_page_do_not_grow_with_the_fleet() {
+        for targets in [5_000, 30_000] {
+            let view = View::of(Version::default(), (0..targets).map(row).collect());
+            let mut overview = Overview {
+                view: Arc::new(view.clone()),
+                at: Time::ZERO,
+                stale: 0,
+                unconfirmed: 0,
+                unowned: 0,
+                groups: Vec::new(),
+            };
+            let (newer_view, mut visited) = (Arc::new(view), 0);
+            // A thousand pages, 20 ms apart.
+            for now in (0..1_000).map(|page| Time(page * 20_000)) {
+                if !overview.is_valid(&newer_view, now, Freshness::Recent) {
+                    overview.at = now;
+                    visited += targets;
+                }
+            }
+            assert!((300..=400).contains(&(visited / 1_000)), "{visited}");
         }
     }
 }

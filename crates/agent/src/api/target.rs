@@ -96,6 +96,8 @@ impl<'a> Target<'a> {
     /// The same with figures that were already read.
     pub(crate) fn read(front: &'a Front, row: &'a OpenRow, reading: &Reading, now: Time) -> Self {
         let (definition, status) = (&*row.definition, &row.status);
+        let latency = reading.last.map(|last| last.latency);
+        let latency = latency.or_else(|| crate::latency::last_known(front, row));
         let is_here = front.is_checked_here(row);
         let nothing = Reading::default();
         let reading = if is_here { reading } else { &nothing };
@@ -114,7 +116,7 @@ impl<'a> Target<'a> {
             stale: front.is_stale(row, now),
             contested: row.votes.as_ref().is_some_and(|votes| votes.contested),
             votes: ballots(row),
-            latency_ms: reading.last.map(|last| millis(last.latency)),
+            latency_ms: latency.map(millis),
             error: error_of(row, reading),
             doubt: match reading.last.map(|last| last.finding) {
                 Some(Finding::Inconclusive(doubt)) => Some(doubt.words()),

@@ -16,6 +16,7 @@ use super::target::Target;
 use super::token;
 use super::{AppState, Filter, Freshness, Problem, Query};
 use crate::front::Front;
+use crate::latency;
 
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
@@ -67,8 +68,10 @@ pub(super) async fn list(
     let filter = Filter::read(&query)?;
     let front = &*app.front;
     wait_for_version(front, &query).await?;
-    let (view, now) = (front.view.load_full(), front.clock.now());
+    let view = front.view.load_full();
     let (rows, next) = page.of(front, &view, &filter);
+    latency::refresh(front, &view, &rows, latency_timeout(&query)).await;
+    let now = front.clock.now();
     let rows: Vec<OpenRow> = rows.into_iter().map(Row::open).collect();
     let overview = app.overview(Freshness::Recent);
     let targets = view.len();
@@ -80,7 +83,7 @@ pub(super) async fn list(
             targets,
             fresh: targets - stale,
             stale,
-            unowned: overview.unowned,
+            unowned: overview.unowned.min(targets),
             members_seen,
             members_known,
         },
@@ -116,6 +119,13 @@ async fn wait_for_version(front: &Front, query: &Query) -> Result<(), Problem> {
         tokio::time::sleep(left.min(LOOK_EVERY)).await;
     }
     Ok(())
+}
+
+/// A client that sets 'within' has a deadline, so it gets the cached latencies without a wait.
+fn latency_timeout(query: &Query) -> Duration {
+    query
+        .get("within")
+        .map_or(latency::TIMEOUT, |_| Duration::ZERO)
 }
 
 /// A span as `50ms` or `2s`.
@@ -158,8 +168,8 @@ impl Page {
         filter: &Filter,
     ) -> (Vec<&'a Row>, Option<String>) {
         let now = front.clock.now();
-        let mut found = view
-            .rows(self.after.as_deref())
+        let mut found = filter
+            .candidates(view, self.after.as_deref())
             .filter(|row| filter.matches(front, row, now));
         let rows: Vec<&Row> = found.by_ref().take(self.limit).collect();
         let last = rows.last().filter(|_| found.next().is_some());
@@ -207,5 +217,6 @@ pub(super) async fn one(
     wait_for_version(front, &query).await?;
     let view = front.view.load_full();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
+    latency::refresh(front, &view, &[row], latency_timeout(&query)).await;
     Ok(Json(Target::of(front, &row.open(), front.clock.now())).into_response())
 }

@@ -112,7 +112,7 @@ fn line(front: &Front, row: &OpenRow, past: &Past, (now, wall): (Time, Wall)) ->
                 (beat::beat(past, &uptime))
                 @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) } }
             }
-            td.latency { @if let Some(last) = reading.last { (words::latency(last.latency)) } }
+            td.latency { @if let Some(latency) = crate::latency::last_known(front, row) { (words::latency(latency)) } }
             td.error {
                 @if let Some(error) = error_of(row, &reading) { (error) }
                 @else if let Some(doubt) = doubt { span.doubt { "could not tell: " (doubt) } }

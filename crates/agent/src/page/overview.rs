@@ -15,6 +15,7 @@ use super::{answer, groups, list, nodes, parts, sinks, trouble, wall};
 use crate::api::{AppState, Filter, Freshness, Overview, Query};
 use crate::front::Front;
 use crate::history::slice;
+use crate::latency;
 
 /// Parameters of the page besides the filter's.
 const OWN: [&str; 3] = ["page", "fragment", "wall"];
@@ -51,6 +52,7 @@ pub(super) async fn show(State(app): State<Arc<AppState>>, query: Query) -> Resp
     let now = front.clock.now();
     let piles = pile(front, &view, &wish.filter, now);
     let shown = list::Shown::of(&piles, wish.page);
+    latency::refresh(front, &view, &shown.rows, latency::TIMEOUT).await;
     let wall = front.clock.wall();
     let slices = vec![slice(list::BEATS, wall)];
     let memory = &front.memory;
@@ -134,7 +136,7 @@ impl Wish {
 fn pile<'a>(front: &Front, view: &'a View, filter: &Filter, now: Time) -> Piles<'a> {
     let mut piles = Piles::default();
     let all = filter.is_empty();
-    for row in view.rows(None) {
+    for row in filter.candidates(view, None) {
         if all || filter.matches(front, row, now) {
             piles[rank(front, row, now)].push(row);
         }

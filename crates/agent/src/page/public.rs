@@ -1,75 +1,80 @@
-//! `/status`: the page for everybody. It shows the targets that carry the label `status_page`, under
-//! the name that the label gives them, and of all others not even how many there are.
+//! `/status`: the public page. It shows the targets with the label `status_page` under their public
+//! names, and reveals nothing about other targets.
+//!
+//! The page needs no token, so all visitors share one cached rendering.
+
+mod month;
+mod service;
 
 use std::sync::Arc;
 
+use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::response::Response;
-use base::{Duration, Wall};
-use health::{Row, State as Condition, View};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use base::{Duration, Time, Wall};
 use maud::{DOCTYPE, Markup, html};
+use tokio::sync::Mutex;
 
-use super::{answer, assets, beat, parts};
+use super::{assets, html_response, parts, with_prefix};
 use crate::api::{AppState, rfc3339};
 use crate::front::Front;
-use crate::history::{Recalled, Uptime, slice};
+use month::Months;
+pub(crate) use service::public_name;
+use service::{Condition, Service, Services, services};
 
-/// The label that makes a target public. `true` shows its own name, any other text that text.
-const LABEL: &str = "status_page";
-/// Targets on the page at most.
-const MOST: usize = 1_000;
-const MONTH: Duration = Duration::from_hours(30 * 24);
+/// How long a rendering is reused, per target on the node.
+const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(100);
+const MAX_AGE_LIMITS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 
-/// A target that everybody may see.
-#[derive(Debug)]
-struct Shown<'a> {
-    name: String,
-    row: &'a Row,
+/// The cache of the public page.
+#[derive(Debug, Default)]
+pub(crate) struct PublicPage(Arc<Mutex<Cache>>);
+
+#[derive(Debug, Default)]
+struct Cache {
+    html: Bytes,
+    expires: Time,
+    months: Months,
 }
 
-/// What everybody may call this target; `None` if it is nobody's business.
-pub(crate) fn public_name(row: &Row) -> Option<String> {
-    let definition = row.definition();
-    let label = definition.labels.iter().find(|(key, _)| **key == *LABEL);
-    match label.map(|(_, value)| value.trim())? {
-        "" | "false" | "no" | "off" | "0" => None,
-        "true" | "yes" | "on" | "1" => Some(row.name().to_owned()),
-        name => Some(name.to_owned()),
+/// `GET /status`. The query string is ignored, because links from other sites add their own.
+pub(super) async fn show(State(app): State<Arc<AppState>>) -> Response {
+    let arrived = app.front.clock.now();
+    let mut cache = Arc::clone(&app.public.0).lock_owned().await;
+    if arrived >= cache.expires {
+        // A task, so that a visitor who disconnects does not cancel the work that others wait for.
+        let rendering = tokio::spawn(async move {
+            cache.render(&app.front).await;
+            cache
+        });
+        cache = match rendering.await {
+            Ok(cache) => cache,
+            Err(_) => return StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        };
+    }
+    html_response(Body::from(cache.html.clone()))
+}
+
+impl Cache {
+    async fn render(&mut self, front: &Front) {
+        let (view, now) = (front.view.load_full(), front.clock.wall());
+        let services = services(front, &view, now);
+        self.months.refresh(front, &view, &services, now).await;
+        self.html = with_prefix(front, page(&services, &self.months, now)).into();
+        let max_age = MAX_AGE_PER_TARGET * view.len() as u32;
+        self.expires = front.clock.now() + max_age.clamp(MAX_AGE_LIMITS.0, MAX_AGE_LIMITS.1);
     }
 }
 
-/// `GET /status`. Query strings are let be: links from elsewhere carry their own.
-pub(super) async fn show(State(app): State<Arc<AppState>>) -> Response {
-    let front = &*app.front;
-    let (view, now) = (front.view.load_full(), front.clock.wall());
-    let shown = shown(&view);
-    let rows: Vec<&Row> = shown.iter().map(|shown| shown.row).collect();
-    let memory = &front.memory;
-    let slices = vec![slice(MONTH, now)];
-    let recalled = memory
-        .recall(&front.identity.name, (&view, &rows), slices)
-        .await;
-    answer(front, page(front, &shown, &recalled, now))
-}
-
-fn shown(view: &View) -> Vec<Shown<'_>> {
-    let all = view.rows(None);
-    let mut shown: Vec<Shown<'_>> = all
-        .filter_map(|row| {
-            Some(Shown {
-                name: public_name(row)?,
-                row,
-            })
-        })
-        .take(MOST)
-        .collect();
-    shown.sort_by(|a, b| a.name.cmp(&b.name));
-    shown
-}
-
-fn page(front: &Front, shown: &[Shown<'_>], recalled: &Recalled, now: Wall) -> Markup {
-    let is_down = |row: &Row| row.is_outage() && !front.is_maintained(row, now);
-    let down = shown.iter().filter(|shown| is_down(shown.row)).count();
+fn page(services: &Services<'_>, months: &Months, now: Wall) -> Markup {
+    let count = |condition| {
+        services
+            .values()
+            .filter(|service| service.condition == condition)
+            .count()
+    };
+    let unknown = count(Condition::Stale) + count(Condition::Unknown);
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -87,15 +92,21 @@ fn page(front: &Front, shown: &[Shown<'_>], recalled: &Recalled, now: Wall) -> M
                 (parts::shapes())
                 main {
                     h1 { "Status" }
-                    @match (shown.len(), down) {
-                        (0, _) => p.why.paused { "Nothing is shown here." },
-                        (_, 0) => p.why.up { "No outage is known." },
-                        (_, 1) => p.why.down { "One service is down." },
-                        (_, many) => p.why.down { (many) " services are down." },
+                    @match count(Condition::Down) {
+                        _ if services.is_empty() => p.why.paused { "Nothing is shown here." },
+                        0 if unknown > 0 => {},
+                        0 => p.why.up { "No outage is known." },
+                        1 => p.why.down { "One service is down." },
+                        many => p.why.down { (many) " services are down." },
+                    }
+                    @match unknown {
+                        0 => {},
+                        1 => p.why.unknown { "There is no recent result for one service." },
+                        many => p.why.unknown { "There is no recent result for " (many) " services." },
                     }
                     ul.services {
-                        @for (shown, past) in shown.iter().zip(&recalled.pasts) {
-                            (service(front, shown, &Uptime::of(past, MONTH, now), past, now))
+                        @for (name, service) in services {
+                            li { span.name { (name) } (state(service, now)) (months.show(service, now)) }
                         }
                     }
                     p.quiet { "As of " time datetime=(rfc3339(now)) data-as="second" { (&rfc3339(now)[..19]) "Z" }
@@ -106,29 +117,21 @@ fn page(front: &Front, shown: &[Shown<'_>], recalled: &Recalled, now: Wall) -> M
     }
 }
 
-fn service(
-    front: &Front,
-    shown: &Shown<'_>,
-    uptime: &Uptime,
-    past: &health::history::Past,
-    now: Wall,
-) -> Markup {
-    let row = shown.row;
-    let is_maintained = row.state() != Condition::Paused && front.is_maintained(row, now);
-    let (look, word) = match row.state() {
-        _ if is_maintained => ("paused", "in maintenance"),
-        _ if row.is_outage() => ("down", "down"),
+fn state(service: &Service<'_>, now: Wall) -> Markup {
+    let (look, word) = match service.condition {
         Condition::Paused => ("paused", "not checked"),
+        Condition::Up => ("up", "up"),
+        Condition::Maintenance => ("paused", "in maintenance"),
         Condition::Unknown => ("unknown", "unknown"),
-        Condition::Up | Condition::Down => ("up", "up"),
+        Condition::Stale => ("stale", "no recent result"),
+        Condition::Down => ("down", "down"),
     };
     html! {
-        li {
-            span.name { (shown.name) }
-            span class={ "state " (look) } { (parts::shape(look)) (word)
-                @if word == "down" { small { " for " (parts::ago(row.since(), now)) } } }
-            (beat::beat(past, uptime))
-            span.quiet { (uptime.label()) }
+        span class={ "state " (look) } {
+            (parts::shape(look)) (word)
+            @if let Some(since) = service.down_since {
+                small { @if service.is_any_up { " in part," } " for " (parts::ago(since, now)) }
+            }
         }
     }
 }

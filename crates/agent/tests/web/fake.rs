@@ -138,7 +138,7 @@ fn definition(n: u32, name: &str) -> Definition {
     }
 }
 
-fn row(n: u32, name: &str) -> OpenRow {
+pub(crate) fn row(n: u32, name: &str) -> OpenRow {
     let wall = now().0;
     let born = Status::new(Wall(wall - 86_400_000));
     let up = born.changed(State::Up, Wall(wall - 86_390_000), Reason::None, None, 1);
@@ -386,6 +386,7 @@ impl Asks for Driver {
             Ask::Test(_, reply) => drop(reply.send(None)),
             // There is no disk here.
             Ask::Backup(reply) => drop(reply),
+            Ask::Post(..) => {}
             Ask::Reload(_, reply) => drop(reply.send(self.reload())),
         }
         true

@@ -11,6 +11,7 @@ mod metrics;
 mod openapi;
 mod page;
 mod probe;
+mod public;
 mod random;
 mod schema;
 mod sockets;

@@ -13,6 +13,7 @@ mod discover;
 mod exporter;
 mod flood;
 mod history;
+mod lists;
 mod outages;
 mod outside;
 mod push;

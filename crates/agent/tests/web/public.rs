@@ -1,0 +1,109 @@
+//! The public page: which targets it shows, in which state, and at what cost.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base::Slot;
+use health::{Definition, Doubt, Finding, OpenRow, Outcome, State};
+use roundsman_agent::front::Front;
+use roundsman_agent::web;
+
+use crate::fake;
+use crate::schema::get;
+
+/// Targets `t0`, `t1`, … with these values of `status_page` and these states.
+fn front<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) -> Arc<Front> {
+    let rows = (0..).zip(targets).map(|(n, (label, state))| {
+        let mut row = fake::row(0, &format!("t{n}"));
+        row.status.state = state;
+        let definition = Definition {
+            labels: [("status_page".into(), label.into())].into(),
+            ..Definition::clone(&row.definition)
+        };
+        OpenRow::new(
+            Slot(n),
+            definition.into(),
+            (row.source, false),
+            row.status,
+            None,
+        )
+    });
+    fake::front(rows.collect())
+}
+
+/// The words of the page, without markup.
+async fn text(front: &Arc<Front>) -> String {
+    let page = get(&web::router(Arc::clone(front)), "/status").await.text;
+    let texts = page.split('<').filter_map(|part| part.split_once('>'));
+    let words = texts.flat_map(|(_, text)| text.split_whitespace());
+    words.collect::<Vec<_>>().join(" ")
+}
+
+#[tokio::test]
+async fn no_spelling_of_false_is_published() {
+    let spellings = "false|False|FALSE| No |n|OFF|0|0.0|| |null|Null|~|None|\"false\"|<no value>";
+    let page = text(&front(spellings.split('|').map(|label| (label, State::Up)))).await;
+    assert!(page.contains("Nothing is shown"), "{page}");
+    let page = text(&front([("True", State::Up), ("Office", State::Up)])).await;
+    assert!(
+        page.contains("t0 up") && page.contains("Office up"),
+        "{page}"
+    );
+}
+
+#[tokio::test]
+async fn a_stale_target_is_not_up_on_the_page_or_its_badge() {
+    let front = front([("Shop", State::Up), ("Shop", State::Up)]);
+    // The status is from before a restart, and the only check since then was inconclusive.
+    let (finding, clock) = (Finding::Inconclusive(Doubt::NothingAnswers), front.clock);
+    front.figures.record(
+        Slot(1),
+        clock.now(),
+        clock.wall(),
+        finding,
+        &Outcome::new(finding),
+    );
+    let page = text(&front).await;
+    assert!(
+        page.contains("Shop no recent result") && !page.contains("No outage"),
+        "{page}"
+    );
+    let badge = get(&web::router(front), "/v1/targets/t1/badge.svg").await;
+    assert!(badge.text.contains("t1: stale"), "{}", badge.text);
+}
+
+#[tokio::test]
+async fn targets_with_one_public_name_are_one_service_with_the_worst_state_and_history() {
+    let front = front([State::Down, State::Down, State::Up].map(|state| ("Shop", state)));
+    crate::uptime::remember(&front, 50);
+    let page = text(&front).await;
+    assert_eq!(page.matches("Shop").count(), 1, "{page}");
+    assert!(
+        page.contains("One service is down") && page.contains("Shop down in part"),
+        "{page}"
+    );
+    assert!(!page.contains("100 %"), "{page}");
+}
+
+#[tokio::test]
+async fn every_public_target_is_listed_and_missing_history_is_marked() {
+    let states = (0..2_500).map(|n| if n == 999 { State::Down } else { State::Up });
+    let page = text(&front(states.map(|state| ("true", state)))).await;
+    assert!(page.contains("One service is down") && page.contains("t999 down"));
+    assert!(page.matches("partial").count() >= 2_500);
+}
+
+#[tokio::test]
+async fn concurrent_visitors_share_one_rendering() {
+    let front = front([("true", State::Up); 200]);
+    crate::uptime::remember(&front, 5);
+    let router = web::router(front);
+    let mut visitors = tokio::task::JoinSet::new();
+    for n in 0..100 {
+        let router = router.clone();
+        visitors.spawn(async move { get(&router, &format!("/status?from={n}")).await.text });
+    }
+    // Each rendering carries its time in milliseconds. The cache may expire on a stalled machine.
+    let renderings: BTreeSet<String> = visitors.join_all().await.into_iter().collect();
+    assert!(renderings.len() <= 5, "{}", renderings.len());
+}
