@@ -2,10 +2,15 @@
 //!
 //! Does not know why anything is told, nor when (`driver/courier.rs`).
 
+mod alertmanager;
 mod channel;
+mod hook;
+mod layout;
 mod mail;
 mod program;
+mod redact;
 mod samples;
+mod service;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -19,10 +24,12 @@ use base::{Duration, Wall};
 use health::alerting::{Plan, Sink};
 use regex::Regex;
 
-pub(crate) use channel::{Channel, Hook, Service};
+pub(crate) use channel::Channel;
+pub(crate) use hook::Hook;
 pub(crate) use mail::{Encryption, Mail};
 pub(crate) use program::Program;
 pub(crate) use samples::{of_every_state, over, sample};
+pub(crate) use service::Service;
 pub(crate) use template::Template;
 pub(crate) use windows::Window;
 pub(crate) use words::{Origin, span};

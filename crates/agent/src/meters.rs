@@ -117,7 +117,14 @@ pub struct Listed {
 }
 
 /// What becomes of an alert: it was heard, refused, perhaps heard, or is wanted later.
-pub const ALERTED: [&str; 4] = ["heard", "refused", "lost", "postponed"];
+pub const ALERTED: [&str; 6] = [
+    "heard",
+    "refused",
+    "lost",
+    "postponed",
+    "rejected",
+    "partial",
+];
 
 impl Meters {
     /// Counts an outcome as it was judged.

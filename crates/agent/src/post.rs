@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use health::alerting::Answer;
 use hyper::body::Body as _;
 use hyper::client::conn::http1;
-use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
+use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::http::response::Parts;
 use hyper::{Method, Request};
 use hyper_util::client::proxy::matcher::Intercept;
@@ -38,11 +38,11 @@ const ANSWER_MAX: usize = 16 << 10;
 const CONNECT: Duration = Duration::from_secs(3);
 /// Looking a name up takes no longer; then the addresses of the last time are used.
 const LOOK_UP: Duration = Duration::from_secs(2);
-/// A sink that asks for patience is asked again at the latest after this.
-const PATIENCE_MAX: Duration = Duration::from_mins(15);
+/// How long a sink has for the body of its response. A body that never ends does not undo a 200.
+const BODY_WAIT: Duration = Duration::from_secs(3);
 
-/// What is sent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A request. It has no `Debug`, because every part can hold a secret.
+#[derive(Clone)]
 pub(crate) struct Post {
     pub(crate) method: Method,
     pub(crate) url: Url,
@@ -57,7 +57,7 @@ pub(crate) struct Post {
 pub(crate) struct Postman {
     tls: Arc<ClientConfig>,
     /// Where names led when they could last be looked up.
-    known: Mutex<HashMap<String, Vec<SocketAddr>>>,
+    known: Mutex<HashMap<(String, u16), Vec<SocketAddr>>>,
 }
 
 impl Postman {
@@ -68,34 +68,18 @@ impl Postman {
         }
     }
 
-    /// Sends it; the caller sees to the deadline.
-    pub(crate) async fn send(&self, post: &Post) -> Answer {
-        let (stream, request) = match self.begin(post).await {
-            Ok(begun) => begun,
-            Err(why) => return Answer::Refused(why.into()),
-        };
-        match exchange(stream, request, ANSWER_MAX).await {
-            Ok((head, body)) => judge(
-                head.status.as_u16(),
-                &head.headers,
-                &String::from_utf8_lossy(&body),
-            ),
-            Err(answer) => answer,
-        }
+    /// A sink's response, or whether the request may have arrived. The caller enforces the timeout.
+    pub(crate) async fn send(&self, post: &Post) -> Result<(Parts, Vec<u8>), Answer> {
+        let begun = self.begin(post).await;
+        let (stream, request) = begun.map_err(|why| Answer::Refused(why.into()))?;
+        let response = exchange(stream, request, ANSWER_MAX, BODY_WAIT).await;
+        response.map_err(|why| Answer::Lost(why.into()))
     }
 
     /// The head of the answer, and at most `max` bytes of its body; the caller sees to the deadline.
     pub(crate) async fn fetch(&self, post: &Post, max: usize) -> Result<(Parts, Vec<u8>), String> {
         let (stream, request) = self.begin(post).await?;
-        let answer = exchange(stream, request, max).await;
-        answer.map_err(|answer| match answer {
-            Answer::Refused(why)
-            | Answer::Rejected(why)
-            | Answer::Partial(_, why)
-            | Answer::Lost(why)
-            | Answer::Later(_, why) => why.to_string(),
-            Answer::Heard => "no answer".to_owned(),
-        })
+        exchange(stream, request, max, Duration::MAX).await
     }
 
     /// A connection on which the request can be sent. Nobody has heard of it yet.
@@ -174,17 +158,18 @@ impl Postman {
         let why = match found {
             Ok(Ok(addresses)) => {
                 let addresses: Vec<SocketAddr> = addresses.collect();
-                self.known().insert(host.to_owned(), addresses.clone());
+                self.known()
+                    .insert((host.to_owned(), port), addresses.clone());
                 return Ok(addresses);
             }
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the name server does not answer".to_owned(),
         };
-        let known = self.known().get(host).cloned();
+        let known = self.known().get(&(host.to_owned(), port)).cloned();
         known.ok_or_else(|| format!("'{host}' can't be looked up: {why}"))
     }
 
-    fn known(&self) -> std::sync::MutexGuard<'_, HashMap<String, Vec<SocketAddr>>> {
+    fn known(&self) -> std::sync::MutexGuard<'_, HashMap<(String, u16), Vec<SocketAddr>>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -194,26 +179,28 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-/// What is answered, with at most `max` bytes of its body, or what a sink may have heard.
+/// The response, with at most `max` bytes of its body that arrive within `body_wait`.
 async fn exchange(
     stream: Box<dyn Stream>,
     request: Request<String>,
     max: usize,
-) -> Result<(Parts, Vec<u8>), Answer> {
-    let handshake = http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) =
-        handshake.map_err(|error| Answer::Refused(error.to_string().into()))?;
-    // It ends with the answer, or with whoever waits for it.
-    let connection = tokio::spawn(connection);
-    let answer = match sender.send_request(request).await {
-        Ok(response) => {
-            let (head, body) = response.into_parts();
-            Ok((head, read(body, max).await))
-        }
-        Err(error) => Err(Answer::Lost(format!("no answer: {error}").into())),
-    };
-    connection.abort();
-    answer
+    body_wait: Duration,
+) -> Result<(Parts, Vec<u8>), String> {
+    let failed = |error| format!("no response: {error}");
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
+        .await
+        .map_err(failed)?;
+    // Dropping the set closes the connection, also when the caller times out.
+    let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn(connection);
+    let (head, body) = sender
+        .send_request(request)
+        .await
+        .map_err(failed)?
+        .into_parts();
+    let mut bytes = Vec::new();
+    let _ = tokio::time::timeout(body_wait, read(body, max, &mut bytes)).await;
+    Ok((head, bytes))
 }
 
 /// The request as it is sent, or as a proxy is told of it.
@@ -238,6 +225,10 @@ fn request(post: &Post, told: Option<&Intercept>) -> Result<Request<String>, Str
     let headers = request.headers_mut().ok_or("the URL can't be asked for")?;
     if !post.kind.is_empty() {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(post.kind));
+    }
+    if post.method == Method::POST {
+        // Some servers respond with 411 to an empty POST without it.
+        headers.insert(header::CONTENT_LENGTH, post.body.len().into());
     }
     if let Some(login) = login(url) {
         headers.insert(header::AUTHORIZATION, login);
@@ -272,8 +263,7 @@ fn login(url: &Url) -> Option<HeaderValue> {
     Some(value)
 }
 
-async fn read(mut body: hyper::body::Incoming, max: usize) -> Vec<u8> {
-    let mut bytes = Vec::new();
+async fn read(mut body: hyper::body::Incoming, max: usize, bytes: &mut Vec<u8>) {
     while bytes.len() < max {
         let frame = std::future::poll_fn(|cx| std::pin::Pin::new(&mut body).poll_frame(cx)).await;
         match frame {
@@ -282,86 +272,4 @@ async fn read(mut body: hyper::body::Incoming, max: usize) -> Vec<u8> {
         }
     }
     bytes.truncate(max);
-    bytes
-}
-
-/// What an answer means: whoever said no has not heard.
-fn judge(status: u16, headers: &HeaderMap, text: &str) -> Answer {
-    let first = text.trim().lines().next().unwrap_or_default();
-    let first: String = first.chars().take(200).collect();
-    let to = headers
-        .get(header::LOCATION)
-        .and_then(|to| to.to_str().ok());
-    let why = match first.is_empty() {
-        _ if (300..400).contains(&status) && to.is_some() => {
-            let to: String = to.unwrap_or_default().chars().take(200).collect();
-            format!("status {status}: it has moved to {to}; write that address")
-        }
-        true => format!("status {status}"),
-        false => format!("status {status}: {first}"),
-    };
-    match status {
-        200..=299 => Answer::Heard,
-        429 | 503 if headers.contains_key(header::RETRY_AFTER) || status == 429 => {
-            Answer::Later(patience(headers, text), why.into())
-        }
-        // It broke over the message, or passed it on: it may have heard.
-        500..=599 => Answer::Lost(why.into()),
-        _ => Answer::Refused(why.into()),
-    }
-}
-
-/// For how long a sink wants to be left alone: in seconds or until a date, or in a body as Telegram
-/// and Discord say it.
-fn patience(headers: &HeaderMap, text: &str) -> Duration {
-    let header = headers.get(header::RETRY_AFTER);
-    let header = header.and_then(|value| value.to_str().ok());
-    let seconds = header.and_then(|value| value.trim().parse::<f64>().ok());
-    let until = || {
-        let date = jiff::fmt::rfc2822::parse(header?).ok()?;
-        let left = date.timestamp().as_second() - jiff::Timestamp::now().as_second();
-        u32::try_from(left).ok().map(f64::from)
-    };
-    let said = || {
-        let body: serde_json::Value = serde_json::from_str(text).ok()?;
-        let said = body.pointer("/parameters/retry_after");
-        said.or_else(|| body.get("retry_after"))?.as_f64()
-    };
-    let seconds = seconds.or_else(until).or_else(said).unwrap_or(30.0);
-    let wait = Duration::try_from_secs_f64(seconds).unwrap_or(PATIENCE_MAX);
-    wait.clamp(Duration::from_secs(1), PATIENCE_MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn answer(status: u16, retry: Option<&str>, text: &str) -> Answer {
-        let mut headers = HeaderMap::new();
-        if let Some(retry) = retry {
-            headers.insert(header::RETRY_AFTER, retry.parse().unwrap());
-        }
-        judge(status, &headers, text)
-    }
-
-    #[test]
-    fn who_says_no_has_not_heard_and_who_says_later_is_asked_later() {
-        assert_eq!(answer(204, None, ""), Answer::Heard);
-        let refused = Answer::Refused("status 404: no such hook".into());
-        assert_eq!(answer(404, None, "no such hook\nmore"), refused);
-        assert!(matches!(answer(302, None, ""), Answer::Refused(_)));
-        assert!(matches!(answer(500, None, ""), Answer::Lost(_)));
-        let wait = |answer| match answer {
-            Answer::Later(wait, _) => wait.as_secs(),
-            other => panic!("{other:?}"),
-        };
-        assert_eq!(wait(answer(429, Some("7"), "")), 7);
-        assert_eq!(wait(answer(429, None, "")), 30);
-        assert_eq!(wait(answer(503, Some("99999999"), "")), 900);
-        let telegram = r#"{"ok":false,"parameters":{"retry_after":12}}"#;
-        assert_eq!(wait(answer(429, None, telegram)), 12);
-        assert_eq!(wait(answer(429, None, r#"{"retry_after": 1.5}"#)), 1);
-        let past = "Wed, 21 Oct 2015 07:28:00 GMT";
-        assert_eq!(wait(answer(429, Some(past), "")), 30);
-    }
 }

@@ -1,21 +1,24 @@
-//! Mail over SMTP: plain text, one message for all recipients.
+//! Mail over SMTP: plain text, one transaction for all recipients.
+//!
+//! The server accepts or refuses each recipient separately (RFC 5321, 3.3).
 
-use base::Duration;
+use base::{Duration, hash64};
 use health::alerting::{Answer, Message};
-use lettre::address::Envelope;
 use lettre::message::{
     Mailbox,
     header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0},
 };
-use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
 use lettre::transport::smtp::client::{
-    Certificate, CertificateStore, Identity, Tls, TlsParameters, TlsVersion,
+    AsyncSmtpConnection, Certificate, CertificateStore, Identity, TlsParameters, TlsVersion,
 };
-use lettre::transport::smtp::extension::ClientId;
-use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use lettre::transport::smtp::extension::{ClientId, Extension, MailParameter};
+use lettre::transport::smtp::{Error, commands};
 
+use super::layout::{shortened, text};
+use super::redact::Redactor;
 use super::samples::is_test;
-use super::words::{Origin, link, text, title};
+use super::words::{Origin, link, title};
 use crate::probe::read_pem;
 use crate::secret::Secret;
 
@@ -44,95 +47,154 @@ pub(crate) enum Encryption {
     None,
 }
 
-type Transport = AsyncSmtpTransport<Tokio1Executor>;
+/// The delay after a temporary error, such as greylisting, that affects all recipients.
+const RETRY_AFTER: Duration = Duration::from_mins(1);
 
 impl Mail {
-    /// Sends a message.
-    pub(crate) async fn send(&self, message: &Message, origin: &Origin) -> Answer {
-        let link = match &message.items[..] {
-            [only] => link(only, origin),
-            _ => format!("{}/", origin.page),
+    /// Sends a message to the recipients that do not have it yet.
+    pub(super) async fn send(&self, message: &Message, origin: &Origin) -> Answer {
+        let mail = match self.compose(message, origin) {
+            Ok(mail) => mail.formatted(),
+            Err(error) => return Answer::Rejected(error.to_string().into()),
         };
-        let body = format!("{}\n\n{link}\n", text(message, origin));
+        let tls = (self.encryption != Encryption::None).then(|| self.parameters());
+        let opened = match tls.transpose() {
+            Ok(tls) => self.open(tls).await,
+            Err(why) => return Answer::Refused(why.into()),
+        };
+        let mut connection = match opened {
+            Ok(connection) => connection,
+            Err(error) => return self.unsent(&error),
+        };
+        let answer = self.transact(&mut connection, message, &mail).await;
+        // A slow response to QUIT must not turn a delivery into a timeout.
+        tokio::spawn(tokio::time::timeout(self.timeout, async move {
+            connection.abort().await
+        }));
+        answer.unwrap_or_else(|error| self.unsent(&error))
+    }
+
+    fn compose(
+        &self,
+        message: &Message,
+        origin: &Origin,
+    ) -> Result<lettre::Message, lettre::error::Error> {
+        let (items, now) = (&message.items, origin.now);
         let domain = self.from.email.domain();
-        let key = message.items.first().map_or(0, |item| item.group);
-        let id = format!("<{key:x}.{}.{}@{domain}>", origin.now.0, message.id);
-        let mut mail = lettre::Message::builder()
+        let key = items.first().map_or(0, |item| item.group);
+        let mail = lettre::Message::builder()
             .from(self.from.clone())
-            .message_id(Some(id))
+            .message_id(Some(format!("<{key:x}.{}.{}@{domain}>", now.0, message.id)))
             .header(MIME_VERSION_1_0)
-            .subject(title(message, origin.now));
-        for to in &self.to {
-            mail = mail.to(to.clone());
-        }
-        // Whoever answers mail by itself leaves such mail alone.
-        let mail = mail.raw_header(HeaderValue::new(
-            HeaderName::new_from_ascii_str("Auto-Submitted"),
-            "auto-generated".to_owned(),
-        ));
-        let built = mail.header(ContentType::TEXT_PLAIN).body(body);
-        let (mail, transport) = match (built, self.transport()) {
-            (Ok(mail), Ok(transport)) => (mail, transport),
-            (Err(error), _) => return Answer::Refused(error.to_string().into()),
-            (_, Err(why)) => return Answer::Refused(why.into()),
-        };
-        match transport.send(mail.clone()).await {
-            Ok(_) => Answer::Heard,
-            // Perhaps it does not know one of them, and takes it for the others.
-            Err(error) if error.is_permanent() && self.to.len() > 1 => {
-                self.to_each(&transport, &mail, is_test(message)).await
-            }
-            Err(error) => answer(&error),
-        }
+            .header(ContentType::TEXT_PLAIN)
+            // Mail clients would decode `=?…?=` in a target's name (RFC 2047).
+            .subject(title(items, now).replace("=?", "= ?"))
+            // Suppresses out-of-office replies (RFC 3834).
+            .raw_header(HeaderValue::new(
+                HeaderName::new_from_ascii_str("Auto-Submitted"),
+                "auto-generated".to_owned(),
+            ));
+        let mail = self.to.iter().fold(mail, |mail, to| mail.to(to.clone()));
+        mail.body(format!("{}\n\n{}\n", text(items, now), link(items, origin)))
     }
 
-    /// One by one: heard as soon as one of them gets it.
-    /// A test says who does not.
-    async fn to_each(&self, transport: &Transport, mail: &lettre::Message, tests: bool) -> Answer {
-        let (mail, from) = (mail.formatted(), Some(self.from.email.clone()));
-        let (mut best, mut lost) = (None, Vec::new());
-        for to in &self.to {
-            let envelope = Envelope::new(from.clone(), vec![to.email.clone()]);
-            let sent = match envelope {
-                Ok(envelope) => transport.send_raw(&envelope, &mail).await,
-                Err(error) => return Answer::Refused(error.to_string().into()),
-            };
-            match sent {
-                Ok(_) => best = Some(Answer::Heard),
-                Err(error) => {
-                    let why = whole(&error);
-                    tracing::warn!(to = %to.email, why, "the mail server does not take an alert for this address");
-                    best = best.or_else(|| Some(answer(&error)));
-                    lost.push(format!("{}: {why}", to.email));
-                }
-            }
+    /// Connects, encrypts and logs in.
+    async fn open(&self, mut tls: Option<TlsParameters>) -> Result<AsyncSmtpConnection, Error> {
+        let name = ClientId::Domain(self.own_name());
+        let server = (self.host.trim_matches(['[', ']']), self.port);
+        let implicit = tls.take_if(|_| self.encryption == Encryption::Tls);
+        let mut connection =
+            AsyncSmtpConnection::connect_tokio1(server, Some(self.timeout), &name, implicit, None)
+                .await?;
+        if let Some(tls) = tls {
+            connection.starttls(tls, &name).await?;
         }
-        match best.expect("there is a recipient") {
-            Answer::Heard if tests && !lost.is_empty() => {
-                let lost = lost.join("; ");
-                Answer::Refused(format!("not for everybody: {lost}; the others got it").into())
-            }
-            best => best,
-        }
-    }
-
-    fn transport(&self) -> Result<Transport, String> {
-        let parameters = || self.parameters();
-        let tls = match self.encryption {
-            Encryption::Tls => Tls::Wrapper(parameters()?),
-            Encryption::StartTls => Tls::Required(parameters()?),
-            Encryption::None => Tls::None,
-        };
-        let mut builder = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(&self.host)
-            .port(self.port)
-            .tls(tls)
-            .hello_name(ClientId::Domain(self.own_name()))
-            .timeout(Some(self.timeout));
         if let Some((user, password)) = &self.login {
-            let password = password.expose().to_owned();
-            builder = builder.credentials(Credentials::new(user.clone(), password));
+            let credentials = Credentials::new(user.clone(), password.expose().to_owned());
+            connection.auth(DEFAULT_MECHANISMS, &credentials).await?;
         }
-        Ok(builder.build())
+        Ok(connection)
+    }
+
+    /// One transaction. After an error, no text was sent.
+    async fn transact(
+        &self,
+        connection: &mut AsyncSmtpConnection,
+        message: &Message,
+        mail: &[u8],
+    ) -> Result<Answer, Error> {
+        // Only an address can be outside ASCII: the subject and the body are encoded.
+        let is_utf8 = !mail.is_ascii()
+            && connection
+                .server_info()
+                .supports_feature(Extension::SmtpUtfEight);
+        let options = Vec::from_iter(is_utf8.then_some(MailParameter::SmtpUtfEight));
+        connection
+            .command(commands::Mail::new(Some(self.from.email.clone()), options))
+            .await?;
+        let (mut reached, mut failures, mut retries) = (message.reached.clone(), Vec::new(), false);
+        for Mailbox { email, .. } in &self.to {
+            let recipient = hash64(email.to_string().as_bytes());
+            if reached.contains(&recipient) {
+                continue;
+            }
+            let Err(error) = connection
+                .command(commands::Rcpt::new(email.clone(), Vec::new()))
+                .await
+            else {
+                reached.push(recipient);
+                continue;
+            };
+            let Some(code) = error.status() else {
+                return Err(error);
+            };
+            // Clients should treat 552 as 452 here (RFC 5321, 4.5.3.1.10).
+            retries |= error.is_transient() || u16::from(code) == 552;
+            let why = self.describe(&error);
+            tracing::error!(sink = &*message.sink, to = %email, why, "the mail server refused a recipient");
+            failures.push(format!("{email}: {why}"));
+        }
+        if reached.len() > message.reached.len() {
+            connection.command(commands::Data).await?;
+            if let Err(error) = connection.message(mail).await {
+                let why = self.describe(&error).into();
+                return Ok(match error.status() {
+                    None => Answer::Lost(why),
+                    Some(_) if error.is_permanent() => Answer::Rejected(why),
+                    Some(_) => Answer::Refused(why),
+                });
+            }
+        }
+        let why = shortened(&failures.join("; "), 500);
+        Ok(match reached.is_empty() {
+            true if retries => Answer::Later(RETRY_AFTER, why.into()),
+            true => Answer::Refused(why.into()),
+            false if retries || is_test(message) && !failures.is_empty() => {
+                Answer::Partial(reached, format!("{why}; the others got it").into())
+            }
+            false => Answer::Heard,
+        })
+    }
+
+    fn unsent(&self, error: &Error) -> Answer {
+        let why = self.describe(error).into();
+        match error.is_transient() {
+            true => Answer::Later(RETRY_AFTER, why),
+            false => Answer::Refused(why),
+        }
+    }
+
+    /// An error without the credentials, which a server may echo as they were sent.
+    fn describe(&self, error: &Error) -> String {
+        if error.status().is_none() && !error.is_response() {
+            return whole(error);
+        }
+        let mut secrets = Redactor::default();
+        if let Some((user, password)) = &self.login {
+            secrets.add(password.expose());
+            secrets.add(&format!("\0{user}\0{}", password.expose()));
+        }
+        secrets.excerpt(&whole(error))
     }
 
     fn parameters(&self) -> Result<TlsParameters, String> {
@@ -140,7 +202,7 @@ impl Mail {
             let usual = TlsParameters::new(self.host.clone());
             return usual.map_err(|error| error.to_string());
         };
-        let said = |error: lettre::transport::smtp::Error| whole(&error);
+        let said = |error: Error| whole(&error);
         let name = trust.server_name.as_deref().unwrap_or(&self.host);
         let mut builder = TlsParameters::builder(name.to_owned())
             .dangerous_accept_invalid_certs(!trust.verify)
@@ -174,21 +236,6 @@ impl Mail {
     }
 }
 
-/// What came of a mail that was not taken for certain.
-fn answer(error: &lettre::transport::smtp::Error) -> Answer {
-    let why = whole(error).into();
-    // "Greylisted", "too many": the server says that it may work later.
-    if error.is_transient() {
-        return Answer::Later(Duration::from_mins(1), why);
-    }
-    // What ends in the middle may have ended after the text.
-    let is_certain = error.is_permanent() || error.is_tls() || why.starts_with("Connection error");
-    match is_certain {
-        true => Answer::Refused(why),
-        false => Answer::Lost(why),
-    }
-}
-
 /// An error with its causes.
 fn whole(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
@@ -202,10 +249,10 @@ fn whole(error: &dyn std::error::Error) -> String {
     }
     let way_out = match () {
         () if text.contains("STARTTLS is not supported") => {
-            "; if the way to it needs no protection, write `tls: none` in 'mail'"
+            "; if the connection needs no encryption, set `tls: none` in 'mail'"
         }
         () if text.contains("UnknownIssuer") => {
-            "; nobody whom this machine trusts has signed its certificate: name the authority in the sink's 'tls: { ca_file: … }'"
+            "; the certificate's issuer is not trusted: set the sink's 'tls: { ca_file: … }'"
         }
         () => "",
     };
@@ -222,6 +269,8 @@ mod tests {
 
     use super::super::samples::sample;
     use super::*;
+    use crate::alerts::Channel;
+    use crate::alerts::tests::deliver_to;
 
     /// Takes mails for everybody but `bad@`, and hangs up after a text if it `breaks`; what it heard.
     fn serve(breaks: bool, connections: usize) -> (u16, JoinHandle<String>) {
@@ -249,6 +298,15 @@ mod tests {
                         say("550 nobody\r\n");
                         continue;
                     }
+                    _ if line.starts_with("RCPT") && line.contains("full@") => {
+                        say("452 mailbox full\r\n");
+                        continue;
+                    }
+                    _ if line.starts_with("EHLO") => say("250-mail\r\n250-AUTH PLAIN\r\n"),
+                    _ if line.starts_with("AUTH") => {
+                        say(&format!("535 wrong: {line} (hunter2)\r\n"));
+                        continue;
+                    }
                     _ => {}
                 }
                 say("250 ok\r\n");
@@ -264,8 +322,8 @@ mod tests {
         (port, server)
     }
 
-    async fn sent(port: u16, to: &[&str]) -> Answer {
-        let mail = Mail {
+    fn mail(port: u16, to: &[&str]) -> Mail {
+        Mail {
             host: "127.0.0.1".to_owned(),
             port,
             encryption: Encryption::None,
@@ -274,22 +332,55 @@ mod tests {
             to: to.iter().map(|to| to.parse().unwrap()).collect(),
             timeout: Duration::from_secs(5),
             trust: None,
-        };
-        let origin = Origin {
-            node: "a".into(),
-            page: "http://a".into(),
-            now: Wall(60_000),
-        };
-        mail.send(&sample("s", Wall(0)), &origin).await
+        }
     }
 
-    #[tokio::test]
-    async fn a_dead_mailbox_keeps_nothing_from_the_others() {
-        let (port, server) = serve(false, 3);
-        let to = ["boss@shop.example", "bad@shop.example"];
-        let answer = sent(port, &to).await;
+    fn send(mail: Mail, message: &Message) -> Answer {
+        deliver_to(&Channel::Mail(Box::new(mail)), message)
+    }
+
+    fn sent(port: u16, to: &[&str]) -> Answer {
+        send(mail(port, to), &sample("s", Wall(0)))
+    }
+
+    #[test]
+    fn only_the_failing_recipient_is_retried() {
+        let (port, server) = serve(false, 2);
+        let mail = mail(port, &["full@shop.example", "boss@shop.example"]);
+        let mut message = Message {
+            id: 1,
+            ..sample("s", Wall(0))
+        };
+        for _ in 0..2 {
+            let Answer::Partial(reached, why) = send(mail.clone(), &message) else {
+                panic!("one recipient is missing")
+            };
+            assert!(reached.len() == 1 && why.contains("mailbox full"), "{why}");
+            message.reached = reached;
+        }
+        let heard = server.join().unwrap();
+        let counts = ["TO:<full@", "TO:<boss@", "\nDATA\n"].map(|line| heard.matches(line).count());
+        assert_eq!(counts, [2, 1, 1], "{heard}");
+    }
+
+    #[test]
+    fn an_echoed_password_is_hidden() {
+        let mut mail = mail(serve(false, 1).0, &["boss@shop.example"]);
+        mail.login = Some(("ops".into(), Secret::new("hunter2")));
+        let answer = send(mail, &sample("s", Wall(0)));
         assert!(
-            matches!(&answer, Answer::Refused(why) if why.contains("bad@shop.example: ") && why.ends_with("the others got it")),
+            matches!(&answer, Answer::Refused(why) if why.ends_with("PLAIN *** (***)")),
+            "{answer:?}"
+        );
+    }
+
+    #[test]
+    fn a_dead_mailbox_keeps_nothing_from_the_others() {
+        let (port, server) = serve(false, 1);
+        let to = ["boss@shop.example", "bad@shop.example"];
+        let answer = sent(port, &to);
+        assert!(
+            matches!(&answer, Answer::Partial(_, why) if why.contains("bad@shop.example: ") && why.ends_with("the others got it")),
             "{answer:?}"
         );
         let heard = server.join().unwrap();
@@ -300,16 +391,16 @@ mod tests {
     }
 
     /// Broken by taking every end of a connection for a refusal.
-    #[tokio::test]
-    async fn who_hangs_up_after_the_text_may_have_heard() {
+    #[test]
+    fn who_hangs_up_after_the_text_may_have_heard() {
         let (port, server) = serve(true, 1);
-        let answer = sent(port, &["boss@shop.example"]).await;
+        let answer = sent(port, &["boss@shop.example"]);
         assert!(matches!(answer, Answer::Lost(_)), "{answer:?}");
         server.join().unwrap();
         let nobody = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = nobody.local_addr().unwrap().port();
         drop(nobody);
-        let answer = sent(port, &["boss@shop.example"]).await;
+        let answer = sent(port, &["boss@shop.example"]);
         assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
     }
 }

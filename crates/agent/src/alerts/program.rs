@@ -1,36 +1,96 @@
-//! A program that is run with the message on its standard input, as JSON.
+//! Runs a program with the message on its standard input, as JSON.
 
-use std::io::{Read, Write};
+use std::fmt;
 use std::path::Path;
-use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::Instant;
+use std::process::Stdio;
 
 use base::Duration;
 use health::alerting::Answer;
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use super::redact::Redactor;
+
+/// How many bytes of standard error are kept.
+const STDERR_MAX: u64 = 4 << 10;
+/// How long to wait for standard error to close: a background process may hold it open.
+const STDERR_WAIT: Duration = Duration::from_millis(500);
 
 /// A program with its arguments.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Program {
     pub(crate) command: Vec<String>,
-    /// It is ended after this.
+    /// The program and its children are killed after this.
     pub(crate) timeout: Duration,
 }
 
-/// How often it is looked whether it has ended.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+impl fmt::Debug for Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Program").finish_non_exhaustive()
+    }
+}
 
 impl Program {
-    /// Runs it; success is that it ends with 0.
-    pub(crate) async fn run(&self, message: Value) -> Answer {
-        let program = self.clone();
-        let run = tokio::task::spawn_blocking(move || program.run_now(&message));
-        run.await
-            .unwrap_or_else(|error| Answer::Lost(error.to_string().into()))
+    /// Runs the program. Exit status 0 is success; after any other it may have done part of its job.
+    pub(super) async fn run(&self, message: &Value) -> Answer {
+        let text = |key: &str| message[key].as_str().unwrap_or_default();
+        let mut command = self.command();
+        command
+            .env("ROUNDSMAN_EVENT", text("event"))
+            .env("ROUNDSMAN_STATE", text("state"))
+            .env("ROUNDSMAN_TITLE", text("title"))
+            .env("ROUNDSMAN_TEXT", text("text"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .process_group(0);
+        let mut child = match command.spawn() {
+            Ok(child) => child,
+            Err(error) => {
+                return Answer::Refused(format!("cannot start the program: {error}").into());
+            }
+        };
+        let mut group = KillOnDrop(child.id());
+        let (mut stdin, body) = (
+            child.stdin.take().expect("it is piped"),
+            message.to_string(),
+        );
+        let mut stderr = child.stderr.take().expect("it is piped");
+        // A program need not read its input, so a failed write is not an error.
+        tokio::spawn(timeout(self.timeout, async move {
+            stdin.write_all(body.as_bytes()).await
+        }));
+        let errors = tokio::spawn(async move {
+            let mut kept = Vec::new();
+            let _ = (&mut stderr).take(STDERR_MAX).read_to_end(&mut kept).await;
+            let _ = tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await;
+            kept
+        });
+        let Ok(Ok(status)) = timeout(self.timeout, child.wait()).await else {
+            return Answer::Lost(
+                format!("the program did not exit within {:?}", self.timeout).into(),
+            );
+        };
+        group.0 = None;
+        if status.success() {
+            return Answer::Heard;
+        }
+        let mut why = format!("the program failed with {status}");
+        if let Ok(Ok(errors)) = timeout(STDERR_WAIT, errors).await
+            && !errors.is_empty()
+        {
+            why = format!(
+                "{why}: {}",
+                self.secrets().excerpt(&String::from_utf8_lossy(&errors))
+            );
+        }
+        Answer::Lost(why.into())
     }
 
-    /// One text is a line for the shell, as it is for targets, unless a program is called so.
+    /// A single string is a shell command, unless a file has that name.
     fn command(&self) -> Command {
         match &self.command[..] {
             [line] if line.contains(char::is_whitespace) && !Path::new(line).exists() => {
@@ -47,71 +107,31 @@ impl Program {
         }
     }
 
-    fn run_now(&self, message: &Value) -> Answer {
-        let text = |key: &str| message[key].as_str().unwrap_or_default().to_owned();
-        let mut command = self.command();
-        command
-            .env("ROUNDSMAN_EVENT", text("event"))
-            .env("ROUNDSMAN_STATE", text("state"))
-            .env("ROUNDSMAN_TITLE", text("title"))
-            .env("ROUNDSMAN_TEXT", text("text"))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped());
-        let mut child = match command.spawn() {
-            Ok(child) => child,
-            Err(error) => {
-                return Answer::Refused(
-                    format!("'{}' can't be run: {error}", self.command[0]).into(),
-                );
-            }
-        };
-        if let Some(mut input) = child.stdin.take() {
-            let body = message.to_string();
-            // A program that reads nothing is no error, and one that reads slowly holds up nobody.
-            std::thread::spawn(move || drop(input.write_all(body.as_bytes())));
+    /// The arguments, and inherited variables whose names suggest a secret.
+    fn secrets(&self) -> Redactor {
+        let mut secrets = Redactor::default();
+        for argument in &self.command {
+            secrets.add_source(argument);
         }
-        let complaint = child.stderr.take().map(first_words);
-        match wait(&mut child, self.timeout) {
-            Some(status) if status.success() => Answer::Heard,
-            Some(status) => {
-                let said = complaint.and_then(|said| said.recv_timeout(LOOK_EVERY * 5).ok());
-                let said = said.map_or_else(String::new, |said| format!(": {said}"));
-                Answer::Refused(format!("the program ended with {status}{said}").into())
-            }
-            None => {
-                let _ = child.kill();
-                let _ = child.wait();
-                Answer::Lost("the program did not end in time".into())
+        for (name, value) in std::env::vars_os() {
+            let name = name.to_string_lossy().to_lowercase();
+            if health::redact::is_sensitive(&name) || name.contains("hook") || name.contains("url")
+            {
+                secrets.add(&value.to_string_lossy());
             }
         }
+        secrets
     }
 }
 
-/// The first line that comes out of it; the rest is read and forgotten, so that nobody waits.
-fn first_words(mut pipe: ChildStderr) -> Receiver<String> {
-    let (said, heard) = channel();
-    std::thread::spawn(move || {
-        let mut first = [0; 1_024];
-        let count = pipe.read(&mut first).unwrap_or(0);
-        let text = String::from_utf8_lossy(&first[..count]);
-        let line = text.lines().map(str::trim).find(|line| !line.is_empty());
-        if let Some(line) = line {
-            let plain = line.chars().filter(|c| !c.is_control());
-            let _ = said.send(plain.take(200).collect());
-        }
-        std::io::copy(&mut pipe, &mut std::io::sink())
-    });
-    heard
-}
+/// Kills a process group, also when the delivery is cancelled.
+struct KillOnDrop(Option<u32>);
 
-fn wait(child: &mut Child, most: Duration) -> Option<ExitStatus> {
-    let began = Instant::now();
-    while began.elapsed() < most {
-        if let Ok(Some(status)) = child.try_wait() {
-            return Some(status);
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        if let Some(group) = self.0.and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            // The group may be empty already.
+            let _ = kill_process_group(group, Signal::KILL);
         }
-        std::thread::sleep(LOOK_EVERY);
     }
-    None
 }

@@ -28,7 +28,7 @@ pub(crate) fn over(test: &Message) -> Message {
 }
 
 /// Whether somebody wants to know if all of it works, and no target is in trouble.
-pub(crate) const fn is_test(message: &Message) -> bool {
+pub(super) const fn is_test(message: &Message) -> bool {
     message.id == 0
 }
 

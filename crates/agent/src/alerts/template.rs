@@ -4,15 +4,29 @@
 //! that is nothing but one `{{ expression }}` becomes that value with its type. Plain text is
 //! possible, too, and JSON with values outside quotes: there every value writes itself as JSON.
 
+mod budget;
+mod sandbox;
+
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use minijinja::value::{Enumerator, Object, Value as Filled};
-use minijinja::{AutoEscape, Environment, UndefinedBehavior};
+use minijinja::{AutoEscape, Environment};
 use serde_json::Value;
 
+use self::budget::Budget;
+use self::sandbox::Sandbox;
+use super::redact::Redactor;
+
+/// The largest body in bytes, and the addition for each item of the message.
+const OUTPUT_MAX: usize = 1 << 20;
+const OUTPUT_PER_ITEM: usize = 8 << 10;
+/// Enough stack for the deepest template that the sandbox accepts, even without optimization.
+const STACK: usize = 64 << 20;
+
 /// The body of a webhook.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) enum Template {
     /// Everything that is known of the message.
     #[default]
@@ -28,6 +42,13 @@ pub(crate) enum Template {
 /// Numbers keep all comparisons with themselves: a body has no NaN.
 impl Eq for Template {}
 
+/// A body may contain an API key.
+impl fmt::Debug for Template {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Template").finish_non_exhaustive()
+    }
+}
+
 impl Template {
     /// A template written as one text: JSON if it looks so.
     pub(crate) fn of_text(text: &str) -> Self {
@@ -38,47 +59,73 @@ impl Template {
         }
     }
 
-    /// The body with its content type.
-    ///
-    /// # Errors
-    /// In a sentence, when a template can't be read or names what is not there.
-    pub(crate) fn render(&self, context: &Value) -> Result<(&'static str, Vec<u8>), String> {
-        let environment = environment();
-        let whole = context;
-        let context = &with_labels(context, &environment);
-        match self {
-            Self::Whole => Ok((JSON, whole.to_string().into_bytes())),
-            Self::Tree(tree) => {
-                let tree = fill(&environment, tree, context)?;
-                Ok((JSON, tree.to_string().into_bytes()))
-            }
-            Self::Json(text) => {
-                let mut environment = environment;
-                environment.set_auto_escape_callback(|_| AutoEscape::Json);
-                let text = environment.render_str(text, context).map_err(say)?;
-                let parsed = serde_json::from_str::<serde::de::IgnoredAny>(&text);
-                parsed.map_err(|error| {
-                    format!("the body is no JSON once it is filled in: {error}; write {{{{ }}}} without quotes around it, or the body as a mapping")
-                })?;
-                Ok((JSON, text.into_bytes()))
-            }
-            Self::Text(text) => {
-                let text = environment.render_str(text, context).map_err(say)?;
-                Ok(("text/plain; charset=utf-8", text.into_bytes()))
+    /// Adds the literal text, which may contain an API key.
+    pub(super) fn add_secrets(&self, secrets: &mut Redactor) {
+        fn add(tree: &Value, secrets: &mut Redactor) {
+            match tree {
+                Value::String(text) => secrets.add_source(text),
+                Value::Array(items) => items.iter().for_each(|item| add(item, secrets)),
+                Value::Object(fields) => fields.values().for_each(|field| add(field, secrets)),
+                _ => {}
             }
         }
+        match self {
+            Self::Whole => {}
+            Self::Tree(tree) => add(tree, secrets),
+            Self::Json(text) | Self::Text(text) => secrets.add_source(text),
+        }
+    }
+
+    /// The content type and the body.
+    ///
+    /// # Errors
+    /// If the template is invalid, uses an unknown name or exceeds a limit.
+    pub(crate) fn render(&self, context: &Value) -> Result<(&'static str, Vec<u8>), String> {
+        // The thread provides a known stack size, and contains a panic in the template engine.
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().stack_size(STACK);
+            let thread = thread.spawn_scoped(scope, || self.render_here(context));
+            let thread = thread.map_err(|error| format!("cannot render the template: {error}"))?;
+            thread
+                .join()
+                .map_err(|_| "template error: invalid operation")?
+        })
+    }
+
+    fn render_here(&self, context: &Value) -> Result<(&'static str, Vec<u8>), String> {
+        let items = context["items"].as_array().map_or(0, Vec::len);
+        let sandbox = |escape| Sandbox::new(Budget::new(items), escape);
+        let render = |text, escape| {
+            sandbox(escape)
+                .render(text, &with_labels(context))
+                .map_err(describe)
+        };
+        let (kind, body) = match self {
+            Self::Whole => return Ok((JSON, context.to_string().into_bytes())),
+            Self::Tree(tree) => {
+                let tree = fill(&sandbox(AutoEscape::None), tree, &with_labels(context))?;
+                (JSON, tree.to_string())
+            }
+            Self::Json(text) => {
+                let text = render(text, AutoEscape::Json)?;
+                serde_json::from_str::<serde::de::IgnoredAny>(&text).map_err(|error| {
+                    format!("the rendered template is not JSON: {error}; remove the quotes around {{{{ }}}}, or write the body as a mapping")
+                })?;
+                (JSON, text)
+            }
+            Self::Text(text) => ("text/plain; charset=utf-8", render(text, AutoEscape::None)?),
+        };
+        let (size, most) = (body.len(), OUTPUT_MAX + items * OUTPUT_PER_ITEM);
+        if size > most {
+            return Err(format!(
+                "template error: the body has {size} bytes (limit: {most})"
+            ));
+        }
+        Ok((kind, body.into_bytes()))
     }
 }
 
 const JSON: &str = "application/json";
-
-fn environment() -> Environment<'static> {
-    let mut environment = Environment::new();
-    // A slip of the pen is found by `validate` and not at night.
-    environment.set_undefined_behavior(UndefinedBehavior::Strict);
-    environment.set_auto_escape_callback(|_| AutoEscape::None);
-    environment
-}
 
 /// The labels of a target. One that it lacks is empty, and yet undefined to whoever asks.
 #[derive(Debug)]
@@ -94,7 +141,8 @@ impl Object for Labels {
     }
 }
 
-fn with_labels(context: &Value, environment: &Environment<'_>) -> Filled {
+fn with_labels(context: &Value) -> Filled {
+    let environment = Environment::empty();
     // The only undefined value that a strict environment writes as nothing.
     let lacking = environment.compile_expression("0 if false");
     let lacking = lacking
@@ -126,38 +174,37 @@ fn with_labels(context: &Value, environment: &Environment<'_>) -> Filled {
     fields.collect()
 }
 
-fn say(error: minijinja::Error) -> String {
-    let detail = error.detail().map(|detail| format!(": {detail}"));
+fn describe(error: minijinja::Error) -> String {
+    let detail = error.detail().map(|detail| format!(": {detail:.200}"));
     format!(
-        "the template does not work: {}{}",
+        "template error: {}{}",
         error.kind(),
         detail.unwrap_or_default()
     )
 }
 
-fn fill(environment: &Environment<'_>, tree: &Value, context: &Filled) -> Result<Value, String> {
+fn fill(sandbox: &Sandbox, tree: &Value, context: &Filled) -> Result<Value, String> {
     Ok(match tree {
         Value::String(text) if is_expression(text) => {
             let inner = text.trim().trim_start_matches("{{").trim_end_matches("}}");
-            let expression = environment.compile_expression(inner).map_err(say)?;
-            let value = expression.eval(context).map_err(say)?;
+            let value = sandbox.evaluate(inner, context).map_err(describe)?;
             if value.is_undefined() {
-                let written = environment.render_str(text, context);
+                let written = sandbox.render(text, context);
                 return written
                     .map(Value::from)
-                    .map_err(|_| format!("the template does not work: nothing is named{inner}"));
+                    .map_err(|_| format!("template error: '{}' is undefined", inner.trim()));
             }
             serde_json::to_value(value).map_err(|error| error.to_string())?
         }
-        Value::String(text) => environment.render_str(text, context).map_err(say)?.into(),
+        Value::String(text) => sandbox.render(text, context).map_err(describe)?.into(),
         Value::Array(items) => {
-            let items = items.iter().map(|item| fill(environment, item, context));
+            let items = items.iter().map(|item| fill(sandbox, item, context));
             Value::Array(items.collect::<Result<_, _>>()?)
         }
         Value::Object(fields) => {
             let fields = fields
                 .iter()
-                .map(|(key, value)| Ok((key.clone(), fill(environment, value, context)?)));
+                .map(|(key, value)| Ok((key.clone(), fill(sandbox, value, context)?)));
             Value::Object(fields.collect::<Result<_, String>>()?)
         }
         plain => plain.clone(),
@@ -221,7 +268,7 @@ mod tests {
             assert!(rendered(&tree).is_err(), "{text}");
         }
         let broken = Template::of_text(r#"{"text": {{ title }} "#);
-        assert!(rendered(&broken).unwrap_err().contains("no JSON"));
+        assert!(rendered(&broken).unwrap_err().contains("not JSON"));
     }
 
     #[test]

@@ -1,5 +1,8 @@
 //! Messages to a server of the test's own: what it is sent, and what its answers mean.
 
+mod services;
+mod templates;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -9,8 +12,9 @@ use health::State;
 use health::alerting::{Act, Answer, End, Kind, Message, Subject};
 use serde_json::{Value, json};
 
+use super::layout::text;
 use super::samples::{of_every_state, sample};
-use super::words::{cause, span, state, text, title};
+use super::words::{cause, span, state, title};
 use super::*;
 use crate::config::parse;
 use crate::post::Postman;
@@ -19,7 +23,8 @@ use crate::post::Postman;
 type Seen = Arc<Mutex<Vec<(String, String, String)>>>;
 
 /// A server that answers every request with this, and remembers what it was sent.
-fn server(answer: &'static str) -> (SocketAddr, Seen) {
+fn server(answer: &str) -> (SocketAddr, Seen) {
+    let answer = answer.to_owned();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, seen) = (listener.local_addr().unwrap(), Seen::default());
     let noted = Arc::clone(&seen);
@@ -70,49 +75,16 @@ fn ways(yaml: &str) -> Vec<Way> {
 }
 
 fn deliver(way: &Way, message: &Message) -> Answer {
+    deliver_to(&way.channel, message)
+}
+
+pub(super) fn deliver_to(channel: &Channel, message: &Message) -> Answer {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .unwrap();
     let postman = Arc::new(Postman::new());
-    runtime.block_on(way.channel.deliver(message, &origin(), &postman))
-}
-
-#[test]
-fn every_service_is_sent_json_with_the_title_whatever_the_error_says() {
-    let (address, seen) = server(FINE);
-    let services = [
-        ("webhook", ""),
-        ("slack", ""),
-        ("discord", ""),
-        ("teams", ""),
-        ("ntfy", ", topic: ops, token: t"),
-        ("gotify", ", token: t"),
-        ("pushover", ", token: t, user: u"),
-        ("telegram", ", token: t, chat: '-5'"),
-        ("pagerduty", ", key: k"),
-        ("alertmanager", ""),
-    ];
-    for (kind, more) in services {
-        let yaml =
-            format!("alerts: [{{ name: s, {kind}: {{ url: 'http://{address}/x'{more} }} }}]");
-        let way = &ways(&yaml)[0];
-        for message in of_every_state("s") {
-            assert_eq!(deliver(way, &message), Answer::Heard, "{kind}");
-            let sent = std::mem::take(&mut *seen.lock().unwrap());
-            for (first, _, body) in &sent {
-                let parsed: Value = serde_json::from_str(body).expect(kind);
-                assert!(first.starts_with("POST /") && !parsed.is_null(), "{kind}");
-                let plain = body.replace("\\\"", "\"");
-                let is_named = message
-                    .items
-                    .iter()
-                    .any(|i| plain.contains(&*i.subject.name));
-                assert!(is_named || message.items.len() > 1, "{kind}: {body}");
-            }
-            assert!(!sent.is_empty() || kind == "pagerduty", "{kind}");
-        }
-    }
+    runtime.block_on(channel.deliver(message, &origin(), &postman))
 }
 
 #[test]
@@ -173,7 +145,7 @@ fn a_program_gets_the_message_and_its_end_is_the_answer() {
     let fails = &ways("alerts: [{ name: s, exec: ['false'] }]")[0];
     assert!(matches!(
         deliver(fails, &sample("s", Wall(60_000))),
-        Answer::Refused(_)
+        Answer::Lost(_)
     ));
     let hangs = &ways("alerts: [{ name: s, timeout: 100ms, exec: [sleep, '60'] }]")[0];
     assert!(matches!(
@@ -195,6 +167,9 @@ fn pain_4_a_mistake_in_a_template_is_found_when_the_file_is_read() {
         "{ name: s, gotify: { url: 'http://x/' } }",
         "{ name: s, webhook: 'http://x/', states: [sideways] }",
         "{ webhook: 'http://x/' }",
+        "{ name: s, alertmanager: [] }",
+        "{ name: s, ntfy: { topic: 'a b' } }",
+        "{ name: s, webhook: { url: 'http://x/', headers: { 'a b': c } } }",
     ] {
         let yaml = format!("alerts: [{wrong}]");
         assert!(parse("c", &yaml, &|_| None).is_err(), "{wrong}");
@@ -206,7 +181,7 @@ fn pain_10_each_recovery_says_after_how_long() {
     let ended = |end| {
         let all = of_every_state("s");
         let is_it = |m: &&Message| m.items[0].ended.is_some_and(|(_, how)| how == end);
-        all.iter().find(is_it).cloned().unwrap()
+        all.iter().find(is_it).cloned().unwrap().items
     };
     assert_eq!(
         title(&ended(End::Well), Wall(0)),
@@ -214,7 +189,7 @@ fn pain_10_each_recovery_says_after_how_long() {
     );
     assert_eq!(
         title(&ended(End::Gone), Wall(0)),
-        "web is deleted: no longer watched"
+        "web was deleted and is no longer monitored"
     );
     assert_eq!(span(Duration::from_secs(90_061)), "1d 1h");
     assert_eq!(span(Duration::from_secs(3_605)), "1h");
@@ -224,7 +199,7 @@ fn pain_10_each_recovery_says_after_how_long() {
 fn pain_11_a_reminder_is_no_new_outage() {
     let mut message = sample("s", Wall(60_000));
     message.items[0].times = 3;
-    let title = title(&message, Wall(60_000 + 7_200_000));
+    let title = title(&message.items, Wall(60_000 + 7_200_000));
     assert_eq!(title, "roundsman test is still down, for 2h (reminder 3)");
 }
 
@@ -245,13 +220,13 @@ fn pain_9_what_many_have_in_common_is_named_and_not_all_of_them() {
         cause(&message.items).as_deref(),
         Some("All are on 10.0.0.9.")
     );
-    assert_eq!(title(&message, Wall(0)), "40 targets are down");
+    assert!(title(&message.items, Wall(0)).starts_with("40 targets are down: t0, t1, "));
     // Both sides of a cut have told of it.
     message.items.push(named(7));
-    assert_eq!(title(&message, Wall(0)), "40 targets are down");
-    let text = text(&message, &origin());
+    assert!(title(&message.items, Wall(0)).starts_with("40 targets are down: t0, t1, "));
+    let text = text(&message.items, origin().now);
     assert!(
-        text.lines().count() == 22 && text.ends_with("and 20 more"),
+        text.lines().count() == 42 && text.contains("and 20 more: t20, "),
         "{text}"
     );
     assert_eq!(message.act, Act::Begins);
@@ -309,7 +284,7 @@ fn who_flaps_and_is_down_is_told_of_as_down_with_the_reason() {
     assert_eq!(state(&message.items[0]), "warning");
     message.items[0].subject = Arc::new(Subject::example("web", State::Down, "refused"));
     assert_eq!(state(&message.items[0]), "down");
-    let text = text(&message, &origin());
+    let text = text(&message.items, origin().now);
     assert!(text.contains("flapping, and down now: refused"), "{text}");
 }
 

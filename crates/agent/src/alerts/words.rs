@@ -1,7 +1,4 @@
-//! A message in people's words, and everything in it that a template may ask for.
-//!
-//! Every recovery says after how long, every reminder says which it is, and what happened together
-//! says what it has in common. Start reading at [`context`].
+//! The wording of messages, and the variables of templates. Start reading at [`context`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,10 +8,11 @@ use health::State;
 use health::alerting::{Act, End, Item, Kind, Message};
 use serde_json::{Value, json};
 
+use super::layout::{shortened, text};
 use crate::text::{encode_segment, rfc3339};
 
-/// So many troubles are named in a text; the others are counted.
-const NAMED: usize = 20;
+/// The bytes that a title spends on names, unless the first name alone is longer.
+const TITLE_NAMES: usize = 180;
 
 /// Where a message comes from.
 #[derive(Clone, Debug)]
@@ -25,14 +23,10 @@ pub(crate) struct Origin {
     pub(crate) now: Wall,
 }
 
-/// All that a template may ask for.
+/// The variables of a template, which are also the default body of a webhook.
 pub(crate) fn context(message: &Message, origin: &Origin) -> Value {
     let items = message.items.iter().map(|item| context_of(item, origin));
     let first = &message.items[0];
-    let url = match &message.items[..] {
-        [only] => link(only, origin),
-        _ => format!("{}/", origin.page),
-    };
     let event = match message.act {
         Act::Begins | Act::Repeats => "problem",
         Act::Ends => "recovery",
@@ -40,12 +34,13 @@ pub(crate) fn context(message: &Message, origin: &Origin) -> Value {
     json!({
         "event": event,
         "state": state(first),
-        "title": title(message, origin.now),
-        "text": text(message, origin),
+        "title": title(&message.items, origin.now),
+        "text": text(&message.items, origin.now),
         "count": message.items.len(),
         "cause": cause(&message.items),
         "key": format!("{:016x}", first.group),
-        "url": url,
+        "closes_key": message.items.iter().any(|item| item.closes_group),
+    "url": link(&message.items, origin),
         "node": &*origin.node,
         "sink": &*message.sink,
         "time": rfc3339(origin.now),
@@ -59,6 +54,7 @@ fn context_of(item: &Item, origin: &Origin) -> Value {
     json!({
         "key": item.key(),
         "name": &*subject.name,
+        "address": &*subject.address,
         "kind": if subject.is_node { "node" } else { item.kind.name() },
         "state": state(item),
         "since": rfc3339(since(item, origin.now)),
@@ -71,17 +67,19 @@ fn context_of(item: &Item, origin: &Origin) -> Value {
         "labels": labels,
         "reminder": item.times,
         "held_by": item.held_by.as_deref(),
-        "url": link(item, origin),
-        "text": line(item, origin.now),
+        "url": link(std::slice::from_ref(item), origin),
+        "text": line(item, origin.now, usize::MAX),
     })
 }
 
-/// The page of what an item is about.
-pub(crate) fn link(item: &Item, origin: &Origin) -> String {
+/// The page of a single target, or the overview.
+pub(super) fn link(items: &[Item], origin: &Origin) -> String {
     let page = &origin.page;
-    match item.subject.is_node {
-        true => format!("{page}/"),
-        false => format!("{page}/targets/{}", encode_segment(&item.subject.name)),
+    match items {
+        [only] if !only.subject.is_node => {
+            format!("{page}/targets/{}", encode_segment(&only.subject.name))
+        }
+        _ => format!("{page}/"),
     }
 }
 
@@ -131,36 +129,64 @@ pub(crate) fn span(span: Duration) -> String {
     text
 }
 
-/// Of a trouble that both sides of a cut have told, and that is told now with both keys, the longer.
-fn distinct(items: &[Item]) -> Vec<&Item> {
+/// Each alert once: after a partition, one outage can have two keys.
+pub(super) fn distinct(items: &[Item]) -> Vec<&Item> {
     let mut seen = BTreeSet::new();
     let new = |item: &&Item| seen.insert((Arc::clone(&item.subject.name), item.kind));
     items.iter().filter(new).collect()
 }
 
-/// The message in one line.
-pub(crate) fn title(message: &Message, now: Wall) -> String {
-    let items = distinct(&message.items);
+/// The message in one line, with the names of the affected targets.
+pub(super) fn title(items: &[Item], now: Wall) -> String {
+    let items = distinct(items);
     if let [only] = &items[..] {
         return headline(only, now);
     }
-    let count = items.len();
-    let of = |state: &str| items.iter().filter(|i| self::state(i) == state).count();
-    if message.act == Act::Ends {
-        let is_well = |item: &&&Item| matches!(item.ended, Some((_, End::Well)));
-        let well = items.iter().filter(is_well).count();
-        return match count - well {
-            0 => format!("{count} targets are well again"),
-            others if well == 0 => format!("{others} targets are no longer watched"),
-            others => format!("{well} targets are well again, {others} no longer watched"),
-        };
+    let nodes = items.iter().filter(|item| item.subject.is_node).count();
+    let subjects = match nodes {
+        0 => "targets",
+        _ if nodes == items.len() => "nodes",
+        _ => "targets and nodes",
+    };
+    let predicates: BTreeSet<&str> = items.iter().map(|item| predicate(item)).collect();
+    let predicates = Vec::from_iter(predicates).join(" or ");
+    format!(
+        "{} {subjects} {predicates}: {}",
+        items.len(),
+        names(&items, TITLE_NAMES)
+    )
+}
+
+/// What happened to several targets like this one.
+fn predicate(item: &Item) -> &'static str {
+    match (item.ended, item.kind) {
+        (Some((_, End::Paused | End::Gone)), _) => "are no longer monitored",
+        (Some(_), Kind::Outage) => "are up again",
+        (Some(_), Kind::Flapping) => "stopped flapping",
+        (Some(_), Kind::Certificate) => "have new certificates",
+        (Some(_), Kind::Slow) => "are no longer slow",
+        (None, Kind::Outage) if item.subject.state == State::Unknown => "are failing (unconfirmed)",
+        (None, Kind::Outage) if item.times > 0 => "are still down",
+        (None, Kind::Outage) => "are down",
+        (None, Kind::Flapping) => "are flapping",
+        (None, Kind::Certificate) => "have expiring certificates",
+        (None, Kind::Slow) => "are slow",
     }
-    let down = of("down");
-    match count - down {
-        0 => format!("{count} targets are down"),
-        others if down > 0 => format!("{down} targets are down, {others} have other trouble"),
-        _ => format!("{count} targets have trouble"),
+}
+
+/// The first name, and as many more as fit in `most` bytes.
+pub(super) fn names(items: &[&Item], most: usize) -> String {
+    let mut list = String::new();
+    for item in items {
+        if !list.is_empty() {
+            list.push_str(", ");
+            if list.len() + item.subject.name.len() > most {
+                return list + "…";
+            }
+        }
+        list.push_str(&item.subject.name);
     }
+    list
 }
 
 fn headline(item: &Item, now: Wall) -> String {
@@ -173,11 +199,16 @@ fn headline(item: &Item, now: Wall) -> String {
             }
             (End::Well, Kind::Outage) => format!("{name} is up again after {lasted}"),
             (End::Well, Kind::Flapping) => {
-                format!("{name} is calm again: {}", item.subject.state.name())
+                format!(
+                    "{name} stopped flapping and is {}",
+                    item.subject.state.name()
+                )
             }
             (End::Well, Kind::Certificate) => format!("{name} has a new certificate"),
-            (End::Well, Kind::Slow) => format!("{name} answers in time again, after {lasted}"),
-            (End::Paused | End::Gone, _) => format!("{name} is {}: no longer watched", end.words()),
+            (End::Well, Kind::Slow) => format!("{name} is no longer slow after {lasted}"),
+            (End::Paused | End::Gone, _) => {
+                format!("{name} was {} and is no longer monitored", end.words())
+            }
         };
     }
     let again = match item.times {
@@ -186,9 +217,9 @@ fn headline(item: &Item, now: Wall) -> String {
     };
     let still = if item.times > 0 { "still " } else { "" };
     match item.kind {
-        Kind::Outage if item.subject.is_node => format!("node {name} is {still}gone{again}"),
+        Kind::Outage if item.subject.is_node => format!("node {name} is {still}unreachable{again}"),
         Kind::Outage if item.subject.state == State::Unknown => {
-            format!("{name} is {still}failing, and nobody can confirm it{again}")
+            format!("{name} is {still}failing (unconfirmed){again}")
         }
         Kind::Outage => format!("{name} is {still}down{again}"),
         Kind::Flapping if is_down(item) => {
@@ -197,39 +228,47 @@ fn headline(item: &Item, now: Wall) -> String {
         Kind::Flapping => format!("{name} is {still}flapping{again}"),
         Kind::Slow => match item.subject.slow {
             Some((took, most)) => {
-                format!("{name} is {still}slow{again}: {took:.0?} where {most:?} are allowed")
+                format!("{name} is {still}slow{again}: {took:.0?} (limit: {most:?})")
             }
             None => format!("{name} is {still}slow{again}"),
         },
         Kind::Certificate => {
             let left = Duration::from_millis(u64::try_from(item.began.0 - now.0).unwrap_or(0));
             match left.is_zero() {
-                true => format!("the certificate of {name} has ended"),
-                false => format!("the certificate of {name} ends in {}", span(left)),
+                true => format!("the certificate of {name} has expired"),
+                false => format!("the certificate of {name} expires in {}", span(left)),
             }
         }
     }
 }
 
-/// An item in one line, with its reason.
-fn line(item: &Item, now: Wall) -> String {
+/// Whether the message describes the target's current failure.
+pub(super) fn has_reason(item: &Item) -> bool {
+    item.ended.is_none()
+        && (item.kind == Kind::Outage || item.kind == Kind::Flapping && is_down(item))
+}
+
+/// An item in one line, with at most `width` bytes of the first line of its detail.
+pub(super) fn line(item: &Item, now: Wall, width: usize) -> String {
     let mut line = headline(item, now);
-    let tells_why = item.kind == Kind::Outage || item.kind == Kind::Flapping && is_down(item);
-    if item.ended.is_none() && tells_why {
+    if has_reason(item) {
         let subject = &item.subject;
         if !subject.reason.is_empty() {
             line.push_str(&format!(": {}", subject.reason));
         }
-        if let Some(detail) = &subject.detail {
-            line.push_str(&format!(" ({detail})"));
+        if let Some(detail) = subject.detail.as_deref().and_then(|all| all.lines().next()) {
+            line.push_str(&format!(" ({})", shortened(detail, width)));
         }
         line.push_str(&format!(", since {}", moment(item.began)));
     }
     if matches!(item.ended, Some((_, End::Well))) && item.kind == Kind::Outage {
-        line.push_str(&format!("; it was down since {}", moment(item.began)));
+        line.push_str(&format!("; the outage began at {}", moment(item.began)));
     }
     if let Some(held_by) = &item.held_by {
-        line.push_str(&format!("; held back by '{held_by}' until now"));
+        line.push_str(&format!(
+            "; silenced by '{}' until now",
+            shortened(held_by, width)
+        ));
     }
     line
 }
@@ -238,22 +277,7 @@ fn moment(at: Wall) -> String {
     format!("{} UTC", rfc3339(at)[..19].replace('T', " "))
 }
 
-/// The whole message in plain text.
-pub(crate) fn text(message: &Message, origin: &Origin) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    if let Some(cause) = cause(&message.items) {
-        lines.push(cause);
-    }
-    let items = distinct(&message.items);
-    let named = items.iter().take(NAMED);
-    lines.extend(named.map(|item| line(item, origin.now)));
-    if let Some(more) = items.len().checked_sub(NAMED).filter(|more| *more > 0) {
-        lines.push(format!("and {more} more"));
-    }
-    lines.join("\n")
-}
-
-/// What nearly all of several troubles have in common: there the cause is, most likely.
+/// What nine in ten of the targets have in common, which points to the cause.
 pub(crate) fn cause(items: &[Item]) -> Option<String> {
     if items.len() < 3 {
         return None;
@@ -275,7 +299,7 @@ pub(crate) fn cause(items: &[Item]) -> Option<String> {
             note(3, format!("are in group {group}"));
         }
         if !subject.reason.is_empty() && item.ended.is_none() {
-            note(4, format!("say the same: {}", subject.reason));
+            note(4, format!("fail with: {}", subject.reason));
         }
     }
     let nearly_all = items.len() - items.len() / 10;

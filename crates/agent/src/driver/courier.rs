@@ -1,10 +1,10 @@
-//! Alerts on their way out: a thread of its own, so that no sink delays a check or another sink.
+//! Sends the node's messages, and calls dead man's switches. Start reading at [`Courier`].
 //!
-//! The node says what to tell whom and keeps one message under way for each sink; here each gets its
-//! deadline and its answer goes back to the node. Start reading at [`Courier`].
-//! Does not know why anything is told, nor how it looks.
+//! Each delivery has its own thread and timeout, so a slow sink, template or file delays no check
+//! and no other sink. Every message gets exactly one result.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -12,12 +12,18 @@ use base::{Duration, Wall};
 use health::alerting::{Answer, Message};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::alerts::{Alerting, Origin, over, sample};
 use crate::front::Front;
 use crate::post::Postman;
 
-/// A message, and who hears what became of it.
+/// Enough threads for every sink's messages in flight, each with a DNS lookup.
+const THREADS_MAX: usize = 2_048;
+/// A failed call to a dead man's switch is repeated after this, unless its interval is shorter.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// A message and the receiver of its result.
 struct Parcel {
     message: Box<Message>,
     done: Done,
@@ -35,7 +41,7 @@ pub(crate) struct Courier {
 impl Courier {
     /// Starts the thread; it ends with the courier.
     pub(crate) fn start(front: &Arc<Front>) -> std::io::Result<Self> {
-        // One message for each sink, and tests that people ask for: what waits here is bounded by them.
+        // The node limits the messages in flight, which bounds this queue.
         let (parcels, inbox) = unbounded_channel();
         let ways = Arc::new(ArcSwap::from_pointee(Alerting::default()));
         let office = Office {
@@ -45,6 +51,8 @@ impl Courier {
         };
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
+            .thread_name("alerts")
+            .max_blocking_threads(THREADS_MAX)
             .build()?;
         let thread = std::thread::Builder::new().name("alerts".into());
         thread.spawn(move || runtime.block_on(Arc::new(office).work(inbox)))?;
@@ -79,7 +87,7 @@ impl Courier {
         let over = way.channel.keeps_open().then(|| over(&test));
         let parcels = self.parcels.clone();
         let done = move |answer| {
-            if let Some(over) = over.filter(|_| answer == Answer::Heard) {
+            if let Some(over) = over.filter(|_| matches!(answer, Answer::Heard | Answer::Lost(_))) {
                 let (message, done) = (Box::new(over), Box::new(|_| ()));
                 let _ = parcels.send(Parcel { message, done });
             }
@@ -95,38 +103,78 @@ struct Office {
     postman: Arc<Postman>,
 }
 
+/// Runs a delivery on its own thread. `done` gets a result even after a timeout or a panic.
+fn dispatch(
+    delivery: impl Future<Output = Answer> + Send + 'static,
+    timeout: Duration,
+    done: impl FnOnce(Answer) + Send + 'static,
+) {
+    tokio::task::spawn_blocking(move || {
+        let runtime = tokio::runtime::Handle::current();
+        let run = || runtime.block_on(tokio::time::timeout(timeout, delivery));
+        done(match catch_unwind(AssertUnwindSafe(run)) {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(_)) => Answer::Lost(format!("no response within {timeout:?}").into()),
+            Err(_) => Answer::Lost("internal error; see the log".into()),
+        });
+    });
+}
+
+/// The latest call to a dead man's switch.
+struct Call {
+    at: Instant,
+    result: oneshot::Receiver<Answer>,
+    retry_after: Duration,
+}
+
+impl Call {
+    fn is_due(&mut self, now: Instant, every: Duration) -> bool {
+        match self.result.try_recv() {
+            Ok(Answer::Heard) | Err(_) => {}
+            Ok(Answer::Later(wait, _)) => self.retry_after = wait,
+            Ok(_) => self.retry_after = RETRY,
+        }
+        now.duration_since(self.at) >= every.min(self.retry_after)
+    }
+}
+
 impl Office {
     async fn work(self: Arc<Self>, mut inbox: UnboundedReceiver<Parcel>) {
-        let mut called: BTreeMap<Arc<str>, tokio::time::Instant> = BTreeMap::new();
+        let mut calls = BTreeMap::new();
         let mut second = tokio::time::interval(Duration::from_secs(1));
+        second.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             tokio::select! {
                 parcel = inbox.recv() => match parcel {
-                    Some(Parcel { message, done }) => {
-                        let office = Arc::clone(&self);
-                        tokio::spawn(async move { done(office.deliver(&message).await) });
-                    }
+                    Some(Parcel { message, done }) => self.deliver(*message, done),
                     None => return,
                 },
-                _ = second.tick() => self.call_while_well(&mut called),
+                now = second.tick() => self.call_while_well(now, &mut calls),
             }
         }
     }
 
-    async fn deliver(&self, message: &Message) -> Answer {
-        let ways = self.ways.load_full();
-        let way = ways.sinks.iter().find(|way| way.sink.name == message.sink);
-        let Some(way) = way else {
-            return Answer::Refused("the sink is gone from the config".into());
+    fn deliver(self: &Arc<Self>, message: Message, done: Done) {
+        let ways = self.ways.load();
+        let way = ways
+            .sinks
+            .iter()
+            .find(|way| way.sink.name == message.sink)
+            .cloned();
+        let timeout = way.as_ref().map_or(Duration::MAX, |way| way.sink.deadline);
+        let (origin, postman) = (self.origin(), Arc::clone(&self.postman));
+        let (office, message) = (Arc::clone(self), Arc::new(message));
+        let sent = Arc::clone(&message);
+        let delivery = async move {
+            match way {
+                Some(way) => way.channel.deliver(&sent, &origin, &postman).await,
+                None => Answer::Refused("the sink is no longer configured".into()),
+            }
         };
-        let origin = self.origin();
-        let delivery = way.channel.deliver(message, &origin, &self.postman);
-        let answer = tokio::time::timeout(way.sink.deadline, delivery).await;
-        let answer = answer.unwrap_or_else(|_| {
-            Answer::Lost(format!("no answer within {:?}", way.sink.deadline).into())
+        dispatch(delivery, timeout, move |answer| {
+            office.note(&message, &answer);
+            done(answer);
         });
-        self.note(message, &answer);
-        answer
     }
 
     fn origin(&self) -> Origin {
@@ -142,32 +190,39 @@ impl Office {
         let count = message.items.len();
         let (result, why) = match answer {
             Answer::Heard => ("heard", None),
-            Answer::Refused(why) | Answer::Rejected(why) | Answer::Partial(_, why) => {
-                ("refused", Some(why))
-            }
+            Answer::Refused(why) => ("refused", Some(why)),
+            Answer::Rejected(why) => ("rejected", Some(why)),
+            Answer::Partial(_, why) => ("partial", Some(why)),
             Answer::Lost(why) => ("lost", Some(why)),
             Answer::Later(_, why) => ("postponed", Some(why)),
         };
         self.front.meters.alerted(sink, result);
         match why {
-            None => tracing::info!(sink, count, act = ?message.act, "alert was heard"),
+            None => tracing::info!(sink, count, act = ?message.act, "alert delivered"),
+            Some(why) if matches!(answer, Answer::Rejected(_)) => tracing::error!(
+                sink,
+                count,
+                result,
+                why = &**why,
+                "alert rejected by the sink"
+            ),
             Some(why) => tracing::warn!(
                 sink,
                 count,
                 result,
                 why = &**why,
-                "alert was not heard; it is tried again, here or by the next node"
+                "alert not delivered; this node or another will retry"
             ),
         }
     }
 
     /// Dead man's switches: called by one node, while it sees the cluster and no sink fails.
-    fn call_while_well(self: &Arc<Self>, called: &mut BTreeMap<Arc<str>, tokio::time::Instant>) {
+    fn call_while_well(self: &Arc<Self>, now: Instant, calls: &mut BTreeMap<Arc<str>, Call>) {
         let ways = self.ways.load();
         let board = self.front.board.load();
         let is_well =
             board.sinks.iter().all(|sink| sink.failure.is_none()) && self.front.is_ready();
-        let now = tokio::time::Instant::now();
+        calls.retain(|name, _| ways.sinks.iter().any(|way| way.sink.name == *name));
         for way in &ways.sinks {
             let Some(every) = way.every else {
                 continue;
@@ -178,16 +233,63 @@ impl Office {
                 self.front.view.load().fleet().is_none()
                     || sender == Some(&*self.front.identity.name)
             });
-            let last = called.get(&way.sink.name);
-            let is_due = last.is_none_or(|last| now.duration_since(*last) >= every);
-            if is_mine && is_due && is_well {
-                called.insert(Arc::clone(&way.sink.name), now);
-                let (office, message) = (
-                    Arc::clone(self),
-                    sample(&way.sink.name, self.front.clock.wall()),
+            let last = calls.get_mut(&way.sink.name);
+            if is_mine && is_well && last.is_none_or(|last| last.is_due(now, every)) {
+                let (reply, result) = oneshot::channel();
+                calls.insert(
+                    Arc::clone(&way.sink.name),
+                    Call {
+                        at: now,
+                        result,
+                        retry_after: Duration::MAX,
+                    },
                 );
-                tokio::spawn(async move { office.deliver(&message).await });
+                let message = sample(&way.sink.name, self.front.clock.wall());
+                self.deliver(message, Box::new(|answer| drop(reply.send(answer))));
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_delivery_that_blocks_hangs_or_panics_gets_a_result_and_delays_no_other() {
+        let (done, mut results) = unbounded_channel();
+        let done = || {
+            let done = done.clone();
+            move |answer| done.send(answer).unwrap()
+        };
+        let (release, blocked) = std::sync::mpsc::channel();
+        let minute = Duration::from_mins(1);
+        dispatch(
+            async move { blocked.recv_timeout(minute).unwrap() },
+            minute,
+            done(),
+        );
+        dispatch(std::future::pending(), Duration::from_millis(1), done());
+        dispatch(async { panic!("planted") }, minute, done());
+        for _ in 0..2 {
+            assert!(matches!(results.recv().await, Some(Answer::Lost(_))));
+        }
+        release.send(Answer::Heard).unwrap();
+        assert_eq!(results.recv().await, Some(Answer::Heard));
+    }
+
+    #[test]
+    fn a_failed_call_to_a_dead_mans_switch_is_repeated_early() {
+        let (at, every) = (Instant::now(), Duration::from_hours(1));
+        for (answer, due) in [(Answer::Heard, every), (Answer::Lost("".into()), RETRY)] {
+            let (reply, result) = oneshot::channel();
+            reply.send(answer).unwrap();
+            let mut call = Call {
+                at,
+                result,
+                retry_after: Duration::MAX,
+            };
+            assert!(!call.is_due(at + due / 2, every) && call.is_due(at + due, every));
         }
     }
 }

@@ -150,7 +150,7 @@ fn pain_7_a_sink_that_hangs_holds_up_no_check_and_no_other_sink() {
     node.wait("the loss is counted", || node.metric(lost) >= 1.0);
     let failing = "roundsman_alert_sink_failing{sink=\"silent\"}";
     node.wait("it is said", || node.metric(failing) == 1.0);
-    assert!(node.log().contains("alert was not heard"));
+    assert!(node.log().contains("alert not delivered"));
     let checks = node.metric("roundsman_checks_total{result=\"passed\"}");
     node.wait("checks go on", || {
         node.metric("roundsman_checks_total{result=\"passed\"}") > checks + 5.0
