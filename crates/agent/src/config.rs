@@ -20,6 +20,8 @@ mod expect;
 mod export;
 mod fault;
 mod folder;
+#[doc(hidden)]
+pub mod fuzz;
 pub(crate) mod groups;
 mod grpc;
 mod http;
@@ -55,7 +57,6 @@ pub use discover::Discovery;
 pub(crate) use discover::{
     FOUND_BY, Found, List, RecordKind, Records, Service, without_credentials,
 };
-pub(crate) use export::hide_query;
 pub use export::target_to_json;
 pub use fault::{FAULTS_MAX, Fault};
 pub use modules::Modules;

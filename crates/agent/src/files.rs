@@ -90,6 +90,15 @@ fn submit(path: &str, job: Job) -> io::Result<()> {
     Ok(())
 }
 
+/// Whether reading a file failed for a reason that says nothing about its content.
+pub(crate) fn is_transient(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::IO | Errno::STALE)
+    )
+}
+
 fn silent() -> io::Error {
     let why = "it does not answer; does a network disk hang?";
     io::Error::new(ErrorKind::TimedOut, why)

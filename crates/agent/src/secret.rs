@@ -3,6 +3,8 @@
 //! A definition names its secrets (`${…}` or a file); [`resolve`] fetches them on the node that
 //! probes. Errors name variables and files, never content.
 
+mod redactor;
+
 use std::fmt;
 use std::fs;
 use std::io::{self, Read};
@@ -12,6 +14,7 @@ use thiserror::Error;
 
 use crate::expand::{ExpandError, expand};
 use crate::files::patiently;
+pub(crate) use redactor::{ENVIRONMENT, Redactor, is_public_header};
 
 /// The longest content of a secret's file, in bytes.
 pub const SECRET_FILE_MAX: u64 = 64 << 10;

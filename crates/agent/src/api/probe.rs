@@ -110,7 +110,8 @@ fn timeout(module: &Module, headers: &HeaderMap) -> Result<Duration, String> {
     let scrape = if scrape == 0.0 { SCRAPE } else { scrape };
     let left = Duration::try_from_secs_f64(scrape - OFFSET)
         .ok()
-        .filter(|left| !left.is_zero());
+        .filter(|left| !left.is_zero())
+        .map(|left| left.min(health::Definition::INTERVAL_MAX));
     Ok(match (module.timeout, left) {
         (Some(own), Some(left)) => own.min(left),
         (Some(only), None) | (None, Some(only)) => only,

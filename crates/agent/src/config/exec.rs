@@ -1,9 +1,9 @@
 //! The `exec` probe of a target.
 
-use health::{Exec, Probe};
+use health::{Exec, Probe, redact};
 use serde_json::json;
 
-use super::export::{Object, hide_if_sensitive, put, put_if};
+use super::export::{HIDDEN, Object, hide, put, put_if};
 use super::take::Reading;
 use super::verify::Check;
 use super::yaml::{Kind, Node};
@@ -62,15 +62,31 @@ fn command(reading: &mut Reading<'_>, node: Node<'_>) -> Option<Box<[Box<str>]>>
 /// The probe as the API shows it.
 pub(super) fn shown(exec: &Exec) -> Object {
     let mut out = Object::new();
-    let parts: Vec<&str> = exec
+    let part = |(at, part): (usize, &str)| match (at, redact::program(part)) {
+        (0, program) if program == part => program.to_owned(),
+        (0, program) => format!("{program} {HIDDEN}"),
+        _ if is_option(part) => part.to_owned(),
+        _ => hide(part).to_owned(),
+    };
+    let parts: Vec<String> = exec
         .command
         .iter()
-        .map(|part| hide_if_sensitive(part))
+        .map(|part| &**part)
+        .enumerate()
+        .map(part)
         .collect();
-    match parts[..] {
-        [only] => put(&mut out, "command", only),
+    match &parts[..] {
+        [only] => put(&mut out, "command", only.as_str()),
         _ => put(&mut out, "command", json!(parts)),
     }
     put_if(&mut out, "fail_on_warning", exec.fail_on_warning, false);
     out
+}
+
+/// Whether an argument is the name of an option without a value, such as `-w` or `--host`.
+fn is_option(argument: &str) -> bool {
+    match argument.strip_prefix("--") {
+        Some(name) => name.bytes().all(|b| b.is_ascii_lowercase() || b == b'-'),
+        None => argument.len() == 2 && argument.starts_with('-'),
+    }
 }

@@ -16,10 +16,10 @@ use super::connection::{CLOSES, FAMILIES, VERSIONS};
 use super::expect::COMPARES;
 use super::quantity::duration_text;
 use super::{dns, exec, grpc, icmp, push, tcp, udp};
-use crate::expand::{Piece, Pieces, escape};
-
-/// What stands in place of a secret; refused where a secret is read.
-pub(super) const HIDDEN: &str = "***";
+use crate::expand::escape;
+use crate::secret::is_public_header as is_public;
+use health::redact::{self, is_sensitive};
+pub(super) use health::redact::{HIDDEN, hide};
 
 pub(super) type Object = Map<String, Value>;
 
@@ -96,7 +96,7 @@ pub(super) fn put_some(out: &mut Object, key: &str, value: Option<&str>) {
 
 fn http(http: &Http) -> Object {
     let mut out = Object::new();
-    put(&mut out, "url", hide_query(&hide_userinfo(&http.url)));
+    put(&mut out, "url", hide_url(&http.url));
     put_if(&mut out, "method", &*http.method, "GET");
     let header = |(name, value): &(Box<str>, Box<str>)| pair(name, &shown_header(name, value));
     let file =
@@ -104,15 +104,11 @@ fn http(http: &Http) -> Object {
     let headers = http.headers.iter().map(header);
     let headers: Object = headers.chain(http.header_files.iter().map(file)).collect();
     put_object(&mut out, "headers", headers);
-    let proxy = http.proxy.as_deref().map(hide_userinfo);
+    let proxy = http.proxy.as_deref().map(hide_url);
     put_some(&mut out, "proxy", proxy.as_deref());
     put_if(&mut out, "http2", http.http2, false);
     put_some(&mut out, "resolver", http.resolver.as_deref());
-    put_some(
-        &mut out,
-        "body",
-        http.body.as_deref().map(hide_if_sensitive),
-    );
+    put_some(&mut out, "body", http.body.as_deref().map(hide_sent));
     if http.redirects == 0 {
         put(&mut out, "follow_redirects", false);
     } else {
@@ -165,10 +161,10 @@ pub(super) fn tls(tls: &Tls) -> Object {
 fn auth(auth: &Auth) -> Value {
     match auth {
         Auth::Basic(username, SecretSource::Text(text)) => {
-            json!({ "basic": { "username": username, "password": hide(text) } })
+            json!({ "basic": { "username": hide(username), "password": hide(text) } })
         }
         Auth::Basic(username, SecretSource::File(path)) => {
-            json!({ "basic": { "username": username, "password_file": path } })
+            json!({ "basic": { "username": hide(username), "password_file": path } })
         }
         Auth::Bearer(SecretSource::Text(text)) => json!({ "bearer": { "token": hide(text) } }),
         Auth::Bearer(SecretSource::File(path)) => json!({ "bearer": { "token_file": path } }),
@@ -244,90 +240,19 @@ fn header_rules(rules: &[HeaderRule]) -> Object {
     out
 }
 
-/// Whether a header of this name usually holds a secret.
-pub(super) fn is_sensitive(name: &str) -> bool {
-    const PARTS: [&str; 13] = [
-        "auth",
-        "cookie",
-        "token",
-        "secret",
-        "passw",
-        "credential",
-        "session",
-        "api-key",
-        "api_key",
-        "apikey",
-        "access-key",
-        "access_key",
-        "signature",
-    ];
-    let name = name.to_ascii_lowercase();
-    PARTS.iter().any(|part| name.contains(part))
-}
-
-/// Whether a header of this name never holds a secret. Of all others nobody knows what they open.
-fn is_public(name: &str) -> bool {
-    const NAMES: [&str; 19] = [
-        "accept",
-        "accept-charset",
-        "accept-encoding",
-        "accept-language",
-        "cache-control",
-        "content-encoding",
-        "content-type",
-        "expect",
-        "from",
-        "host",
-        "origin",
-        "pragma",
-        "range",
-        "te",
-        "user-agent",
-        "x-forwarded-for",
-        "x-forwarded-host",
-        "x-forwarded-proto",
-        "x-requested-with",
-    ];
-    NAMES.iter().any(|known| name.eq_ignore_ascii_case(known))
-}
-
 /// Whether a header's value is what stands in place of a secret.
 pub(super) fn is_stand_in(name: &str, value: &str) -> bool {
     (is_sensitive(name) && value.contains(HIDDEN)) || (!is_public(name) && value == HIDDEN)
 }
 
-/// A secret's text: as it is when it only names variables, `***` otherwise.
-pub(super) fn hide(text: &str) -> &str {
-    let names = |piece| matches!(piece, Ok(Piece::Variable { default: None, .. }));
-    if Pieces(text).all(names) {
+/// Hides a body or a dialogue line, unless it is too short for a credential, such as `PING`.
+pub(super) fn hide_sent(text: &str) -> &str {
+    let line = text.trim_end();
+    if line.len() <= 5 && !line.contains(char::is_numeric) || hide(line) == line {
         text
     } else {
         HIDDEN
     }
-}
-
-/// A text that is sent: hidden when a word in it says that a secret may stand beside it.
-pub(super) fn hide_if_sensitive(text: &str) -> &str {
-    if is_sensitive(text) { hide(text) } else { text }
-}
-
-/// A URL, with `***` for what its query gives to sensitive names.
-pub(crate) fn hide_query(url: &str) -> String {
-    let Some((path, rest)) = url.split_once('?') else {
-        return url.to_owned();
-    };
-    let (query, fragment) = match rest.split_once('#') {
-        Some((query, fragment)) => (query, format!("#{fragment}")),
-        None => (rest, String::new()),
-    };
-    let shown = |pair: &str| match pair.split_once('=') {
-        Some((name, value)) if is_sensitive(name) || matches!(name, "key" | "sig" | "pw") => {
-            format!("{name}={}", hide(value))
-        }
-        _ => pair.to_owned(),
-    };
-    let pairs: Vec<String> = query.split('&').map(shown).collect();
-    format!("{path}?{}{fragment}", pairs.join("&"))
 }
 
 /// A header's value; of one that may be secret the scheme ("Bearer") and variables are shown.
@@ -344,46 +269,13 @@ fn shown_header(name: &str, value: &str) -> String {
     }
 }
 
-/// A URL, with `***` for a user and a password that are written out.
-///
-/// Works on unexpanded text: only a bare `${NAME}` is passed over as one piece, so that a
-/// secret inside a default is found too.
-fn hide_userinfo(url: &str) -> String {
-    let scheme_end = url
-        .find("://")
-        .filter(|&end| !url[..end].contains(['/', '?', '#', '@']));
-    let start = scheme_end.map_or(0, |end| end + 3);
-    let plain = without_names(&url[start..]);
-    let end = plain.find(['/', '?', '#']).unwrap_or(plain.len());
-    let Some(at) = plain[..end].rfind('@') else {
-        return url.to_owned();
+/// Like [`redact::url`], but keeps variables in the userinfo, so that the result can be read back.
+fn hide_url(url: &str) -> String {
+    let Some((scheme, userinfo, rest)) = redact::split_userinfo(url) else {
+        return redact::parameters(url);
     };
-    let userinfo = &url[start..start + at];
-    let hidden = match plain[..at].find(':') {
-        Some(colon) => {
-            let (user, password) = (&userinfo[..colon], &userinfo[colon + 1..]);
-            format!("{}:{}", hide(user), hide(password))
-        }
-        None => hide(userinfo).to_owned(),
-    };
-    format!("{}{hidden}{}", &url[..start], &url[start + at..])
-}
-
-/// `text` of the same length in which every `${NAME}` is made of underscores.
-fn without_names(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
-    let mut left = Pieces(text);
-    loop {
-        let before = left.0;
-        let Some(piece) = left.next() else {
-            return plain;
-        };
-        let taken = &before[..before.len() - left.0.len()];
-        match piece {
-            Ok(Piece::Variable { default: None, .. }) => plain.push_str(&"_".repeat(taken.len())),
-            Ok(Piece::Variable { .. } | Piece::Literal(_)) | Err(_) => plain.push_str(taken),
-        }
-    }
+    let parts: Vec<&str> = userinfo.splitn(2, ':').map(hide).collect();
+    format!("{scheme}{}@{}", parts.join(":"), redact::parameters(rest))
 }
 
 #[cfg(test)]
@@ -424,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_and_a_text_hide_what_a_name_beside_it_gives_away() {
+    fn query_values_and_sent_text_are_hidden() {
         for (url, shown) in [
             (
                 "http://a/b?x=1&token=hunter2#c",
@@ -433,11 +325,11 @@ mod tests {
             ("http://a/?api_key=${K}&q", "http://a/?api_key=${K}&q"),
             ("http://a/b", "http://a/b"),
         ] {
-            assert_eq!(hide_query(url), shown);
+            assert_eq!(hide_url(url), shown);
         }
-        assert_eq!(hide_if_sensitive("AUTH hunter2\r\n"), HIDDEN);
-        assert_eq!(hide_if_sensitive("PING\r\n"), "PING\r\n");
-        assert_eq!(hide_if_sensitive("{\"password\":\"x\"}"), HIDDEN);
+        assert_eq!(hide_sent("AUTH hunter2\r\n"), HIDDEN);
+        assert_eq!(hide_sent("PING\r\n"), "PING\r\n");
+        assert_eq!(hide_sent("{\"password\":\"x\"}"), HIDDEN);
     }
 
     #[test]
@@ -453,11 +345,11 @@ mod tests {
             ("http://${U:-bob}:${P}@a", "http://***:***@a"),
             ("${BASE:-http://bob:pw@a}/x", "${BASE:-http://***:***@a}/x"),
             ("${S}bob:pw@a/x", "***:***@a/x"),
-            ("${S:-x}bob:pw@a/?u=http://z", "***:***@a/?u=http://z"),
+            ("${S:-x}bob:pw@a/?u=http://z", "***:***@a/?u=***"),
             ("http://${H:-bob:pw@a}/x", "http://***:***@a}/x"),
             ("http://ä:ö@ü/", "http://***:***@ü/"),
         ] {
-            let hidden = hide_userinfo(url);
+            let hidden = hide_url(url);
             assert_eq!(hidden, shown, "{url}");
             assert!(!hidden.contains("pw"), "{url}");
         }

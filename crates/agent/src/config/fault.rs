@@ -6,6 +6,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use health::redact;
+
 /// The most faults that are reported; of the rest only the number.
 pub const FAULTS_MAX: usize = 100;
 
@@ -109,9 +111,28 @@ impl Faults {
     }
 }
 
+/// Like [`shown`], for a key. A missing colon or space, as in `token:abc`, makes the value part of it.
+pub(super) fn shown_key(key: &str) -> String {
+    match key.find([':', '=', ' ']) {
+        Some(end) if !key[end..].starts_with(' ') || redact::is_sensitive(&key[..end]) => {
+            shown(&format!("{}{}", &key[..=end], redact::HIDDEN))
+        }
+        _ => shown(key),
+    }
+}
+
 /// `text` fit for a one-line message: quoted, without control characters, cut when long.
 pub(super) fn shown(text: &str) -> String {
     const LONGEST: usize = 60;
+    let is_address = text.contains("://")
+        || text
+            .split_once('@')
+            .is_some_and(|(user, _)| user.contains(':'));
+    let text = if is_address {
+        redact::url(text)
+    } else {
+        text.into()
+    };
     let mut short: String = text.chars().take(LONGEST).collect();
     if short.len() < text.len() {
         short.push('…');

@@ -7,11 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::Deserialize;
+use serde::de::{Deserializer, Error, SeqAccess, Visitor};
 
 use super::Found;
 use super::fault::Faults;
 use super::take::{Reading, is_empty};
-use super::yaml::{Broken, Node, Reader};
+use super::yaml::{Begin, Broken, Node, Reader};
+
+/// Every target gets a copy of its group's labels. These limit the copies of one list.
+const LABELS_MAX: usize = 4_000_000;
+const LABEL_BYTES_MAX: usize = 128 << 20;
+/// Strings in a JSON list, which bound the memory of a single group before it is counted.
+const STRINGS_MAX: usize = 8_000_000;
 
 /// A group as JSON has it.
 #[derive(Debug, Deserialize)]
@@ -27,8 +34,13 @@ pub(crate) fn in_file(path: &Path) -> Result<BTreeSet<Found>, String> {
     if path.extension().is_some_and(|ending| ending == "json") {
         return in_json(&text);
     }
+    in_yaml(&text)
+}
+
+/// The targets of a YAML text.
+pub(super) fn in_yaml(text: &str) -> Result<BTreeSet<Found>, String> {
     let mut reading = Reading::new(&|_| None);
-    let found = in_yaml(&text, &mut reading);
+    let found = read_yaml(text, &mut reading);
     let faults = std::mem::take::<Faults>(&mut reading.faults).into_sorted("");
     match (faults.first(), found) {
         (Some(fault), _) => Err(format!(
@@ -46,29 +58,58 @@ pub(crate) fn in_json(text: &str) -> Result<BTreeSet<Found>, String> {
     if text.trim().is_empty() {
         return Err(BLANK.to_owned());
     }
-    let groups: Vec<Group> = serde_json::from_str(text).map_err(|error| error.to_string())?;
-    let groups = groups.into_iter();
-    let groups = groups.map(|g| (g.targets.unwrap_or_default(), g.labels.unwrap_or_default()));
-    Ok(found(groups))
+    if text.bytes().filter(|&b| b == b'"').count() / 2 > STRINGS_MAX {
+        return Err(format!(
+            "the list has more than {STRINGS_MAX} strings; split it"
+        ));
+    }
+    let mut parser = serde_json::Deserializer::from_str(text);
+    let found = parser.deserialize_seq(Groups::default());
+    found
+        .and_then(|found| parser.end().map(|()| found))
+        .map_err(|error| {
+            // serde quotes a misplaced string, which may be a URL with credentials.
+            let error = error.to_string();
+            let error = match (error.split_once('"'), error.rsplit_once('"')) {
+                (Some((before, _)), Some((_, after))) => format!("{}{after}", before.trim_end()),
+                _ => error,
+            };
+            error.chars().take(300).collect()
+        })
 }
 
 const BLANK: &str = "it is empty; a list without targets is []";
 
-fn in_yaml(text: &str, reading: &mut Reading<'_>) -> Result<BTreeSet<Found>, Broken> {
+fn read_yaml(text: &str, reading: &mut Reading<'_>) -> Result<BTreeSet<Found>, Broken> {
     let blank = || Broken {
         at: super::Position::START,
         message: BLANK.to_owned(),
     };
     let mut reader = Reader::open(text)?.ok_or_else(blank)?;
     reader.allow_all();
-    let node = reader.node(&mut reading.faults)?;
-    reader.close()?;
-    if is_empty(&node) {
-        return Err(blank());
+    // An anchor or a tag on the list itself is harmless.
+    let (begin, at) = reader.begin(&mut Faults::default())?;
+    match begin {
+        Begin::List => {}
+        Begin::Other if is_empty(&reader.node(&mut reading.faults)?) => return Err(blank()),
+        Begin::Map | Begin::Other => {
+            let message =
+                "the file must be a list of groups, such as [{ targets: [a] }]".to_owned();
+            return Err(Broken { at, message });
+        }
     }
-    let groups = reading.list("the file", node).unwrap_or_default();
-    let groups = groups.into_iter().filter_map(|node| group(reading, node));
-    Ok(found(groups))
+    let mut groups = Groups::default();
+    while !reader.ends()? {
+        let node = reader.node(&mut reading.faults)?;
+        let at = node.at;
+        if let Some((targets, labels)) = group(reading, node) {
+            groups
+                .add(targets, &labels)
+                .map_err(|message| Broken { at, message })?;
+        }
+    }
+    reader.close()?;
+    Ok(groups.found)
 }
 
 fn group(
@@ -97,16 +138,67 @@ fn group(
     Some((addresses, kept))
 }
 
-/// The same target in two groups is one.
-fn found(groups: impl Iterator<Item = (Vec<String>, BTreeMap<String, String>)>) -> BTreeSet<Found> {
-    let each = |(targets, labels): (Vec<String>, BTreeMap<String, String>)| {
-        let found = move |address| Found {
+/// The groups read so far. The same target in two groups is one.
+#[derive(Default)]
+struct Groups {
+    found: BTreeSet<Found>,
+    targets: usize,
+    labels: usize,
+    label_bytes: usize,
+}
+
+impl Groups {
+    fn add(
+        &mut self,
+        targets: Vec<String>,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<(), String> {
+        let bytes: usize = labels
+            .iter()
+            .map(|(name, value)| name.len() + value.len())
+            .sum();
+        for (total, each, limit, what) in [
+            (&mut self.targets, 1, super::TARGETS_MAX, "targets"),
+            (
+                &mut self.labels,
+                labels.len(),
+                LABELS_MAX,
+                "labels on all its targets",
+            ),
+            (
+                &mut self.label_bytes,
+                bytes,
+                LABEL_BYTES_MAX,
+                "bytes of labels on all its targets",
+            ),
+        ] {
+            *total = total.saturating_add(targets.len().saturating_mul(each));
+            if *total > limit {
+                return Err(format!("the list has more than {limit} {what}; split it"));
+            }
+        }
+        self.found.extend(targets.into_iter().map(|address| Found {
             address,
             labels: labels.clone(),
-        };
-        targets.into_iter().map(found)
-    };
-    groups.flat_map(each).collect()
+        }));
+        Ok(())
+    }
+}
+
+impl<'de> Visitor<'de> for Groups {
+    type Value = BTreeSet<Found>;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a sequence")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut groups: A) -> Result<Self::Value, A::Error> {
+        while let Some(Group { targets, labels }) = groups.next_element()? {
+            self.add(targets.unwrap_or_default(), &labels.unwrap_or_default())
+                .map_err(A::Error::custom)?;
+        }
+        Ok(self.found)
+    }
 }
 
 #[cfg(test)]

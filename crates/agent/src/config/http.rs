@@ -5,7 +5,7 @@ use health::{Auth, Http, Probe, Tls};
 use super::connection;
 use super::expect::expect;
 use super::export::{HIDDEN, is_stand_in};
-use super::fault::{Position, shown};
+use super::fault::{Position, shown, shown_key};
 use super::quantity;
 use super::sections::narrow;
 use super::take::{Fields, Reading};
@@ -206,7 +206,7 @@ fn not_framing(reading: &mut Reading<'_>, name: &str, at: Position) {
 /// Reports a name that no header can have.
 pub(super) fn header_name(reading: &mut Reading<'_>, name: &str, at: Position) {
     if !is_token(name) {
-        let name = shown(name);
+        let name = shown_key(name);
         let message =
             format!("{name} can't be the name of a header; names are letters, digits and '-'");
         reading.fault(at, message);

@@ -24,7 +24,7 @@ use super::take::Reading;
 use super::yaml::{Kind, Node, Reader};
 
 /// All modules of a file.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Modules {
     /// As the config names it.
     pub file: Arc<str>,
@@ -43,8 +43,17 @@ impl PartialEq for Modules {
 
 impl Eq for Modules {}
 
+/// Modules contain credentials, so only the file name is shown.
+impl std::fmt::Debug for Modules {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Modules")
+            .field("file", &self.file)
+            .finish_non_exhaustive()
+    }
+}
+
 /// One way to probe.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Module {
     pub(crate) prober: String,
     /// None, or not longer than zero: the scrape's own.
@@ -76,7 +85,6 @@ impl Default for Addresses {
     }
 }
 
-#[derive(Debug)]
 pub(crate) struct HttpModule {
     pub(crate) addresses: Addresses,
     pub(crate) statuses: Vec<i64>,
@@ -129,7 +137,7 @@ impl Default for HttpModule {
 }
 
 /// A proxy between this node and the target.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct ProxyModule {
     /// `http://HOST:PORT`, with who asks if the proxy wants to know.
     pub(crate) url: String,
@@ -140,7 +148,6 @@ pub(crate) struct ProxyModule {
 }
 
 /// Where the request's token comes from (OAuth 2.0, client credentials).
-#[derive(Debug)]
 pub(crate) struct TokenModule {
     pub(crate) client: String,
     pub(crate) secret: SecretText,
@@ -185,7 +192,7 @@ pub(crate) struct TlsModule {
     pub(crate) client: Option<(String, String)>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct TcpModule {
     pub(crate) addresses: Addresses,
     pub(crate) dialogue: Vec<Exchange>,
@@ -240,7 +247,6 @@ pub(crate) struct GrpcModule {
 }
 
 /// One entry of `query_response`.
-#[derive(Debug)]
 pub(crate) struct Exchange {
     pub(crate) expect: Option<Regex>,
     pub(crate) send: String,
@@ -260,7 +266,7 @@ pub(crate) fn read(path: &str) -> Result<Modules, Vec<Fault>> {
     parse(path, text)
 }
 
-fn parse(file: &str, text: String) -> Result<Modules, Vec<Fault>> {
+pub(super) fn parse(file: &str, text: String) -> Result<Modules, Vec<Fault>> {
     let no_variables = |_: &str| None;
     let mut reading = Reading::new(&no_variables);
     let mut warnings = Vec::new();

@@ -12,11 +12,12 @@ use std::sync::Arc;
 
 use base::Duration;
 
-use super::fault::{Faults, Position, shown};
+use super::fault::{Faults, Position, shown, shown_key};
 use super::quantity;
 use super::verify::{self, Check};
 use super::yaml::{Key, Kind, Node};
 use crate::expand::expand;
+use crate::probe::regexes::TARGET_SIZE_MAX;
 
 /// Where variables come from.
 pub(super) type Env<'e> = &'e dyn Fn(&str) -> Option<String>;
@@ -31,7 +32,9 @@ pub(super) struct Reading<'e> {
     pub(super) faults: Faults,
     env: Env<'e>,
     reads_files: bool,
-    checked: HashMap<(Check, Box<str>), Option<String>>,
+    checked: HashMap<(Check, Box<str>), Result<usize, String>>,
+    /// The estimated size of the patterns of the target that is being read.
+    pub(super) compiled: Option<usize>,
     words: HashSet<Arc<str>>,
 }
 
@@ -43,6 +46,7 @@ impl<'e> Reading<'e> {
             env,
             reads_files: true,
             checked: HashMap::new(),
+            compiled: None,
             words: HashSet::new(),
         }
     }
@@ -93,7 +97,10 @@ impl<'e> Reading<'e> {
             Kind::Refused => return None,
         };
         let message = if found == "nothing" {
-            format!("'{key}' has no value; give it one or remove the key")
+            format!(
+                "{} has no value; give it one or remove the key",
+                shown_key(key)
+            )
         } else {
             format!("'{key}' must be one value, not {found}")
         };
@@ -124,21 +131,32 @@ impl<'e> Reading<'e> {
         }
         if !check.is_costly() {
             let result = verify::expands_to(written, self.env, check);
-            return self.value(at, result);
+            return self.value(at, result).map(drop);
+        }
+        if self.compiled > Some(TARGET_SIZE_MAX) {
+            return None;
         }
         let key = (check, Box::from(written));
-        let message = match self.checked.get(&key) {
+        let result = match self.checked.get(&key) {
             Some(known) => known.clone(),
             None => {
                 if self.checked.len() >= REMEMBERED_MAX {
                     self.checked.clear();
                 }
-                let message = verify::expands_to(written, self.env, check).err();
-                self.checked.insert(key, message.clone());
-                message
+                let result = verify::expands_to(written, self.env, check);
+                self.checked.insert(key, result.clone());
+                result
             }
         };
-        self.value(at, message.map_or(Ok(()), Err))
+        // Rejecting a pattern can take as long as compiling the largest one.
+        let size = *result.as_ref().unwrap_or(&(TARGET_SIZE_MAX / 8));
+        self.compiled = self.compiled.map(|total| total + size);
+        self.value(at, result)?;
+        if self.compiled > Some(TARGET_SIZE_MAX) {
+            self.fault(at, "the regexes and JSON paths of this target compile to more than 32 MiB; use fewer or simpler ones");
+            return None;
+        }
+        Some(())
     }
 
     /// A whole number within `bounds`.
@@ -321,8 +339,18 @@ impl<'a> Fields<'a> {
 
     /// Reports every key that was not asked for. `later` are keys of a later version.
     pub(super) fn finish(self, reading: &mut Reading<'_>, later: &[&str]) {
-        for (key, _) in &self.pairs {
-            let message = unknown_key(&key.text, self.place, &self.known, later);
+        for (key, value) in &self.pairs {
+            // Inside `{ }`, a comma in an unquoted password turns the rest of it into a key.
+            let is_fragment = is_empty(value)
+                && !later.contains(&&*key.text)
+                && !key.text.contains(':')
+                && nearest(&key.text, &self.known).is_none();
+            let name = if is_fragment {
+                health::redact::HIDDEN
+            } else {
+                &key.text
+            };
+            let message = unknown_key(name, self.place, &self.known, later);
             reading.fault(key.at, message);
         }
     }
@@ -333,7 +361,7 @@ pub(super) fn unknown_key(key: &str, place: &str, known: &[&str], later: &[&str]
     if later.contains(&key) {
         return format!("'{key}' is not in this version");
     }
-    let head = format!("unknown key {}", shown(key));
+    let head = format!("unknown key {}", shown_key(key));
     if let Some(near) = nearest(key, known) {
         return format!("{head}; did you mean '{near}'?");
     }

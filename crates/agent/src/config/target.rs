@@ -110,7 +110,9 @@ fn rest(
     before: usize,
 ) -> Option<Definition> {
     let at = fields.at;
+    reading.compiled = Some(0);
     let probe = probe(reading, &mut fields);
+    reading.compiled = None;
     let beats = Beats::read(reading, &mut fields);
     let paused = fields.read(reading, "paused", Reading::boolean);
     let labels = fields.take("labels").and_then(|n| labels(reading, n));

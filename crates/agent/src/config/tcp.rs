@@ -4,7 +4,7 @@ use health::{Probe, StartTls, Step, Tcp, Tls};
 use serde_json::{Value, json};
 
 use super::connection::{self, tls_or_not};
-use super::export::{self, Object, hide_if_sensitive, put, put_some, word};
+use super::export::{self, Object, hide_sent, put, put_some, word};
 use super::http::sent_text;
 use super::quantity::duration_text;
 use super::take::{Fields, Reading, is_empty};
@@ -197,7 +197,8 @@ pub(super) fn shown_tls(tcp: &Tcp) -> Object {
 
 pub(super) fn shown_dialogue(dialogue: &[Step]) -> Vec<Value> {
     let step = |step: &Step| match step {
-        Step::Send(text) => json!({ "send": hide_if_sensitive(text) }),
+        Step::Send(text) => json!({ "send": hide_sent(text) }),
+        Step::Bytes(bytes) if bytes.len() > 4 => json!({ "send_hex": export::HIDDEN }),
         Step::Bytes(bytes) => {
             let pairs: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             json!({ "send_hex": pairs.join(" ") })

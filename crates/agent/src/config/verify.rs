@@ -6,17 +6,16 @@
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-use regex::Regex;
 use rustls::pki_types::ServerName;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use serde_json_path::JsonPath;
 use url::Url;
 
 use super::export::HIDDEN;
 use super::take::Env;
 use crate::expand::expand;
 use crate::host::{check_address, is_host};
+use crate::probe::{JsonPath, regexes};
 use crate::secret::read_bounded;
 
 /// The longest file of certificates that is read, in bytes.
@@ -91,8 +90,8 @@ impl Check {
             Self::Resolver => resolver(text).map(drop),
             Self::Method => method(text),
             Self::HeaderValue => header_value(text),
-            Self::Pattern => pattern(text),
-            Self::JsonPath => json_path(text),
+            Self::Pattern => pattern(text).map(drop),
+            Self::JsonPath => JsonPath::parse(text).map(drop),
             Self::ServerName => server_name(text),
             Self::CaFile => ca_file(text),
             Self::KeyFile => key_file(text),
@@ -105,8 +104,14 @@ impl Check {
 }
 
 /// Whether `written` expands here, and to something that passes `check`.
-pub(super) fn expands_to(written: &str, env: Env<'_>, check: Check) -> Result<(), String> {
-    check.run(&expand(written, env).map_err(|error| error.to_string())?)
+/// Returns the estimated compiled size of a pattern or path, and 0 for other text.
+pub(super) fn expands_to(written: &str, env: Env<'_>, check: Check) -> Result<usize, String> {
+    let text = expand(written, env).map_err(|error| error.to_string())?;
+    match check {
+        Check::Pattern => pattern(&text),
+        Check::JsonPath => check.run(&text).map(|()| text.len() << 10),
+        _ => check.run(&text).map(|()| 0),
+    }
 }
 
 fn url(text: &str) -> Result<(), String> {
@@ -132,6 +137,12 @@ fn url(text: &str) -> Result<(), String> {
     }
     if url.username() == HIDDEN || url.password() == Some(HIDDEN) {
         return Err("'***' is shown in place of a user and password and is not one".to_owned());
+    }
+    if text
+        .split(['?', ';', '&', '=', '#'])
+        .any(|part| part == HIDDEN)
+    {
+        return Err("'***' in the query is the placeholder for a hidden value; write the value, or %2A for a star".to_owned());
     }
     if url.port() == Some(0) {
         return Err("the URL's port is 0; write one from 1 to 65535".to_owned());
@@ -208,26 +219,9 @@ fn header_value(text: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn pattern(text: &str) -> Result<(), String> {
-    let Err(error) = Regex::new(text) else {
-        return Ok(());
-    };
-    // The first lines repeat the pattern, which may have come out of a variable.
-    let error = error.to_string();
-    let reason = error.lines().last().unwrap_or_default();
-    let reason = reason.strip_prefix("error: ").unwrap_or(reason);
-    Err(format!("the regex is not valid: {reason}"))
-}
-
-fn json_path(text: &str) -> Result<(), String> {
-    match JsonPath::parse(text) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(format!(
-            "the JSONPath is not valid at its character {}: {}; write one such as $.status or $.items[0].name",
-            error.position(),
-            error.message()
-        )),
-    }
+fn pattern(text: &str) -> Result<usize, String> {
+    let size = regexes::compile(text, false).map(|(_, size)| size);
+    size.map_err(|reason| format!("the regex is not valid: {reason}"))
 }
 
 fn server_name(text: &str) -> Result<(), String> {

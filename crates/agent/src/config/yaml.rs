@@ -8,7 +8,7 @@
 //! Does not know which keys exist or what a value means.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use base::hash64;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
@@ -20,6 +20,8 @@ use super::fault::{Faults, Position, shown};
 pub(super) const DEPTH_MAX: usize = 32;
 /// How many nodes one section or one target may have.
 pub(super) const NODES_MAX: usize = 100_000;
+/// The same for files of other programs, where one part can list all hosts.
+const FOREIGN_NODES_MAX: usize = 2_000_000;
 
 /// A value and where it begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,6 +147,11 @@ pub(super) struct Reader<'a> {
     anchors: Option<HashMap<usize, Node<'a>>>,
     /// How many values they have in all.
     anchored: usize,
+    nodes_max: usize,
+    length: usize,
+    /// What anchors and aliases have copied in the whole text. A limit per part is not enough:
+    /// each of many small targets can refer to one large value.
+    copied: Size,
     ignores_tags: bool,
 }
 
@@ -158,6 +165,9 @@ impl<'a> Reader<'a> {
             budget: NODES_MAX,
             anchors: None,
             anchored: 0,
+            nodes_max: NODES_MAX,
+            length: text.len(),
+            copied: Size::default(),
             ignores_tags: false,
         };
         loop {
@@ -182,6 +192,7 @@ impl<'a> Reader<'a> {
     pub(super) fn allow_all(&mut self) {
         self.allow_anchors();
         self.ignores_tags = true;
+        self.nodes_max = self.length.clamp(NODES_MAX, FOREIGN_NODES_MAX);
     }
 
     /// Steps into a mapping or list, or stays before anything else.
@@ -216,13 +227,13 @@ impl<'a> Reader<'a> {
 
     /// The next value as a tree, with a fresh budget of nodes.
     pub(super) fn node(&mut self, faults: &mut Faults) -> Result<Node<'a>, Broken> {
-        self.budget = NODES_MAX;
+        self.budget = self.nodes_max;
         self.tree(0, faults)
     }
 
     /// The next key of the mapping stepped into; `None` after a fault, its value is skipped.
     pub(super) fn key(&mut self, faults: &mut Faults) -> Result<Option<Key<'a>>, Broken> {
-        self.budget = NODES_MAX;
+        self.budget = self.nodes_max;
         self.pair_key(0, faults)
     }
 
@@ -281,14 +292,16 @@ impl<'a> Reader<'a> {
                     refuse_if(refused, Kind::Map(self.pairs(depth, faults)?)),
                 )
             }
-            Event::Alias(anchor) => return self.alias(anchor, at, faults),
+            Event::Alias(anchor) => return self.alias(anchor, depth, at, faults),
             _ => return Err(broken(at, "the text ends where a value should be")),
         };
         let node = Node { at, kind };
         if let Some(anchors) = self.anchors.as_mut().filter(|_| anchor > 0) {
-            self.anchored += node.size();
-            if self.anchored > NODES_MAX {
-                let message = format!("more than {NODES_MAX} values under anchors");
+            let size = node.size();
+            self.copied.charge(size, self.length, at)?;
+            self.anchored += size.values;
+            if self.anchored > self.nodes_max {
+                let message = format!("more than {} values under anchors", self.nodes_max);
                 return Err(Broken { at, message });
             }
             anchors.insert(anchor, node.clone());
@@ -306,6 +319,7 @@ impl<'a> Reader<'a> {
     fn alias(
         &mut self,
         anchor: usize,
+        depth: usize,
         at: Position,
         faults: &mut Faults,
     ) -> Result<Node<'a>, Broken> {
@@ -321,12 +335,19 @@ impl<'a> Reader<'a> {
             ));
         };
         let size = node.size();
-        if size > self.budget {
-            let message = format!("more than {NODES_MAX} values once all aliases are written out");
+        if depth + size.depth > DEPTH_MAX {
+            return Err(broken(at, &too_deep()));
+        }
+        self.copied.charge(size, self.length, at)?;
+        if size.values > self.budget {
+            let message = format!(
+                "more than {} values once all aliases are written out",
+                self.nodes_max
+            );
             return Err(Broken { at, message });
         }
         let node = node.clone();
-        self.budget -= size;
+        self.budget -= size.values;
         Ok(node)
     }
 
@@ -379,7 +400,10 @@ impl<'a> Reader<'a> {
             return Err(Broken { at, message });
         }
         if self.budget == 0 {
-            let message = format!("more than {NODES_MAX} values in one section or target");
+            let message = format!(
+                "more than {} values in one section or target",
+                self.nodes_max
+            );
             return Err(Broken { at, message });
         }
         self.budget -= 1;
@@ -426,13 +450,53 @@ impl Node<'_> {
         }
     }
 
-    /// How many values are in it, itself included.
-    fn size(&self) -> usize {
+    fn size(&self) -> Size {
+        let leaf = |bytes| Size {
+            values: 1,
+            bytes,
+            depth: 0,
+        };
+        let nest = |outer: Size, inner: Size| Size {
+            values: outer.values + inner.values,
+            bytes: outer.bytes + inner.bytes,
+            depth: outer.depth.max(inner.depth + 1),
+        };
         match &self.kind {
-            Kind::List(items) => 1 + items.iter().map(Node::size).sum::<usize>(),
-            Kind::Map(pairs) => 1 + pairs.iter().map(|(_, v)| 1 + v.size()).sum::<usize>(),
-            Kind::Scalar { .. } | Kind::Refused => 1,
+            Kind::List(items) => items.iter().map(Node::size).fold(leaf(0), nest),
+            Kind::Map(pairs) => pairs
+                .iter()
+                .flat_map(|(key, value)| [leaf(key.text.len()), value.size()])
+                .fold(leaf(0), nest),
+            Kind::Scalar { text, .. } => leaf(text.len()),
+            Kind::Refused => leaf(0),
         }
+    }
+}
+
+/// The size of a tree with its aliases expanded.
+#[derive(Clone, Copy, Default)]
+struct Size {
+    values: usize,
+    bytes: usize,
+    depth: usize,
+}
+
+impl Size {
+    /// Adds a copy to the total, which may grow in proportion to the `length` of the file.
+    fn charge(&mut self, copy: Self, length: usize, at: Position) -> Result<(), Broken> {
+        self.values += copy.values;
+        self.bytes += copy.bytes;
+        let (values, bytes) = (
+            length.saturating_mul(4).max(1_000_000),
+            length.saturating_mul(32).max(32 << 20),
+        );
+        if self.values > values || self.bytes > bytes {
+            let message = format!(
+                "aliases expand to more than {values} values or {bytes} bytes in this file; use fewer or smaller ones"
+            );
+            return Err(Broken { at, message });
+        }
+        Ok(())
     }
 }
 
@@ -446,15 +510,13 @@ fn merge<'a>(pairs: &mut Vec<(Key<'a>, Node<'a>)>) {
         Kind::List(items) => items,
         _ => vec![merged],
     };
+    let mut known: HashSet<_> = pairs.iter().map(|(key, _)| key.text.clone()).collect();
     for node in all {
         if let Kind::Map(more) = node.kind {
-            let known =
-                |key: &str, pairs: &[(Key<'a>, Node<'a>)]| pairs.iter().any(|(k, _)| k.text == key);
-            for (key, value) in more {
-                if !known(&key.text, pairs) {
-                    pairs.push((key, value));
-                }
-            }
+            pairs.extend(
+                more.into_iter()
+                    .filter(|(key, _)| known.insert(key.text.clone())),
+            );
         }
     }
 }

@@ -37,7 +37,6 @@ const LONGEST: Duration = Duration::from_secs(120);
 const WAITING: usize = 4_096;
 
 /// A probe that somebody waits for.
-#[derive(Debug)]
 pub struct Wish {
     pub(crate) module: Arc<Module>,
     pub(crate) target: String,
@@ -101,11 +100,14 @@ fn start() -> Option<mpsc::Sender<Order>> {
         };
         let shared = Arc::new(Shared::new());
         runtime.block_on(async move {
-            while let Some((wish, reply)) = orders.recv().await {
+            while let Some((wish, mut reply)) = orders.recv().await {
                 let shared = Arc::clone(&shared);
                 tokio::task::spawn_local(async move {
-                    // Nobody waits any more: then nobody needs it.
-                    let _ = reply.send(probe(&wish, &shared).await);
+                    // Cancelling abandoned probes bounds their number by that of API connections.
+                    tokio::select! {
+                        found = probe(&wish, &shared) => drop(reply.send(found)),
+                        () = reply.closed() => {}
+                    }
                 });
             }
         });
@@ -131,6 +133,7 @@ async fn probe(wish: &Wish, shared: &Shared) -> Found {
         gauges: Gauges::default(),
     };
     let gauges = &probing.gauges;
+    gauges.secrets.borrow_mut().url(&wish.target);
     let asked = async {
         match &*wish.module.prober {
             "http" => http::ask(&probing, &wish.module.http).await,
@@ -203,6 +206,7 @@ impl Probing<'_> {
             guard: Some(Arc::clone(&self.wish.guard)),
             proxy: None,
             names: None,
+            secrets: None,
             ask: Ask::Tcp(Box::default()),
         }
     }

@@ -56,6 +56,16 @@ impl Content {
         content
     }
 
+    /// The most that decompression can multiply the size by.
+    pub(super) fn ratio_max(&self) -> usize {
+        match self.codings[..] {
+            [] => 1,
+            // Two bits can encode a run of 258 bytes.
+            [Coding::Gzip | Coding::Deflate] => 1_032,
+            _ => usize::MAX,
+        }
+    }
+
     /// `body` unpacked and as UTF-8, without a byte-order mark. What is not text stays as it is.
     pub(super) fn read<'b>(&self, body: &'b [u8], most: u32) -> Result<Cow<'b, [u8]>, Fault> {
         let plain = self.unpack(body, most)?;
@@ -176,6 +186,13 @@ impl Coding {
             Self::Deflate if is_zlib(bytes) => take(ZlibDecoder::new(bytes), most),
             // The name means zlib, yet some servers send what is inside of it.
             Self::Deflate => take(DeflateDecoder::new(bytes), most),
+            // This header is invalid in RFC 7932. The decoder would allocate up to 1 GiB for it.
+            Self::Brotli if bytes[0] & 0x7f == 0x11 => {
+                return Err(Fault::new(
+                    Reason::TooLarge,
+                    "a brotli window larger than 16 MiB",
+                ));
+            }
             Self::Brotli => take(brotli_decompressor::Decompressor::new(bytes, 4_096), most),
             Self::Unknown(name) => {
                 let detail =
@@ -278,6 +295,8 @@ mod tests {
         assert_eq!(text(&gzipped, &bomb), Err(Reason::TooLarge));
         let cut = &gzip(b"ready")[..12];
         assert_eq!(text(&gzipped, cut), Err(Reason::BodyMismatch));
+        let brotli = [("Content-Encoding", "br")];
+        assert_eq!(text(&brotli, &[0x11, 30, 0]), Err(Reason::TooLarge));
         let odd = [("Content-Encoding", "zstd")];
         assert_eq!(text(&odd, b"x"), Err(Reason::BodyMismatch));
         let often = [("Content-Encoding", "gzip,gzip,gzip,gzip")];

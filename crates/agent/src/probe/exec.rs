@@ -6,11 +6,13 @@
 
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use health::{Doubt, Finding, Phase, Reason};
-use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, waitpgid};
+use health::{Doubt, Phase, Reason};
+use rustix::process::{
+    Pid, Resource, Signal, WaitOptions, getrlimit, kill_process_group, waitpgid,
+};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 use tokio::sync::Semaphore;
@@ -31,7 +33,9 @@ const PATIENCE: Duration = Duration::from_millis(100);
 /// Whether this process runs programs for targets, and room for them.
 pub(super) struct Programs {
     pub(super) are_allowed: AtomicBool,
-    room: Semaphore,
+    slots: Arc<Semaphore>,
+    /// Places for checks that run or wait for a slot.
+    queue: Semaphore,
     /// Groups that were ended, where this process is the first of its machine or container: what
     /// they leave is its own to bury.
     ended: Mutex<Vec<Pid>>,
@@ -39,9 +43,14 @@ pub(super) struct Programs {
 
 impl Default for Programs {
     fn default() -> Self {
+        // A waiting check counts against the node's limit on concurrent checks, about a third of its
+        // descriptors. Half of that limit must remain for other targets.
+        let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+        let places = u16::try_from(descriptors / 6).unwrap_or(u16::MAX);
         Self {
             are_allowed: AtomicBool::new(false),
-            room: Semaphore::new(AT_ONCE),
+            slots: Arc::new(Semaphore::new(AT_ONCE)),
+            queue: Semaphore::new(places.into()),
             ended: Mutex::default(),
         }
     }
@@ -76,13 +85,22 @@ pub(super) async fn ask(run: &Run<'_>, ask: &AskExec) -> Result<(), Fault> {
             "this node runs no programs; 'node: { exec: true }' in its config lets it",
         ));
     }
+    let full = |_| Fault::local(Doubt::Late, "too many plugins are waiting on this node");
+    let _place = programs.queue.try_acquire().map_err(full)?;
+    let _slot = run.acquire(&programs.slots, 1, "plugin slot").await?;
     run.enter(Phase::Processing);
-    let _room = programs.room.acquire().await;
     programs.bury();
-    let mut child = ask.spawn().map_err(|error| {
-        let program = ask.command.first().map_or("", |program| program);
-        unable(&format!("'{program}' can't be run: {error}"))
-    })?;
+    let mut child = run
+        .trace
+        .untimed(async { ask.spawn() })
+        .await
+        .map_err(|error| {
+            let program = ask
+                .command
+                .first()
+                .map_or("", |first| health::redact::program(first));
+            unable(&format!("'{program}' can't be run: {error}"))
+        })?;
     let group = Group(child.id(), programs);
     let (out, err) = (child.stdout.take(), child.stderr.take());
     let (mut heard, mut complaints) = (Vec::new(), Vec::new());
@@ -92,7 +110,7 @@ pub(super) async fn ask(run: &Run<'_>, ask: &AskExec) -> Result<(), Fault> {
         tokio::select! {
             status = child.wait() => {
                 // A process that it left behind may hold its output open.
-                let _ = timeout(PATIENCE, said).await;
+                let _ = run.trace.untimed(timeout(PATIENCE, said)).await;
                 status
             }
             _ = &mut said => child.wait().await,
@@ -100,6 +118,11 @@ pub(super) async fn ask(run: &Run<'_>, ask: &AskExec) -> Result<(), Fault> {
     };
     let status = status.map_err(|error| unable(&error.to_string()))?;
     drop(group);
+    if !status.success() && could_not_fork(&complaints) {
+        return Err(unable(
+            "the shell could not fork: this machine is out of processes or memory",
+        ));
+    }
     let words = first_line(&heard).or_else(|| first_line(&complaints));
     ask.judge(run, status.code(), words)
 }
@@ -158,10 +181,18 @@ impl AskExec {
 }
 
 fn unable(words: &str) -> Fault {
-    Fault {
-        finding: Finding::Inconclusive(Doubt::Unable),
-        detail: Some(words.into()),
-    }
+    Fault::local(Doubt::Unable, words)
+}
+
+/// dash and BusyBox exit with status 2 when `fork` fails, which otherwise means CRITICAL.
+fn could_not_fork(stderr: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(stderr);
+    let last = text.lines().last().unwrap_or_default();
+    // A local shell or script reports its path. A remote login shell, as behind ssh, does not.
+    last.starts_with(['/', '.'])
+        && [": Cannot fork", ": can't fork", ": fork: "]
+            .iter()
+            .any(|error| last.contains(error))
 }
 
 /// Reads to the end, and keeps the beginning.

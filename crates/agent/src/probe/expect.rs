@@ -7,23 +7,27 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::Arc;
+use std::time::Instant;
 
 use health::{BodyRule, Expect, HeaderCondition, HeaderRule, Reason};
-use regex::bytes::{Regex, RegexBuilder};
-use serde_json::Value;
+use regex::bytes::Regex;
 
+use super::capacity::{EVALUATION_MAX, INLINE_MAX, overrun};
 use super::json::{self, JsonCheck};
 use super::response::Response;
 use super::trace::Fault;
+use super::{Run, regexes};
 
-/// More distinct patterns than this, and compiled ones are no longer shared.
-const PATTERNS: usize = 4_096;
-/// The longest program of one pattern.
-const PATTERN_SIZE: usize = 4 << 20;
+/// The estimated size at which the cache of compiled patterns is cleared.
+const CACHE_MAX: usize = 128 << 20;
 
 /// Compiled patterns; a thousand targets with the same one share it.
 #[derive(Default)]
-pub(super) struct Patterns(HashMap<(Box<str>, bool), Regex>);
+pub(super) struct Patterns {
+    compiled: HashMap<(Box<str>, bool), Regex>,
+    size: usize,
+}
 
 /// What replaces variables in a text; its errors are sentences.
 pub(super) type Expand<'e> = &'e dyn Fn(&str) -> Result<String, String>;
@@ -42,9 +46,32 @@ impl Pattern {
         self.regex.is_match(bytes)
     }
 
+    /// The worst-case work per input byte: about the number of states that can be active at once.
+    pub(super) fn cost(&self) -> usize {
+        let text = self.regex.as_str();
+        let counts = text.split('{').skip(1).filter_map(|rest| {
+            let bounds = rest.split('}').next()?.split(',');
+            bounds
+                .filter_map(|bound| bound.trim().parse::<usize>().ok())
+                .max()
+        });
+        counts
+            .fold(text.len(), |cost, count| cost.saturating_mul(count.max(1)))
+            .min(INLINE_MAX)
+    }
+
     /// Where the first match begins and ends.
-    pub(super) fn find(&self, bytes: &[u8]) -> Option<std::ops::Range<usize>> {
-        self.regex.find(bytes).map(|found| found.range())
+    pub(super) async fn find(
+        &self,
+        run: &Run<'_>,
+        bytes: &[u8],
+    ) -> Result<Option<std::ops::Range<usize>>, Fault> {
+        if bytes.len().saturating_mul(self.cost()) <= INLINE_MAX {
+            return Ok(self.regex.find(bytes).map(|found| found.range()));
+        }
+        let (regex, bytes) = (self.regex.clone(), bytes.to_vec());
+        run.evaluate(0, move |_| regex.find(&bytes).map(|found| found.range()))
+            .await
     }
 }
 
@@ -67,30 +94,24 @@ impl Patterns {
 
     fn get(&mut self, written: &str, lines: bool, expand: Expand<'_>) -> Result<Pattern, String> {
         let expanded = expand(written)?;
-        let regex = self.compiled(&expanded, lines).map_err(|error| {
-            // The first lines repeat the pattern with its variables replaced.
-            let error = error.to_string();
-            let reason = error.lines().last().unwrap_or_default();
-            format!("pattern {written:?}: {reason}")
-        })?;
+        let regex = self
+            .compiled(&expanded, lines)
+            .map_err(|reason| format!("pattern {written:?}: {reason}"))?;
         let written = (expanded != written).then(|| written.into());
         Ok(Pattern { regex, written })
     }
 
-    fn compiled(&mut self, pattern: &str, lines: bool) -> Result<Regex, regex::Error> {
+    fn compiled(&mut self, pattern: &str, lines: bool) -> Result<Regex, String> {
         let key = (pattern.into(), lines);
-        if let Some(made) = self.0.get(&key) {
+        if let Some(made) = self.compiled.get(&key) {
             return Ok(made.clone());
         }
-        let mut builder = RegexBuilder::new(pattern);
-        builder
-            .size_limit(PATTERN_SIZE)
-            .multi_line(lines)
-            .crlf(lines);
-        let made = builder.build()?;
-        if self.0.len() < PATTERNS {
-            self.0.insert(key, made.clone());
+        let (made, size) = regexes::compile(pattern, lines)?;
+        if self.size + size > CACHE_MAX {
+            *self = Self::default();
         }
+        self.size += size;
+        self.compiled.insert(key, made.clone());
         Ok(made)
     }
 }
@@ -99,6 +120,8 @@ impl Patterns {
 pub(super) struct Conditions {
     headers: Box<[HeaderCheck]>,
     body: Box<[BodyCheck]>,
+    /// The worst-case work of all rules per byte of a response.
+    cost: usize,
 }
 
 struct HeaderCheck {
@@ -146,7 +169,17 @@ impl Conditions {
         if !faults.is_empty() {
             return Err(faults);
         }
-        let all = Self { headers, body };
+        let mut all = Self {
+            headers,
+            body,
+            cost: 0,
+        };
+        let costs = all
+            .headers
+            .iter()
+            .map(HeaderCheck::cost)
+            .chain(all.body.iter().map(BodyCheck::cost));
+        all.cost = costs.fold(0, usize::saturating_add);
         Ok((!all.headers.is_empty() || !all.body.is_empty()).then_some(all))
     }
 
@@ -158,8 +191,34 @@ impl Conditions {
         !self.body.is_empty()
     }
 
-    /// Holds all conditions against a complete answer.
-    pub(super) fn check(&self, response: &Response) -> Result<(), Fault> {
+    fn json(&self) -> impl Iterator<Item = &JsonCheck> {
+        self.body.iter().filter_map(|check| match check {
+            BodyCheck::Json(check) => Some(&**check),
+            BodyCheck::Match(_) | BodyCheck::NotMatch(_) => None,
+        })
+    }
+
+    /// Evaluates all conditions on a complete response, off the worker thread if that may be slow.
+    pub(super) async fn check(
+        self: &Arc<Self>,
+        run: &Run<'_>,
+        response: &Arc<Response>,
+    ) -> Result<(), Fault> {
+        let size = response.decoded_size_max();
+        if size.saturating_mul(self.cost) <= INLINE_MAX {
+            let check = async { self.evaluate(response, Instant::now() + EVALUATION_MAX) };
+            return run.trace.untimed(check).await;
+        }
+        let tree = self.json().next().map_or(0, |_| {
+            json::budget(response.max_body()).min(size.saturating_mul(128))
+        });
+        let (conditions, response) = (Arc::clone(self), Arc::clone(response));
+        let check = move |deadline| conditions.evaluate(&response, deadline);
+        run.evaluate(size.saturating_mul(2).saturating_add(tree), check)
+            .await?
+    }
+
+    fn evaluate(&self, response: &Response, deadline: Instant) -> Result<(), Fault> {
         for check in &self.headers {
             let values = response.header(&check.name);
             let values: Vec<_> = values.into_iter().map(unfolded).collect();
@@ -171,7 +230,22 @@ impl Conditions {
         let text = response.text()?;
         let mut json = None;
         for check in &self.body {
-            check.hold(&text, &mut json)?;
+            let detail = match check {
+                _ if Instant::now() >= deadline => return Err(overrun()),
+                BodyCheck::Match(regex) if !regex.is_match(&text) => {
+                    format!("{} bytes without a match of {regex}", text.len())
+                }
+                BodyCheck::NotMatch(regex) if regex.is_match(&text) => format!("matches {regex}"),
+                BodyCheck::Match(_) | BodyCheck::NotMatch(_) => continue,
+                BodyCheck::Json(check) => {
+                    let parse =
+                        || json::parse(&text, self.json(), json::budget(response.max_body()));
+                    let document = json.get_or_insert_with(parse).as_ref();
+                    check.hold(document.map_err(Fault::clone)?, deadline)?;
+                    continue;
+                }
+            };
+            return Err(Fault::new(Reason::BodyMismatch, detail));
         }
         Ok(())
     }
@@ -252,6 +326,13 @@ fn body_rule(
 }
 
 impl HeaderCheck {
+    fn cost(&self) -> usize {
+        match &self.must {
+            HeaderMust::Present | HeaderMust::Absent => 1,
+            HeaderMust::Match(regex) | HeaderMust::NotMatch(regex) => 1 + regex.cost(),
+        }
+    }
+
     fn hold(&self, values: &[Cow<'_, [u8]>]) -> Result<(), Fault> {
         let name = &self.name;
         let detail = match &self.must {
@@ -271,21 +352,10 @@ impl HeaderCheck {
 }
 
 impl BodyCheck {
-    /// `json` keeps the parsed body between rules.
-    fn hold(&self, body: &[u8], json: &mut Option<Value>) -> Result<(), Fault> {
-        let detail = match self {
-            Self::Match(regex) if !regex.is_match(body) => {
-                format!("{} bytes without a match of {regex}", body.len())
-            }
-            Self::NotMatch(regex) if regex.is_match(body) => format!("matches {regex}"),
-            Self::Match(_) | Self::NotMatch(_) => return Ok(()),
-            Self::Json(check) => {
-                if json.is_none() {
-                    *json = Some(json::parse(body)?);
-                }
-                return check.hold(json.as_ref().unwrap_or(&Value::Null));
-            }
-        };
-        Err(Fault::new(Reason::BodyMismatch, detail))
+    fn cost(&self) -> usize {
+        match self {
+            Self::Match(regex) | Self::NotMatch(regex) => 1 + regex.cost(),
+            Self::Json(check) => check.cost(),
+        }
     }
 }

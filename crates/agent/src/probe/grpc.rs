@@ -135,7 +135,8 @@ async fn request(client: SendRequest<Bytes>, scheme: &str, ask: &AskGrpc) -> Res
             concat!("grpc-roundsman/", env!("CARGO_PKG_VERSION")),
         )
         .body(());
-    let request = request.map_err(|error| Fault::new(Reason::Unable, error.to_string()))?;
+    let request =
+        request.map_err(|error| Fault::local(health::Doubt::Unable, error.to_string()))?;
     let (answer, mut body) = client.send_request(request, false).map_err(|e| fault(&e))?;
     body.send_data(question(&ask.service), true)
         .map_err(|e| fault(&e))?;

@@ -4,9 +4,10 @@
 //! Does not know how an answer is parsed (`response.rs`), where redirects lead (`redirect.rs`) or
 //! which connection was kept (`keep.rs`).
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use health::{Phase, Reason};
+use health::{Doubt, Phase, Reason};
 use tokio::time::timeout;
 
 use super::Run;
@@ -29,18 +30,33 @@ const PATIENCE: Duration = Duration::from_millis(100);
 
 /// Asks, follows redirects if they are to be followed, and judges the last answer.
 pub(super) async fn ask(run: &Run<'_>, ask: &AskHttp) -> Result<(), Fault> {
-    let mut response = match keep::reuse(run, ask).await {
+    let response = match keep::reuse(run, ask).await {
         Some(result) => result?,
         None => fresh(run, ask).await?,
     };
-    if ask.redirects > 0 && redirect::leads_on(ask, &response) {
-        response = Box::pin(redirect::follow(run, ask, response)).await?;
+    if ask.redirects > 0 && redirect::is_redirect(response.status()) {
+        return Box::pin(redirect::follow(run, ask, response)).await;
     }
     run.trace.answered(response.status());
     check_status(&ask.status, response.status())?;
     match &ask.conditions {
-        Some(conditions) => conditions.check(&response),
+        Some(conditions) => Box::pin(conditions.check(run, &Arc::new(response))).await,
         None => Ok(()),
+    }
+}
+
+/// A server may drop a client that stops reading, as this one does while it waits for memory.
+pub(super) fn excuse_wait(run: &Run<'_>, fault: Fault) -> Fault {
+    let is_dropped = matches!(
+        fault.reason(),
+        Some(Reason::Reset | Reason::ClosedEarly | Reason::Unexpected)
+    );
+    match is_dropped && run.trace.untimed_total() > PATIENCE {
+        true => Fault::local(
+            Doubt::Late,
+            "the connection closed while this node waited for memory",
+        ),
+        false => fault,
     }
 }
 
@@ -122,6 +138,7 @@ pub(super) async fn converse(
             return Ok(());
         }
         socket.acknowledge();
+        run.reserve(response).await?;
         if response.is_enough() {
             return Box::pin(skim(run, socket, response)).await;
         }

@@ -7,7 +7,7 @@
 use std::pin::pin;
 
 use h2::client::SendRequest;
-use health::{Phase, Reason};
+use health::{Doubt, Phase, Reason};
 use hyper::Version;
 use hyper::body::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -16,7 +16,7 @@ use super::Run;
 use super::connect::{Socket, talk_fault};
 use super::hearing::Hearing;
 use super::request::Request;
-use super::response::Response;
+use super::response::{HEAD_MAX, Response};
 use super::trace::Fault;
 
 /// Headers of a connection, which HTTP/2 has no place for (RFC 9113, section 8.2.2).
@@ -61,7 +61,9 @@ async fn over<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let (client, connection) = h2::client::handshake(Hearing::new(stream))
+    let (client, connection) = h2::client::Builder::new()
+        .max_header_list_size(u32::try_from(HEAD_MAX).unwrap_or(u32::MAX))
+        .handshake(Hearing::new(stream))
         .await
         .map_err(|e| fault(&e))?;
     let mut talk = pin!(exchange(run, client, request, response));
@@ -82,7 +84,7 @@ async fn exchange(
     request: &[u8],
     response: &mut Response,
 ) -> Result<(), Fault> {
-    let unsendable = |why: String| Fault::new(Reason::Unable, format!("over HTTP/2: {why}"));
+    let unsendable = |why: String| Fault::local(Doubt::Unable, format!("over HTTP/2: {why}"));
     let written = Request::parse(request).ok_or_else(|| unsendable("no request".to_owned()))?;
     let host = String::from_utf8_lossy(written.header("Host")).into_owned();
     let mut head = hyper::Request::builder()
@@ -122,6 +124,7 @@ async fn exchange(
             is_done = response.feed(&part)?;
         }
         is_done |= response.is_enough();
+        run.reserve(response).await?;
     }
     Ok(())
 }

@@ -4,19 +4,25 @@
 //! value, also where an API writes them as strings. Start reading at [`JsonCheck::hold`].
 //! Does not know how a body came.
 
+mod document;
+mod path;
+
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::time::Instant;
 
 use health::{Compare, JsonRule, Reason};
 use serde_json::Value;
-use serde_json_path::JsonPath;
 
+use super::capacity::overrun;
 use super::expect::{Expand, Pattern, Patterns};
 use super::trace::Fault;
+pub(super) use document::Document;
+pub(crate) use path::Path;
 
 /// One rule, compiled.
 pub(super) struct JsonCheck {
-    path: JsonPath,
+    path: Path,
     must: Must,
     /// One value that compares is enough.
     any: bool,
@@ -31,14 +37,33 @@ enum Must {
     Match(Pattern),
 }
 
-/// The JSON in a body's text.
-pub(super) fn parse(text: &[u8]) -> Result<Value, Fault> {
-    serde_json::from_slice(text).or_else(|error| {
-        let mended = std::str::from_utf8(text).map(mend);
-        let mended = mended
-            .ok()
-            .and_then(|text| serde_json::from_str(&text).ok());
-        mended.ok_or_else(|| Fault::new(Reason::JsonMismatch, format!("not JSON: {error}")))
+/// The memory that the parsed form of a body may take, in bytes.
+pub(super) fn budget(max_body: u32) -> usize {
+    (max_body.max(health::Http::MAX_BODY) as usize).saturating_mul(12)
+}
+
+/// Parses the parts of a body that `checks` read, using at most `budget` bytes.
+pub(super) fn parse<'c>(
+    text: &[u8],
+    checks: impl Iterator<Item = &'c JsonCheck>,
+    budget: usize,
+) -> Result<Document, Fault> {
+    let prefixes: Vec<&[String]> = checks.map(|check| &check.path.prefix[..]).collect();
+    let parse = |text: &[u8]| Document::parse(text, &prefixes, budget);
+    let parsed = parse(text).or_else(|error| match std::str::from_utf8(text) {
+        Ok(text) if !error.is_data() => parse(mend(text).as_bytes())
+            .map_err(|again| if again.is_data() { again } else { error }),
+        _ => Err(error),
+    });
+    parsed.map_err(|error| {
+        if !error.is_data() {
+            return Fault::new(Reason::JsonMismatch, format!("not JSON: {error}"));
+        }
+        let mebibytes = budget >> 20;
+        let detail = format!(
+            "the parsed JSON needs more than {mebibytes} MiB; narrow the path or raise 'max_body'"
+        );
+        Fault::new(Reason::TooLarge, detail)
     })
 }
 
@@ -97,8 +122,7 @@ impl JsonCheck {
         patterns: &mut Patterns,
         expand: Expand<'_>,
     ) -> Result<Self, String> {
-        let path = JsonPath::parse(&expand(&rule.path)?)
-            .map_err(|error| format!("JSONPath {:?}: {}", rule.path, error.message()))?;
+        let path = Path::parse(&expand(&rule.path)?)?;
         let must = match rule.compare {
             Compare::Exists => Must::Exist,
             Compare::Absent => Must::BeAbsent,
@@ -125,18 +149,36 @@ impl JsonCheck {
         })
     }
 
+    /// The worst-case work per byte of the body, in the unit of [`Pattern::cost`].
+    pub(super) fn cost(&self) -> usize {
+        match &self.must {
+            _ if !self.path.is_linear() => usize::MAX,
+            Must::Match(pattern) => pattern.cost() + 64,
+            _ => 64,
+        }
+    }
+
     /// Whether `body` is as the rule says.
-    pub(super) fn hold(&self, body: &Value) -> Result<(), Fault> {
-        let nodes = self.path.query(body).all();
-        let fails = |node: &&Value| !self.compares(node);
+    pub(super) fn hold(&self, body: &Document, deadline: Instant) -> Result<(), Fault> {
+        let nodes = self.path.select(body, deadline)?;
         let wrong = match &self.must {
             Must::Exist if nodes.is_empty() => None,
             Must::BeAbsent if !nodes.is_empty() => nodes.first().copied(),
             Must::Exist | Must::BeAbsent => return Ok(()),
             Must::Compare(..) | Must::Match(_) if nodes.is_empty() => None,
             Must::Compare(..) | Must::Match(_) => {
-                let wrong = nodes.iter().copied().find(fails);
-                if wrong.is_none() || self.any && !nodes.iter().all(fails) {
+                let mut wrong = None;
+                for &node in &nodes {
+                    if Instant::now() >= deadline {
+                        return Err(overrun());
+                    }
+                    if !self.compares(node) {
+                        wrong = wrong.or(Some(node));
+                    } else if self.any {
+                        return Ok(());
+                    }
+                }
+                if wrong.is_none() {
                     return Ok(());
                 }
                 wrong
@@ -285,7 +327,34 @@ mod tests {
         };
         let expand = |text: &str| Ok(text.replace("${LIMIT}", "90"));
         let check = JsonCheck::compile(&rule, &mut Patterns::default(), &expand).unwrap();
-        check.hold(&parse(body.as_bytes()).unwrap()).is_ok()
+        let deadline = Instant::now() + std::time::Duration::from_secs(60);
+        check
+            .hold(&parse(body.as_bytes()).unwrap(), deadline)
+            .is_ok()
+    }
+
+    fn parse_for(path: &str, text: &[u8]) -> Result<Document, Fault> {
+        let check = JsonCheck {
+            path: Path::parse(path).unwrap(),
+            must: Must::Exist,
+            any: false,
+            words: String::new(),
+        };
+        super::parse(text, [&check].into_iter(), 1 << 20)
+    }
+
+    fn parse(text: &[u8]) -> Result<Document, Fault> {
+        parse_for("$", text)
+    }
+
+    #[test]
+    fn only_the_values_that_a_rule_reads_count_against_the_memory_budget() {
+        let body = format!(r#"{{"items":[{}0],"ok":1}}"#, r#"{"a":1},"#.repeat(5_000));
+        assert_eq!(parse_for("$.ok", body.as_bytes()).unwrap().values, 2);
+        let fault = parse_for("$.items[*].a", body.as_bytes()).unwrap_err();
+        assert_eq!(fault.reason(), Some(Reason::TooLarge));
+        assert!(parse_for("$.ok", br#"{"ok":1,"items":[}"#).is_err());
+        assert!(parse("[".repeat(100_000).as_bytes()).is_err());
     }
 
     #[test]
@@ -355,7 +424,7 @@ mod tests {
             (")]}'\n{\"a\": \"x\"}", "x"),
             ("{\"a\": \"\\\\ud83d\", \"b\": NaN}", "\\ud83d"),
         ] {
-            assert_eq!(parse(text.as_bytes()).unwrap()["a"], value, "{text}");
+            assert_eq!(parse(text.as_bytes()).unwrap().root["a"], value, "{text}");
         }
         for text in [
             "",

@@ -7,6 +7,7 @@
 //! Does not know schedules, statuses or what an outcome leads to.
 
 mod blackbox;
+mod capacity;
 mod certificate;
 mod chain;
 mod connect;
@@ -16,6 +17,8 @@ mod curve;
 mod dns;
 mod exec;
 mod expect;
+#[doc(hidden)]
+pub mod fuzz;
 mod grpc;
 mod guard;
 mod hearing;
@@ -33,6 +36,7 @@ mod question;
 mod reach;
 mod redirect;
 mod refusal;
+pub(crate) mod regexes;
 mod request;
 mod response;
 mod socks;
@@ -55,6 +59,7 @@ use health::{Outcome, Phase, Reason};
 
 pub use blackbox::{Exporter, Found, Wish};
 pub use guard::{Guard, Trust};
+pub(crate) use json::Path as JsonPath;
 pub(crate) use prepare::basic;
 pub use prepare::{PrepareError, Prepared, prepare, reads_files, reads_outside};
 pub use question::{Question, Record};
@@ -73,6 +78,7 @@ pub struct Shared {
     tls: tls::Setups,
     patterns: Mutex<Patterns>,
     programs: exec::Programs,
+    capacity: capacity::Capacity,
 }
 
 impl Shared {
@@ -107,11 +113,8 @@ pub async fn probe_once(prepared: &Prepared, shared: &Shared, timeout: Duration)
         until: Instant::now() + timeout,
         idle: None,
     };
-    let found = tokio::time::timeout(timeout, run.finish()).await;
-    match found {
-        Ok(found) => trace.outcome(found),
-        Err(_) => trace.outcome(Err(trace.timed_out(timeout))),
-    }
+    let found = trace.until(run.until, std::pin::pin!(run.finish())).await;
+    run.outcome(found.unwrap_or_else(|| Err(trace.timed_out(timeout))))
 }
 
 /// One check under way: what it asks, and where it writes down how far it got.
@@ -132,7 +135,9 @@ impl Run<'_> {
     async fn finish(&self) -> Result<(), Fault> {
         match &self.prepared.ask {
             Ask::Http(ask) => {
-                http::ask(self, ask).await?;
+                http::ask(self, ask)
+                    .await
+                    .map_err(|fault| http::excuse_wait(self, fault))?;
                 self.is_certified()?;
                 self.trace.took_at_most(ask.slowest)
             }
@@ -148,6 +153,23 @@ impl Run<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// Every outcome leaves through here, so this is where echoed secrets are removed.
+    fn outcome(&self, found: Result<(), Fault>) -> Outcome {
+        let mut outcome = self.trace.outcome(found);
+        let inherited =
+            matches!(self.prepared.ask, Ask::Exec(_)).then(|| &*crate::secret::ENVIRONMENT);
+        for secrets in self
+            .prepared
+            .secrets
+            .as_deref()
+            .into_iter()
+            .chain(inherited)
+        {
+            outcome.detail = outcome.detail.map(|detail| secrets.redact(&detail).into());
+        }
+        outcome
     }
 
     /// A target that expects a certificate fails where there is none.

@@ -10,6 +10,7 @@ mod exec;
 mod grpc;
 mod http;
 mod icmp;
+mod secrets;
 mod tcp;
 mod udp;
 
@@ -55,6 +56,7 @@ pub struct Prepared {
     pub(super) proxy: Option<Box<Proxy>>,
     /// What its own name server knows, if it has one.
     pub(super) names: Option<Arc<Names>>,
+    pub(super) secrets: Option<Box<secret::Redactor>>,
     pub(super) ask: Ask,
 }
 
@@ -73,6 +75,7 @@ impl Prepared {
             guard: None,
             proxy: None,
             names: None,
+            secrets: None,
             ask,
         }
     }
@@ -147,7 +150,10 @@ pub fn prepare(
         Probe::Push(_) => Some(Prepared::here(Ask::Push)),
     };
     match prepared {
-        Some(prepared) if work.faults.is_empty() => Ok(prepared),
+        Some(prepared) if work.faults.is_empty() => Ok(Prepared {
+            secrets: work.secrets(&definition.probe, &prepared.ask),
+            ..prepared
+        }),
         _ => Err(PrepareError(work.faults)),
     }
 }
@@ -176,6 +182,7 @@ impl Work<'_> {
         };
         let endpoint = parse_address(&text).or_else(with_port);
         if endpoint.is_none() {
+            let written = health::redact::url(written);
             self.fault(format!("address {written:?} is not host:port"));
         }
         endpoint

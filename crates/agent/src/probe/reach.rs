@@ -13,7 +13,7 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use health::{Finding, Phase};
+use health::{Doubt, Finding, Phase};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -142,7 +142,10 @@ impl<'a> Tried<'a> {
     /// Without a descriptor or port here no other address would do better: that ends it.
     fn failed(&mut self, address: SocketAddr, error: &io::Error) -> Result<(), Fault> {
         let fault = Fault::io(error, Phase::Connect, Some(address));
-        if matches!(fault.finding, Finding::Inconclusive(_)) {
+        if matches!(
+            fault.finding,
+            Finding::Inconclusive(Doubt::Descriptors | Doubt::Ports)
+        ) {
             return Err(fault);
         }
         self.run.trace.connecting(address);
@@ -156,7 +159,14 @@ impl<'a> Tried<'a> {
         let says_most = |(_, fault): &(SocketAddr, Fault)| {
             fault.reason().is_some_and(|reason| !reason.is_silent())
         };
-        let at = self.faults.iter().position(says_most).unwrap_or(0);
+        let at = self.faults.iter().position(says_most);
+        // An address family that this machine lacks counts only if there was no other.
+        let failure = || {
+            self.faults
+                .iter()
+                .position(|(_, fault)| fault.reason().is_some())
+        };
+        let at = at.or_else(failure).unwrap_or(0);
         self.faults.remove(at).1
     }
 }

@@ -5,12 +5,15 @@
 //! Start reading at [`follow`].
 //! Does not know how a request is sent.
 
+use std::sync::Arc;
+
 use health::{Phase, Reason};
 use url::Url;
 
 use super::Run;
 use super::connect::{Host, connect};
 use super::cookie::Jar;
+use super::expect::check_status;
 use super::http::converse;
 use super::http2;
 use super::prepare::{AskHttp, endpoint_of, name_of};
@@ -25,33 +28,37 @@ pub(super) const fn is_redirect(status: u16) -> bool {
     matches!(status, 301 | 302 | 303 | 307 | 308)
 }
 
-/// Whether an answer sends elsewhere and is not what the target is expected to say.
-pub(super) fn leads_on(ask: &AskHttp, response: &Response) -> bool {
+/// The result of the check if it ends at this response; `None` if the redirect is to be followed.
+async fn conclude(
+    run: &Run<'_>,
+    ask: &AskHttp,
+    response: &Arc<Response>,
+) -> Option<Result<(), Fault>> {
     let status = response.status();
-    if !is_redirect(status) {
-        return false;
-    }
+    run.trace.answered(status);
     let holds = |&(from, to): &(u16, u16)| (from..=to).contains(&status);
-    if ask.status.iter().any(holds) && location(response).is_none() {
-        return false;
-    }
+    let is_last =
+        !is_redirect(status) || ask.status.iter().any(holds) && location(response).is_none();
     // 302 names a redirect; 200-399 says that any answer will do, and the last one counts.
     let names_redirects = |&(from, to): &(u16, u16)| from >= 300 && to <= 399;
     let mut named = ask.status.iter().filter(|range| names_redirects(range));
-    if !named.any(holds) {
-        return true;
+    if !is_last && !named.any(holds) {
+        return None;
     }
-    let may_lead_on = !ask.status.iter().all(names_redirects);
-    let conditions = ask.conditions.as_ref();
-    may_lead_on && conditions.is_some_and(|conditions| conditions.check(response).is_err())
+    let result = match (check_status(&ask.status, status), &ask.conditions) {
+        (Ok(()), Some(conditions)) => conditions.check(run, response).await,
+        (result, _) => result,
+    };
+    let has_failed = result.as_ref().is_err_and(|fault| fault.reason().is_some());
+    (is_last || !has_failed || ask.status.iter().all(names_redirects)).then_some(result)
 }
 
-/// Follows the redirect in `response`, and those after it, to the answer that counts.
-pub(super) async fn follow(
-    run: &Run<'_>,
-    ask: &AskHttp,
-    mut response: Response,
-) -> Result<Response, Fault> {
+/// Follows the redirect in `response`, and those after it, and evaluates the final response.
+pub(super) async fn follow(run: &Run<'_>, ask: &AskHttp, response: Response) -> Result<(), Fault> {
+    let mut response = Arc::new(response);
+    if let Some(result) = conclude(run, ask, &response).await {
+        return result;
+    }
     let (own, mut url) = origin(run, ask)
         .ok_or_else(|| Fault::new(Reason::BadRedirect, "the request can't be sent again"))?;
     let mut way = Way::new(url.clone(), own);
@@ -70,10 +77,13 @@ pub(super) async fn follow(
         }
         seen.push(here);
         wanted.bodiless = way.own.method == "HEAD";
-        response = Response::new(wanted);
-        hop(run, &way.request(&next), &next, &mut response).await?;
-        if !leads_on(ask, &response) {
-            return Ok(response);
+        // Its memory reservation is released before the next response may wait for one.
+        drop(response);
+        let mut received = Response::new(wanted);
+        hop(run, &way.request(&next), &next, &mut received).await?;
+        response = Arc::new(received);
+        if let Some(result) = conclude(run, ask, &response).await {
+            return result;
         }
         url = next;
     }
@@ -270,7 +280,12 @@ fn secure_for(run: &Run<'_>, host: &Host) -> Option<Secure> {
 
 /// A URL without what may be secret in it.
 pub(super) fn shown(url: &Url) -> String {
-    format!("{}://{}{}", url.scheme(), authority(url), url.path())
+    format!(
+        "{}://{}{}",
+        url.scheme(),
+        authority(url),
+        health::redact::parameters(url.path())
+    )
 }
 
 #[cfg(test)]

@@ -21,6 +21,15 @@ pub(super) struct Request {
 const USER_AGENT: &str = concat!("roundsman/", env!("CARGO_PKG_VERSION"));
 
 impl Request {
+    /// Adds the credentials in the query, the headers and the body to `secrets`.
+    pub(super) fn secrets(&self, secrets: &mut crate::secret::Redactor) {
+        secrets.url(&self.path);
+        for (name, value) in &self.headers {
+            secrets.header(name, &String::from_utf8_lossy(value));
+        }
+        secrets.line(&String::from_utf8_lossy(&self.body));
+    }
+
     /// A request for `url` with the headers that every request has, unless `headers` has them.
     pub(super) fn new(
         method: &str,

@@ -58,6 +58,8 @@ pub(super) struct Response {
     is_1_1: bool,
     persistent: bool,
     surplus: bool,
+    /// The share of the node's memory that a large body holds.
+    pub(super) reservation: Option<tokio::sync::OwnedSemaphorePermit>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +97,7 @@ impl Response {
             is_1_1: false,
             persistent: false,
             surplus: false,
+            reservation: None,
         }
     }
 
@@ -158,6 +161,33 @@ impl Response {
     /// The body as it came, if it was wanted.
     pub(super) fn raw_body(&self) -> &[u8] {
         &self.body
+    }
+
+    pub(super) const fn max_body(&self) -> u32 {
+        self.wanted.max_body
+    }
+
+    /// The announced size of the body, or the limit if there is none.
+    pub(super) fn expected_size(&self) -> usize {
+        match self.stage {
+            Stage::Fixed(left) => usize::try_from(self.body_bytes + left).unwrap_or(usize::MAX),
+            Stage::Done => self.body.len(),
+            Stage::Head | Stage::Chunked(_) | Stage::UntilClose => self.max_body() as usize,
+        }
+    }
+
+    /// The most bytes that the head and the decompressed body can have.
+    pub(super) fn decoded_size_max(&self) -> usize {
+        let ratio = self
+            .content
+            .as_ref()
+            .map_or(1, |content| content.ratio_max());
+        self.head.len()
+            + self
+                .body
+                .len()
+                .saturating_mul(ratio)
+                .min(self.max_body() as usize)
     }
 
     /// How much of the body came.

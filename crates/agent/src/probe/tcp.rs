@@ -56,26 +56,31 @@ struct Heard {
 impl Heard {
     /// Takes what matches, up to the end of its line. A pattern that nothing matches, too, waits
     /// for a whole line.
-    fn take(&mut self, pattern: &Pattern, is_closed: bool) -> bool {
+    async fn take(
+        &mut self,
+        run: &Run<'_>,
+        pattern: &Pattern,
+        is_closed: bool,
+    ) -> Result<bool, Fault> {
         if self.is_within_line {
             let Some(end) = self.line_end(0) else {
                 self.bytes.clear();
-                return false;
+                return Ok(false);
             };
             self.bytes.drain(..end);
             self.is_within_line = false;
         }
-        let Some(found) = pattern.find(&self.bytes) else {
-            return false;
+        let Some(found) = pattern.find(run, &self.bytes).await? else {
+            return Ok(false);
         };
         let end = self.line_end(found.end);
         let says_something = !pattern.is_match(b"") || is_closed && !self.bytes.is_empty();
         if end.is_none() && !says_something {
-            return false;
+            return Ok(false);
         }
         self.is_within_line = end.is_none();
         self.bytes.drain(..end.unwrap_or(found.end));
-        true
+        Ok(true)
     }
 
     /// One past the end of the line in which the byte at `from` lies, if that has come.
@@ -92,7 +97,7 @@ async fn expect(
     pattern: &Pattern,
     heard: &mut Heard,
 ) -> Result<(), Fault> {
-    while !heard.take(pattern, false) {
+    while !heard.take(run, pattern, false).await? {
         if heard.bytes.len() > HEARD_MAX {
             let detail = format!("64 KiB without a match of {pattern}");
             return Err(Fault::new(Reason::TooLarge, detail));
@@ -105,7 +110,7 @@ async fn expect(
             .await
             .map_err(|error| talk_fault(&error, Phase::Processing))?;
         if count == 0 {
-            let is_heard = heard.take(pattern, true);
+            let is_heard = heard.take(run, pattern, true).await?;
             return is_heard
                 .then_some(())
                 .ok_or_else(|| unexpected(pattern, &heard.bytes));

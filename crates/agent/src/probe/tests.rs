@@ -1,5 +1,6 @@
 //! Promises of probes, held against real servers on loopback.
 
+mod capacity;
 mod dns;
 mod exec;
 mod grpc;

@@ -113,8 +113,10 @@ impl Setups {
 
     /// Reads the machine's roots again, for all who trust them.
     pub(super) fn renew(&self) {
-        if let Some(roots) = self.roots.get() {
-            roots.store(Arc::new(machine_roots()));
+        if let Some(roots) = self.roots.get()
+            && let (read, true) = machine_roots()
+        {
+            roots.store(Arc::new(read));
         }
     }
 
@@ -123,7 +125,7 @@ impl Setups {
             _ if !terms.verify => None,
             Some(pem) => Some(Arc::new(ArcSwap::from_pointee(own_roots(pem)?))),
             None => {
-                let machine = || Arc::new(ArcSwap::from_pointee(machine_roots()));
+                let machine = || Arc::new(ArcSwap::from_pointee(machine_roots().0));
                 Some(Arc::clone(self.roots.get_or_init(machine)))
             }
         };
@@ -201,12 +203,21 @@ fn own_roots(pem: &[u8]) -> Result<Roots, String> {
 }
 
 /// What the machine trusts; Mozilla's list where the machine has none.
-fn machine_roots() -> Roots {
-    let roots = Roots::new(rustls_native_certs::load_native_certs().certs, false);
-    if roots.is_empty() {
-        return Roots::mozilla();
-    }
-    roots
+/// The flag is false if a lack of descriptors or memory, or an I/O error, left the list incomplete.
+fn machine_roots() -> (Roots, bool) {
+    let found = rustls_native_certs::load_native_certs();
+    let is_complete = !found.errors.iter().any(|error| {
+        matches!(&error.kind, rustls_native_certs::ErrorKind::Io { inner, .. } if crate::files::is_transient(inner))
+    });
+    let roots = Roots::new(found.certs, false);
+    (
+        if roots.is_empty() {
+            Roots::mozilla()
+        } else {
+            roots
+        },
+        is_complete,
+    )
 }
 
 /// What a handshake led to.

@@ -4,8 +4,10 @@
 //! Does not know what is asked.
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,6 +26,14 @@ impl Fault {
     pub(super) fn new(reason: Reason, detail: impl Into<Arc<str>>) -> Self {
         Self {
             finding: Finding::Failed(reason),
+            detail: Some(detail.into()),
+        }
+    }
+
+    /// A problem of this node, which says nothing about the target.
+    pub(super) fn local(doubt: Doubt, detail: impl Into<Arc<str>>) -> Self {
+        Self {
+            finding: Finding::Inconclusive(doubt),
             detail: Some(detail.into()),
         }
     }
@@ -63,7 +73,10 @@ impl Fault {
 
     /// The whole of it as one part of a sentence: "refused: 10.0.0.9:80".
     pub(super) fn words(&self) -> String {
-        let reason = self.reason().unwrap_or_default().words();
+        let reason = match self.finding {
+            Finding::Inconclusive(doubt) => doubt.words().to_owned(),
+            Finding::Passed | Finding::Failed(_) => self.reason().unwrap_or_default().words(),
+        };
         match &self.detail {
             Some(detail) => format!("{reason}: {detail}"),
             None => reason,
@@ -85,13 +98,14 @@ fn classify(errno: Errno, phase: Phase) -> Finding {
         | Errno::NETUNREACH
         | Errno::NETDOWN
         | Errno::HOSTDOWN
-        | Errno::AFNOSUPPORT
         | Errno::INVAL
         | Errno::ACCESS
         | Errno::PERM => Finding::Failed(Reason::Unreachable),
         Errno::TIMEDOUT => Finding::Failed(Reason::Timeout(phase)),
-        Errno::MFILE | Errno::NFILE => Finding::Inconclusive(Doubt::Descriptors),
-        Errno::ADDRNOTAVAIL | Errno::AGAIN | Errno::NOBUFS | Errno::NOMEM => {
+        Errno::AFNOSUPPORT | Errno::PROTONOSUPPORT => Finding::Inconclusive(Doubt::Unable),
+        // epoll reports its limit on watches as ENOSPC.
+        Errno::MFILE | Errno::NFILE | Errno::NOSPC => Finding::Inconclusive(Doubt::Descriptors),
+        Errno::ADDRNOTAVAIL | Errno::ADDRINUSE | Errno::AGAIN | Errno::NOBUFS | Errno::NOMEM => {
             Finding::Inconclusive(Doubt::Ports)
         }
         _ => Finding::Failed(Reason::Reset),
@@ -139,6 +153,11 @@ pub(super) struct Trace {
     notes: RefCell<String>,
     /// What came while something else was waited for: it explains a timeout.
     heard: RefCell<String>,
+    /// Whether the check is waiting for this node rather than for the target.
+    is_untimed: Cell<bool>,
+    untimed: Cell<Duration>,
+    /// How far a good response exceeded `expect.latency`.
+    pub(super) excess: Cell<Option<Duration>>,
 }
 
 impl Trace {
@@ -153,7 +172,51 @@ impl Trace {
             own: Cell::new(false),
             notes: RefCell::default(),
             heard: RefCell::default(),
+            is_untimed: Cell::new(false),
+            untimed: Cell::default(),
+            excess: Cell::new(None),
         }
+    }
+
+    /// Runs this node's own `work`, which counts towards neither timeout nor latency.
+    /// The work must have its own time limit, and must not be cancelled while the check continues.
+    pub(super) async fn untimed<T>(&self, work: impl Future<Output = T>) -> T {
+        self.settle();
+        self.is_untimed.set(true);
+        let result = work.await;
+        self.is_untimed.set(false);
+        let began = self.since.replace(Instant::now());
+        self.untimed.update(|total| total + began.elapsed());
+        result
+    }
+
+    pub(super) fn untimed_total(&self) -> Duration {
+        self.untimed.get()
+    }
+
+    /// Polls `probe` until `deadline`, which moves by the time spent in [`Self::untimed`].
+    pub(super) async fn until<F: Future>(
+        &self,
+        deadline: Instant,
+        mut probe: Pin<&mut F>,
+    ) -> Option<F::Output> {
+        let before = self.untimed.get();
+        let mut timer = pin!(tokio::time::sleep_until(deadline.into()));
+        poll_fn(|cx| {
+            let result = probe.as_mut().poll(cx);
+            if result.is_ready() || self.is_untimed.get() {
+                return result.map(Some);
+            }
+            let deadline = (deadline + (self.untimed.get() - before)).into();
+            if timer.deadline() != deadline {
+                timer.as_mut().reset(deadline);
+            }
+            // A server that never stops sending uses up the task's budget before the timer's turn.
+            pin!(tokio::task::unconstrained(timer.as_mut()))
+                .poll(cx)
+                .map(|()| None)
+        })
+        .await
     }
 
     /// Adds to what the outcome tells beside its finding.
@@ -263,7 +326,11 @@ impl Trace {
     pub(super) fn timed_out(&self, timeout: Duration) -> Fault {
         let phase = self.phase.get().unwrap_or(Phase::Resolve);
         let detail = match (phase, self.address.get()) {
-            (Phase::Resolve, _) => format!("no answer from the name server within {timeout:?}"),
+            // The check was queued behind another check's lookup of the same name.
+            (Phase::Resolve, _) => {
+                let detail = format!("no answer from the name server within {timeout:?}");
+                return Fault::local(Doubt::NameServer, detail);
+            }
             (Phase::Connect, Some(at)) => format!("no answer from {at} within {timeout:?}"),
             _ if self.heard.borrow().is_empty() => format!("after {timeout:?}"),
             _ => format!("after {timeout:?}: {}", self.heard.borrow()),
@@ -285,6 +352,7 @@ impl Trace {
             .max_by_key(|phase| phases.get(*phase));
         match slowest {
             Some(phase) if took > most => {
+                self.excess.set(Some(took - most));
                 let took = took.as_millis();
                 let detail = format!("a good answer after {took}ms, expected within {most:?}");
                 Err(Fault::new(Reason::Timeout(phase), detail))
@@ -327,10 +395,15 @@ mod tests {
             let error = io::Error::from_raw_os_error(errno.raw_os_error());
             Fault::io(&error, Phase::Connect, None).finding
         };
-        for errno in [Errno::MFILE, Errno::NFILE] {
+        for errno in [Errno::NOSPC, Errno::MFILE, Errno::NFILE] {
             assert_eq!(finding(errno), Finding::Inconclusive(Doubt::Descriptors));
         }
-        for errno in [Errno::ADDRNOTAVAIL, Errno::NOBUFS, Errno::NOMEM] {
+        for errno in [
+            Errno::ADDRINUSE,
+            Errno::ADDRNOTAVAIL,
+            Errno::NOBUFS,
+            Errno::NOMEM,
+        ] {
             assert_eq!(finding(errno), Finding::Inconclusive(Doubt::Ports));
         }
         assert!(has_source_for(SocketAddr::from(([127, 0, 0, 1], 9))));

@@ -19,7 +19,7 @@ use base::{Slot, Time};
 use health::{Check, Doubt, Finding, Outcome};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout_at};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::idle::Idle;
 use super::trace::{Fault, Trace};
@@ -240,7 +240,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
             idle: Some((&self.idle, job.check.slot, &job.prepared)),
         };
         let found = self.within(&pending, job.timeout, run.finish()).await;
-        let outcome = pending.trace.outcome(found);
+        let outcome = run.outcome(found);
         pending.finish(outcome);
     }
 
@@ -255,7 +255,18 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
         let mut deadline = pending.started + timeout;
         let mut is_extended = false;
         loop {
-            if let Ok(found) = timeout_at(deadline.into(), &mut probe).await {
+            if let Some(found) = pending.trace.until(deadline, probe.as_mut()).await {
+                if pending
+                    .trace
+                    .excess
+                    .get()
+                    .is_some_and(|excess| excess <= pending.late())
+                {
+                    return Err(Fault::local(
+                        Doubt::Late,
+                        "this node stalled while it measured the latency",
+                    ));
+                }
                 return found;
             }
             let late = pending.late();
@@ -329,7 +340,8 @@ impl<S: Fn(Vec<Finished>) + 'static> Pending<'_, S> {
             started: self.worker.at(self.started),
             finished: self.worker.at(Instant::now()),
             outcome,
-            late: self.late(),
+            // Stalls during a long wait for a slot must not excuse a failure after it.
+            late: self.late().saturating_sub(self.trace.untimed_total()),
             timeout: self.job.timeout,
             local: self.trace.is_local(),
         });

@@ -1,7 +1,8 @@
 //! Keeps credentials in discovered addresses out of names, labels and error messages.
 
+use health::redact::{HIDDEN, is_sensitive};
+
 use super::Found;
-use crate::config::hide_query;
 
 /// A shorter password is not searched for on its own, because it would match ordinary text.
 const SEARCHED_MIN: usize = 6;
@@ -22,6 +23,18 @@ pub(super) fn userinfo(address: &str) -> &str {
 /// An address without user and password, and with `***` for sensitive query parameters.
 pub(crate) fn without_credentials(address: &str) -> String {
     hide_query(&address.replacen(userinfo(address), "", 1))
+}
+
+/// Hides only parameters with sensitive names, because the others distinguish target names.
+fn hide_query(url: &str) -> String {
+    let Some((path, query)) = url.split_once('?') else {
+        return url.to_owned();
+    };
+    let pairs = query.split('&').map(|pair| match pair.split_once('=') {
+        Some((name, _)) if is_sensitive(name) => format!("{name}={HIDDEN}"),
+        _ => pair.to_owned(),
+    });
+    format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
 }
 
 /// The credentials of one list entry. Relabeling can copy any part of an address to any label.

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
+use health::redact::{self, is_sensitive};
 use regex::bytes::Regex;
 
-use super::super::export::is_sensitive;
 use super::super::fault::{Position, shown};
 use super::super::take::{Fields, Reading, is_empty};
 use super::super::yaml::{Kind, Node};
@@ -201,8 +201,37 @@ pub(super) fn show(node: &Node<'_>, depth: usize, out: &mut String) {
     match &node.kind {
         Kind::Map(pairs) => {
             for (key, value) in pairs {
-                let is_secret = is_sensitive(&key.text) && !key.text.ends_with("_file");
+                let name = &*key.text;
+                let is_secret = is_sensitive(name) && !name.ends_with("_file")
+                    || matches!(name, "body" | "send");
                 match &value.kind {
+                    Kind::Map(values)
+                        if matches!(
+                            name,
+                            "headers"
+                                | "http_headers"
+                                | "proxy_connect_header"
+                                | "endpoint_params"
+                                | "metadata"
+                        ) =>
+                    {
+                        out.push_str(&format!("{indent}{name}:\n"));
+                        for (key, value) in values {
+                            let value = match &value.kind {
+                                Kind::Scalar { text, plain }
+                                    if crate::secret::is_public_header(&key.text) =>
+                                {
+                                    written(text, *plain)
+                                }
+                                _ => "<secret>".to_owned(),
+                            };
+                            out.push_str(&format!("{indent}  {}: {value}\n", key.text));
+                        }
+                    }
+                    Kind::Scalar { text, plain } if name == "proxy_url" => {
+                        let url = written(&redact::url(text), *plain);
+                        out.push_str(&format!("{indent}{name}: {url}\n"));
+                    }
                     Kind::Scalar { .. } if is_secret && !is_empty(value) => {
                         out.push_str(&format!("{indent}{}: <secret>\n", key.text));
                     }

@@ -182,3 +182,47 @@ fn damage(text: &str, rng: &mut Rng) -> String {
     }
     chars.into_iter().collect()
 }
+
+#[test]
+fn aliases_are_bounded_in_bytes_depth_and_total_work() {
+    let many = |value: &str| {
+        let uses: String = (0..100).map(|n| format!("x-{n}: *a\n")).collect();
+        format!("x-a: &a {value}\n{uses}")
+    };
+    for value in ["x".repeat(1 << 20), format!("[{}]", "x,".repeat(20_000))] {
+        assert!(faults(&many(&value))[0].contains("aliases expand to more than"));
+    }
+    let chain: String = (1..100)
+        .map(|n| format!("x-{n}: &a{n} [*a{}]\n", n - 1))
+        .collect();
+    assert!(faults(&format!("x-0: &a0 x\n{chain}"))[0].contains("nested deeper"));
+}
+
+#[test]
+fn the_regexes_of_one_target_are_bounded_together() {
+    let patterns = r"'\w{40}',".repeat(100);
+    let text = format!(
+        "targets: [{{ name: a, http: {{ url: 'http://a', expect: {{ body: {{ matches: [{patterns}] }} }} }} }}]"
+    );
+    assert!(faults(&text)[0].contains("more than 32 MiB"));
+}
+
+#[test]
+fn long_discovery_lists_load_and_label_copies_are_bounded() {
+    let each: String = (0..8_000)
+        .map(|n| format!("- targets: [h{n}]\n  labels: {{ a: b, c: d, e: f, g: h, i: j }}\n"))
+        .collect();
+    assert_eq!(groups::in_yaml(&each).unwrap().len(), 8_000);
+    let hosts: Vec<String> = (0..100_000).map(|n| format!("h{n}")).collect();
+    let one = format!("- targets:\n  - {}", hosts.join("\n  - "));
+    assert_eq!(groups::in_yaml(&one).unwrap().len(), 100_000);
+    let bomb =
+        serde_json::json!([{ "targets": hosts[..2_000], "labels": { "a": "x".repeat(100_000) } }]);
+    for parse in [groups::in_json, groups::in_yaml] {
+        assert!(
+            parse(&bomb.to_string())
+                .unwrap_err()
+                .contains("bytes of labels")
+        );
+    }
+}

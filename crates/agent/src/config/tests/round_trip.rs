@@ -35,6 +35,11 @@ fn expandable() -> impl Strategy<Value = String> {
     text().prop_map(|text| format!("{}${{HOST}}", text.replace('$', "")))
 }
 
+/// Text that is sent to a target and that the export does not hide.
+fn sent() -> impl Strategy<Value = Box<str>> {
+    select(vec!["${HOST}", "${HOST}\r\n", "PING\r\n", "{}", "\t\"'"]).prop_map(Box::from)
+}
+
 fn pattern() -> impl Strategy<Value = Box<str>> {
     let words = vec![
         "ok", "^a$", "[0-9]+", "\\d{3}", "${HOST}", "", "a|b", "$$", "\\s\"'",
@@ -73,7 +78,7 @@ fn tls() -> impl Strategy<Value = Tls> {
 
 fn auth() -> impl Strategy<Value = Auth> {
     let source = || SecretSource::Text("${TOKEN}".into());
-    let username = boxed("[a-z]{1,5}").prop_map(move |name| Auth::Basic(name, source()));
+    let username = Just(Auth::Basic("${HOST}".into(), source()));
     prop_oneof![Just(Auth::Bearer(source())), username]
 }
 
@@ -148,14 +153,7 @@ fn http() -> impl Strategy<Value = Http> {
     let headers = btree_map(header, value, 0..3);
     let head = (url, select(vec!["GET", "HEAD", "POST", "PURGE"]), headers);
     let size = 1_u32..=1 << 30;
-    let rest = (
-        of(boxed(expandable())),
-        0_u8..=50,
-        expect(),
-        size,
-        tls(),
-        of(auth()),
-    );
+    let rest = (of(sent()), 0_u8..=50, expect(), size, tls(), of(auth()));
     let proxy =
         of(select(vec!["http://proxy.example:3128", "http://${HOST}:1"]).prop_map(Box::from));
     let ends = (any::<bool>(), family(), close(), proxy);
@@ -193,8 +191,8 @@ fn starttls() -> impl Strategy<Value = Option<StartTls>> {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
-        boxed(expandable()).prop_map(Step::Send),
-        vec(any::<u8>(), 0..9).prop_map(|bytes| Step::Bytes(bytes.into())),
+        sent().prop_map(Step::Send),
+        vec(any::<u8>(), 0..5).prop_map(|bytes| Step::Bytes(bytes.into())),
         pattern().prop_map(Step::Expect)
     ];
     vec(step, 0..4)
@@ -221,7 +219,13 @@ fn others() -> impl Strategy<Value = Probe> {
             ..Grpc::check("[::1]:50051")
         }))
     });
-    let exec = (vec(boxed(expandable()), 0..3), any::<bool>());
+    let exec = (
+        vec(
+            select(vec!["-w", "--host", "${HOST}"]).prop_map(Box::from),
+            0..3,
+        ),
+        any::<bool>(),
+    );
     let exec = exec.prop_map(|(mut command, fail_on_warning)| {
         command.insert(0, "/bin/true".into());
         Probe::Exec(Box::new(Exec {
@@ -369,7 +373,7 @@ fn json_never_shows_a_secret_and_its_stand_in_is_refused() {
     let json = target_to_json(&target(item)).to_string();
     assert!(!json.contains("hunter2") && !json.contains("pw@"), "{json}");
     let faults = parse_target("t", &json, &env).unwrap_err();
-    assert_eq!(faults.len(), 4, "{faults:?}");
+    assert_eq!(faults.len(), 5, "{faults:?}");
     assert!(
         faults.iter().all(|f| f.message.contains("***")),
         "{faults:?}"

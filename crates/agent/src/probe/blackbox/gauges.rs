@@ -92,8 +92,14 @@ const HELP: &[(&str, &str)] = &[
     ("probe_tls_version_info", "The TLS version"),
 ];
 
-#[derive(Debug, Default)]
+/// The log quotes the server, which may send lines without end.
+const LOG_LINES_MAX: usize = 100;
+const LOG_LINE_MAX: usize = 1_000;
+
+#[derive(Default)]
 pub(super) struct Gauges {
+    /// Values that are removed from the log.
+    pub(super) secrets: RefCell<crate::secret::Redactor>,
     /// By name and labels, as they are printed.
     values: RefCell<BTreeMap<(&'static str, String), f64>>,
     log: RefCell<Vec<String>>,
@@ -121,7 +127,9 @@ impl Gauges {
     }
 
     pub(super) fn log(&self, line: impl Into<String>) {
-        self.log.borrow_mut().push(line.into());
+        let (line, mut log) = (line.into(), self.log.borrow_mut());
+        log.truncate(LOG_LINES_MAX - 1);
+        log.push(line[..line.floor_char_boundary(LOG_LINE_MAX)].to_owned());
     }
 
     pub(super) fn finish(&self) -> Found {
@@ -138,7 +146,12 @@ impl Gauges {
         }
         Found {
             metrics,
-            log: self.log.take(),
+            log: self
+                .log
+                .borrow()
+                .iter()
+                .map(|line| self.secrets.borrow().redact(line))
+                .collect(),
         }
     }
 }

@@ -64,6 +64,14 @@ pub(super) async fn ask(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
         let token = token::fetch(probing, wanted).await?;
         request.set("Authorization", token);
     }
+    request.secrets(&mut gauges.secrets.borrow_mut());
+    if let Some(proxy) = &module.proxy {
+        let mut secrets = gauges.secrets.borrow_mut();
+        secrets.url(&proxy.url);
+        for (name, value) in &proxy.connect_headers {
+            secrets.header(name, value);
+        }
+    }
     let endpoint = Endpoint {
         host,
         port: first.port,
@@ -342,6 +350,7 @@ async fn read(
             return Ok(());
         }
         socket.acknowledge();
+        run.reserve(response).await?;
     }
 }
 

@@ -16,6 +16,9 @@ pub(super) async fn ask(probing: &Probing<'_>, module: &TcpModule) -> Result<boo
     let gauges = &probing.gauges;
     gauges.set("probe_failed_due_to_regex", 0.0);
     let target = &*probing.wish.target;
+    for exchange in &module.dialogue {
+        gauges.secrets.borrow_mut().line(&exchange.send);
+    }
     let endpoint = parse_address(target);
     let endpoint = endpoint.ok_or_else(|| format!("the target {target:?} is not host:port"))?;
     let ip = probing.resolve(&endpoint.host, module.addresses).await;

@@ -63,6 +63,7 @@ async fn ask(
         form.append_pair("client_secret", secret);
     }
     let request = Request::new("POST", &url, headers, Some(&form.finish()), false);
+    request.secrets(&mut probing.gauges.secrets.borrow_mut());
     let secure = match (url.scheme(), &endpoint.host) {
         ("https", Host::Name(name)) => Some(probing.secure(&wanted.tls, name, Speech::Http)?),
         ("https", Host::Ip(ip)) => {

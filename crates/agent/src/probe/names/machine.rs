@@ -51,8 +51,10 @@ impl Files {
     }
 
     /// A file's text; what is no UTF-8 in it spoils only its own line.
-    fn text(&self, name: &str) -> String {
-        let bytes = std::fs::read(self.folder.join(Path::new(name))).unwrap_or_default();
+    fn text(&self, name: &str, is_complete: &mut bool) -> String {
+        let bytes = std::fs::read(self.folder.join(Path::new(name)));
+        *is_complete &= !bytes.as_ref().is_err_and(crate::files::is_transient);
+        let bytes = bytes.unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 }
@@ -78,6 +80,8 @@ pub(super) struct Machine {
     pub(super) asks: bool,
     /// They are asked before the hosts file.
     pub(super) asks_first: bool,
+    /// No file was missed because of a transient error.
+    pub(super) is_complete: bool,
 }
 
 /// A name server, and since when it has not answered.
@@ -118,8 +122,9 @@ impl Server {
 
 impl Machine {
     pub(super) fn read(files: &Files) -> Self {
+        let mut is_complete = true;
         // A line that can't be read is passed over, as the C library does.
-        let mut text = files.text("resolv.conf");
+        let mut text = files.text("resolv.conf", &mut is_complete);
         for (variable, key) in [("LOCALDOMAIN", "search"), ("RES_OPTIONS", "options")] {
             if let Ok(value) = std::env::var(variable) {
                 text.push_str(&format!("\n{key} {value}\n"));
@@ -135,9 +140,9 @@ impl Machine {
             let local = SocketAddr::from((Ipv4Addr::LOCALHOST, files.port));
             servers.push(Server::new(local));
         }
-        let (uses_hosts, asks, asks_first) = order(&files.text("nsswitch.conf"));
+        let (uses_hosts, asks, asks_first) = order(&files.text("nsswitch.conf", &mut is_complete));
         let hosts = if uses_hosts {
-            hosts(&files.text("hosts"))
+            hosts(&files.text("hosts", &mut is_complete))
         } else {
             HashMap::new()
         };
@@ -153,6 +158,7 @@ impl Machine {
             by_tcp: config.use_vc,
             asks,
             asks_first,
+            is_complete,
         }
     }
 
@@ -169,6 +175,7 @@ impl Machine {
             rotate: false,
             by_tcp,
             asks: true,
+            is_complete: true,
             asks_first: false,
         }
     }

@@ -101,6 +101,12 @@ impl Names {
         until: Instant,
     ) -> Result<Addresses, Fault> {
         let machine = self.machine();
+        if !machine.is_complete {
+            return Err(Fault::local(
+                Doubt::NameServer,
+                "cannot read hosts, resolv.conf or nsswitch.conf",
+            ));
+        }
         let here = from_here(&machine, name, family);
         if let (Some(found), false) = (&here, machine.asks_first) {
             return found.clone();
@@ -207,7 +213,9 @@ impl Names {
         let stamp = self.files.stamp();
         let is_same = looked.is_some_and(|(_, before)| before == stamp);
         *looked = Some((Instant::now(), stamp));
-        if let (Some(machine), true) = (known, is_same) {
+        if let (Some(machine), true) = (known, is_same)
+            && machine.is_complete
+        {
             return machine;
         }
         let machine = Arc::new(Machine::read(&self.files));

@@ -55,6 +55,7 @@ impl Work<'_> {
             guard,
             proxy: None,
             names: None,
+            secrets: None,
             ask: Ask::Dns(Box::new(ask)),
         })
     }

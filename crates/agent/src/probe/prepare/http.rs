@@ -22,7 +22,7 @@ use super::{Ask, Prepared, Work, basic, endpoint_of, patterns};
 pub(in crate::probe) struct AskHttp {
     pub(in crate::probe) request: Box<[u8]>,
     pub(in crate::probe) status: Box<[(u16, u16)]>,
-    pub(in crate::probe) conditions: Option<Box<Conditions>>,
+    pub(in crate::probe) conditions: Option<Arc<Conditions>>,
     pub(in crate::probe) max_body: u32,
     pub(in crate::probe) redirects: u8,
     pub(in crate::probe) keep_alive: bool,
@@ -73,6 +73,7 @@ impl Work<'_> {
             guard,
             proxy,
             names,
+            secrets: None,
             ask: Ask::Http(AskHttp {
                 request: request?,
                 status: http.expect.status.clone(),
@@ -88,12 +89,12 @@ impl Work<'_> {
         })
     }
 
-    fn conditions(&mut self, http: &Http) -> Option<Box<Conditions>> {
+    fn conditions(&mut self, http: &Http) -> Option<Arc<Conditions>> {
         let mut patterns = patterns(self.shared);
         let compiled = Conditions::compile(&http.expect, &mut patterns, &self.expander());
         drop(patterns);
         match compiled {
-            Ok(conditions) => conditions.map(Box::new),
+            Ok(conditions) => conditions.map(Arc::new),
             Err(faults) => {
                 self.faults.extend(faults);
                 None
@@ -104,6 +105,7 @@ impl Work<'_> {
     fn url(&mut self, text: &str) -> Option<Url> {
         let expanded = self.expanded(text)?;
         // The text as written, not as expanded: that may hold a secret.
+        let text = health::redact::url(text);
         match Url::parse(&expanded) {
             Ok(url) if !matches!(url.scheme(), "http" | "https") => {
                 self.fault(format!("url {text:?} is neither http:// nor https://"));

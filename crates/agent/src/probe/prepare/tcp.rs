@@ -35,6 +35,7 @@ impl Work<'_> {
             guard,
             proxy: None,
             names: None,
+            secrets: None,
             ask: Ask::Tcp(Box::new(AskTcp {
                 starttls: tcp.starttls,
                 lines,
