@@ -1,25 +1,32 @@
 //! The alerts state machine: decides what to send to each sink, when, and from which node.
 //!
 //! Every sink is notified at least once of each outage that lasts until it can be sent, and of the
-//! end of each outage that it may have received. There is no message queue. For each sink the store
+//! end of each outage that it may have received. Messages are not stored. For each sink the store
 //! records what may have been delivered (written before the request) and what was delivered
 //! (written after the response). A message is the difference between those records and the current
 //! state (`due.rs`). One node sends to a sink; the next takes over if it fails (`sender.rs`).
+//! An alert passes through `due.rs`, `batching.rs`, `dispatch.rs`, `outcome.rs` and `retry.rs`.
 //!
 //! A *subject* is a target or a node, and a *trouble* is one thing that is wrong with it. Start
 //! reading at [`Alerts::turn`]. Does not know how a message looks or where it goes.
 
 mod able;
+mod batching;
 mod delivery;
+mod dependencies;
+mod dispatch;
 mod due;
 mod key;
+mod matcher;
 mod message;
 mod outcome;
 mod plan;
 mod quiet;
+mod retention;
+mod retry;
 mod sender;
+mod silences;
 mod subject;
-mod telling;
 #[cfg(test)]
 mod tests;
 mod told;
@@ -33,27 +40,30 @@ use ownership::Member;
 
 pub(crate) use able::Able;
 use delivery::Delivery;
+pub use dependencies::Graph;
 pub(crate) use key::Key;
+pub use matcher::{Matcher, Patterns, alert_name, label_name};
 pub use message::{Act, Answer, End, Item, Message};
 pub use plan::{Hears, Plan, Sink};
-pub use quiet::{Matcher, Patterns, Quiet, Quieting, Silence, alert_name, label_name};
+pub use quiet::{Quiet, Quieting, Silence};
+use retry::Retries;
 pub use sender::Failure;
+use silences::Silences;
 pub use subject::{Kind, Subject, Trouble};
 pub(crate) use subject::{after, is_node, node_id};
 use told::Told;
 pub use warning::{STEPS, Warning};
 
 use crate::defect::Defect;
+use crate::status::State;
 
 /// After a stall, sending pauses this long so that the node learns what its peers have sent.
 const CATCH_UP: Duration = Duration::from_secs(4);
-/// How long a silence can be read after its end.
-const KEPT: Duration = Duration::from_hours(5 * 24);
 /// The least time between two evaluations; it grows with the number of subjects.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const LOOK_PER_SUBJECT: Duration = Duration::from_micros(20);
-/// How long a recovery is remembered, to suppress alerts for dependents that recover later.
-const RETURNED: Duration = Duration::from_mins(5);
+/// The pause between two turns of silence matching, which leaves time for checks.
+const MATCH_EVERY: Duration = Duration::from_millis(10);
 
 /// What concerns alerts.
 #[derive(Clone, Debug)]
@@ -105,6 +115,8 @@ pub struct Standing {
     pub sender: Option<Arc<str>>,
     /// Why it can't be reached, by whichever node.
     pub failure: Option<Failure>,
+    /// The latest error of a pending message that the sink does not accept.
+    pub rejected: Option<Failure>,
 }
 
 /// One node's alerting state; see the module documentation.
@@ -115,7 +127,11 @@ pub(crate) struct Alerts {
     members: Option<Vec<(Member, Able)>>,
     quiet: Arc<Quiet>,
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
-    returned: BTreeMap<Arc<str>, Time>,
+    /// When each flapping subject counts as stable. A wrong wall clock cannot bring this forward.
+    unsettled: BTreeMap<Arc<str>, Time>,
+    silences: Silences,
+    /// When this process received each silence.
+    silences_received: BTreeMap<Arc<str>, Time>,
     deliveries: BTreeMap<Arc<str>, Delivery>,
     is_complete: bool,
     hold_until: Time,
@@ -123,6 +139,8 @@ pub(crate) struct Alerts {
     is_news: bool,
     looked: Time,
     wake: Option<Time>,
+    /// When there is work that needs no evaluation.
+    next_dispatch: Option<Time>,
     /// When one of the node's targets was last seen to be failing without a verdict.
     failing: Option<Time>,
     last: u64,
@@ -142,13 +160,16 @@ impl Alerts {
             me,
             quiet: Arc::new(quiet),
             subjects: BTreeMap::new(),
-            returned: BTreeMap::new(),
+            unsettled: BTreeMap::new(),
+            silences: Silences::new(patterns),
+            silences_received: BTreeMap::new(),
             deliveries: BTreeMap::new(),
             is_complete: false,
             hold_until: Time::ZERO,
             is_news: false,
             looked: Time::ZERO,
             wake: None,
+            next_dispatch: None,
             failing: None,
             last: 0,
             board: Arc::default(),
@@ -199,22 +220,26 @@ impl Alerts {
     pub(crate) fn handle(&mut self, now: Time, wall: Wall, input: Input) {
         self.is_news = true;
         match input {
-            Input::Plan(plan) => self.plan(&plan),
+            Input::Plan(plan) => self.plan(&plan, wall),
             Input::Members(members) => {
                 self.members = Some(members);
-                self.seat();
+                self.seat(wall);
             }
             Input::Subject(id, subject) => self.subject(now, wall, id, subject),
             Input::Complete => self.is_complete = true,
-            Input::Stored(key, entries) => self.stored(key, &entries),
+            Input::Stored(key, entries) => self.stored(now, key, &entries),
             Input::Safe(write) => self.safe(now, write),
-            Input::Answered(id, answer) => self.answered(now, wall, id, answer),
+            Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::StoodStill => self.hold_until = now + CATCH_UP,
         }
     }
 
     /// Ends flapping for subjects that have been stable long enough; no input would signal that.
     fn calm_down(&mut self, now: Time, wall: Wall) {
+        self.unsettled.retain(|_, until| *until > now);
+        if let Some(until) = self.unsettled.values().min() {
+            self.wake(*until);
+        }
         let mut next = None;
         for subject in self.subjects.values_mut() {
             let Some(at) = subject.look_at else {
@@ -244,38 +269,31 @@ impl Alerts {
                     .values()
                     .any(|delivery| delivery.told.contains_key(id))
             };
-            !subject.troubles.is_empty() || is_told()
+            let is_kept = !subject.troubles.is_empty() || is_told();
+            if !is_kept {
+                self.silences.forget(id);
+            }
+            is_kept
         });
     }
 
-    /// Deletes silences that ended more than [`KEPT`] ago. Only one node does this.
-    fn forget_old_silences(&mut self, wall: Wall) {
-        let is_old = |silence: &Silence| after(silence.until, KEPT) < wall;
-        let silences = self.quiet.silences.iter();
-        let old = silences.filter(|(_, silence)| is_old(silence));
-        let old: Vec<Arc<str>> = old.map(|(id, _)| Arc::clone(id)).collect();
-        let is_mine = || self.order("silences", |_| true).first() == Some(&self.me);
-        if old.is_empty() || !is_mine() {
-            return;
-        }
-        for id in old {
-            Arc::make_mut(&mut self.quiet).silences.remove(&id);
-            self.write(Key::Silence(id), None);
-        }
-    }
-
-    fn renew_board(&mut self, wall: Wall) {
-        let known = self
-            .deliveries
-            .iter()
-            .filter(|(_, delivery)| delivery.sink.is_some());
+    fn renew_board(&mut self) {
+        let all = self.deliveries.iter();
+        let known = all.filter(|(_, delivery)| delivery.sink.is_some() || delivery.is_elsewhere);
         let sinks = known.map(|(name, delivery)| {
-            let sender = sender::turn(&delivery.order, &delivery.failures, wall).cloned();
-            let failed = sender.as_ref().and_then(|node| delivery.failures.get(node));
+            let Delivery {
+                failures, order, ..
+            } = delivery;
+            let postponed = delivery.postponed.as_ref().map(|(_, failure)| failure);
+            let postponed = postponed.filter(|failure| !failure.is_partial);
+            let failure = postponed
+                .or(failures.of_all(order))
+                .or(delivery.unserved.as_ref());
             Standing {
                 name: Arc::clone(name),
-                failure: delivery.postponed.as_ref().or(failed).cloned(),
-                sender,
+                sender: failures.sender(order).cloned(),
+                failure: failure.cloned(),
+                rejected: failures.get(sender::REJECTED).cloned(),
             }
         });
         let sinks: Vec<Standing> = sinks.collect();
@@ -294,8 +312,15 @@ impl Alerts {
 
     /// When [`Self::turn`] is due.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        let news = self.is_news.then(|| self.looked + self.pause());
-        [news, self.wake].into_iter().flatten().min()
+        [self.next_evaluation(), self.next_dispatch]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    fn next_evaluation(&self) -> Option<Time> {
+        let wanted = if self.is_news { Time::ZERO } else { self.wake? };
+        Some(wanted.max(self.looked + self.pause()))
     }
 
     /// The least time between evaluations, each of which visits every subject.
@@ -304,27 +329,45 @@ impl Alerts {
         LOOK_EVERY.max(LOOK_PER_SUBJECT * count)
     }
 
-    fn plan(&mut self, plan: &Plan) {
+    fn plan(&mut self, plan: &Plan, wall: Wall) {
         for delivery in self.deliveries.values_mut() {
             // The entry stays: its delivery records mirror the store, whatever the config says.
-            delivery.sink = None;
+            (delivery.sink, delivery.is_elsewhere) = (None, false);
+            delivery.queue.clear();
+        }
+        for name in &plan.elsewhere {
+            self.deliveries
+                .entry(Arc::clone(name))
+                .or_default()
+                .is_elsewhere = true;
         }
         for sink in &plan.sinks {
             let delivery = self.deliveries.entry(Arc::clone(&sink.name)).or_default();
             delivery.sink = Some(Arc::new(sink.clone()));
             if plan.is_new {
-                (delivery.failed, delivery.not_before, delivery.postponed) = (0, Time::ZERO, None);
+                (delivery.retries, delivery.postponed) = (Retries::default(), None);
             }
         }
         let windows = plan.windows.iter().cloned().map(Arc::new).collect();
         Arc::make_mut(&mut self.quiet).windows = windows;
-        self.seat();
+        self.seat(wall);
     }
 
-    fn seat(&mut self) {
+    fn seat(&mut self, wall: Wall) {
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for (name, delivery) in &mut deliveries {
             delivery.order = self.order(name, |able| able.knows(name));
+            delivery
+                .order
+                .retain(|node| !delivery.is_elsewhere || *node != self.me);
+            let unserved = delivery.unserved.take().unwrap_or_else(|| Failure {
+                at: wall,
+                why: "no live node has the secrets or files that this sink needs".into(),
+                times: 1,
+                is_partial: false,
+            });
+            delivery.unserved =
+                (delivery.is_elsewhere && delivery.order.is_empty()).then_some(unserved);
         }
         self.deliveries = deliveries;
     }
@@ -361,21 +404,51 @@ impl Alerts {
             (None, None) => None,
         };
         let is_out = |subject: &Arc<Subject>| subject.trouble(Kind::Outage).is_some();
-        if was_out && !subject.as_ref().is_some_and(is_out) {
-            self.returned.insert(Arc::clone(&id), now);
+        let has_returned = was_out && !subject.as_ref().is_some_and(is_out);
+        let mut flaps = subject
+            .as_ref()
+            .is_some_and(|s| s.trouble(Kind::Flapping).is_some());
+        for delivery in self.deliveries.values_mut().filter(|d| d.sink.is_some()) {
+            delivery.invalidate(&id);
+            let records = delivery.records(&id);
+            flaps |= records.iter().any(|told| told.kind == Kind::Flapping);
+            let was_notified = records
+                .iter()
+                .any(|told| told.kind == Kind::Outage && told.is_heard);
+            if has_returned && (was_notified || delivery.explained.contains(&id)) {
+                delivery.returned.insert(Arc::clone(&id), now);
+            }
+        }
+        match subject
+            .as_ref()
+            .filter(|s| flaps && !s.is_gone && s.state != State::Paused)
+        {
+            Some(subject) if before.is_some_and(|before| before.since == subject.since) => {}
+            Some(_) => drop(
+                self.unsettled
+                    .insert(Arc::clone(&id), now + warning::FLAPS_FOR),
+            ),
+            None => drop(self.unsettled.remove(&id)),
+        }
+        if before != subject.as_ref() {
+            self.silences.forget(&id);
         }
         match subject.filter(|subject| is_told || !subject.troubles.is_empty()) {
             Some(subject) => drop(self.subjects.insert(id, subject)),
-            None => drop(self.subjects.remove(&id)),
+            None => {
+                self.subjects.remove(&id);
+                self.silences.forget(&id);
+            }
         }
     }
 
-    fn stored(&mut self, key: Key, entries: &[Vec<u8>]) {
+    fn stored(&mut self, now: Time, key: Key, entries: &[Vec<u8>]) {
         let newest = entries.last();
         match key {
             Key::Told(sink, id) => {
                 let told = Told::decode_all(entries.iter().map(Vec::as_slice));
                 let delivery = self.deliveries.entry(sink).or_default();
+                delivery.invalidate(&id);
                 if told.is_empty() {
                     delivery.told.remove(&id);
                 } else {
@@ -384,20 +457,29 @@ impl Alerts {
             }
             Key::Failure(sink, node) => {
                 let failures = &mut self.deliveries.entry(sink).or_default().failures;
-                match newest.and_then(|bytes| Failure::decode(bytes).ok()) {
-                    Some(failure) => drop(failures.insert(node, failure)),
-                    None => drop(failures.remove(&node)),
-                }
+                failures.set(
+                    &node,
+                    newest.and_then(|bytes| Failure::decode(bytes).ok()),
+                    now,
+                );
             }
             Key::Silence(id) => {
                 let read = |bytes: &Vec<u8>| Silence::decode(Arc::clone(&id), bytes).ok();
                 let silences = entries.iter().filter_map(read);
                 let silence = silences.max_by_key(|silence| (silence.updated, silence.until));
                 let all = &mut Arc::make_mut(&mut self.quiet).silences;
-                match silence {
-                    Some(silence) => drop(all.insert(id, Arc::new(silence))),
-                    None => drop(all.remove(&id)),
+                if let Some(silence) = silence {
+                    self.silences_received.insert(Arc::clone(&id), now);
+                    all.insert(id, Arc::new(silence));
+                } else {
+                    self.silences_received.remove(&id);
+                    all.remove(&id);
                 }
+                // The queues may hold alerts that are silenced now.
+                self.deliveries
+                    .values_mut()
+                    .for_each(|delivery| delivery.queue.clear());
+                self.dispatch_at(now + MATCH_EVERY);
             }
             Key::Warnings(_) | Key::Heartbeat(_) | Key::Isolation(_) | Key::Able(_) => {}
         }
@@ -409,24 +491,43 @@ impl Alerts {
         if self.deadline().is_none_or(|due| due > now) {
             return;
         }
-        (self.looked, self.is_news, self.wake) = (now, false, None);
-        self.calm_down(now, wall);
-        self.returned.retain(|_, at| now.since(*at) < RETURNED);
-        let names: Vec<Arc<str>> = self.deliveries.keys().cloned().collect();
-        for name in &names {
-            // Taken out of the map so that it can be borrowed mutably alongside `self`.
-            let mut delivery = self.deliveries.remove(name).expect("it was just there");
-            if let Some(sink) = delivery.sink.clone() {
-                self.look(&sink, &mut delivery, (now, wall), fails);
+        self.next_dispatch = None;
+        if self.next_evaluation().is_some_and(|due| due <= now) {
+            (self.looked, self.is_news, self.wake) = (now, false, None);
+            self.calm_down(now, wall);
+            self.forget_old_silences(now, wall);
+            self.silences.refresh(&self.quiet, wall);
+            self.each_sink(|this, sink, delivery| {
+                this.evaluate(sink, delivery, (now, wall), fails)
+            });
+            self.forget_the_well();
+            if let Some(next) = self.quiet.next(wall) {
+                self.wake_at(now, wall, next);
             }
-            self.deliveries.insert(Arc::clone(name), delivery);
+        } else if self.silences.has_backlog() {
+            self.silences.resume(&self.subjects);
+            self.is_news = true;
         }
-        self.forget_the_well();
-        self.forget_old_silences(wall);
-        self.renew_board(wall);
-        if let Some(next) = self.quiet.next(wall) {
-            self.wake_at(now, wall, next);
+        if self.silences.has_backlog() {
+            self.dispatch_at(now + MATCH_EVERY);
         }
+        self.each_sink(|this, sink, delivery| this.dispatch(sink, delivery, (now, wall)));
+        self.renew_board();
+    }
+
+    /// Visits the sinks that this node can send to. `self.deliveries` is empty meanwhile.
+    fn each_sink(&mut self, mut visit: impl FnMut(&mut Self, &Sink, &mut Delivery)) {
+        let mut deliveries = std::mem::take(&mut self.deliveries);
+        for delivery in deliveries.values_mut() {
+            if let Some(sink) = delivery.sink.clone() {
+                visit(self, &sink, delivery);
+            }
+        }
+        self.deliveries = deliveries;
+    }
+
+    fn dispatch_at(&mut self, at: Time) {
+        self.next_dispatch = Some(self.next_dispatch.map_or(at, |next| next.min(at)));
     }
 
     fn wake(&mut self, at: Time) {
@@ -435,28 +536,14 @@ impl Alerts {
 
     fn wake_at(&mut self, now: Time, wall: Wall, at: Wall) {
         let millis = u64::try_from(at.0.saturating_sub(wall.0)).unwrap_or(0);
-        // The wall clock is slewed, so the timer may fire early; it is then set again.
-        self.wake(now + Duration::from_millis(millis.clamp(10, 3_600_000)));
+        // The wall clock may be corrected meanwhile, so long waits are checked again.
+        self.wake(now + Duration::from_millis(millis.clamp(10, 15_000)));
     }
 
     fn safe(&mut self, now: Time, write: u64) {
-        let waits = |delivery: &Delivery| {
-            let attempt = delivery.attempt.as_ref();
-            attempt.is_some_and(|attempt| attempt.waits.contains(&write))
-        };
-        let Some((name, _)) = self.deliveries.iter().find(|(_, delivery)| waits(delivery)) else {
-            return;
-        };
-        let name = Arc::clone(name);
-        let mut delivery = self.deliveries.remove(&name).expect("it was just found");
-        let attempt = delivery.attempt.as_mut().expect("it waits");
-        attempt.waits.remove(&write);
-        if let Some(sink) = delivery.sink.clone()
-            && attempt.waits.is_empty()
-            && !attempt.is_sent
-        {
-            self.send(&sink, &mut delivery, now);
+        let mut attempts = self.deliveries.values_mut().flat_map(|d| &mut d.attempts);
+        if attempts.any(|attempt| attempt.waits.remove(&write) && attempt.waits.is_empty()) {
+            self.dispatch_at(now);
         }
-        self.deliveries.insert(name, delivery);
     }
 }

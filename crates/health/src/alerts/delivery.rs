@@ -1,105 +1,151 @@
-//! The delivery state of one sink: its records, the message in flight, and failures.
+//! The delivery state of one sink: its records, pending alerts and messages in flight.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Duration, Time, Wall};
+use base::{Time, Wall};
 
-use super::message::Message;
+use super::message::{Act, Message};
 use super::plan::Sink;
-use super::sender::Failure;
+use super::retry::Retries;
+use super::sender::{Failure, Failures};
 use super::subject::Kind;
 use super::told::Told;
-
-/// Attempts without an answer that are remembered: their answer may still come.
-const LATE_MAX: usize = 16;
-/// After a failure this node waits, longer each time, up to this.
-const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 
 /// One sink, as this node sees it.
 #[derive(Debug, Default)]
 pub(super) struct Delivery {
-    /// The sink's config; `None` if it is not configured on this node.
+    /// The sink's config; `None` if this node cannot send to it.
     pub(super) sink: Option<Arc<Sink>>,
+    /// The sink is configured, but only other nodes can send to it.
+    pub(super) is_elsewhere: bool,
+    /// Set while no live node can send to it.
+    pub(super) unserved: Option<Failure>,
     /// The candidate senders, best first.
     pub(super) order: Vec<Arc<str>>,
+    /// The delivery records, by subject.
     pub(super) told: BTreeMap<Arc<str>, Vec<Told>>,
-    pub(super) failures: BTreeMap<Arc<str>, Failure>,
-    pub(super) attempt: Option<Attempt>,
-    late: VecDeque<Attempt>,
-    /// Troubles whose first message came from this node and was definitely not delivered.
-    pub(super) refused: BTreeSet<(Arc<str>, Kind, Wall)>,
-    /// By which silence a subject was held back last.
+    pub(super) failures: Failures,
+    pub(super) retries: Retries,
+    /// The sink has requested a pause until this time.
+    pub(super) postponed: Option<(Time, Failure)>,
+
+    /// The messages that the last evaluation found due, most urgent first.
+    pub(super) queue: VecDeque<Batch>,
+    /// Subjects that have changed since then, and whose queued alerts are void.
+    pub(super) outdated: BTreeSet<Arc<str>>,
+    /// Every recorded group, with the most severe kind of trouble that is still open in it.
+    pub(super) groups: BTreeMap<u64, Option<Kind>>,
+    pub(super) attempts: Vec<Attempt>,
+    /// Attempts that timed out but whose response may still arrive.
+    pub(super) late: VecDeque<Attempt>,
+    /// Groups that the receiver has certainly never seen.
+    pub(super) unseen: BTreeSet<u64>,
+
+    /// The silence that last suppressed each subject.
     pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
-    pub(super) failed: u32,
-    pub(super) not_before: Time,
-    /// The sink has asked for a retry later.
-    pub(super) postponed: Option<Failure>,
+    /// Subjects whose outage is explained by a dependency.
+    pub(super) explained: BTreeSet<Arc<str>>,
+    /// Recent recoveries from outages that this sink knew of, directly or through their cause.
+    pub(super) returned: BTreeMap<Arc<str>, Time>,
     /// Since when a message has been delayed for batching.
     pub(super) begins_since: Option<Time>,
     pub(super) ends_since: Option<Time>,
+    /// The start of the next round of repeats, and what the current round has delivered.
     pub(super) repeat_at: Time,
+    pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,
 }
 
-/// A message on its way.
+/// One notification about one trouble.
+#[derive(Clone, Debug)]
+pub(super) struct Alert {
+    pub(super) id: Arc<str>,
+    pub(super) act: Act,
+    pub(super) told: Told,
+}
+
+/// Identifies an [`Alert`] across attempts.
+pub(super) type AlertKey = (Arc<str>, Act, (Kind, Wall, u64));
+
+impl Alert {
+    pub(super) fn key(&self) -> AlertKey {
+        (Arc::clone(&self.id), self.act, self.told.key())
+    }
+}
+
+/// The order in which messages are sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Priority {
+    Outage,
+    /// The recovery of a subject that has failed again. The new alert waits for it.
+    BlockingRecovery,
+    Recovery,
+    /// Warnings, reminders and repeats.
+    Routine,
+}
+
+/// Alerts that are sent as one message. They share their act and kind.
+#[derive(Debug)]
+pub(super) struct Batch {
+    pub(super) alerts: Vec<Alert>,
+    pub(super) priority: Priority,
+    /// How often it has failed; `None` if this node has not attempted it.
+    pub(super) failures: Option<u32>,
+}
+
+/// A message in flight.
 #[derive(Debug)]
 pub(super) struct Attempt {
-    pub(super) message: Message,
-    /// The message's items as delivery records.
-    pub(super) items: Vec<(Arc<str>, Told)>,
-    /// Writes that must be safe before it goes out.
+    pub(super) id: u64,
+    /// The message, until it is handed to the agent.
+    pub(super) unsent: Option<Box<Message>>,
+    pub(super) batch: Batch,
+    /// Writes that must be safe before it is sent.
     pub(super) waits: BTreeSet<u64>,
-    pub(super) is_sent: bool,
-    /// When this is given up: waiting for the writes, or for an answer.
+    pub(super) started: Time,
+    /// The timeout for the writes, and then for the response.
     pub(super) until: Time,
-    /// The troubles that it reports for the first time.
-    pub(super) fresh: BTreeSet<(Arc<str>, Kind, Wall)>,
 }
 
 impl Delivery {
-    /// Stops waiting for the current attempt, but keeps it in case the answer still comes.
-    pub(super) fn give_up(&mut self) {
-        if self.late.len() == LATE_MAX {
-            self.late.pop_front();
-        }
-        self.late.extend(self.attempt.take());
+    pub(super) fn records(&self, id: &str) -> &[Told] {
+        self.told.get(id).map_or(&[], Vec::as_slice)
     }
 
-    /// The attempt that an answer belongs to, and whether it is late.
-    pub(super) fn answered(&mut self, id: u64) -> Option<(Attempt, bool)> {
-        if self.attempt.as_ref().is_some_and(|a| a.message.id == id) {
-            return self.attempt.take().map(|attempt| (attempt, false));
-        }
-        let at = self.late.iter().position(|a| a.message.id == id)?;
-        self.late.remove(at).map(|attempt| (attempt, true))
+    /// The current record of an alert.
+    pub(super) fn record(&self, alert: &Alert) -> Option<&Told> {
+        let mut records = self.records(&alert.id).iter();
+        records.find(|told| told.key() == alert.told.key())
     }
 
-    /// Puts a record in, or over what is there of the same trouble.
+    /// Inserts or replaces a record.
     pub(super) fn put(&mut self, id: &Arc<str>, told: Told) {
         let all = self.told.entry(Arc::clone(id)).or_default();
-        match all
-            .iter_mut()
-            .find(|one| (one.kind, one.began) == (told.kind, told.began))
-        {
-            Some(one) => *one = told,
-            None => all.push(told),
-        }
+        all.retain(|one| one.key() != told.key());
+        all.reserve_exact(1);
+        all.push(told);
     }
 
-    /// Takes a record out.
+    /// Removes a record.
     pub(super) fn take(&mut self, id: &Arc<str>, told: &Told) {
         if let Some(all) = self.told.get_mut(id) {
-            all.retain(|one| (one.kind, one.began) != (told.kind, told.began));
+            all.retain(|one| one.key() != told.key());
             if all.is_empty() {
                 self.told.remove(id);
             }
         }
     }
 
-    /// Waits longer after each failure.
-    pub(super) fn back_off(&mut self, now: Time) {
-        self.failed = self.failed.saturating_add(1);
-        let seconds = 1_u64 << self.failed.min(7);
-        self.not_before = now + Duration::from_secs(seconds).min(BACK_OFF_MAX);
+    /// Voids the queued alerts of a subject until the next evaluation.
+    pub(super) fn invalidate(&mut self, id: &Arc<str>) {
+        if !self.queue.is_empty() {
+            self.outdated.insert(Arc::clone(id));
+        }
+    }
+
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = &Alert> {
+        self.attempts
+            .iter()
+            .flat_map(|attempt| &attempt.batch.alerts)
     }
 }

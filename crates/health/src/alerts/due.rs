@@ -1,180 +1,290 @@
-//! What is left to tell a sink: the difference between how things are and what it has heard.
+//! Finds a sink's pending alerts: the difference between the current state and its records.
 //!
-//! Start reading at [`Sight::begins`] and [`Sight::ends`]. Does not know who sends, or when.
+//! Start reading at [`Sight::compare`]. Does not know which node sends, or in which messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
-use super::delivery::Delivery;
+use super::delivery::{Alert, Delivery};
+use super::dependencies::Graph;
+use super::message::Act;
 use super::plan::Sink;
-use super::quiet::Quiet;
+use super::retry::Retry;
+use super::silences::{Coverage, Silences};
 use super::subject::{CERTAIN, Kind, Subject, Trouble, after, is_node};
 use super::told::Told;
-use super::warning::STEPS;
+use super::warning::{FLAPS, STEPS};
+use crate::defect::Defect;
 
-/// An outage of a target that flaps is told by itself once it lasts so long.
+/// An outage of a flapping target is sent on its own once it has lasted this long.
 const STAYS: Duration = Duration::from_mins(2);
-
-/// Clocks of nodes differ by less.
+/// A timestamp this far in the future comes from a wrong clock.
 const AHEAD: Duration = Duration::from_mins(10);
 
-/// The current state that delivery records are compared with.
+/// One evaluation of one sink.
 pub(super) struct Sight<'a> {
+    pub(super) sink: &'a Sink,
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
-    /// Recently recovered subjects, with the time of recovery.
-    pub(super) returned: &'a BTreeMap<Arc<str>, Time>,
-    pub(super) quiet: &'a Quiet,
+    pub(super) unsettled: &'a BTreeMap<Arc<str>, Time>,
+    pub(super) silences: &'a mut Silences,
     pub(super) now: Time,
     pub(super) wall: Wall,
+    pub(super) defect: Option<Defect>,
+    pub(super) due: Due,
 }
 
-/// Troubles that are to be told, each as it will be recorded.
+/// The result of an evaluation.
 #[derive(Debug, Default)]
-pub(super) struct Begins {
-    pub(super) items: Vec<(Arc<str>, Told)>,
-    /// What silences hold back: of which subject, and what the silence is called.
-    pub(super) held: Vec<(Arc<str>, Arc<str>)>,
+pub(super) struct Due {
+    pub(super) alerts: Vec<Alert>,
     /// When more becomes due without further input.
     pub(super) next: Option<Wall>,
-}
-
-impl Begins {
-    fn wake(&mut self, at: Wall) {
-        self.next = Some(self.next.map_or(at, |next| next.min(at)));
-    }
+    /// Some troubles have not been matched against the silences yet.
+    pub(super) is_incomplete: bool,
 }
 
 impl Sight<'_> {
-    /// Current troubles that are unsent, unacknowledged, escalated or due for a reminder.
-    pub(super) fn begins(&self, sink: &Sink, delivery: &Delivery) -> Begins {
-        let mut begins = Begins::default();
+    pub(super) fn compare(mut self, delivery: &mut Delivery) -> Due {
         for (id, subject) in self.subjects {
             for trouble in &subject.troubles {
-                self.consider(sink, delivery, (id, subject, trouble), &mut begins);
+                if let Some(told) = self.problem(delivery, id, subject, trouble) {
+                    self.push(id, Act::Begins, told);
+                }
             }
         }
-        begins
+        self.suppress_dependents(delivery);
+        self.recoveries_and_repeats(delivery);
+        self.due
     }
 
-    fn consider(
-        &self,
-        sink: &Sink,
-        delivery: &Delivery,
-        (id, subject, trouble): (&Arc<str>, &Subject, &Trouble),
-        begins: &mut Begins,
-    ) {
+    fn push(&mut self, id: &Arc<str>, act: Act, told: Told) {
+        let id = Arc::clone(id);
+        self.due.alerts.push(Alert { id, act, told });
+    }
+
+    /// Whether a time has come. If not, another evaluation is scheduled for it.
+    fn is_due(&mut self, at: Wall) -> bool {
+        if at > self.wall {
+            self.due.next = Some(self.due.next.map_or(at, |next| next.min(at)));
+        }
+        at <= self.wall
+    }
+
+    fn has_lasted(&mut self, since: Wall, span: Duration) -> bool {
+        span.is_zero() || since > after(self.wall, AHEAD) || self.is_due(after(since, span))
+    }
+
+    fn is_for_sink(&self, subject: &Subject, trouble: &Trouble) -> bool {
+        let mut matchers = self.sink.of.iter();
+        hears(self.sink, subject, trouble)
+            && matchers.all(|m| m.holds(subject, trouble.kind, self.silences.patterns))
+    }
+
+    fn coverage(
+        &mut self,
+        id: &Arc<str>,
+        subject: &Subject,
+        kind: Kind,
+        at: Option<Wall>,
+    ) -> Coverage {
+        let coverage = self.silences.coverage(id, subject, (kind, at));
+        self.due.is_incomplete |= coverage == Coverage::Unknown;
+        coverage
+    }
+
+    /// The record to send for a trouble, if a notification is due and not silenced.
+    fn problem(
+        &mut self,
+        delivery: &mut Delivery,
+        id: &Arc<str>,
+        subject: &Subject,
+        trouble: &Trouble,
+    ) -> Option<Told> {
         // Both sides of a partition may have left a record; use the most advanced.
-        let told = delivery.told.get(id).into_iter().flatten();
-        let told = told.copied().filter(|told| told.is(trouble));
-        let told = told.max_by_key(|told| (told.is_heard, told.level, told.at));
-        let is_for_it = || {
-            let mut of = sink.of.iter();
-            of.all(|m| m.holds(subject, trouble.kind, self.quiet.patterns))
-        };
-        if !hears(sink, subject, trouble) || !is_for_it() {
-            return;
-        }
-        let due = match told {
-            Some(told) if !told.is_heard || trouble.level > told.level => Wall(i64::MIN),
-            Some(told) => match sink.remind {
-                // Certificates have their own reminder schedule, `STEPS`.
-                Some(remind) if trouble.kind != Kind::Certificate => after(told.at, remind),
-                _ => return,
-            },
-            None if sink.after.is_zero() => Wall(i64::MIN),
-            None if trouble.kind == Kind::Certificate => after(step(trouble), sink.after),
-            // The start is far in the future, so the writer's clock was wrong: do not wait for it.
-            None if trouble.began > after(self.wall, AHEAD) => Wall(i64::MIN),
-            None => after(trouble.began, sink.after),
-        };
-        if due > self.wall {
-            return begins.wake(due);
-        }
-        if let Some(until) = self.explained_until(sink, subject, trouble) {
-            return begins.wake(until);
-        }
-        if let Some(silence) = self.quiet.over(subject, trouble.kind, self.wall) {
-            begins.wake(silence.until);
-            if told.is_none_or(|told| !told.is_heard) {
-                let title = Arc::clone(silence.title());
-                begins.held.push((Arc::clone(id), title));
-            }
-            return;
-        }
-        let fresh = Told {
-            kind: trouble.kind,
-            began: trouble.began,
-            level: trouble.level,
-            is_heard: false,
-            at: self.wall,
-            times: 0,
-            group: 0,
-        };
-        let told = told.map_or(fresh, |told| Told {
-            level: trouble.level,
-            times: if is_worse(trouble, &told) {
-                0
-            } else {
-                told.times
-            },
-            ..told
-        });
-        begins.items.push((Arc::clone(id), told));
-    }
-
-    /// Until when an outage is suppressed because the subject flaps, or a dependency is down or has
-    /// just recovered.
-    fn explained_until(&self, sink: &Sink, subject: &Subject, trouble: &Trouble) -> Option<Wall> {
-        if trouble.kind != Kind::Outage {
+        let known = delivery.records(id).iter().filter(|told| told.is(trouble));
+        let known = known.max_by_key(|told| (told.is_heard, told.level, told.at));
+        if !self.is_for_sink(subject, trouble) {
             return None;
         }
-        let lasts_long = after(trouble.began, STAYS);
-        if is_flapping(sink, subject) && lasts_long > self.wall {
-            return Some(lasts_long);
-        }
-        let mut until = None;
-        for parent in &subject.depends_on {
-            let is_out = self.subjects.get(parent).is_some_and(|parent| {
-                // Two targets that depend on each other must not suppress each other.
-                parent.trouble(Kind::Outage).is_some() && !parent.depends_on.contains(&subject.name)
-            });
-            if is_out {
-                // No timer is needed: the dependency's recovery triggers an evaluation.
-                return Some(Wall(i64::MAX));
+        let told = match known {
+            Some(known) => self.again(known, trouble)?,
+            None => self.first(trouble)?,
+        };
+        let is_withheld = match trouble.kind {
+            Kind::Outage => {
+                self.flaps(delivery, id, subject) && !self.has_lasted(trouble.began, STAYS)
             }
-            if let Some(at) = self.returned.get(parent) {
-                let since = self.now.since(*at);
-                if since < subject.rises_in {
-                    until = until.max(Some(after(self.wall, subject.rises_in - since)));
-                }
-            }
+            Kind::Flapping => !self.flaps(delivery, id, subject),
+            Kind::Certificate | Kind::Slow => false,
+        };
+        if is_withheld {
+            return None;
         }
-        until
+        match self.coverage(id, subject, trouble.kind, None) {
+            Coverage::Clear => Some(told),
+            Coverage::Silenced(title) if !told.is_heard => {
+                delivery.held.insert(Arc::clone(id), title);
+                None
+            }
+            Coverage::Silenced(_) | Coverage::Unknown => None,
+        }
     }
 
-    /// Delivery records whose trouble has ended.
-    pub(super) fn ends(&self, sink: &Sink, delivery: &Delivery) -> Vec<(Arc<str>, Told)> {
-        let mut ends = Vec::new();
-        for (id, all) in &delivery.told {
-            let subject = self.subjects.get(id);
-            for told in all {
-                // A node that has just started does not know yet which nodes are missing.
-                let is_open = subject.is_none() && is_node(id);
-                let lasts = is_open
-                    || subject.is_some_and(|subject| {
-                        let was_short = after(told.began, STAYS) > subject.since;
-                        let hides = told.kind == Kind::Outage && is_flapping(sink, subject);
-                        hides && was_short
-                            || subject.troubles.iter().any(|trouble| told.is(trouble))
-                    });
-                if !lasts {
-                    ends.push((Arc::clone(id), *told));
+    fn first(&mut self, trouble: &Trouble) -> Option<Told> {
+        let delay = self.sink.after;
+        let is_due = match trouble.kind {
+            Kind::Certificate => delay.is_zero() || self.is_due(after(step(trouble), delay)),
+            _ => self.has_lasted(trouble.began, delay),
+        };
+        is_due.then(|| Told::new(trouble, self.wall))
+    }
+
+    /// A retry, an escalation or a reminder.
+    fn again(&mut self, known: &Told, trouble: &Trouble) -> Option<Told> {
+        let is_worse = trouble.level > known.level;
+        // Certificates have their own reminder schedule, `STEPS`.
+        let remind = self
+            .sink
+            .remind
+            .filter(|_| trouble.kind != Kind::Certificate);
+        if !known.is_heard || is_worse || remind.is_some_and(|span| self.has_lasted(known.at, span))
+        {
+            // The confirmation of an outage is not a reminder.
+            let is_confirmed = is_worse && trouble.kind == Kind::Outage;
+            return Some(Told {
+                level: trouble.level,
+                times: if is_confirmed { 0 } else { known.times },
+                reached: Vec::new(),
+                is_ending: false,
+                ..*known
+            });
+        }
+        // The last message again, for the recipients that missed it.
+        (!known.reached.is_empty()).then(|| Told {
+            times: known.times.saturating_sub(1),
+            ..known.clone()
+        })
+    }
+
+    /// Whether the sink is notified that a subject flaps, instead of each of its outages.
+    fn flaps(&mut self, delivery: &Delivery, id: &Arc<str>, subject: &Subject) -> bool {
+        let Some(trouble) = subject.trouble(Kind::Flapping) else {
+            return false;
+        };
+        let mut is_clear = |kind, at| self.coverage(id, subject, kind, at) == Coverage::Clear;
+        let counts = delivery.records(id).iter().any(|told| told.is(trouble))
+            || is_clear(Kind::Flapping, None) && {
+                let downs = subject.downs.iter();
+                downs
+                    .filter(|at| is_clear(Kind::Outage, Some(**at)))
+                    .count()
+                    >= FLAPS
+            };
+        counts && self.is_for_sink(subject, trouble)
+    }
+
+    /// Removes the outages whose cause this sink has received or is about to receive.
+    fn suppress_dependents(&mut self, delivery: &mut Delivery) {
+        delivery.explained.clear();
+        let subjects = self.subjects;
+        if subjects.values().all(|s| s.depends_on.is_empty()) {
+            return;
+        }
+        let outages = self
+            .due
+            .alerts
+            .iter()
+            .filter(|a| a.told.kind == Kind::Outage);
+        let is_stuck = |alert: &Alert| delivery.retries.get(alert).is_some_and(Retry::is_stuck);
+        let sending: BTreeSet<&Arc<str>> =
+            outages.filter(|a| !is_stuck(a)).map(|a| &a.id).collect();
+        let down = subjects
+            .iter()
+            .filter_map(|(id, s)| Some((id, s, s.trouble(Kind::Outage)?)));
+        let down: Vec<_> = down.collect();
+        let is_notified = |&node: &usize| {
+            let (id, _, outage) = down[node];
+            sending.contains(id)
+                || delivery
+                    .records(id)
+                    .iter()
+                    .any(|told| told.is_heard && told.is(outage))
+                || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
+        };
+        let graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
+        // For each outage: whether the sink knows of it or its cause, and when a cause last ended.
+        let mut causes = vec![(false, None); down.len()];
+        let mut explained = Vec::new();
+        for members in graph.components() {
+            // The members of a cycle are filled in afterwards, so they cannot explain each other.
+            let parents = members.iter().flat_map(|node| graph.parents(*node));
+            let parents = parents.map(|parent| causes[*parent]);
+            let has_cause = parents.clone().any(|(is_known, _)| is_known)
+                || members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect);
+            let names = members.iter().flat_map(|node| &down[*node].1.depends_on);
+            let ended = names.map(|name| delivery.returned.get(name).copied());
+            let ended = ended.chain(parents.map(|(_, at)| at)).max().flatten();
+            let is_known = has_cause || members.iter().any(is_notified);
+            for node in members {
+                causes[node] = (is_known, ended);
+                let (id, subject, _) = down[node];
+                // A dependent needs time to recover after its cause has.
+                let left = ended.map(|at| (at + subject.rises_in).since(self.now));
+                explained.push((id, has_cause, left));
+            }
+        }
+        for (id, has_cause, left) in explained {
+            if has_cause || left.is_some_and(|left| !self.is_due(after(self.wall, left))) {
+                delivery.explained.insert(Arc::clone(id));
+            }
+        }
+        self.due
+            .alerts
+            .retain(|a| a.told.kind != Kind::Outage || !delivery.explained.contains(&a.id));
+    }
+
+    fn recoveries_and_repeats(&mut self, delivery: &mut Delivery) {
+        let mut groups = BTreeMap::new();
+        for (id, records) in &delivery.told {
+            for told in records {
+                let open: &mut Option<Kind> = groups.entry(told.group).or_default();
+                if !self.lasts(delivery, id, told) {
+                    let mut told = told.clone();
+                    if !told.is_ending {
+                        told.reached.clear();
+                    }
+                    self.push(id, Act::Ends, told);
+                    continue;
+                }
+                *open = Some(open.map_or(told.kind, |open| open.min(told.kind)));
+                let repeats = self.sink.repeat.is_some() && told.is_heard;
+                if repeats && !delivery.repeated.contains(&(Arc::clone(id), told.kind)) {
+                    self.push(id, Act::Repeats, told.clone());
                 }
             }
         }
-        ends
+        delivery.groups = groups;
+    }
+
+    /// Whether the trouble of a record is still open.
+    fn lasts(&mut self, delivery: &Delivery, id: &Arc<str>, told: &Told) -> bool {
+        let Some(subject) = self.subjects.get(id) else {
+            // A node that has just started does not know yet which nodes are missing.
+            return is_node(id);
+        };
+        subject.troubles.iter().any(|trouble| told.is(trouble))
+            || match told.kind {
+                Kind::Outage => {
+                    after(told.began, STAYS) > subject.since && self.flaps(delivery, id, subject)
+                }
+                // A target that stays down has not recovered from flapping.
+                Kind::Flapping => {
+                    subject.trouble(Kind::Outage).is_some() || self.unsettled.contains_key(id)
+                }
+                Kind::Certificate | Kind::Slow => false,
+            }
     }
 }
 
@@ -190,16 +300,6 @@ fn step(trouble: &Trouble) -> Wall {
             .0
             .saturating_sub(i64::try_from(days * 86_400_000).unwrap_or(i64::MAX)),
     )
-}
-
-/// Whether an outage sent as unconfirmed is now confirmed, which is not counted as a reminder.
-fn is_worse(trouble: &Trouble, told: &Told) -> bool {
-    trouble.kind == Kind::Outage && trouble.level > told.level
-}
-
-/// A sink that hears of warnings hears that a target flaps instead of each of its outages.
-fn is_flapping(sink: &Sink, subject: &Subject) -> bool {
-    sink.hears.warning && subject.trouble(Kind::Flapping).is_some()
 }
 
 const fn hears(sink: &Sink, subject: &Subject, trouble: &Trouble) -> bool {

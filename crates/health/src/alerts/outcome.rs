@@ -1,155 +1,175 @@
-//! Updates the delivery records from a sink's answer.
+//! Updates the delivery records and the failure state from a sink's response.
 
 use std::sync::Arc;
 
 use base::{Time, Wall};
 
-use super::delivery::{Attempt, Delivery};
+use super::delivery::{Alert, Batch, Delivery};
 use super::message::{Act, Answer};
 use super::plan::Sink;
-use super::sender::Failure;
+use super::retry::Diagnosis;
+use super::sender::{Failure, REJECTED};
 use super::told::Told;
 use super::{Alerts, Key, Output};
 use crate::defect::Defect;
 
 impl Alerts {
-    pub(super) fn answered(&mut self, now: Time, wall: Wall, id: u64, answer: Answer) {
-        let names: Vec<Arc<str>> = self.deliveries.keys().cloned().collect();
-        for name in names {
-            let delivery = self.deliveries.get_mut(&name).expect("it was just there");
-            let Some((attempt, is_late)) = delivery.answered(id) else {
-                continue;
-            };
-            let is_ignored = is_late && Defect::LateAnswersAreForgotten.is_in(self.defect);
-            let mut delivery = self.deliveries.remove(&name).expect("it was just there");
-            if let Some(sink) = delivery.sink.clone().filter(|_| !is_ignored) {
-                let when = (now, wall);
-                self.conclude(&sink, &mut delivery, when, (attempt, is_late), answer);
+    pub(super) fn answered(&mut self, now: Time, wall: Wall, id: u64, answer: &Answer) {
+        self.dispatch_at(now);
+        self.each_sink(|this, sink, delivery| {
+            if let Some(at) = delivery.attempts.iter().position(|a| a.id == id) {
+                let attempt = delivery.attempts.remove(at);
+                this.conclude(sink, delivery, (now, wall), &attempt.batch, answer);
+            } else if let Some(at) = delivery.late.iter().position(|a| a.id == id)
+                && let Some(attempt) = delivery.late.remove(at)
+                && !Defect::LateAnswersAreForgotten.is_in(this.defect)
+            {
+                // A failure was already counted when the attempt timed out.
+                match answer {
+                    Answer::Heard => {
+                        this.conclude(sink, delivery, (now, wall), &attempt.batch, answer)
+                    }
+                    _ => this.record(sink, delivery, wall, &attempt.batch, answer),
+                }
             }
-            self.deliveries.insert(name, delivery);
-            return;
-        }
+        });
     }
 
-    fn conclude(
+    pub(super) fn conclude(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
         (now, wall): (Time, Wall),
-        (attempt, is_late): (Attempt, bool),
-        answer: Answer,
+        batch: &Batch,
+        answer: &Answer,
     ) {
-        match answer {
+        self.record(sink, delivery, wall, batch, answer);
+        if delivery.retries.streak > 0 || *answer != Answer::Heard {
+            // The retries are about to be regrouped.
+            delivery.queue.retain(|batch| batch.failures.is_none());
+        }
+        let me = Arc::clone(&self.me);
+        let why = match answer {
             Answer::Heard => {
-                self.heard(sink, delivery, &attempt, wall);
-                (delivery.failed, delivery.postponed) = (0, None);
-                if delivery.failures.remove(&self.me).is_some() {
-                    let key = Key::Failure(Arc::clone(&sink.name), Arc::clone(&self.me));
-                    self.write(key, None);
+                delivery.retries.succeeded(&batch.alerts);
+                delivery.postponed.take_if(|(until, _)| *until <= now);
+                return self.set_failure(sink, delivery, now, me, None);
+            }
+            Answer::Partial(reached, why) => {
+                if reached
+                    .iter()
+                    .any(|one| !batch.alerts[0].told.reached.contains(one))
+                {
+                    delivery.retries.succeeded(&[]);
                 }
+                why
             }
-            // Another node would be throttled too, so this is not recorded as a failure.
-            Answer::Later(wait, why) => {
-                delivery.refused.extend(attempt.fresh);
-                delivery.not_before = now + wait;
-                delivery.postponed = Some(Failure {
-                    at: wall,
-                    why,
-                    times: 1,
-                });
-            }
-            Answer::Refused(why) | Answer::Rejected(why) => {
-                delivery.refused.extend(attempt.fresh);
-                self.fail(sink, delivery, (now, wall), why);
-            }
-            Answer::Lost(why) | Answer::Partial(_, why) => {
-                self.may_have_heard(sink, delivery, &attempt);
-                if !is_late {
-                    // A late attempt was already counted as failed when it timed out.
-                    self.fail(sink, delivery, (now, wall), why);
-                }
-            }
-        }
-    }
-
-    fn heard(&mut self, sink: &Sink, delivery: &mut Delivery, attempt: &Attempt, wall: Wall) {
-        for (id, told) in &attempt.items {
-            let is_same = |one: &&Told| (one.kind, one.began) == (told.kind, told.began);
-            let known = delivery.told.get(id).into_iter().flatten().find(is_same);
-            let known = known.copied();
-            match attempt.message.act {
-                Act::Ends => {
-                    delivery.take(id, told);
-                    self.tell_the_newest_again(delivery, id, told);
-                }
-                // Routine repeats cause no store writes.
-                Act::Repeats if known.is_some_and(|known| known.is_heard) => continue,
-                // If another node has sent the end meanwhile, this message arrived after it.
-                // Restoring the record makes the end go out again.
-                Act::Begins | Act::Repeats => delivery.put(
-                    id,
-                    Told {
-                        is_heard: true,
-                        at: wall,
-                        times: told.times.saturating_add(1),
-                        ..*told
-                    },
-                ),
-            }
-            self.write_told(sink, delivery, id);
-        }
-    }
-
-    /// After an end is delivered, resends other troubles of the same kind and subject: the sink may
-    /// have taken the end for theirs.
-    fn tell_the_newest_again(&self, delivery: &mut Delivery, id: &Arc<str>, ended: &Told) {
-        if Defect::LateAnswersAreForgotten.is_in(self.defect) {
-            return;
-        }
-        for told in delivery.told.get_mut(id).into_iter().flatten() {
-            told.is_heard &= told.kind != ended.kind;
-        }
-    }
-
-    /// Restores the records of a message that may have been delivered, even if peers removed them.
-    pub(super) fn may_have_heard(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        attempt: &Attempt,
-    ) {
-        for fresh in &attempt.fresh {
-            delivery.refused.remove(fresh);
-        }
-        if attempt.message.act == Act::Ends {
-            return;
-        }
-        for (id, told) in &attempt.items {
-            let mut known = delivery.told.get(id).into_iter().flatten();
-            if !known.any(|one| (one.kind, one.began) == (told.kind, told.began)) {
-                delivery.put(id, *told);
-                self.write_told(sink, delivery, id);
-            }
-        }
-    }
-
-    /// Publishes that this node cannot reach the sink, so that the next node takes over.
-    pub(super) fn fail(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        (now, wall): (Time, Wall),
-        why: Arc<str>,
-    ) {
-        delivery.back_off(now);
-        let failure = Failure {
-            at: wall,
-            why,
-            times: delivery.failed,
+            Answer::Rejected(why)
+            | Answer::Refused(why)
+            | Answer::Lost(why)
+            | Answer::Later(_, why) => why,
         };
-        let key = Key::Failure(Arc::clone(&sink.name), Arc::clone(&self.me));
-        self.write(key, Some(failure.encode()));
-        delivery.failures.insert(Arc::clone(&self.me), failure);
+        // The recipients that were left over must not make the whole sink fail or pause.
+        let leftover = Answer::Partial(Vec::new(), Arc::clone(why));
+        let answer = if batch.alerts[0].told.reached.is_empty() {
+            answer
+        } else {
+            &leftover
+        };
+        let may_split = !Defect::FailedBatchesStayWhole.is_in(self.defect);
+        let diagnosis = delivery.retries.failed(batch, answer, may_split, now);
+        let failure = Failure {
+            at: delivery.failures.timestamp(wall),
+            why: Arc::clone(why),
+            times: delivery.retries.streak,
+            is_partial: !delivery.retries.blame_sink(),
+        };
+        if let Answer::Later(wait, _) = answer {
+            // Another node would be throttled too, so this node remains the sender.
+            delivery.retries.not_before = now;
+            delivery.postponed = Some((now + *wait, failure));
+            return;
+        }
+        delivery.postponed.take_if(|(until, _)| *until <= now);
+        if diagnosis == Diagnosis::Message {
+            let name = batch.alerts[0].id.trim_start_matches(char::is_control);
+            let rejected = Failure {
+                at: wall,
+                why: format!("{name}: {why}").into(),
+                ..failure
+            };
+            self.set_failure(sink, delivery, now, REJECTED.into(), Some(rejected));
+        }
+        // Even a rejection passes the sink on: secrets and routes differ between nodes.
+        if diagnosis != Diagnosis::Splitting {
+            self.set_failure(sink, delivery, now, me, Some(failure));
+        }
+    }
+
+    /// Records what the receiver has, or may have, after a response.
+    fn record(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        wall: Wall,
+        batch: &Batch,
+        answer: &Answer,
+    ) {
+        for alert in &batch.alerts {
+            delivery.invalidate(&alert.id);
+            let known = delivery.record(alert);
+            let record = match answer {
+                Answer::Heard => delivered(alert, known, &[], wall),
+                Answer::Partial(reached, _) if !reached.is_empty() => {
+                    delivered(alert, known, reached, wall)
+                }
+                Answer::Lost(_) | Answer::Partial(..) => possibly_delivered(alert, known),
+                Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => continue,
+            };
+            let mut has_changed = record.as_ref() != known;
+            delivery.unseen.remove(&alert.told.group);
+            match record {
+                Some(told) => delivery.put(&alert.id, told),
+                None => delivery.take(&alert.id, &alert.told),
+            }
+            if *answer == Answer::Heard && alert.act == Act::Ends {
+                has_changed |= self.resend_newer(delivery, alert);
+            } else if *answer == Answer::Heard && sink.repeat.is_some() {
+                delivery
+                    .repeated
+                    .insert((Arc::clone(&alert.id), alert.told.kind));
+            }
+            if has_changed {
+                self.write_told(sink, delivery, &alert.id);
+            }
+        }
+    }
+
+    /// After a recovery is delivered, resends other troubles of the same kind and subject: the
+    /// receiver may have applied the recovery to them. Returns whether there are any.
+    fn resend_newer(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
+        let mut found = false;
+        for told in delivery.told.get_mut(&ended.id).into_iter().flatten() {
+            if told.kind == ended.told.kind && !Defect::LateAnswersAreForgotten.is_in(self.defect) {
+                found |= std::mem::take(&mut told.is_heard);
+            }
+        }
+        found
+    }
+
+    /// Publishes or deletes a failure record.
+    pub(super) fn set_failure(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        node: Arc<str>,
+        failure: Option<Failure>,
+    ) {
+        let value = failure.as_ref().map(Failure::encode);
+        if delivery.failures.set(&node, failure, now) {
+            self.write(Key::Failure(Arc::clone(&sink.name), node), value);
+        }
     }
 
     pub(super) fn write(&mut self, key: Key, value: Option<Vec<u8>>) -> u64 {
@@ -164,5 +184,51 @@ impl Alerts {
         let told = delivery.told.get(id).map(|all| Told::encode_all(all));
         let key = Key::Told(Arc::clone(&sink.name), Arc::clone(id));
         self.write(key, told)
+    }
+}
+
+/// The record after a delivery to all recipients or, if `only` is not empty, to those.
+fn delivered(alert: &Alert, known: Option<&Told>, only: &[u64], wall: Wall) -> Option<Told> {
+    let mut told = alert.told.clone();
+    told.reached.extend(only);
+    told.reached.sort_unstable();
+    told.reached.dedup();
+    if only.is_empty() {
+        told.reached.clear();
+    }
+    match alert.act {
+        Act::Ends if only.is_empty() => None,
+        Act::Ends => Some(Told {
+            is_heard: false,
+            is_ending: true,
+            ..told
+        }),
+        // Routine repeats cause no store writes.
+        Act::Repeats if known.is_some() => known.cloned(),
+        // If another node has sent the recovery meanwhile, this message arrived after it. Restoring
+        // the record sends the recovery again.
+        Act::Begins | Act::Repeats => Some(Told {
+            is_heard: true,
+            // A retry for leftover recipients does not postpone the next reminder.
+            at: if alert.told.reached.is_empty() {
+                wall
+            } else {
+                told.at
+            },
+            times: told.times.saturating_add(1),
+            ..told
+        }),
+    }
+}
+
+/// The record after a request with an unknown result.
+fn possibly_delivered(alert: &Alert, known: Option<&Told>) -> Option<Told> {
+    match alert.act {
+        // If the trouble resumes, the receiver must be notified again.
+        Act::Ends => known.map(|told| Told {
+            is_heard: false,
+            ..told.clone()
+        }),
+        Act::Begins | Act::Repeats => Some(known.unwrap_or(&alert.told).clone()),
     }
 }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use base::Duration;
 
-use super::quiet::{Matcher, Silence};
+use super::matcher::Matcher;
+use super::quiet::Silence;
 
 /// The `alerts` and `maintenance` of the config in effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,10 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
+use base::{Duration, Wall};
 
+use super::matcher::{Matcher, Patterns};
 use super::subject::{Kind, Subject};
+use super::warning::FLAPS_FOR;
 
 /// Suppresses the alerts of matching targets for a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,107 +46,10 @@ pub enum Quieting {
     Window(Arc<str>),
 }
 
-/// A condition on a label, as Alertmanager has them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Matcher {
-    /// Which label; `target`, `instance`, `group` and `alertname` are always there.
-    pub name: Box<str>,
-    /// What it must be.
-    pub value: Box<str>,
-    /// Whether that is a regular expression for the whole of it.
-    pub is_regex: bool,
-    /// Whether it must be so, or must not.
-    pub is_equal: bool,
-}
-
-/// Matches a regular expression against a whole text. The agent supplies it, because the pure
-/// crates have no regex engine. An invalid pattern matches nothing.
-#[derive(Clone, Copy)]
-pub struct Patterns(pub fn(&str, &str) -> bool);
-
-impl Default for Patterns {
-    fn default() -> Self {
-        Self(|pattern, text| pattern == text)
-    }
-}
-
-impl std::fmt::Debug for Patterns {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Patterns")
-    }
-}
-
-/// All engines answer alike.
-impl PartialEq for Patterns {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-impl Eq for Patterns {}
-
-/// A label's name as Prometheus and Alertmanager take it.
-#[must_use]
-pub fn label_name(name: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let mut plain: String = name
-        .chars()
-        .map(|c| if is_plain(c) { c } else { '_' })
-        .collect();
-    if plain.is_empty() || plain.starts_with(|c: char| c.is_ascii_digit()) {
-        plain.insert(0, '_');
-    }
-    plain
-}
-
-/// The name of an alert in Alertmanager.
-#[must_use]
-pub const fn alert_name(is_node: bool, kind: Kind) -> &'static str {
-    match (is_node, kind) {
-        (true, _) => "NodeDown",
-        (false, Kind::Outage) => "TargetDown",
-        (false, Kind::Flapping) => "TargetFlapping",
-        (false, Kind::Certificate) => "CertificateEndsSoon",
-        (false, Kind::Slow) => "TargetSlow",
-    }
-}
-
-impl Matcher {
-    /// A label that equals this.
-    #[must_use]
-    pub fn equal(name: &str, value: &str) -> Self {
-        Self {
-            name: name.into(),
-            value: value.into(),
-            is_regex: false,
-            is_equal: true,
-        }
-    }
-
-    /// Whether it holds of a subject; a label that is not there is empty.
-    #[must_use]
-    pub fn holds(&self, subject: &Subject, kind: Kind, patterns: Patterns) -> bool {
-        let own = || {
-            let labels = subject.labels.iter();
-            let mut named =
-                labels.filter(|(name, _)| **name == *self.name || label_name(name) == *self.name);
-            named.next().map(|(_, value)| &**value)
-        };
-        let value = match &*self.name {
-            "target" | "instance" | "name" => &*subject.name,
-            "group" => subject.group.as_deref().unwrap_or(""),
-            "alertname" => alert_name(subject.is_node, kind),
-            _ => own().unwrap_or(""),
-        };
-        let fits = if self.is_regex {
-            (patterns.0)(&self.value, value)
-        } else {
-            *self.value == *value
-        };
-        fits == self.is_equal
-    }
-}
-
 impl Silence {
+    /// For this long after its end, changes during a silence could be mistaken for flapping.
+    pub const AFFECTS_FLAPPING: Duration = FLAPS_FOR.saturating_mul(2);
+
     /// What people call it: the window's name, or why somebody wanted silence.
     #[must_use]
     pub fn title(&self) -> &Arc<str> {
@@ -167,7 +72,9 @@ impl Silence {
         let is_its_outage = match self.kind {
             Quieting::Acknowledgement(outage) => {
                 let trouble = subject.trouble(Kind::Outage);
-                trouble.is_some_and(|trouble| outage >= trouble.floor)
+                // Another target may have a `target` label with this value.
+                let is_named = self.of.iter().any(|m| *m.value == *subject.name);
+                is_named && trouble.is_some_and(|trouble| outage >= trouble.floor)
             }
             Quieting::Silence | Quieting::Window(_) => true,
         };

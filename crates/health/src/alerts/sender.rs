@@ -8,11 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
-use base::{Duration, Wall};
+use base::{Duration, Time, Wall};
 use ownership::Member;
 
 /// For so long a node that could not reach a sink leaves it to others.
 const STANDS_BACK: Duration = Duration::from_mins(10);
+
+/// Stands in for the node in the key of a sink's latest undeliverable message.
+pub(super) const REJECTED: &str = "";
 
 /// That a node could not reach a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +26,8 @@ pub struct Failure {
     pub why: Arc<str>,
     /// How often in a row.
     pub times: u32,
+    /// It concerns individual messages, so the sink does not count as failing.
+    pub(crate) is_partial: bool,
 }
 
 impl Failure {
@@ -31,21 +36,29 @@ impl Failure {
         w.field(1, |w| w.signed(self.at.0));
         w.field_bytes(2, self.why.as_bytes());
         w.field_number(3, u64::from(self.times));
+        w.field_number(4, u64::from(self.is_partial));
         w.finish()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let (mut at, mut why, mut times) = (Wall(0), Arc::from(""), 1);
+        let mut is_partial = false;
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => at = Wall(field.signed()?),
                 2 => why = field.rest_text()?.into(),
                 3 => times = field.small("times")?,
+                4 => is_partial = field.number()? == 1,
                 _ => {}
             }
         }
-        Ok(Self { at, why, times })
+        Ok(Self {
+            at,
+            why,
+            times,
+            is_partial,
+        })
     }
 }
 
@@ -55,19 +68,59 @@ pub(crate) fn order(sink: &str, members: &[Member]) -> Vec<Arc<str>> {
     order.iter().map(|m| Arc::clone(&m.name)).collect()
 }
 
-/// The current sender: the first node without a recent failure, or else the one that failed longest
-/// ago.
-pub(crate) fn turn<'a>(
-    order: &'a [Arc<str>],
-    failures: &BTreeMap<Arc<str>, Failure>,
-    now: Wall,
-) -> Option<&'a Arc<str>> {
-    let span = i64::try_from(STANDS_BACK.as_millis()).expect("minutes");
-    let failed = |name: &Arc<str>| {
-        let recent = failures.get(name).filter(|f| now.0 - f.at.0 < span);
-        recent.map_or(Wall(i64::MIN), |failure| failure.at)
-    };
-    order.iter().min_by_key(|name| failed(name))
+/// The failure records of one sink by node, each with the time at which this node received it.
+///
+/// The choice of sender depends on the records alone. If it depended on wall clocks, two nodes could
+/// each leave the sink to the other.
+#[derive(Debug, Default)]
+pub(super) struct Failures(BTreeMap<Arc<str>, (Failure, Time)>);
+
+impl Failures {
+    pub(super) fn get(&self, node: &str) -> Option<&Failure> {
+        self.0.get(node).map(|(failure, _)| failure)
+    }
+
+    /// Replaces or removes a record, and returns whether that changed it.
+    pub(super) fn set(&mut self, node: &Arc<str>, failure: Option<Failure>, now: Time) -> bool {
+        if self.get(node) == failure.as_ref() {
+            return false;
+        }
+        match failure {
+            Some(failure) => self.0.insert(Arc::clone(node), (failure, now)),
+            None => self.0.remove(node),
+        };
+        true
+    }
+
+    /// The time for a new record. It sorts last even if this node's clock is behind.
+    pub(super) fn timestamp(&self, wall: Wall) -> Wall {
+        let later = self
+            .0
+            .values()
+            .map(|(failure, _)| Wall(failure.at.0.saturating_add(1)));
+        later.fold(wall, Wall::max)
+    }
+
+    /// The record that is to be deleted next, and when.
+    pub(super) fn next_expiry(&self) -> Option<(Time, Arc<str>)> {
+        let all = self.0.iter();
+        all.map(|(node, (_, at))| (*at + STANDS_BACK, Arc::clone(node)))
+            .min()
+    }
+
+    /// The first node without a failure, or else the one that failed longest ago.
+    pub(super) fn sender<'a>(&self, order: &'a [Arc<str>]) -> Option<&'a Arc<str>> {
+        order
+            .iter()
+            .min_by_key(|node| self.get(node).map(|failure| failure.at))
+    }
+
+    /// The sender's failure, if the sink fails for every node.
+    pub(super) fn of_all(&self, order: &[Arc<str>]) -> Option<&Failure> {
+        let fails = |node: &Arc<str>| self.get(node).is_some_and(|failure| !failure.is_partial);
+        self.get(self.sender(order)?)
+            .filter(|_| order.iter().all(fails))
+    }
 }
 
 #[cfg(test)]
@@ -75,25 +128,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_turn_goes_round_among_those_who_fail_and_comes_back_after_a_time() {
-        let members = ["a", "b", "c"].map(Member::new);
-        let order = order("oncall", &members);
-        let mut failures = BTreeMap::new();
-        let mut fail = |name: &Arc<str>, at| {
+    fn failing_nodes_take_turns_whatever_their_clocks_show() {
+        let order = order("oncall", &["a", "b", "c"].map(Member::new));
+        let mut failures = Failures::default();
+        for (turn, clock) in [10, 9_000_000_000, -500, 40, 9_000_000_050]
+            .into_iter()
+            .enumerate()
+        {
             let failure = Failure {
-                at: Wall(at),
+                at: failures.timestamp(Wall(clock)),
                 why: "refused".into(),
                 times: 1,
+                is_partial: turn == 4,
             };
             assert_eq!(Failure::decode(&failure.encode()), Ok(failure.clone()));
-            failures.insert(Arc::clone(name), failure);
-            turn(&order, &failures, Wall(at)).map(Arc::clone)
-        };
-        assert_eq!(fail(&order[0], 10), Some(Arc::clone(&order[1])));
-        assert_eq!(fail(&order[1], 20), Some(Arc::clone(&order[2])));
-        assert_eq!(fail(&order[2], 30), Some(Arc::clone(&order[0])));
-        assert_eq!(fail(&order[0], 40), Some(Arc::clone(&order[1])));
-        assert_eq!(turn(&order, &failures, Wall(700_000)), Some(&order[0]));
-        assert_eq!(turn(&[], &failures, Wall(0)), None);
+            failures.set(&order[turn % 3], Some(failure), Time(turn as u64));
+            assert_eq!(failures.sender(&order), Some(&order[(turn + 1) % 3]));
+            assert_eq!(failures.of_all(&order).is_some(), matches!(turn, 2 | 3));
+        }
+        assert_eq!(
+            failures.next_expiry(),
+            Some((Time(2) + STANDS_BACK, Arc::clone(&order[2])))
+        );
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 
-use super::warning::{FLAPS_FOR, Warning, flaps_since};
+use super::warning::{FLAPS_FOR, Warning, flaps};
 use crate::outcome::Reason;
 use crate::row::OpenRow;
 use crate::status::{State, Status, Transition};
@@ -43,6 +43,8 @@ pub struct Subject {
     pub(crate) falls_in: Duration,
     /// How long it takes to be up again once it is reachable.
     pub(crate) rises_in: Duration,
+    /// When it went down, while it flaps.
+    pub(crate) downs: Box<[Wall]>,
     /// When it stops flapping unless it changes again.
     pub(crate) look_at: Option<Wall>,
     /// Nobody defines it any more.
@@ -111,7 +113,8 @@ impl Subject {
         let (definition, status) = (&row.definition, &row.status);
         let alerting = definition.alerting.as_deref();
         let mut troubles: Vec<Trouble> = outage(status).into_iter().collect();
-        let flaps = flaps_since(&status.recent, now);
+        let downs = flaps(&status.recent, now).unwrap_or_default();
+        let flaps = downs.first().copied();
         let is_asked = status.state != State::Paused;
         if let Some(began) = flaps.filter(|_| is_asked) {
             troubles.push(Trouble {
@@ -147,6 +150,7 @@ impl Subject {
             troubles: troubles.into(),
             falls_in: definition.interval + definition.timeout + Duration::from_secs(1),
             rises_in: rises + definition.timeout + Duration::from_secs(1),
+            downs: downs.into(),
             look_at: flaps.map(|_| after(last, FLAPS_FOR)),
             is_gone: false,
         }
@@ -175,6 +179,7 @@ impl Subject {
             troubles: [trouble].into(),
             falls_in: Duration::ZERO,
             rises_in: Duration::ZERO,
+            downs: Box::default(),
             look_at: None,
             is_gone: false,
         }

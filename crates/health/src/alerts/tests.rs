@@ -1,5 +1,8 @@
 //! The core with one sink, over hours: what people complained of elsewhere, each by its name.
 
+mod delivery;
+mod suppression;
+
 use super::*;
 use crate::outcome::Reason;
 use crate::status::{State, Status};
@@ -17,6 +20,9 @@ struct Office {
     answer: Answer,
     /// This one hears nothing whatever the others do.
     deaf: Option<&'static str>,
+    /// Computes the response from the message and the default; `None` for a request that hangs.
+    respond: fn(&Message, Answer) -> Option<Answer>,
+    attempted: Vec<Message>,
     heard: Vec<Message>,
     others_fail: bool,
 }
@@ -37,6 +43,8 @@ impl Office {
             subjects: BTreeMap::new(),
             answer: Answer::Heard,
             deaf: None,
+            respond: |_, answer| Some(answer),
+            attempted: Vec::new(),
             heard: Vec::new(),
             others_fail: false,
         };
@@ -89,6 +97,10 @@ impl Office {
                         true => Answer::Refused("no".into()),
                         false => self.answer.clone(),
                     };
+                    self.attempted.push(Message::clone(&message));
+                    let Some(answer) = (self.respond)(&message, answer) else {
+                        continue;
+                    };
                     if answer == Answer::Heard {
                         self.heard.push(*message);
                     }
@@ -101,7 +113,11 @@ impl Office {
     }
 
     fn pass(&mut self, minutes: i64) {
-        let end = Time(self.now.0 + u64::try_from(minutes).unwrap() * 60_000_000);
+        self.seconds(u64::try_from(minutes).unwrap() * 60);
+    }
+
+    fn seconds(&mut self, seconds: u64) {
+        let end = self.now + Duration::from_secs(seconds);
         while self.now < end {
             let due = self.core.deadline().unwrap_or(end);
             self.now = due.max(Time(self.now.0 + 1_000)).min(end);
@@ -405,6 +421,7 @@ fn pain_18_who_flaps_is_one_message_and_one_when_it_is_calm() {
             floor: Wall(i64::MIN),
         });
         subject.troubles = troubles.into();
+        subject.downs = [subject.since; 3].into();
         subject.look_at = Some(after(subject.since, warning::FLAPS_FOR));
     };
     for _ in 0..10 {
@@ -462,6 +479,7 @@ fn pain_18_who_flaps_and_stays_down_is_told_of_as_down() {
         let mut troubles = subject.troubles.to_vec();
         troubles.push(flapping);
         subject.troubles = troubles.into();
+        subject.downs = [subject.since; 3].into();
     });
     office.pass(1);
     assert_eq!(office.heard().len(), 1, "that it flaps");
@@ -561,6 +579,8 @@ fn what_both_sides_of_a_cut_have_told_is_not_told_again() {
         at: now,
         times: 1,
         group: 7,
+        reached: Vec::new(),
+        is_ending: false,
     };
     let key = Key::Told("oncall".into(), "web".into());
     let sides = [told(0, subject::UNCERTAIN), told(300, subject::CERTAIN)];

@@ -9,7 +9,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use super::subject::{Kind, Trouble};
 
 /// The delivery record of one trouble.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Told {
     pub(crate) kind: Kind,
     /// Since when, as [`Trouble::began`].
@@ -21,11 +21,36 @@ pub(crate) struct Told {
     pub(crate) at: Wall,
     /// How often it was told.
     pub(crate) times: u16,
-    /// Identifies the message that first reported it.
+    /// Identifies the message that first reported it; 0 until there is one.
     pub(crate) group: u64,
+    /// The recipients of the last message, if it has not reached all of them.
+    pub(crate) reached: Vec<u64>,
+    /// That message was the recovery.
+    pub(crate) is_ending: bool,
 }
 
 impl Told {
+    /// The record of a trouble that has not been sent.
+    pub(crate) const fn new(trouble: &Trouble, at: Wall) -> Self {
+        Self {
+            kind: trouble.kind,
+            began: trouble.began,
+            level: trouble.level,
+            is_heard: false,
+            at,
+            times: 0,
+            group: 0,
+            reached: Vec::new(),
+            is_ending: false,
+        }
+    }
+
+    /// Identifies the record among those of its subject. Two nodes may have sent one trouble in
+    /// different groups, and each group needs its recovery.
+    pub(crate) const fn key(&self) -> (Kind, Wall, u64) {
+        (self.kind, self.began, self.group)
+    }
+
     /// Whether this record is about `trouble`.
     pub(crate) fn is(&self, trouble: &Trouble) -> bool {
         self.kind == trouble.kind && self.began >= trouble.floor
@@ -42,6 +67,12 @@ impl Told {
                 w.signed(told.at.0);
                 w.number(u64::from(told.times));
                 w.number(told.group);
+                // Older releases ignore the rest of the field.
+                if !told.reached.is_empty() {
+                    w.number(u64::from(told.is_ending));
+                    w.number(told.reached.len() as u64);
+                    told.reached.iter().for_each(|one| w.number(*one));
+                }
             });
         }
         w.finish()
@@ -60,6 +91,13 @@ impl Told {
             at: Wall(r.signed()?),
             times: r.small("times")?,
             group: r.number()?,
+            is_ending: !r.is_empty() && r.number()? == 1,
+            reached: match r.is_empty() {
+                true => Vec::new(),
+                false => (0..r.number()?)
+                    .map(|_| r.number())
+                    .collect::<Result<_, _>>()?,
+            },
         }))
     }
 
@@ -75,13 +113,16 @@ impl Told {
                 let Ok(Some(one)) = Self::decode(field) else {
                     continue;
                 };
-                let same = all
-                    .iter_mut()
-                    .find(|told| (told.kind, told.began) == (one.kind, one.began));
+                let same = all.iter_mut().find(|told| told.key() == one.key());
                 match same {
                     Some(told) => {
                         told.level = told.level.max(one.level);
                         told.is_heard |= one.is_heard;
+                        if (&told.reached, told.is_ending) != (&one.reached, one.is_ending) {
+                            // The siblings disagree on who has what, so send to everyone again.
+                            (told.reached, told.is_ending, told.is_heard) =
+                                (Vec::new(), false, false);
+                        }
                         told.at = told.at.max(one.at);
                         told.times = told.times.max(one.times);
                     }
@@ -105,6 +146,8 @@ mod tests {
         at: Wall(9),
         times: 1,
         group: 7,
+        reached: Vec::new(),
+        is_ending: false,
     };
 
     #[test]
@@ -117,7 +160,8 @@ mod tests {
             kind: Kind::Slow,
             ..TOLD
         };
-        let entries = [vec![TOLD], vec![heard, other]].map(|all| Told::encode_all(&all));
+        let entries =
+            [vec![TOLD], vec![heard.clone(), other.clone()]].map(|all| Told::encode_all(&all));
         let read = Told::decode_all(entries.iter().map(Vec::as_slice));
         assert_eq!(read, [heard, other]);
         let damaged = Told::decode_all([&b"\x01\x7f\x00"[..]]);

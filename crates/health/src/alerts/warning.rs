@@ -24,7 +24,7 @@ pub enum Warning {
 pub const STEPS: [u64; 4] = [14, 7, 3, 1];
 
 /// How many times a target goes down within [`FLAPS_FOR`] before it is called flapping.
-const FLAPS: usize = 3;
+pub(super) const FLAPS: usize = 3;
 /// It is calm when it has not changed for so long.
 pub(crate) const FLAPS_FOR: Duration = Duration::from_mins(10);
 
@@ -96,8 +96,8 @@ impl Warning {
     }
 }
 
-/// Since when a target flaps: it went down often, and changed a short time ago.
-pub(crate) fn flaps_since(recent: &[Transition], now: Wall) -> Option<Wall> {
+/// When a target went down, if it flaps: it went down often, and changed a short time ago.
+pub(crate) fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
     let window = i64::try_from(FLAPS_FOR.as_millis()).expect("minutes");
     let last = recent.last()?;
     let downs: Vec<Wall> = recent
@@ -106,7 +106,7 @@ pub(crate) fn flaps_since(recent: &[Transition], now: Wall) -> Option<Wall> {
         .map(|t| t.at)
         .collect();
     let is_calm = now.0 - last.at.0 >= window;
-    (downs.len() >= FLAPS && !is_calm).then(|| downs[0])
+    (downs.len() >= FLAPS && !is_calm).then_some(downs)
 }
 
 #[cfg(test)]
@@ -147,10 +147,10 @@ mod tests {
             let to = if n % 2 == 0 { State::Down } else { State::Up };
             status = status.changed(to, Wall(n * minute), Reason::Refused, None, 0);
         }
-        let since = |now| flaps_since(&status.recent, Wall(now * minute));
+        let since = |now| flaps(&status.recent, Wall(now * minute)).map(|downs| downs[0]);
         assert_eq!(since(5), Some(Wall(0)));
         assert_eq!(since(14), Some(Wall(0)));
         assert_eq!(since(15), None);
-        assert_eq!(flaps_since(&status.recent[..4], Wall(3 * minute)), None);
+        assert_eq!(flaps(&status.recent[..4], Wall(3 * minute)), None);
     }
 }

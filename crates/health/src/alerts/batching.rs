@@ -1,0 +1,273 @@
+//! Groups the pending alerts of one sink into a queue of messages.
+//!
+//! Related events are batched: the first target to go down waits for others that are failing, and
+//! the first to recover waits for those that were reported with it. New alerts never share a
+//! message with alerts that have failed before.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+
+use super::Alerts;
+use super::delivery::{Alert, Batch, Delivery, Priority};
+use super::due::{Due, Sight};
+use super::message::Act;
+use super::plan::Sink;
+use super::retry::{Retries, Retry};
+use super::sender::REJECTED;
+use super::subject::{Kind, after};
+use crate::defect::Defect;
+
+/// The longest delay for batching.
+const BATCH_WAIT_MAX: Duration = Duration::from_secs(15);
+/// How long to wait for peers' verdicts after the last target was seen failing.
+const ECHO: Duration = Duration::from_millis(500);
+/// The polling interval while a message is delayed.
+const WATCH: Duration = Duration::from_millis(250);
+/// How long a recovery is remembered, to suppress alerts for dependents that recover later.
+const RETURNED: Duration = Duration::from_mins(5);
+/// The most alerts in one message.
+const ITEMS_MAX: usize = 10_000;
+
+impl Alerts {
+    /// Rebuilds a sink's queue from the current state.
+    pub(super) fn evaluate(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        (now, wall): (Time, Wall),
+        fails: &dyn Fn() -> bool,
+    ) {
+        delivery.queue.clear();
+        delivery.outdated.clear();
+        delivery.returned.retain(|_, at| now.since(*at) < RETURNED);
+        delivery.held.retain(|id, _| self.subjects.contains_key(id));
+        if !self.is_complete || now < self.hold_until {
+            // With incomplete state, a missing subject would look like a recovery.
+            return self.wake(self.hold_until.max(now + WATCH));
+        }
+        while let Some((at, node)) = delivery.failures.next_expiry() {
+            if at > now {
+                self.wake(at);
+                break;
+            }
+            self.set_failure(sink, delivery, now, node, None);
+        }
+        if !self.is_sender(delivery) {
+            (delivery.begins_since, delivery.ends_since) = (None, None);
+            (delivery.repeat_at, delivery.postponed) = (now, None);
+            delivery.explained.clear();
+            return;
+        }
+        if let Some(every) = sink.repeat {
+            if now >= delivery.repeat_at {
+                delivery.repeat_at = now + every;
+                delivery.repeated.clear();
+            }
+            self.wake(delivery.repeat_at);
+        }
+        let sight = Sight {
+            sink,
+            subjects: &self.subjects,
+            unsettled: &self.unsettled,
+            silences: &mut self.silences,
+            now,
+            wall,
+            defect: self.defect,
+            due: Due::default(),
+        };
+        let mut due = sight.compare(delivery);
+        if let Some(next) = due.next {
+            self.wake_at(now, wall, next);
+        }
+        self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
+        if !due.is_incomplete {
+            delivery.retries.retain(&due.alerts);
+            if due.alerts.is_empty() && delivery.attempts.is_empty() {
+                self.clear_failures(sink, delivery, now);
+            }
+        }
+        self.enqueue(sink, delivery, due, (now, wall), fails);
+    }
+
+    pub(super) fn is_sender(&self, delivery: &Delivery) -> bool {
+        match Defect::of(self.defect) {
+            Some(Defect::EverybodySends) => true,
+            Some(Defect::NobodyStepsIn) => delivery.order.first() == Some(&self.me),
+            _ => delivery.failures.sender(&delivery.order) == Some(&self.me),
+        }
+    }
+
+    /// With nothing left to send, no later success could clear the failure state.
+    fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        if Defect::FailureNeverClears.is_in(self.defect) {
+            return;
+        }
+        delivery.retries = Retries::default();
+        if let Some((_, failure)) = &mut delivery.postponed {
+            // The requested pause still applies to the next message.
+            failure.is_partial = true;
+        }
+        for node in [Arc::clone(&self.me), REJECTED.into()] {
+            self.set_failure(sink, delivery, now, node, None);
+        }
+    }
+
+    /// Drops recoveries that the sink does not want, has no use for, or has rejected for a day.
+    fn drop_needless_recoveries(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        alerts: &mut Vec<Alert>,
+    ) {
+        delivery
+            .unseen
+            .retain(|group| delivery.groups.contains_key(group));
+        let in_flight: BTreeSet<u64> = delivery.in_flight().map(|a| a.told.group).collect();
+        alerts.retain(|alert| {
+            let Alert { id, act, told } = alert;
+            let is_needless = *act == Act::Ends
+                && (!sink.hears.up
+                    || delivery.unseen.contains(&told.group) && !in_flight.contains(&told.group)
+                    || delivery.retries.get(alert).is_some_and(Retry::is_exhausted)
+                    || !told.is_heard && Defect::OnlyTheHeardHearTheEnd.is_in(self.defect));
+            if is_needless {
+                delivery.take(id, told);
+                self.write_told(sink, delivery, id);
+            }
+            !is_needless
+        });
+    }
+
+    fn enqueue(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        due: Due,
+        (now, wall): (Time, Wall),
+        fails: &dyn Fn() -> bool,
+    ) {
+        let new = |act| {
+            let is_new =
+                |a: &&Alert| a.act == act && !was_attempted(a) && delivery.retries.get(a).is_none();
+            due.alerts.iter().filter(is_new).collect::<Vec<&Alert>>()
+        };
+        let (begins, ends) = (new(Act::Begins), new(Act::Ends));
+        let begins_wait = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
+            // With an `after` delay, it is known which troubles are about to become due.
+            let is_soon =
+                |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
+            due.is_incomplete
+                || due.next.is_some_and(is_soon)
+                || self.expects_more(&begins, waited, (now, wall), fails)
+        });
+        let ends_wait = waited(&mut delivery.ends_since, &ends, now).is_some_and(|waited| {
+            ends.iter().any(|end| {
+                let is_open = delivery
+                    .groups
+                    .get(&end.told.group)
+                    .is_some_and(Option::is_some);
+                is_open
+                    && self
+                        .subjects
+                        .get(&end.id)
+                        .is_some_and(|s| waited < s.rises_in)
+            })
+        });
+        if begins_wait || ends_wait {
+            self.wake(now + WATCH);
+        }
+        // A subject's old recovery gets one attempt ahead of its new problem, to keep their order.
+        let trouble = |alert: &Alert| (Arc::clone(&alert.id), alert.told.kind);
+        let ending: BTreeSet<_> = ends.into_iter().map(trouble).collect();
+        let blocked = begins.into_iter().map(trouble);
+        let blocked: BTreeSet<_> = blocked.filter(|one| ending.contains(one)).collect();
+
+        let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
+        let mut batches: BTreeMap<_, Vec<Alert>> = BTreeMap::new();
+        for alert in due.alerts {
+            let (retry, told) = (delivery.retries.get(&alert), &alert.told);
+            if let Some(retry) = retry.filter(|retry| retry.not_before > now) {
+                self.wake(retry.not_before);
+                continue;
+            }
+            let is_new = retry.is_none() && !was_attempted(&alert);
+            let is_blocked = is_new && blocked.contains(&trouble(&alert));
+            let priority = match alert.act {
+                Act::Begins if is_blocked || is_new && begins_wait => continue,
+                Act::Begins if told.kind == Kind::Outage && (told.times == 0 || !told.is_heard) => {
+                    Priority::Outage
+                }
+                Act::Ends if is_blocked => Priority::BlockingRecovery,
+                Act::Ends if is_new && ends_wait => continue,
+                Act::Ends => Priority::Recovery,
+                Act::Begins | Act::Repeats => Priority::Routine,
+            };
+            let attempt = (!is_new, retry.map(|retry| retry.batch));
+            let content = (
+                alert.act,
+                told.kind,
+                is_keyed.then_some(told.group),
+                told.reached.clone(),
+            );
+            let key = (
+                priority,
+                retry.map(|retry| retry.failures),
+                attempt,
+                content,
+            );
+            batches.entry(key).or_default().push(alert);
+        }
+        for ((priority, failures, ..), alerts) in batches {
+            let batch = |alerts: &[Alert]| Batch {
+                alerts: alerts.to_vec(),
+                priority,
+                failures,
+            };
+            delivery.queue.extend(alerts.chunks(ITEMS_MAX).map(batch));
+        }
+        // Among retries, the smallest message is the most likely to succeed.
+        delivery.queue.make_contiguous().sort_by_key(|batch| {
+            let retry = batch
+                .failures
+                .map(|failures| (failures, batch.alerts.len()));
+            (batch.priority.min(Priority::Recovery), retry)
+        });
+    }
+
+    /// Whether more targets are about to go down. This node does not see all failures, so two fresh
+    /// outages are reason enough to wait one interval.
+    fn expects_more(
+        &mut self,
+        begins: &[&Alert],
+        waited: Duration,
+        (now, wall): (Time, Wall),
+        fails: &dyn Fn() -> bool,
+    ) -> bool {
+        let fresh = begins.iter().filter(|Alert { told, .. }| {
+            told.kind == Kind::Outage && after(told.began, BATCH_WAIT_MAX) > wall
+        });
+        let mut fresh = fresh.filter_map(|alert| self.subjects.get(&alert.id));
+        if fresh.clone().nth(1).is_some() && fresh.any(|subject| waited < subject.falls_in) {
+            return true;
+        }
+        if fails() {
+            self.failing = Some(now);
+        }
+        self.failing.is_some_and(|at| now.since(at) < ECHO)
+    }
+}
+
+/// Whether the record shows an earlier attempt, possibly by another node.
+fn was_attempted(Alert { act, told, .. }: &Alert) -> bool {
+    !told.reached.is_empty() || *act == Act::Begins && told.group != 0 && !told.is_heard
+}
+
+/// Updates a batching timer. Returns how long the alerts have waited, if they may wait longer.
+fn waited(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
+    *since = alerts.first().map(|_| since.unwrap_or(now));
+    since
+        .map(|since| now.since(since))
+        .filter(|waited| *waited < BATCH_WAIT_MAX)
+}

@@ -1,0 +1,198 @@
+//! Sends the queued messages of one sink and times them out.
+//!
+//! Messages go out one after another. A slow one is overtaken, so that a request that hangs delays
+//! only the alerts in it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall, hash64};
+
+use super::delivery::{Alert, Attempt, Batch, Delivery, Priority};
+use super::message::{Act, Answer, End, Item, Message};
+use super::plan::Sink;
+use super::subject::{Kind, Subject};
+use super::{Alerts, Output};
+use crate::defect::Defect;
+use crate::status::State;
+
+/// A message is sent after this even if no disk has confirmed its records.
+const SAFE_AFTER: Duration = Duration::from_secs(1);
+/// How long past the sink's deadline to wait for the agent's response.
+const GRACE: Duration = Duration::from_secs(5);
+/// A message that has been in flight this long may be overtaken.
+const SLOW: Duration = Duration::from_secs(2);
+/// How many timed-out attempts are kept for their late response.
+const LATE_MAX: usize = 16;
+
+impl Alerts {
+    pub(super) fn dispatch(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        (now, wall): (Time, Wall),
+    ) {
+        let is_overdue = |attempt: &Attempt| attempt.unsent.is_none() && attempt.until <= now;
+        while let Some(at) = delivery.attempts.iter().position(is_overdue) {
+            let attempt = delivery.attempts.remove(at);
+            let answer = Answer::Lost("the request timed out".into());
+            self.conclude(sink, delivery, (now, wall), &attempt.batch, &answer);
+            delivery.late.push_front(attempt);
+            delivery.late.truncate(LATE_MAX);
+            self.is_news = true;
+        }
+        if let Some(batch) = self.next_batch(sink, delivery, now) {
+            self.start(sink, delivery, (now, wall), batch);
+            self.dispatch_at(now + SLOW);
+        }
+        for attempt in &mut delivery.attempts {
+            let is_ready = attempt.waits.is_empty() || attempt.until <= now;
+            if let Some(message) = attempt.unsent.take_if(|_| is_ready) {
+                attempt.until = now + sink.deadline + GRACE;
+                self.outputs.push_back(Output::Send(message));
+            }
+            self.dispatch_at(attempt.until);
+        }
+    }
+
+    /// Takes the most urgent message that may be sent now.
+    fn next_batch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
+        if delivery.queue.is_empty() || now < self.hold_until || !self.is_sender(delivery) {
+            return None;
+        }
+        let overtakes = delivery.attempts.last().map(|last| last.started + SLOW);
+        let resumes = delivery.postponed.as_ref().map(|(until, _)| *until);
+        if let Some(at) = overtakes.max(resumes).filter(|at| *at > now) {
+            self.dispatch_at(at);
+            return None;
+        }
+        if delivery.retries.not_before > now {
+            self.dispatch_at(delivery.retries.not_before);
+        }
+        // Concurrent requests about one trouble or one incident could arrive in the wrong order.
+        let trouble = |alert: &Alert| (Arc::clone(&alert.id), alert.told.kind);
+        let troubles: BTreeSet<_> = delivery.in_flight().map(trouble).collect();
+        let incidents = delivery.in_flight().filter(|_| sink.is_keyed);
+        let incidents: BTreeSet<_> = incidents
+            .map(|a| (a.told.group, a.act == Act::Ends))
+            .collect();
+        loop {
+            let at = delivery.queue.iter().position(|batch| {
+                delivery.attempts.len() < in_flight_max(batch) && delivery.retries.allow(batch, now)
+            })?;
+            let mut batch = delivery.queue.remove(at)?;
+            batch.alerts.retain(|alert| {
+                !delivery.outdated.contains(&alert.id)
+                    && !troubles.contains(&trouble(alert))
+                    && !incidents.contains(&(alert.told.group, alert.act != Act::Ends))
+            });
+            if !batch.alerts.is_empty() {
+                return Some(batch);
+            }
+        }
+    }
+
+    /// Builds a message and writes delivery records for the troubles that are new.
+    fn start(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        (now, wall): (Time, Wall),
+        mut batch: Batch,
+    ) {
+        let act = batch.alerts[0].act;
+        delivery.retries.started(&batch);
+        let is_new = |batch: &Batch| batch.failures.is_none() && batch.alerts[0].act == act;
+        if is_new(&batch) && !delivery.queue.iter().any(is_new) {
+            match act {
+                Act::Begins => delivery.begins_since = None,
+                Act::Ends => delivery.ends_since = None,
+                Act::Repeats => {}
+            }
+        }
+        let (mut waits, mut group) = (BTreeSet::new(), None);
+        // A trouble keeps its first group however it is batched later.
+        for alert in batch.alerts.iter_mut().filter(|a| a.told.group == 0) {
+            alert.told.group = *group.get_or_insert_with(|| group_key(sink, alert));
+            if !Defect::TellsBeforeWriting.is_in(self.defect) {
+                // Record before sending: if this node dies, its successor must send the recovery.
+                delivery.put(&alert.id, alert.told.clone());
+                waits.insert(self.write_told(sink, delivery, &alert.id));
+            }
+        }
+        // In a cluster, another node may send the group without this one knowing.
+        let is_unseen =
+            |group: &u64| self.members.is_none() && !delivery.groups.contains_key(group);
+        delivery.unseen.extend(group.filter(is_unseen));
+
+        let items = batch
+            .alerts
+            .iter()
+            .map(|alert| self.item(delivery, alert, wall));
+        let mut items: Vec<Item> = items.collect();
+        items.sort_by_key(|item| item.began);
+        self.last += 1;
+        let message = Message {
+            id: self.last,
+            sink: Arc::clone(&sink.name),
+            act,
+            items,
+            reached: batch.alerts[0].told.reached.clone(),
+        };
+        delivery.attempts.push(Attempt {
+            id: message.id,
+            unsent: Some(Box::new(message)),
+            batch,
+            waits,
+            started: now,
+            until: now + SAFE_AFTER,
+        });
+    }
+
+    fn item(&self, delivery: &mut Delivery, Alert { id, act, told }: &Alert, wall: Wall) -> Item {
+        let known = self.subjects.get(id).cloned();
+        let subject = known.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
+        let end = match subject.state {
+            _ if subject.is_gone => End::Gone,
+            State::Paused => End::Paused,
+            _ => End::Well,
+        };
+        let is_outage = told.kind == Kind::Outage;
+        let at = if is_outage { subject.since } else { wall };
+        // Older releases put warnings into the groups of outages. They must not keep those open.
+        let open = delivery.groups.get(&told.group).copied().flatten();
+        let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
+        Item {
+            kind: told.kind,
+            began: told.began,
+            times: told.times,
+            group: told.group,
+            closes_group: *act == Act::Ends && is_last,
+            ended: (*act == Act::Ends).then_some((at, end)),
+            held_by: (*act == Act::Begins)
+                .then(|| delivery.held.remove(id))
+                .flatten(),
+            subject,
+        }
+    }
+}
+
+/// The limit on concurrent messages. It reserves room for first attempts, and for outages.
+const fn in_flight_max(batch: &Batch) -> usize {
+    match (batch.failures, batch.priority) {
+        (Some(_), _) => 2,
+        (None, Priority::Recovery | Priority::Routine) => 3,
+        (None, Priority::Outage | Priority::BlockingRecovery) => 4,
+    }
+}
+
+/// The key of a new group. Two nodes that send the same message compute the same key.
+fn group_key(sink: &Sink, Alert { id, told, .. }: &Alert) -> u64 {
+    let text = format!(
+        "{}\0{id}\0{}\0{}",
+        sink.name,
+        told.kind.name(),
+        told.began.0
+    );
+    hash64(text.as_bytes()).max(1)
+}

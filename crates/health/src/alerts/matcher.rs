@@ -1,0 +1,209 @@
+//! Label matchers, shared by sinks, maintenance windows and silences.
+
+use std::sync::Arc;
+
+use super::subject::{Kind, Subject};
+use crate::definition::Definition;
+
+/// A condition on a label, as Alertmanager has them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Matcher {
+    /// The label's name.
+    pub name: Box<str>,
+    /// What it must be.
+    pub value: Box<str>,
+    /// Whether that is a regular expression for the whole of it.
+    pub is_regex: bool,
+    /// Whether it must be so, or must not.
+    pub is_equal: bool,
+}
+
+/// Matches a regular expression against a whole text. The agent supplies it, because the pure
+/// crates have no regex engine. An invalid pattern matches nothing.
+#[derive(Clone, Copy)]
+pub struct Patterns(pub fn(&str, &str) -> bool);
+
+impl Default for Patterns {
+    fn default() -> Self {
+        Self(|pattern, text| pattern == text)
+    }
+}
+
+impl std::fmt::Debug for Patterns {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Patterns")
+    }
+}
+
+/// All engines answer alike.
+impl PartialEq for Patterns {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+impl Eq for Patterns {}
+
+/// A label's name as Prometheus and Alertmanager take it.
+#[must_use]
+pub fn label_name(name: &str) -> String {
+    plain_name(name).collect()
+}
+
+fn plain_name(name: &str) -> impl Iterator<Item = char> {
+    let needs_prefix = name.chars().next().is_none_or(|c| c.is_ascii_digit());
+    let plain = name
+        .chars()
+        .map(|c| if c.is_ascii_alphanumeric() { c } else { '_' });
+    needs_prefix.then_some('_').into_iter().chain(plain)
+}
+
+/// The name of an alert in Alertmanager.
+#[must_use]
+pub const fn alert_name(is_node: bool, kind: Kind) -> &'static str {
+    match (is_node, kind) {
+        (true, _) => "NodeDown",
+        (false, Kind::Outage) => "TargetDown",
+        (false, Kind::Flapping) => "TargetFlapping",
+        (false, Kind::Certificate) => "CertificateEndsSoon",
+        (false, Kind::Slow) => "TargetSlow",
+    }
+}
+
+impl Matcher {
+    /// A label that equals this.
+    #[must_use]
+    pub fn equal(name: &str, value: &str) -> Self {
+        Self {
+            name: name.into(),
+            value: value.into(),
+            is_regex: false,
+            is_equal: true,
+        }
+    }
+
+    /// Whether it matches a trouble of a subject. A missing label counts as empty.
+    #[must_use]
+    pub fn holds(&self, subject: &Subject, kind: Kind, patterns: Patterns) -> bool {
+        self.matches(Labels::of(subject, kind), patterns)
+    }
+
+    /// Whether it would match a trouble of this target.
+    #[must_use]
+    pub fn selects(&self, target: &Definition, kind: Kind, patterns: Patterns) -> bool {
+        let labels = Labels {
+            name: &target.name,
+            group: target.group.as_deref(),
+            own: &target.labels,
+            is_node: false,
+            kind,
+        };
+        self.matches(labels, patterns)
+    }
+
+    fn matches(&self, labels: Labels<'_>, patterns: Patterns) -> bool {
+        let fits = |value: &str| match self.is_regex {
+            true => (patterns.0)(&self.value, value),
+            false => *self.value == *value,
+        };
+        labels.values(&self.name).any(fits) == self.is_equal
+    }
+
+    /// Text that every matching value contains; empty if none is known.
+    #[must_use]
+    pub fn required_text(&self) -> &str {
+        match (self.is_equal, self.is_regex) {
+            (false, _) => "",
+            (true, false) => &self.value,
+            (true, true) => longest_literal(&self.value).unwrap_or(""),
+        }
+    }
+}
+
+/// The longest run of plain characters outside all groups of a regular expression. Gives up on
+/// syntax that could change the meaning of such a run.
+fn longest_literal(pattern: &str) -> Option<&str> {
+    let (mut longest, mut rest, mut depth) = ("", pattern, 0_usize);
+    loop {
+        let length = rest.find(|c| r"\.+*?()|[]{}^$".contains(c));
+        let (run, tail) = rest.split_at(length.unwrap_or(rest.len()));
+        let mut run = run.chars();
+        // A quantifier applies to the last character.
+        if tail.starts_with(['+', '*', '?', '{']) {
+            run.next_back();
+        }
+        if depth == 0 && run.as_str().len() > longest.len() {
+            longest = run.as_str();
+        }
+        let Some((special, tail)) = tail.split_at_checked(1) else {
+            return Some(longest);
+        };
+        rest = tail;
+        match special {
+            "|" if depth == 0 => return None,
+            "(" if rest.starts_with('?') && !rest.starts_with("?:") => return None,
+            "(" => depth += 1,
+            ")" => depth = depth.checked_sub(1)?,
+            "\\" => {
+                rest =
+                    rest.strip_prefix(|c: char| c.is_ascii_punctuation() || "dDsSwW".contains(c))?
+            }
+            "{" => {
+                rest = rest
+                    .trim_start_matches(|c: char| c.is_ascii_digit() || c == ',')
+                    .strip_prefix('}')?
+            }
+            "[" => {
+                let (class, tail) = rest.split_once(']')?;
+                if matches!(class, "" | "^") || class.contains(['[', '\\']) {
+                    return None;
+                }
+                rest = tail;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The labels of an alert.
+#[derive(Clone, Copy)]
+pub(super) struct Labels<'a> {
+    name: &'a str,
+    group: Option<&'a str>,
+    own: &'a [(Arc<str>, Arc<str>)],
+    is_node: bool,
+    kind: Kind,
+}
+
+impl<'a> Labels<'a> {
+    pub(super) fn of(subject: &'a Subject, kind: Kind) -> Self {
+        Self {
+            name: &subject.name,
+            group: subject.group.as_deref(),
+            own: &subject.labels,
+            is_node: subject.is_node,
+            kind,
+        }
+    }
+
+    /// The value of a label. There are two if the target's own label has a built-in name, so that
+    /// neither hides the other.
+    pub(super) fn values(self, label: &str) -> impl Iterator<Item = &'a str> {
+        let exact = self.own.iter().find(|(name, _)| **name == *label);
+        let own = exact.or_else(|| {
+            self.own
+                .iter()
+                .rfind(|(name, _)| plain_name(name).eq(label.chars()))
+        });
+        let own = own.map(|(_, value)| &**value);
+        let built_in = match label {
+            "target" => Some(self.name),
+            "node" if self.is_node => Some(self.name),
+            "instance" | "name" if own.is_none() => Some(self.name),
+            "group" => self.group,
+            "alertname" => Some(alert_name(self.is_node, self.kind)),
+            _ => None,
+        };
+        let missing = (own.is_none() && built_in.is_none()).then_some("");
+        [own, built_in, missing].into_iter().flatten()
+    }
+}

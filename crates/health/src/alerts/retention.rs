@@ -1,0 +1,44 @@
+//! Deletes old silences.
+//!
+//! A deletion reaches all nodes and cannot be undone, so this node's wall clock is not enough
+//! evidence that a silence is old.
+
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+
+use super::subject::after;
+use super::{Alerts, Key, Silence};
+use crate::defect::Defect;
+
+/// How long a silence can be read after its end.
+const KEPT: Duration = Duration::from_hours(5 * 24);
+/// This many later silences also prove that time has passed, on nodes that restart too often to
+/// measure it.
+const WITNESSES: usize = 100;
+
+impl Alerts {
+    pub(super) fn forget_old_silences(&mut self, now: Time, wall: Wall) {
+        let all = self.quiet.silences.values();
+        let expiry = |silence: &Silence| after(silence.until, KEPT);
+        let mut old: Vec<Arc<Silence>> =
+            all.clone().filter(|s| expiry(s) < wall).cloned().collect();
+        if old.is_empty() || self.order("silences", |_| true).first() != Some(&self.me) {
+            return;
+        }
+        let mut written: Vec<Wall> = all.map(|silence| silence.updated).collect();
+        written.sort_unstable();
+        let witnessed = written.iter().nth_back(WITNESSES - 1);
+        old.retain(|silence| {
+            let known_for = now.since(self.silences_received[&silence.id]);
+            expiry(silence) < after(silence.updated.min(silence.until), known_for)
+                || witnessed.is_some_and(|at| expiry(silence) < *at)
+                || Defect::WallClockDeletesSilences.is_in(self.defect)
+        });
+        for silence in old {
+            let key = Key::Silence(Arc::clone(&silence.id));
+            self.stored(now, key.clone(), &[]);
+            self.write(key, None);
+        }
+    }
+}

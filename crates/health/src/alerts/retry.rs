@@ -1,0 +1,179 @@
+//! Decides when failed alerts are retried, and in which messages.
+//!
+//! A temporary error does not show whether the sink or the message is at fault. A message that
+//! keeps failing is therefore halved, with a growing back-off. The first success proves that the
+//! sink works, and the pieces are joined and sent again. If they still fail, the message is at
+//! fault and is halved without delay until the undeliverable alerts are alone.
+//!
+//! This state affects only timing and batching. A new sender rebuilds it by trying.
+
+use std::collections::BTreeMap;
+
+use base::{Duration, Time};
+
+use super::delivery::{Alert, AlertKey, Batch, Priority};
+use super::message::{Act, Answer};
+
+/// The first and the longest delay after temporary errors, and after permanent ones.
+const TEMPORARY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
+const PERMANENT: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
+/// Consecutive failures allowed without back-off: enough to halve the largest message to one alert.
+const BURST: u32 = 16;
+/// An alert that has failed this often no longer suppresses its dependents.
+const STUCK: u32 = 3;
+/// A recovery is abandoned after this many rejections, which takes about a day.
+const REJECTIONS_MAX: u32 = 300;
+
+/// The retry state of one alert.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Retry {
+    /// Alerts with the same number are retried in one message.
+    pub(super) batch: u64,
+    pub(super) failures: u32,
+    pub(super) not_before: Time,
+    /// How often it was rejected on its own.
+    rejections: u32,
+    /// The sink has accepted another message since this alert first failed.
+    is_suspect: bool,
+    /// Its last failure counts as a failure of the sink.
+    blames_sink: bool,
+}
+
+impl Retry {
+    pub(super) const fn is_stuck(&self) -> bool {
+        self.failures >= STUCK || self.rejections > 0
+    }
+
+    pub(super) const fn is_exhausted(&self) -> bool {
+        self.rejections >= REJECTIONS_MAX
+    }
+}
+
+/// What a failure shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Diagnosis {
+    /// Nothing yet: the halves of the message are sent next.
+    Splitting,
+    /// The sink does not accept this message.
+    Message,
+    /// The sink may be unavailable.
+    Sink,
+}
+
+/// The retry state of one sink.
+#[derive(Debug, Default)]
+pub(super) struct Retries {
+    alerts: BTreeMap<AlertKey, Retry>,
+    /// Consecutive failed messages.
+    pub(super) streak: u32,
+    /// The back-off for all retries. First attempts ignore it.
+    pub(super) not_before: Time,
+    /// One retry of lower priority may follow a failed outage, so that it cannot starve.
+    has_extra_turn: bool,
+    last_batch: u64,
+}
+
+impl Retries {
+    pub(super) fn get(&self, alert: &Alert) -> Option<&Retry> {
+        self.alerts.get(&alert.key())
+    }
+
+    pub(super) fn blame_sink(&self) -> bool {
+        self.alerts.values().any(|retry| retry.blames_sink)
+    }
+
+    /// Forgets all alerts but these.
+    pub(super) fn retain(&mut self, pending: &[Alert]) {
+        let known = |alert: &Alert| Some((alert.key(), *self.get(alert)?));
+        self.alerts = pending.iter().filter_map(known).collect();
+    }
+
+    /// Whether the back-off allows a message now.
+    pub(super) fn allow(&self, batch: &Batch, now: Time) -> bool {
+        let is_extra = self.has_extra_turn && batch.priority != Priority::Outage;
+        batch.failures.is_none() || now >= self.not_before || is_extra
+    }
+
+    pub(super) fn started(&mut self, batch: &Batch) {
+        self.has_extra_turn &= batch.failures.is_none();
+    }
+
+    pub(super) fn succeeded(&mut self, delivered: &[Alert]) {
+        for alert in delivered {
+            self.alerts.remove(&alert.key());
+        }
+        self.not_before = Time::ZERO;
+        if std::mem::take(&mut self.streak) == 0 {
+            return;
+        }
+        self.last_batch += 1;
+        for retry in self.alerts.values_mut() {
+            retry.blames_sink = false;
+            if !std::mem::replace(&mut retry.is_suspect, true) {
+                (retry.batch, retry.failures, retry.not_before) = (self.last_batch, 0, Time::ZERO);
+            }
+        }
+    }
+
+    /// Schedules the alerts of a failed message.
+    pub(super) fn failed(
+        &mut self,
+        batch: &Batch,
+        answer: &Answer,
+        may_split: bool,
+        now: Time,
+    ) -> Diagnosis {
+        let (first, count) = (&batch.alerts[0], batch.alerts.len());
+        let mut retry = self.get(first).copied().unwrap_or_default();
+        let is_partial = matches!(answer, Answer::Partial(..));
+        let is_permanent = is_partial || matches!(answer, Answer::Rejected(_));
+        retry.is_suspect |= is_partial;
+        retry.failures = retry.failures.saturating_add(1);
+        self.streak = self.streak.saturating_add(1);
+
+        let is_message = is_permanent || retry.is_suspect && matches!(answer, Answer::Lost(_));
+        // Splitting a throttled message adds requests, so that is the last resort.
+        let tolerated = if matches!(answer, Answer::Later(..)) {
+            4
+        } else {
+            1
+        };
+        let splits =
+            may_split && count > 1 && !is_partial && (is_message || retry.failures > tolerated);
+        // A rejected problem may mean that the URL is gone, unless other messages get through.
+        // A rejected recovery usually means that the incident was closed by hand.
+        retry.blames_sink = !is_message || !retry.is_suspect && first.act != Act::Ends;
+        let (diagnosis, pause) = match is_message {
+            true if splits && self.streak <= BURST => (Diagnosis::Splitting, Duration::ZERO),
+            true => (Diagnosis::Message, TEMPORARY.0),
+            false => (Diagnosis::Sink, delay(TEMPORARY, retry.failures)),
+        };
+        if is_message && splits {
+            retry.failures = 0;
+        } else if is_permanent {
+            retry.rejections += 1;
+            retry.not_before = now + delay(PERMANENT, retry.rejections);
+        } else if is_message {
+            retry.not_before = now + delay(TEMPORARY, retry.failures);
+        }
+        // A message that bypassed the back-off must not prolong it for the others.
+        self.not_before = match self.not_before > now {
+            true => self.not_before.min(now + pause),
+            false => now + pause,
+        };
+        self.has_extra_turn |= batch.priority == Priority::Outage;
+        let size = if splits { count.div_ceil(2) } else { count };
+        for part in batch.alerts.chunks(size) {
+            self.last_batch += 1;
+            retry.batch = self.last_batch;
+            self.alerts
+                .extend(part.iter().map(|alert| (alert.key(), retry)));
+        }
+        diagnosis
+    }
+}
+
+/// A delay that doubles with each failure.
+fn delay((first, longest): (Duration, Duration), failures: u32) -> Duration {
+    (first * (1 << failures.saturating_sub(1).min(8))).min(longest)
+}

@@ -1,0 +1,198 @@
+//! Matches many troubles against many silences without stalling the node.
+//!
+//! Silences are indexed by a piece of text that a label must contain. Results are cached, and a
+//! cached result is checked only against silences that started later. Work beyond a fixed budget
+//! per turn is continued in later turns.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::Wall;
+
+use super::matcher::{Labels, Patterns};
+use super::quiet::{Quiet, Quieting, Silence};
+use super::subject::{Kind, Subject, after};
+
+/// Index lookups and matcher evaluations per turn.
+pub(super) const BUDGET: usize = 50_000;
+
+/// Whether a trouble is silenced.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Coverage {
+    Clear,
+    /// By the silence with this title.
+    Silenced(Arc<str>),
+    /// This turn's budget is spent.
+    Unknown,
+}
+
+/// A kind of trouble, at a past time or else now.
+type Query = (Kind, Option<Wall>);
+/// A silence, and whether it is still active.
+type Rule = (Arc<Silence>, bool);
+/// Rule numbers by required text.
+type ByText = BTreeMap<Box<[u8]>, Vec<u64>>;
+
+#[derive(Clone, Copy, Debug)]
+enum Cached {
+    /// No rule up to this number matches.
+    ClearUpTo(u64),
+    SilencedBy(u64),
+}
+
+/// The index and the cache.
+#[derive(Debug, Default)]
+pub(super) struct Silences {
+    pub(super) patterns: Patterns,
+    /// Active and recently ended silences. A rule gets a new, higher number whenever it changes.
+    rules: BTreeMap<u64, Rule>,
+    last: u64,
+    /// By label name and the length of the required text.
+    indexed: BTreeMap<(Box<str>, usize), ByText>,
+    unindexed: Vec<u64>,
+    cache: BTreeMap<Arc<str>, Vec<(Query, Cached)>>,
+    backlog: Vec<(Arc<str>, Query)>,
+    spent: usize,
+}
+
+impl Silences {
+    pub(super) fn new(patterns: Patterns) -> Self {
+        Self {
+            patterns,
+            ..Self::default()
+        }
+    }
+
+    /// Starts an evaluation: updates the rules and renews the budget.
+    pub(super) fn refresh(&mut self, quiet: &Quiet, wall: Wall) {
+        self.spent = 0;
+        self.backlog.clear();
+        let before = std::mem::take(&mut self.rules);
+        let numbers: BTreeMap<_, _> = before
+            .iter()
+            .map(|(n, (s, _))| ((&s.id, s.from), *n))
+            .collect();
+        for silence in quiet.silences.values().chain(&quiet.windows) {
+            if wall < silence.from || after(silence.until, Silence::AFFECTS_FLAPPING) < wall {
+                continue;
+            }
+            let rule = (Arc::clone(silence), silence.is_active(wall));
+            let number = numbers
+                .get(&(&silence.id, silence.from))
+                .filter(|n| before[n] == rule);
+            self.last += u64::from(number.is_none());
+            self.rules
+                .insert(number.copied().unwrap_or(self.last), rule);
+        }
+        if !self.rules.keys().eq(before.keys()) {
+            self.reindex();
+        }
+    }
+
+    fn reindex(&mut self) {
+        self.indexed.clear();
+        self.unindexed.clear();
+        for (number, (silence, _)) in &self.rules {
+            let texts = silence.of.iter().map(|m| (m, m.required_text().as_bytes()));
+            let keys = texts.map(|(m, text)| ((m.name.clone(), text.len()), text));
+            // Avoid a matcher that many silences share, such as `env="production"`.
+            let rarest = keys
+                .filter(|(_, text)| !text.is_empty())
+                .min_by_key(|(key, text)| {
+                    self.indexed
+                        .get(key)
+                        .and_then(|texts| texts.get(*text))
+                        .map(Vec::len)
+                });
+            match rarest {
+                Some((key, text)) => {
+                    let texts = self.indexed.entry(key).or_default();
+                    texts.entry(text.into()).or_default().push(*number);
+                }
+                None => self.unindexed.push(*number),
+            }
+        }
+    }
+
+    /// Drops the cached results of a subject that has changed or is gone.
+    pub(super) fn forget(&mut self, id: &str) {
+        self.cache.remove(id);
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
+    /// Spends another budget on the queries that the last evaluation left unanswered.
+    pub(super) fn resume(&mut self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
+        self.spent = 0;
+        while self.spent < BUDGET
+            && let Some((id, query)) = self.backlog.pop()
+        {
+            if let Some(subject) = subjects.get(&id) {
+                self.coverage(&id, subject, query);
+            }
+            self.spent += 1;
+        }
+    }
+
+    pub(super) fn coverage(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Coverage {
+        if self.rules.is_empty() {
+            return Coverage::Clear;
+        }
+        let silenced = |(silence, _): &Rule| Coverage::Silenced(Arc::clone(silence.title()));
+        let mut cached = self.cache.get(id).into_iter().flatten();
+        let checked = match cached
+            .find(|(one, _)| *one == query)
+            .map(|(_, result)| *result)
+        {
+            Some(Cached::ClearUpTo(last)) if last == self.last => return Coverage::Clear,
+            Some(Cached::ClearUpTo(last)) => last,
+            Some(Cached::SilencedBy(number)) => match self.rules.get(&number) {
+                Some(rule) => return silenced(rule),
+                None => 0,
+            },
+            None => 0,
+        };
+        if self.spent >= BUDGET {
+            self.backlog.push((Arc::clone(id), query));
+            return Coverage::Unknown;
+        }
+        let found = self.search(subject, query, checked);
+        let cached = self.cache.entry(Arc::clone(id)).or_default();
+        cached.retain(|(one, _)| *one != query);
+        cached.reserve_exact(1);
+        cached.push((
+            query,
+            found.map_or(Cached::ClearUpTo(self.last), Cached::SilencedBy),
+        ));
+        found.map_or(Coverage::Clear, |number| silenced(&self.rules[&number]))
+    }
+
+    /// Finds a matching rule with a number above `checked`.
+    fn search(&mut self, subject: &Subject, (kind, at): Query, checked: u64) -> Option<u64> {
+        let labels = Labels::of(subject, kind);
+        let mut lists = BTreeSet::from([&self.unindexed]);
+        for ((label, length), texts) in &self.indexed {
+            self.spent += 1;
+            for text in labels
+                .values(label)
+                .flat_map(|value| value.as_bytes().windows(*length))
+            {
+                self.spent += 1;
+                lists.extend(texts.get(text));
+            }
+        }
+        let newer = lists
+            .into_iter()
+            .flat_map(|list| &list[list.partition_point(|n| *n <= checked)..]);
+        newer.copied().find(|number| {
+            let (silence, is_active) = &self.rules[number];
+            self.spent += silence.of.len().max(1);
+            // An acknowledgement is about one outage and does not excuse flapping.
+            let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
+            at.map_or(*is_active, |_| is_planned)
+                && silence.covers(subject, kind, at.unwrap_or(silence.from), self.patterns)
+        })
+    }
+}

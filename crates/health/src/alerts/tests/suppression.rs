@@ -1,0 +1,242 @@
+//! Dependencies, matchers, silences and flapping.
+
+use std::cell::Cell;
+
+use super::*;
+
+impl Office {
+    fn down_behind(&mut self, name: &str, parent: &str) {
+        self.becomes(name, State::Down, |s| s.depends_on = [parent.into()].into());
+    }
+
+    /// Makes `db` flap, with all of its changes at the current time.
+    fn flap(&mut self, state: State) {
+        self.becomes("db", state, |db| {
+            let flapping = Trouble {
+                kind: Kind::Flapping,
+                began: db.since,
+                level: 1,
+                floor: Wall(i64::MIN),
+            };
+            db.troubles = db.troubles.iter().cloned().chain([flapping]).collect();
+            db.downs = [db.since; 3].into();
+            db.look_at = Some(after(db.since, warning::FLAPS_FOR));
+        });
+    }
+}
+
+fn not(name: &str, value: &str) -> Matcher {
+    Matcher {
+        is_equal: false,
+        ..Matcher::equal(name, value)
+    }
+}
+
+#[test]
+fn a_cause_that_the_sink_does_not_receive_suppresses_nothing() {
+    let obstacles: [fn(&mut Office); 6] = [
+        |o| o.plan.sinks[0].of = [not("target", "gateway")].into(),
+        |o| o.silence("gateway", 60, Quieting::Silence),
+        |o| o.silence("gateway", 60, Quieting::Acknowledgement(o.wall())),
+        |o| o.answer = Answer::Rejected("400".into()),
+        |o| o.answer = Answer::Lost("500".into()),
+        |o| {
+            o.plan.sinks[0].hears.unknown = false;
+            o.becomes("gateway", State::Down, |s| {
+                s.troubles[0].level = subject::UNCERTAIN
+            });
+        },
+    ];
+    for (n, obstacle) in obstacles.into_iter().enumerate() {
+        let mut office = Office::new();
+        office.respond = |m, answer| {
+            Some(if &*m.items[0].subject.name == "gateway" {
+                answer
+            } else {
+                Answer::Heard
+            })
+        };
+        office.is("gateway", State::Down);
+        office.down_behind("shop", "gateway");
+        obstacle(&mut office);
+        office.boot();
+        office.seconds(10);
+        assert_eq!(office.heard(), ["Begins 0 shop"], "obstacle {n}");
+    }
+}
+
+#[test]
+fn a_cause_that_is_not_due_yet_suppresses_nothing() {
+    let mut office = Office::with(Sink {
+        after: Duration::from_mins(30),
+        ..Sink::new("boss")
+    });
+    office.down_behind("shop", "gateway");
+    office.pass(20);
+    office.is("gateway", State::Down);
+    office.pass(11);
+    assert_eq!(office.heard(), ["Begins 0 shop"]);
+}
+
+#[test]
+fn a_notified_cause_suppresses_a_whole_chain_even_when_acknowledged() {
+    let mut office = Office::with(Sink {
+        of: [not("target", "host")].into(),
+        ..Sink::new("oncall")
+    });
+    office.is("router", State::Down);
+    office.down_behind("host", "router");
+    office.down_behind("shop", "host");
+    office.pass(1);
+    office.silence("router", 60, Quieting::Acknowledgement(office.wall()));
+    office.boot();
+    office.pass(1);
+    for name in ["router", "host", "shop"] {
+        office.is(name, State::Up);
+        office.seconds(3);
+    }
+    assert_eq!(office.heard(), ["Begins 0 router", "Ends 1 router"]);
+}
+
+#[test]
+fn cycles_of_any_length_alert_and_suppress_their_dependents() {
+    for length in [1, 2, 3, 500] {
+        let mut office = Office::new();
+        for n in 0..length {
+            office.down_behind(&format!("t{n}"), &format!("t{}", (n + 1) % length));
+        }
+        office.down_behind("shop", "t0");
+        office.pass(1);
+        assert_eq!(
+            (office.heard.len(), office.heard[0].items.len()),
+            (1, length)
+        );
+    }
+}
+
+#[test]
+fn matchers_see_labels_of_every_name() {
+    let holds = |m: Matcher, s: &Subject| m.holds(s, Kind::Outage, Patterns::default());
+    for name in [
+        "instance",
+        "name",
+        "target",
+        "group",
+        "alertname",
+        "node",
+        "job",
+        "9.a/b",
+    ] {
+        let mut db = Subject::example("db", State::Down, "");
+        assert!(holds(not(name, "x"), &db));
+        db.labels = [(name.into(), "x".into())].into();
+        assert!(holds(Matcher::equal(name, "x"), &db), "{name}");
+        assert!(holds(Matcher::equal(&label_name(name), "x"), &db), "{name}");
+        assert!(!holds(not(name, "x"), &db) && !holds(Matcher::equal(name, ""), &db));
+        assert!(
+            holds(Matcher::equal("target", "db"), &db) && holds(Matcher::equal("other", ""), &db)
+        );
+        assert_eq!(
+            holds(Matcher::equal("instance", "db"), &db),
+            name != "instance"
+        );
+    }
+    assert!(holds(
+        Matcher::equal("node", "n1"),
+        &Subject::lost_node(&"n1".into(), Wall(0), "")
+    ));
+}
+
+#[test]
+fn changes_during_a_silence_are_not_flapping_afterwards() {
+    for (state, expected) in [(State::Up, vec![]), (State::Down, vec![Kind::Outage])] {
+        let mut office = Office::new();
+        office.silence("db", 1, Quieting::Silence);
+        office.flap(state);
+        office.seconds(65);
+        office.boot();
+        office.seconds(5);
+        let kinds: Vec<Kind> = office.heard.iter().map(|m| m.items[0].kind).collect();
+        assert_eq!(kinds, expected);
+    }
+}
+
+#[test]
+fn flapping_does_not_recover_while_the_target_is_down() {
+    let mut office = Office::new();
+    office.flap(State::Down);
+    office.pass(60);
+    assert_eq!(office.heard(), ["Begins 0 db"; 2]);
+    office.is("db", State::Up);
+    office.pass(11);
+    assert_eq!(office.heard(), ["Ends 1 db"; 2]);
+}
+
+#[test]
+fn a_wrong_wall_clock_deletes_no_silence_and_no_record() {
+    let mut office = Office::new();
+    office.silence("web", 60, Quieting::Silence);
+    office.flap(State::Up);
+    office.is("shop", State::Down);
+    office.pass(1);
+    let before = office.entries.clone();
+    office.now += Duration::from_mins(1);
+    office
+        .core
+        .turn(office.now, Wall(100_000 * MINUTE), &|| false);
+    office.pass(1);
+    assert_eq!(office.entries, before);
+    office.now += Duration::from_hours(6 * 24);
+    office.turn();
+    assert!(!office.entries.contains_key(&Key::Silence("s1".into())));
+}
+
+/// Runs a mass outage under 1,000 silences that match nothing. Returns the number of regex
+/// evaluations, in total and in the busiest turn.
+fn matching_work(targets: usize, pattern: fn(usize) -> String) -> (usize, usize) {
+    thread_local!(static CALLS: Cell<usize> = const { Cell::new(0) });
+    let mut office = Office::new();
+    office.plan.sinks.push(Sink::new("chat"));
+    office.boot();
+    office.core.silences.patterns = Patterns(|_, _| {
+        CALLS.set(CALLS.get() + 1);
+        false
+    });
+    office.silence("other", 60, Quieting::Silence);
+    let mut silence = Silence::clone(&office.core.quiet.silences["s1"]);
+    for n in 0..1_000 {
+        silence.of = [Matcher {
+            is_regex: true,
+            ..Matcher::equal("target", &pattern(n))
+        }]
+        .into();
+        office.give(Input::Stored(
+            Key::Silence(format!("r{n}").into()),
+            vec![silence.encode()],
+        ));
+    }
+    (0..targets).for_each(|n| office.is(&format!("web-{}-{n}", n % 1_000), State::Down));
+    let (mut total, mut busiest) = (0, 0);
+    while office.heard.iter().map(|m| m.items.len()).sum::<usize>() < 2 * targets {
+        office.now = office.core.deadline().unwrap();
+        assert!(office.wall() < Wall(MINUTE));
+        // A changing silence must not restart the matching.
+        office.silence("other", 60, Quieting::Silence);
+        let calls = CALLS.take();
+        (total, busiest) = (total + calls, busiest.max(calls));
+    }
+    (total, busiest)
+}
+
+#[test]
+fn silence_matching_is_indexed_cached_and_bounded_per_turn() {
+    for targets in [500, 5_000] {
+        assert_eq!(
+            matching_work(targets, |n| format!(".*-{n}-[a-z]+")).0,
+            targets
+        );
+    }
+    let (total, busiest) = matching_work(500, |n| format!("a{n}|b{n}"));
+    assert_eq!(total, 500 * 1_000);
+    assert!(busiest <= silences::BUDGET + 1_000);
+}
