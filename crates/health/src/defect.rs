@@ -70,7 +70,7 @@ pub enum Defect {
     FailedBatchesStayWhole,
     /// A message to a keyed sink combines several groups.
     GroupsShareAMessage,
-    /// A sink's failure state remains when nothing is pending.
+    /// A sink's failure records are never deleted.
     FailureNeverClears,
     /// Any dependency that is down suppresses, whether or not the sink is notified of it.
     UnnotifiedCauseSuppresses,

@@ -49,9 +49,9 @@ pub use account::{Account, Explanation, Findings, Missing, Past};
 /// Who is told of what.
 pub mod alerting {
     pub use crate::alerts::{
-        Act, Answer, Board, End, Failure, Hears, Item, Kind, Matcher, Message, Patterns, Plan,
-        Quiet, Quieting, STEPS, Silence, Sink, Standing, Subject, Trouble, Warning, alert_name,
-        label_name,
+        Act, Answer, Board, End, Failure, Graph, Hears, Item, Kind, Matcher, Message, Patterns,
+        Plan, Quiet, Quieting, STEPS, Silence, Sink, Standing, Subject, Trouble, Warning,
+        alert_name, label_name,
     };
 }
 pub use cluster::{

@@ -47,12 +47,11 @@ impl Alerts {
             // With incomplete state, a missing subject would look like a recovery.
             return self.wake(self.hold_until.max(now + WATCH));
         }
-        while let Some((at, node)) = delivery.failures.next_expiry() {
-            if at > now {
-                self.wake(at);
-                break;
+        if let Some((at, node)) = delivery.failures.next_expiry() {
+            self.wake(at);
+            if at <= now {
+                self.set_failure(sink, delivery, now, node, None);
             }
-            self.set_failure(sink, delivery, now, node, None);
         }
         if !self.is_sender(delivery) {
             (delivery.begins_since, delivery.ends_since) = (None, None);
@@ -101,9 +100,6 @@ impl Alerts {
 
     /// With nothing left to send, no later success could clear the failure state.
     fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
-        if Defect::FailureNeverClears.is_in(self.defect) {
-            return;
-        }
         delivery.retries = Retries::default();
         if let Some((_, failure)) = &mut delivery.postponed {
             // The requested pause still applies to the next message.

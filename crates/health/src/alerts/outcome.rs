@@ -166,6 +166,9 @@ impl Alerts {
         node: Arc<str>,
         failure: Option<Failure>,
     ) {
+        if failure.is_none() && Defect::FailureNeverClears.is_in(self.defect) {
+            return;
+        }
         let value = failure.as_ref().map(Failure::encode);
         if delivery.failures.set(&node, failure, now) {
             self.write(Key::Failure(Arc::clone(&sink.name), node), value);

@@ -122,6 +122,7 @@ pub struct Process {
     flights: BTreeMap<(Slot, Ticket), (Time, Duration)>,
     effects: VecDeque<Effect<Observation>>,
     traffic: Traffic,
+    board: Arc<alerting::Board>,
 }
 
 impl Process {
@@ -165,6 +166,7 @@ impl Process {
             flights: BTreeMap::new(),
             effects: VecDeque::new(),
             traffic: Traffic::default(),
+            board: Arc::default(),
         };
         let records = boot.disk.iter().cloned().filter_map(Record::from_bytes);
         process.give(boot.now, Input::Restored(records.collect()));
@@ -183,6 +185,11 @@ impl Process {
     #[must_use]
     pub const fn node(&self) -> &Node {
         &self.node
+    }
+
+    /// The state of alerting as readers see it.
+    pub(super) fn board(&self) -> &alerting::Board {
+        &self.board
     }
 
     /// How often the process had been started before.
@@ -247,7 +254,8 @@ impl Process {
             Output::View(_) => self.say(Observation::View),
             Output::Notice(notice) => self.say(Observation::Notice(*notice)),
             Output::Alert(message) => self.say(Observation::Alert(message)),
-            Output::Board(_) | Output::Heartbeat(..) | Output::Warned(..) => {}
+            Output::Board(board) => self.board = board,
+            Output::Heartbeat(..) | Output::Warned(..) => {}
             Output::Refused { .. } => self.say(Observation::Refused),
             Output::Left => self.say(Observation::Left),
             Output::Send(to, way, bytes) => {

@@ -5,6 +5,8 @@
 //! all is calm, the last word that a sink has heard of each target must be true. Start reading at
 //! [`Telling::run`].
 
+mod hazards;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -18,6 +20,7 @@ use super::course::{Course, Kind, small, span};
 use super::node::{Call, Observation, Process, Setup};
 use super::run::TRY_AGAIN;
 use crate::target::Mood;
+use hazards::Hazards;
 use world::{DiskAfter, Fault, Happened, Host, World};
 
 /// What holds of alerts.
@@ -29,6 +32,16 @@ pub enum Told {
     OnceUnlessAFault,
     /// An outage that lasts is heard of soon, while all is well with hosts and sinks.
     LongOutagesAreHeard,
+    /// An undeliverable message does not keep any other outage from the sink.
+    NoAlertIsBlocked,
+    /// Every item key and group key that a sink has received gets its recovery.
+    EveryKeyRecovers,
+    /// An outage is suppressed only if the same sink has received its cause.
+    CauseIsNotified,
+    /// A sink that works again is not shown as failing.
+    FailuresClear,
+    /// A silence is not deleted before its end.
+    SilencesSurvive,
 }
 
 /// How a sink behaves for a time.
@@ -54,6 +67,7 @@ pub struct Telling {
     silences: Vec<(Time, Host, Silence)>,
     /// A firewall keeps this host from every sink.
     walled: Option<Host>,
+    hazards: Option<Hazards>,
 }
 
 /// Nothing is wrong any more for so long at the end: a sender waits up to a minute after failures.
@@ -114,6 +128,7 @@ impl Telling {
             manners,
             silences,
             walled,
+            hazards: None,
         }
     }
 
@@ -209,7 +224,11 @@ impl<'a> Run<'a> {
     }
 
     fn finish(mut self) -> Option<(Told, String)> {
-        let alerts = Arc::new(plan());
+        let mut plan = plan();
+        if self.telling.hazards.is_some() {
+            Hazards::configure(&mut plan);
+        }
+        let alerts = Arc::new(plan);
         while let Some(step) = self.world.step() {
             let Some(host) = step.host else {
                 continue;
@@ -294,6 +313,15 @@ impl<'a> Run<'a> {
                 (false, latency, Answer::Later(wait, "too many".into()))
             }
         };
+        let error = self
+            .telling
+            .hazards
+            .as_ref()
+            .and_then(|hazards| hazards.error(&message));
+        let (is_heard, (after, answer)) = (
+            is_heard && error.is_none(),
+            error.unwrap_or((after, answer)),
+        );
         let answered = Call::Alerted(self.world.life(host) - 1, message.id, answer);
         self.world.call_at(at + after, host, answered);
         if is_heard {
@@ -305,6 +333,9 @@ impl<'a> Run<'a> {
     fn judge(mut self) -> Option<(Told, String)> {
         for heard in self.heard.values_mut() {
             heard.sort_by_key(|(at, ..)| *at);
+        }
+        if self.telling.hazards.is_some() {
+            return self.check_hazards();
         }
         for sink in self.telling.manners.keys() {
             let nothing = Vec::new();

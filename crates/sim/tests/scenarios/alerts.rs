@@ -80,3 +80,55 @@ fn late_answers_must_count() {
         Told::LastWordIsTrue,
     );
 }
+
+#[test]
+fn hazards_lose_no_alert_recovery_or_silence() {
+    let mut violations = Vec::new();
+    for kind in [Kind::Still, Kind::Crashes, Kind::Cuts] {
+        for seed in world::seeds(10) {
+            let violation = Telling::draw_with_hazards(kind, seed).run();
+            violations.extend(violation.map(|violation| (kind, seed, violation)));
+        }
+    }
+    assert_eq!(violations, []);
+}
+
+#[test]
+fn hazards_expose_planted_defects() {
+    let defects = [
+        (
+            Defect::FailedBatchesStayWhole,
+            Kind::Still,
+            Told::NoAlertIsBlocked,
+        ),
+        (
+            Defect::GroupsShareAMessage,
+            Kind::Still,
+            Told::EveryKeyRecovers,
+        ),
+        (
+            Defect::UnnotifiedCauseSuppresses,
+            Kind::Still,
+            Told::CauseIsNotified,
+        ),
+        (Defect::CyclesSuppress, Kind::Still, Told::CauseIsNotified),
+        (
+            Defect::WallClockDeletesSilences,
+            Kind::Still,
+            Told::SilencesSurvive,
+        ),
+        (
+            Defect::FailureNeverClears,
+            Kind::Crashes,
+            Told::FailuresClear,
+        ),
+    ];
+    for (defect, kind, invariant) in defects {
+        let is_caught = (0..100).any(|seed| {
+            let scenario = Telling::draw_with_hazards(kind, seed);
+            let violation = scenario.clone().with(defect).run();
+            violation.is_some_and(|(violated, _)| violated == invariant) && scenario.run().is_none()
+        });
+        assert!(is_caught, "{defect:?} survived");
+    }
+}
