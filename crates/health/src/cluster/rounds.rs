@@ -115,6 +115,20 @@ impl Rounds {
             .collect()
     }
 
+    /// Intervals whose watermark will soon be stale although every target has had its turn.
+    pub(crate) fn expiring(&self, now: Time) -> Vec<(Duration, Stamp)> {
+        let is_expiring = |(interval, class): &(&Duration, &Class)| {
+            let is_old = |at| now.since(at) > **interval * 2 + Duration::from_secs(2);
+            class.remaining > 0
+                && now.since(class.began) > **interval
+                && class.watermark.is_some_and(is_old)
+        };
+        let expiring = self.classes.iter().filter(is_expiring);
+        expiring
+            .map(|(interval, class)| (*interval, Stamp(class.round)))
+            .collect()
+    }
+
     /// The targets of an interval that are exceptions.
     pub(crate) fn behind(&self, interval: Duration) -> BTreeSet<Slot> {
         let class = self.classes.get(&interval);

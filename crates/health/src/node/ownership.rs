@@ -393,12 +393,20 @@ impl Node {
     /// Lets overdue watermark rounds complete by listing their hanging targets as exceptions.
     pub(super) fn leave_the_hanging_behind(&mut self) {
         let now = self.now;
-        for (interval, round) in self.cluster.rounds.overdue(now) {
+        let overdue = self.cluster.rounds.overdue(now);
+        // A pending verdict is excepted earlier, or one failure would make all other targets stale.
+        let mut expiring = self.cluster.rounds.expiring(now);
+        expiring.retain(|class| !overdue.contains(class));
+        let overdue = overdue.into_iter().map(|class| (class, true));
+        for ((interval, round), is_overdue) in
+            overdue.chain(expiring.into_iter().map(|class| (class, false)))
+        {
             let behind = self.cluster.rounds.behind(interval);
             let hangs = |(slot, active): &(Slot, &ActiveCheck)| {
                 active.role == Role::Owner
                     && active.interval == interval
                     && active.stamp != round
+                    && (is_overdue || !active.counters.is_at_rest())
                     && active.counters.state != State::Paused
                     && !behind.contains(slot)
             };

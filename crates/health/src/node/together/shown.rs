@@ -134,3 +134,29 @@ fn isolated_failures_cause_no_disk_writes_in_a_cluster() {
         assert!(disks(&mut scene) == before, "interval {n}");
     }
 }
+
+#[test]
+fn failures_of_one_target_do_not_make_the_others_stale() {
+    let file = (0..15).map(|n| every(30, &format!("t{n}")));
+    let mut scene = Scene::with_file(3, file.collect());
+    scene.run(100);
+    for n in 0..4 {
+        let failing = format!("t{n}");
+        scene.everybody_sees(&failing, REFUSED);
+        for second in 0..130 {
+            if second == 30 * (1 + n % 2) {
+                scene.seen.clear();
+            }
+            scene.run(1);
+            let view = scene.node(0).view();
+            for row in view.rows(None).filter(|row| row.name() != failing) {
+                let freshness = view.freshness(row, scene.now()).unwrap();
+                assert!(
+                    !freshness.is_stale,
+                    "{}, {second} s after {failing}",
+                    row.name()
+                );
+            }
+        }
+    }
+}
