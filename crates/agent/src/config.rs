@@ -33,6 +33,7 @@ mod quantity;
 mod readers;
 mod remarks;
 mod sections;
+pub(crate) mod shared;
 mod take;
 mod target;
 mod tcp;
@@ -69,6 +70,7 @@ pub(crate) use quantity::duration_text;
 pub use readers::Readers;
 pub use sections::check_node_name;
 pub(crate) use sections::check_seat;
+pub use shared::SharedSections;
 pub use target::parse_target;
 pub(crate) use verify::resolver as parse_resolver;
 
@@ -101,6 +103,8 @@ pub struct Config {
     pub alerting: Alerting,
     /// Where more targets are found; `None` without `discover`: the file says nothing of them then.
     pub discover: Option<Arc<[Discovery]>>,
+    /// `alerts`, `maintenance` and `discover` in the form that is replicated.
+    pub shared: SharedSections,
     /// What to check, in the order of the file; every name once.
     pub targets: Vec<Arc<Definition>>,
     /// The hash of `defaults`, `discover` and `targets` as written, whatever their order; `None` without
@@ -201,6 +205,7 @@ impl Default for Config {
             probe_modules: None,
             alerting: Alerting::default(),
             discover: None,
+            shared: SharedSections::default(),
             targets: Vec::new(),
             targets_written: None,
             is_blank: true,
@@ -218,7 +223,7 @@ impl Config {
                 written,
             }),
             cause,
-            ..health::File::default()
+            sections: self.shared.sections.clone(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Targets that other programs list: found, defined like targets made through the API, taken away
 //! when no list has them any more.
 //!
-//! Of all nodes whose config file is in effect one asks for each list, by the rendezvous order of its
+//! One of the nodes that can read a list follows it, chosen by the rendezvous order of its
 //! name; the others know the targets from the store, so the death of that node takes none away. What
 //! was found carries the label `discovered_by`. A list that can't be read changes nothing.
 
@@ -18,6 +18,7 @@ use health::Definition;
 use health::owners::{Member, Standing, order};
 use tokio::task::JoinSet;
 
+use crate::config::shared::DISCOVER;
 use crate::config::{Discovery, FOUND_BY, Found, List};
 use crate::front::Front;
 use crate::meters::Listed;
@@ -77,20 +78,27 @@ pub(crate) fn start(front: &Arc<Front>) -> std::io::Result<()> {
 async fn follow_all(front: &Arc<Front>) {
     loop {
         let settings = front.settings.load_full();
-        let lists = settings.discover.clone();
+        let lists = front.applied.lists.load_full();
         let mut tasks = JoinSet::new();
-        for discovery in lists.iter().flat_map(|lists| lists.iter()) {
+        for discovery in &lists.usable {
             tasks.spawn(Follower::new(front, discovery).follow());
         }
-        if let Some(lists) = lists {
+        if let Some(lists) = lists.all.clone() {
             tasks.spawn(sweep(Arc::clone(front), lists));
         }
-        while Arc::ptr_eq(&settings, &front.settings.load()) {
-            tokio::time::sleep(Duration::from_secs(1)).await;
+        while Arc::ptr_eq(&settings, &front.settings.load())
+            && Arc::ptr_eq(&lists, &front.applied.lists.load())
+        {
+            tokio::time::sleep(Duration::from_millis(250)).await;
         }
         // Another config: its tasks begin anew, and what they would write is written by those.
         tasks.shutdown().await;
         front.meters.lists().clear();
+        let lists = front.applied.lists.load_full();
+        front
+            .applied
+            .unreadable()
+            .retain(|name, _| lists.usable.iter().any(|list| list.name == *name));
     }
 }
 
@@ -104,7 +112,10 @@ fn is_mine(front: &Front, list: &str) -> bool {
         return true;
     };
     let seats = fleet.members.iter();
-    let able = seats.filter(|seat| seat.state == "alive" && seat.file != Some(false));
+    // Any node can delete the targets of a list that was removed.
+    let item = front.applied.get(DISCOVER, list);
+    let can_read = |name| item.as_ref().is_none_or(|item| item.nodes.contains(name));
+    let able = seats.filter(|seat| seat.state == "alive" && can_read(&seat.name));
     let members: Vec<Member> = able
         .map(|seat| Member {
             name: Arc::clone(&seat.name),
@@ -162,8 +173,12 @@ impl Follower {
 
     async fn follow(mut self) {
         loop {
-            if is_mine(&self.front, &self.discovery.name) {
-                self.turn().await;
+            let name = &self.discovery.name;
+            let is_mine = is_mine(&self.front, name);
+            // A node that has passed the list on keeps trying, so that it can take it back.
+            let is_retrying = self.front.applied.unreadable().contains_key(name);
+            if is_mine || is_retrying {
+                self.turn(is_mine).await;
             } else {
                 // Whoever has it now may write something else: begin anew if it comes back.
                 self.listing = None;
@@ -174,7 +189,7 @@ impl Follower {
         }
     }
 
-    async fn turn(&mut self) {
+    async fn turn(&mut self, is_mine: bool) {
         let now = self.front.clock.now();
         let look = match &mut self.way {
             Way::Files(files) => files.look(now >= self.again).await,
@@ -182,26 +197,50 @@ impl Follower {
             Way::Names(names) => names.look(now).await,
         };
         self.tell(look.trouble);
-        let listed = look.listing.as_ref().or(self.listing.as_ref());
-        let listed = Listed {
-            is_readable: self.told.is_none(),
-            targets: listed.map_or(0, |listing| listing.found.len()),
-        };
-        let name = Arc::clone(&self.discovery.name);
-        self.front.meters.lists().insert(name, listed);
         if let Some(listing) = look.listing {
             self.listing = Some(listing);
             self.again = now;
         }
-        let Some(listing) = self.listing.as_ref().filter(|_| now >= self.again) else {
+        let is_responsible = self.report(is_mine);
+        if !is_responsible || now < self.again {
             return;
-        };
-        let is_partial = listing.is_partial;
-        let (defined, wrong) = self.discovery.define(&listing.found, &env);
+        }
+        // Even without a listing, a changed allow-list must reach the targets found earlier.
+        let listing = self.listing.as_ref().filter(|_| is_mine);
+        let is_partial = listing.is_none_or(|listing| listing.is_partial);
+        let defined = listing.map(|listing| self.discovery.define(&listing.found, &env));
+        let (defined, wrong) = defined.unwrap_or_default();
         self.refuse(wrong);
-        if write(&self.front, &self.discovery.name, defined, is_partial).await {
+        if write(&self.front, &self.discovery, defined, is_partial).await {
             self.again = now + self.discovery.refresh;
         }
+    }
+
+    /// Publishes whether this node can read the list. Returns whether it is responsible for the
+    /// list: it follows it, or no node can.
+    fn report(&self, is_mine: bool) -> bool {
+        let (name, applied) = (Arc::clone(&self.discovery.name), &self.front.applied);
+        let listing = self.listing.as_ref();
+        let has_nothing =
+            listing.is_none_or(|listing| listing.is_partial && listing.found.is_empty());
+        let error = self.told.clone().filter(|_| has_nothing);
+        let is_unserved = error.is_some()
+            && applied
+                .get(DISCOVER, &name)
+                .is_some_and(|item| item.nodes.is_empty());
+        match error {
+            Some(error) => applied.unreadable().insert(Arc::clone(&name), error),
+            None => applied.unreadable().remove(&name),
+        };
+        let listed = Listed {
+            is_readable: self.told.is_none(),
+            targets: listing.map_or(0, |listing| listing.found.len()),
+        };
+        match is_mine || is_unserved {
+            true => self.front.meters.lists().insert(name, listed),
+            false => self.front.meters.lists().remove(&name),
+        };
+        is_mine || is_unserved
     }
 
     /// Says once which targets can't be checked.
@@ -244,10 +283,10 @@ impl Way {
 }
 
 /// Takes away what was found by lists that the config has no more.
-async fn sweep(front: Arc<Front>, lists: Arc<[Discovery]>) {
+async fn sweep(front: Arc<Front>, lists: Vec<Arc<str>>) {
     loop {
         tokio::time::sleep(SWEEP_AFTER).await;
-        let is_known = |name: &str| lists.iter().any(|list| *list.name == *name);
+        let is_known = |name: &str| lists.iter().any(|list| **list == *name);
         write::sweep(&front, |name| !is_known(name) && is_mine(&front, name)).await;
         tokio::time::sleep(Duration::from_mins(10)).await;
     }

@@ -13,6 +13,7 @@ mod measure;
 mod prepare;
 mod reload;
 mod remember;
+mod sections;
 mod shortage;
 
 use std::collections::{BTreeMap, HashMap};
@@ -34,10 +35,11 @@ pub(crate) use self::courier::Courier;
 use self::prepare::{Defined, Outfit, Preparer};
 pub(crate) use self::reload::Fixed;
 use self::remember::Remembered;
+pub(crate) use self::sections::LocalFile;
+use self::sections::Sections;
 pub(crate) use self::shortage::Room;
 use self::shortage::Shortage;
 
-use crate::alerts::Alerting;
 use crate::cluster::{Arrival, Transport};
 use crate::config::{Config, Fault};
 use crate::disk::Disk;
@@ -120,6 +122,7 @@ pub(crate) struct Driver {
     last_request: Request,
     config_path: Option<PathBuf>,
     courier: Courier,
+    sections: Sections,
     /// When the windows that come next are looked up again.
     plan_at: Time,
     fixed: Fixed,
@@ -189,8 +192,8 @@ pub(crate) struct Parts {
     pub(crate) cluster: Option<Transport>,
     /// Delivers alerts.
     pub(crate) courier: Courier,
-    /// What the config says of them.
-    pub(crate) alerting: Alerting,
+    /// The cluster-wide sections of this node's file.
+    pub(crate) local: LocalFile,
     /// Where the config was read, for reloads.
     pub(crate) config_path: Option<PathBuf>,
     /// The cluster's settings as they were read.
@@ -212,7 +215,7 @@ impl Driver {
             disk,
             cluster,
             courier,
-            alerting,
+            local,
             config_path,
             fixed,
             room,
@@ -241,6 +244,7 @@ impl Driver {
             last_request: Request(0),
             config_path,
             courier,
+            sections: Sections::default(),
             plan_at: Time::ZERO,
             fixed,
             shortage: Shortage::new(room),
@@ -270,9 +274,10 @@ impl Driver {
                 "the store file holds records that this version can't read; they are left out"
             );
         }
+        driver.sections.load(local);
         driver.give(Input::Load(file));
         driver.loaded = driver.last_batch;
-        driver.take_alerting(alerting);
+        driver.apply_sections();
         driver
     }
 
@@ -328,6 +333,7 @@ impl Driver {
             self.tell_wall_clock();
         }
         self.give(Input::Tick);
+        self.apply_sections();
         // A loop, because each outcome frees capacity and may start another such check.
         while !self.unable.is_empty() {
             let finished = std::mem::take(&mut self.unable);
@@ -501,7 +507,7 @@ impl Driver {
                 self.loaded(*diff);
             }
             Output::ReadFile => self.reload(Cause::Wanted),
-            Output::Section(name, _) => tracing::debug!(section = &*name, "in effect"),
+            Output::Section(name, section) => self.sections.set(name, section),
         }
     }
 
@@ -571,7 +577,7 @@ impl Driver {
                 self.give(Input::Silence(request, silence));
             }
             Ask::Heartbeats(_) => self.take_heartbeats(),
-            Ask::Test(sink, reply) => self.courier.test(&sink, self.front.clock.wall(), reply),
+            Ask::Test(sink, reply) => self.test_sink(&sink, reply),
             Ask::Backup(reply) => self.disk.snapshot(reply),
             Ask::Post(to, bytes) => self.give(Input::Post(to, bytes)),
             Ask::Reload(cause, reply) => {

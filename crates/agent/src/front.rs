@@ -18,8 +18,9 @@ use ipnet::IpNet;
 use tokio::sync::oneshot;
 
 pub use self::inbox::Inbox;
+use crate::applied::Applied;
 use crate::clock::Clock;
-use crate::config::{Config, Discovery, Fault, Metrics, Modules, Readers};
+use crate::config::{Config, Fault, Metrics, Modules, Readers};
 use crate::disk::Snapshot;
 use crate::events::Events;
 use crate::figures::Figures;
@@ -71,6 +72,8 @@ pub struct Front {
     /// Heartbeats that wait for the driver.
     pub(crate) heartbeats: Arc<Inbox>,
     pub(crate) latencies: Latencies,
+    /// The cluster-wide sections in effect.
+    pub(crate) applied: Applied,
     asks: Box<dyn Asks>,
 }
 
@@ -110,8 +113,6 @@ pub struct Settings {
     pub url: Option<Arc<str>>,
     /// Whether programs are run for `exec` targets.
     pub runs_programs: bool,
-    /// Where more targets are found; `None`: the config says nothing of that.
-    pub discover: Option<Arc<[Discovery]>>,
 }
 
 impl Settings {
@@ -127,7 +128,6 @@ impl Settings {
             modules: config.probe_modules.clone(),
             url: api.url.clone(),
             runs_programs: config.node.exec,
-            discover: config.discover.clone(),
         }
     }
 }
@@ -242,6 +242,7 @@ impl Front {
             memory: Memory::default(),
             heartbeats: Arc::default(),
             latencies: Latencies::default(),
+            applied: Applied::default(),
             asks,
         }
     }

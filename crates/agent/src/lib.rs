@@ -5,6 +5,7 @@
 
 mod alerts;
 pub mod api;
+mod applied;
 pub mod backup;
 pub mod clock;
 pub mod cluster;

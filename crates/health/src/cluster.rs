@@ -37,8 +37,8 @@ pub(crate) use assignments::Assignments;
 pub use config::{ClusterConfig, ClusterError};
 pub(crate) use freshness::OwnWatermark;
 pub(crate) use keys::{
-    Kind, NodeOrigins, definition_key, gone_key, kind_of, manifest_key, origins_key, reading_key,
-    status_key, unable_key,
+    Kind, NodeOrigins, chunk_key, definition_key, gone_key, kind_of, manifest_key, origins_key,
+    reading_key, status_key, unable_key,
 };
 pub(crate) use notice::Effect;
 pub use notice::{Dropped, Notice};
@@ -58,7 +58,6 @@ pub use wire::{WIRE, WIRE_OLDEST};
 
 use crate::defect::Defect;
 use crate::definition::Source;
-use crate::file::TARGETS;
 use crate::fleet::{Accusation, Seat};
 use members::SEEK_EVERY;
 #[cfg(not(test))]
@@ -610,7 +609,7 @@ impl Cluster {
     }
 
     /// Everybody who is known, by name.
-    pub(crate) fn seats(&self) -> Vec<Seat> {
+    pub(crate) fn seats(&self, sections: &[(&str, &Manifest)]) -> Vec<Seat> {
         let members = self.membership.members().map(|m| Seat {
             id: m.id,
             name: Arc::clone(&m.name),
@@ -626,7 +625,7 @@ impl Cluster {
                 0
             },
             wire: m.meta.wire.1,
-            file: self.agrees(m.id, TARGETS, self.revisions.manifest()),
+            file: self.is_file_in_effect(m.id, sections),
         });
         let remembered = self.peers.remembered().map(|other| Seat {
             id: NodeId(0),

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use base::hash64;
 
 use crate::definition::{self, Definition};
+use crate::section::Item;
 
 /// The name of the part that `defaults` and `targets` are.
 pub(crate) const TARGETS: &str = "targets";
@@ -20,8 +21,8 @@ pub struct File {
     /// What to check; `None` if there is no `targets`: then the file says nothing of it, while an
     /// empty list takes every target away.
     pub targets: Option<Targets>,
-    /// Other sections that concern all nodes, by name. Each must fit one entry of the store.
-    pub sections: BTreeMap<Arc<str>, Arc<[u8]>>,
+    /// Other sections that concern all nodes, by name.
+    pub sections: BTreeMap<Arc<str>, Vec<Item>>,
     /// Why it was read.
     pub cause: Cause,
 }

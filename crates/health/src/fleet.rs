@@ -33,8 +33,8 @@ pub struct Seat {
     pub owned: u32,
     /// The newest wire version that it understands.
     pub wire: u8,
-    /// Whether what its config file says of targets is in effect; `None` if the file says nothing
-    /// of them, or nobody knows.
+    /// Whether all cluster-wide parts of its config file are in effect; `None` if it has none, or
+    /// the file is unknown.
     pub file: Option<bool>,
 }
 

@@ -8,6 +8,7 @@ mod disk;
 
 pub use disk::{Key, Record, Write};
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use crate::file::File;
 use crate::heartbeat::Heartbeat;
 pub use crate::outcome::Probed;
 use crate::outcome::{Finding, Outcome};
+use crate::section::{Changes, Section};
 pub use crate::status::Event;
 use crate::view::View;
 
@@ -35,6 +37,8 @@ pub enum Input {
     WallClock(Wall),
     /// The config file was read.
     Load(File),
+    /// The ids of all section items that this node cannot use, for lack of a secret or a file.
+    Unusable(BTreeSet<u64>),
     /// Define a target through the API.
     Put(Request, Arc<Definition>),
     /// Take a target made through the API away.
@@ -44,7 +48,7 @@ pub enum Input {
     /// A decrypted packet from another node. For a stream, the address is the peer's cluster
     /// address, not the connection's source port.
     Received(SocketAddr, Way, Vec<u8>),
-    /// Other nodes may be found at these addresses too.
+    /// All addresses that the join list resolves to now.
     Join(Vec<SocketAddr>),
     /// Give all targets to others, and go on checking until they have them.
     Drain(Request),
@@ -110,8 +114,8 @@ pub enum Output {
     Loaded(Box<Diff>),
     /// Read the config file once more: what it says is to take effect.
     ReadFile,
-    /// From now on this is what a section of the config file says, on every node.
-    Section(Arc<str>, Arc<[u8]>),
+    /// A cluster-wide section has changed; `None` if the cluster has it no longer.
+    Section(Arc<str>, Option<Arc<Section>>),
     /// A target changed its state, and the disk knows.
     Event(Event),
     /// What readers see from now on.
@@ -207,4 +211,6 @@ pub struct Diff {
     pub removed: Vec<Arc<str>>,
     /// How many stayed as they were, with their counters.
     pub unchanged: usize,
+    /// Changes of the other sections, which the agent derives from [`Output::Section`].
+    pub sections: BTreeMap<Arc<str>, Changes>,
 }

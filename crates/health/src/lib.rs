@@ -26,6 +26,7 @@ pub mod redact;
 mod row;
 mod rows;
 mod schedule;
+pub mod section;
 mod staging;
 mod status;
 mod status_entry;

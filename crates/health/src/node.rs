@@ -29,6 +29,7 @@ mod otherwise;
 mod ownership;
 mod readers;
 mod restore;
+mod sections;
 mod streaks;
 mod targets;
 mod told;
@@ -73,6 +74,7 @@ use leftovers::Leftovers;
 use notices::Untold;
 use origins::Origins;
 use readers::Readers;
+use sections::Sections;
 use streaks::Streaks;
 use warnings::Thresholds;
 use yielding::Yielding;
@@ -198,6 +200,7 @@ pub struct Node {
     isolation: Isolation,
     /// This node's config file among those of the others.
     own_file: OwnFile,
+    sections: Sections,
     revisions: Revisions,
     /// The store origins that this node has published as its own.
     origins: Origins,
@@ -275,6 +278,7 @@ impl Node {
             confirmation_probes: ConfirmationProbes::default(),
             isolation: Isolation::default(),
             own_file: OwnFile::default(),
+            sections: Sections::default(),
             revisions: Revisions::default(),
             origins: Origins::default(),
             inquiries: Inquiries::default(),
@@ -314,6 +318,7 @@ impl Node {
             Input::Restored(records) => self.restore(records),
             Input::WallClock(wall) => self.hear_clock(wall),
             Input::Load(file) => self.load(file),
+            Input::Unusable(items) => self.set_unusable(items),
             Input::Put(request, definition) => self.put(request, &definition),
             Input::Delete(request, name) => self.delete(request, &name),
             Input::Probed(probed) => self.probed(probed),

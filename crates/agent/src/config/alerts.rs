@@ -107,6 +107,8 @@ fn way(reading: &mut Reading<'_>, node: Node<'_>) -> Option<Way> {
             None
         })?,
     };
+    sink.is_keyed =
+        matches!(channel, Channel::Webhook(..) | Channel::Program(_)) || channel.keeps_open();
     match channel {
         Channel::Alertmanager(_) => sink.repeat = Some(REPEAT),
         Channel::Alive(..) => {

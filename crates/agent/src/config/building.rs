@@ -9,7 +9,7 @@ use super::fault::{Fault, Position, shown};
 use super::sections::{self, Defaults, check_seat};
 use super::take::{self, Reading, unknown_key};
 use super::yaml::{Begin, Broken, Node as Tree, Reader, given_twice};
-use super::{Config, TARGETS_MAX, alerts, discover, encoding, modules, target};
+use super::{Config, TARGETS_MAX, alerts, discover, encoding, modules, shared, target};
 
 /// The config that several texts describe together, each with its file's name; calls `count` for
 /// every target.
@@ -26,6 +26,7 @@ pub(super) fn parse_all(
         file: 0,
         config: Config::default(),
         defaults: None,
+        written_defaults: None,
         inherited: None,
         discover: None,
         lines: HashMap::new(),
@@ -60,6 +61,8 @@ struct Building<'a> {
     config: Config,
     /// What targets inherit; known before the first of them.
     defaults: Option<Defaults>,
+    /// The same as written; discovery sources take them to other nodes.
+    written_defaults: Option<shared::Tree>,
     /// What targets inherited that came before the defaults.
     inherited: Option<Defaults>,
     /// Read at the end, when the defaults are known.
@@ -136,6 +139,10 @@ impl<'a> Building<'a> {
 
     fn discover(&mut self) {
         if let Some(node) = self.discover.take() {
+            let written = self.written_defaults.as_ref();
+            self.config
+                .shared
+                .add(&mut self.reading, shared::DISCOVER, &node, written);
             let defaults = self.defaults.unwrap_or_else(Defaults::built_in);
             let mut all = self
                 .config
@@ -235,6 +242,11 @@ impl<'a> Building<'a> {
 
     fn fill(&mut self, name: &str, node: Tree<'_>) {
         let (reading, config) = (&mut self.reading, &mut self.config);
+        match name {
+            shared::ALERTS | shared::MAINTENANCE => config.shared.add(reading, name, &node, None),
+            "defaults" => self.written_defaults = Some(shared::Tree::of(&node)),
+            _ => {}
+        }
         match name {
             "node" => sections::node(reading, node, &mut config.node),
             "api" => sections::api(reading, node, &mut config.api),

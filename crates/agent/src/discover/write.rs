@@ -8,6 +8,7 @@ use health::{Answer, Definition, Row, Source, View};
 use tokio::task::JoinSet;
 
 use super::found_by;
+use crate::config::Discovery;
 use crate::front::{Front, Unanswered};
 
 /// Writes under way at once; the disk takes many with one flush.
@@ -21,12 +22,12 @@ enum Change {
 /// Defines what the list has and takes away what it has no more; whether all of it is written.
 pub(super) async fn write(
     front: &Arc<Front>,
-    list: &str,
+    source: &Discovery,
     defined: BTreeMap<Arc<str>, Definition>,
     is_partial: bool,
 ) -> bool {
-    let targets = defined.len();
-    let changes = changes(&front.view.load(), list, defined, is_partial);
+    let (list, targets) = (&*source.name, defined.len());
+    let changes = changes(&front.view.load(), source, defined, is_partial);
     if changes.is_empty() {
         return true;
     }
@@ -65,10 +66,11 @@ pub(super) async fn sweep(front: &Arc<Front>, is_over: impl Fn(&str) -> bool) {
 
 fn changes(
     view: &View,
-    list: &str,
+    source: &Discovery,
     mut defined: BTreeMap<Arc<str>, Definition>,
     is_partial: bool,
 ) -> Vec<Change> {
+    let list = &*source.name;
     let prefix = format!("{list}/");
     let rows = view.rows(Some(&prefix));
     let mut changes = Vec::new();
@@ -76,9 +78,12 @@ fn changes(
         match defined.remove(row.name()) {
             Some(new) if is_changed(row, &new) => changes.push(Change::Define(Box::new(new))),
             Some(_) => {}
-            None if is_partial || row.source != Source::Api => {}
-            None if found_by(&row.definition()) == Some(list) => {
-                changes.push(Change::Remove(row.title()));
+            None if row.source != Source::Api || found_by(&row.definition()) != Some(list) => {}
+            None if !is_partial => changes.push(Change::Remove(row.title())),
+            None if row.definition().networks != source.networks => {
+                let mut kept = Definition::clone(&row.definition());
+                kept.networks.clone_from(&source.networks);
+                changes.push(Change::Define(Box::new(kept)));
             }
             None => {}
         }

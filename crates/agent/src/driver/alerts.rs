@@ -1,19 +1,24 @@
 //! Alerts between the node, which decides, and the courier, which sends.
 
+use std::sync::Arc;
+
 use base::Duration;
 use health::Input;
-use health::alerting::Message as Alert;
+use health::alerting::{Answer, Message as Alert};
+use tokio::sync::oneshot;
 
 use super::{Driver, Message};
 use crate::alerts::Alerting;
+use crate::config::shared::ALERTS;
 
 /// How often the maintenance windows that come next are looked up: far more are known ahead.
 const LOOK_UP_EVERY: Duration = Duration::from_mins(10);
 
 impl Driver {
-    /// The one place where the alerts and windows in effect are taken in: those of this node's file.
-    pub(super) fn take_alerting(&mut self, alerting: Alerting) {
-        let is_new = *self.courier.alerting() != alerting;
+    /// Applies the sinks and windows in effect; `elsewhere` are the sinks left to other nodes.
+    pub(super) fn take_alerting(&mut self, alerting: Alerting, elsewhere: Vec<Arc<str>>) {
+        let is_new = *self.courier.alerting() != alerting || self.sections.elsewhere != elsewhere;
+        self.sections.elsewhere = elsewhere;
         if is_new || self.plan_at == base::Time::ZERO {
             self.front
                 .meters
@@ -25,10 +30,11 @@ impl Driver {
 
     fn plan(&mut self, is_new: bool) {
         self.plan_at = self.front.clock.now() + LOOK_UP_EVERY;
-        let plan = self
+        let mut plan = self
             .courier
             .alerting()
             .plan(self.front.clock.wall(), is_new);
+        plan.elsewhere.clone_from(&self.sections.elsewhere);
         self.give(Input::Alerting(plan.into()));
     }
 
@@ -38,6 +44,18 @@ impl Driver {
         if has_windows && self.front.clock.now() >= self.plan_at {
             self.plan(false);
         }
+    }
+
+    /// Sends a test notification, or explains why this node cannot.
+    pub(super) fn test_sink(&self, sink: &str, reply: oneshot::Sender<Option<Answer>>) {
+        let item = self.front.applied.get(ALERTS, sink);
+        let item = item.filter(|_| self.sections.elsewhere.iter().any(|name| **name == *sink));
+        let Some(item) = item else {
+            return self.courier.test(sink, self.front.clock.wall(), reply);
+        };
+        let (error, nodes) = (item.error.unwrap_or_default(), item.nodes.join(", "));
+        let error = format!("this node cannot use the sink: {error} (nodes that can: [{nodes}])");
+        let _ = reply.send(Some(Answer::Refused(error.into())));
     }
 
     pub(super) fn alert(&self, alert: Box<Alert>) {

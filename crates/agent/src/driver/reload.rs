@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use health::{Cause, Diff, Input, Source};
 
-use super::{Driver, Message, guard};
+use super::{Driver, LocalFile, Message, guard};
 use crate::cluster::{Address, Keyring};
 use crate::config::{self, Config, Fault};
 use crate::front::Settings;
@@ -114,10 +114,8 @@ impl Driver {
                 let file = config.take_file(cause);
                 let settings = Settings::of(&config);
                 let runs_programs = settings.runs_programs;
-                let Config {
-                    cluster, alerting, ..
-                } = *config;
-                self.rekey(cluster.keyring);
+                self.sections.load(LocalFile::of(&config));
+                self.rekey(config.cluster.keyring);
                 if self.config_path.is_some() {
                     self.front.settings.store(Arc::new(settings));
                     self.guard = guard(&self.front);
@@ -125,7 +123,7 @@ impl Driver {
                 }
                 self.refresh_outside();
                 self.give(Input::Load(file));
-                self.take_alerting(alerting);
+                self.apply_sections();
             }
             Err(faults) => {
                 self.is_reloading = false;
@@ -200,7 +198,8 @@ impl Driver {
         }
     }
 
-    pub(super) fn loaded(&mut self, diff: Diff) {
+    pub(super) fn loaded(&mut self, mut diff: Diff) {
+        diff.sections = self.sections.changes();
         self.is_reloading = false;
         let meters = &self.front.meters;
         meters.reload_ok.set(1);

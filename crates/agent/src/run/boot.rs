@@ -16,7 +16,7 @@ use crate::clock::Clock;
 use crate::cluster::Transport;
 use crate::config::{Config, Rest};
 use crate::disk::{self, Disk};
-use crate::driver::{Courier, Driver, Ending, Fixed, Message, Parts, Room};
+use crate::driver::{Courier, Driver, Ending, Fixed, LocalFile, Message, Parts, Room};
 use crate::front::Front;
 use crate::probe::{Shared, Workers};
 
@@ -39,6 +39,8 @@ impl Boot {
             self.config.targets = whole.targets;
             self.config.targets_written = whole.targets_written;
             self.config.alerting = whole.alerting;
+            self.config.discover = whole.discover;
+            self.config.shared = whole.shared;
         }
         let address = self.front.identity.address;
         let data_dir = self.options.data_dir();
@@ -133,7 +135,7 @@ impl Boot {
             disk,
             cluster: transport,
             courier,
-            alerting: self.config.alerting.clone(),
+            local: LocalFile::of(&self.config),
             config_path: self.options.config.clone(),
             fixed: self.fixed(),
             room: Room {

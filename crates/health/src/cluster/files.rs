@@ -8,10 +8,11 @@ use base::{Duration, NodeId};
 use membership::{Member, State};
 
 use super::Cluster;
-use super::choice::{Absent, Scene, Voice, choose};
+use super::choice::{Absent, BACK_SOON, Scene, Voice, choose};
 use super::reading::Said;
 use super::revision::Manifest;
 use crate::clock::micros;
+use crate::file::TARGETS;
 
 /// Of two members, one that has been away for so long does not keep the other from deciding.
 const PAIR: Duration = Duration::from_secs(10);
@@ -100,6 +101,39 @@ impl Cluster {
             Voice::Says(said) if manifest.revision > 0 => Some(said.is_in(manifest)),
             Voice::Says(_) | Voice::Silent | Voice::Unknown => None,
         }
+    }
+
+    /// Like [`Self::agrees`], for the targets and all `sections` together.
+    pub(super) fn is_file_in_effect(
+        &self,
+        id: NodeId,
+        sections: &[(&str, &Manifest)],
+    ) -> Option<bool> {
+        let targets = (TARGETS, self.revisions.manifest());
+        let parts = sections.iter().chain([&targets]);
+        parts
+            .filter_map(|(part, manifest)| self.agrees(id, part, manifest))
+            .min()
+    }
+
+    /// The other members whose files count, and whether each is alive. A member that has left
+    /// counts for a while, because it may only be restarting.
+    pub(crate) fn peers_with_files(&self) -> Vec<(NodeId, bool)> {
+        let is_gone = |member: &Member| {
+            let since = self
+                .peers
+                .away_since(member.id)
+                .unwrap_or_else(|| self.began());
+            let is_long_away = self.now.since(since) >= Duration::from_millis(BACK_SOON);
+            self.peers.is_succeeded(member) || member.state == State::Left && is_long_away
+        };
+        let members = self.membership.members();
+        let peers = members.filter(|m| m.id != self.me && (lives(m) || !is_gone(m)));
+        let unseen = self.peers.unseen(&self.membership).into_iter();
+        peers
+            .map(|m| (m.id, lives(m)))
+            .chain(unseen.map(|id| (id, false)))
+            .collect()
     }
 
     /// Identities that this disk had before.

@@ -6,7 +6,8 @@
 //! | `a`, name | a definition made through the API |
 //! | `s`, name | a status, and who wrote it |
 //! | `mfile` | the manifest of the config file's targets |
-//! | `m`, section | what another section of the config file says, with its manifest |
+//! | `m`, section | the manifest of another section of the config file |
+//! | `d`, hash, index | a chunk of a section's content |
 //! | `c`, node id | what this node's config file says, in sums, as it was read last |
 //! | `u`, node, 0, name | nothing: this node can't probe this target |
 //! | `o`, node id | the origins that this node writes and wrote under, as far as they are open; and the last statuses that it found in former lives |
@@ -31,6 +32,8 @@ pub(crate) enum Kind {
     Status(Arc<str>),
     /// Of this part of the config file.
     Manifest(Arc<str>),
+    /// Of the section content with this hash.
+    Chunk(u64, u16),
     Reading(NodeId),
     Unable(Arc<str>, Arc<str>),
     Origins(NodeId),
@@ -56,6 +59,10 @@ const TARGETS_KEY: &str = "file";
 pub(crate) fn manifest_key(part: &str) -> Vec<u8> {
     let name = if part == TARGETS { TARGETS_KEY } else { part };
     [b"m", name.as_bytes()].concat()
+}
+
+pub(crate) fn chunk_key(sum: u64, index: u16) -> Vec<u8> {
+    [&b"d"[..], &sum.to_be_bytes(), &index.to_be_bytes()].concat()
 }
 
 pub(crate) fn reading_key(node: NodeId) -> Vec<u8> {
@@ -142,6 +149,11 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
         b'o' => Some(Kind::Origins(node_of(rest)?)),
         b'x' => Some(Kind::Gone(node_of(rest)?)),
         b'c' => Some(Kind::Reading(node_of(rest)?)),
+        b'd' => {
+            let (sum, index) = rest.split_first_chunk()?;
+            let index = u16::from_be_bytes(index.try_into().ok()?);
+            Some(Kind::Chunk(u64::from_be_bytes(*sum), index))
+        }
         b'm' if rest == TARGETS_KEY.as_bytes() => Some(Kind::Manifest(TARGETS.into())),
         b'm' => Some(Kind::Manifest(name()?)),
         b'n' => Some(Kind::Alerts(alerts::Key::of(key)?)),

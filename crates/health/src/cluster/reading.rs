@@ -4,7 +4,7 @@
 //! node whether its file has changed. Does not know what a part contains, or which file wins
 //! (`choice.rs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
@@ -13,9 +13,14 @@ use super::revision::Manifest;
 
 /// Parts of a file that are read at most.
 const PARTS_MAX: usize = 32;
+/// The most unusable items that a node publishes; they must fit one entry of the store.
+const UNUSABLE_MAX: usize = 4_096;
+/// An empty part of this name stands for `shares_sections`. It is a part, not a field, so that a
+/// downgraded node sees a difference and overwrites it.
+const SHARES_SECTIONS: &str = "sections";
 
 /// The checksums of one part of a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Said {
     /// The hash of the text as written.
     pub(crate) written: u64,
@@ -42,18 +47,42 @@ impl Said {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) parts: BTreeMap<Arc<str>, Said>,
+    /// The node's release publishes and applies sections other than the targets.
+    pub(crate) shares_sections: bool,
+    /// Per section, the sum that it had before it was last edited.
+    pub(crate) previous: BTreeMap<Arc<str>, u64>,
+    /// The ids of the section items that the node cannot use.
+    pub(crate) unusable: BTreeSet<u64>,
 }
 
 impl Reading {
+    pub(crate) fn sum(&self, part: &str) -> Option<u64> {
+        self.parts.get(part).map(|said| said.sum)
+    }
+
+    pub(crate) fn set_unusable(&mut self, items: BTreeSet<u64>) {
+        self.unusable = items.into_iter().take(UNUSABLE_MAX).collect();
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        for (name, said) in self.parts.iter().take(PARTS_MAX) {
+        let parts = self.parts.iter().map(|(name, said)| (&**name, *said));
+        let marker = self
+            .shares_sections
+            .then(|| (SHARES_SECTIONS, Said::default()));
+        for (name, said) in parts.chain(marker).take(PARTS_MAX) {
             w.field(1, |w| {
                 w.bytes(name.as_bytes());
                 w.raw(&said.written.to_le_bytes());
                 w.raw(&said.sum.to_le_bytes());
                 w.number(said.since);
+                if let Some(previous) = self.previous.get(name) {
+                    w.number(*previous);
+                }
             });
+        }
+        for item in &self.unusable {
+            w.field_number(2, *item);
         }
         w.finish()
     }
@@ -62,10 +91,13 @@ impl Reading {
         let mut r = Reader::new(bytes);
         let mut reading = Self::default();
         while let Some((tag, mut field)) = r.field()? {
+            if tag == 2 {
+                reading.unusable.insert(field.number()?);
+            }
             if tag != 1 || reading.parts.len() == PARTS_MAX {
                 continue;
             }
-            let name = field.text()?.into();
+            let name: Arc<str> = field.text()?.into();
             let written = super::packet::fixed(&mut field)?;
             let sum = super::packet::fixed(&mut field)?;
             let since = field.number()?;
@@ -74,8 +106,12 @@ impl Reading {
                 sum,
                 since,
             };
+            if !field.is_empty() {
+                reading.previous.insert(Arc::clone(&name), field.number()?);
+            }
             reading.parts.insert(name, said);
         }
+        reading.shares_sections = reading.parts.remove(SHARES_SECTIONS).is_some();
         Ok(reading)
     }
 }
@@ -94,6 +130,8 @@ mod tests {
         let mut reading = Reading::default();
         reading.parts.insert("targets".into(), said(1));
         reading.parts.insert("alerts".into(), said(2));
+        reading.previous.insert("alerts".into(), 7);
+        (reading.shares_sections, reading.unusable) = (true, [8, u64::MAX].into());
         let bytes = [reading.encode(), vec![9, 1, 7]].concat();
         assert_eq!(Reading::decode(&bytes), Ok(reading));
         assert!(Reading::decode(&[1, 1, 9]).is_err());

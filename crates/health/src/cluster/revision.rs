@@ -16,6 +16,8 @@ use super::choice::YOUNG;
 
 /// How many earlier contents are remembered.
 const PAST: usize = 100;
+/// How many replaced contents of a section are remembered.
+const REPLACED_MAX: usize = 1_000;
 /// An incomplete revision takes effect anyway after this long without progress.
 const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -36,8 +38,9 @@ pub(crate) struct Manifest {
     pub(crate) written: u64,
     /// Which cluster made it.
     pub(crate) root: Root,
-    /// A section's content; `None` for targets, which have entries of their own.
-    pub(crate) content: Option<Arc<[u8]>>,
+    /// For a section: the sums of the contents that this revision and its predecessors replace,
+    /// newest last.
+    pub(crate) replaced: Vec<u64>,
 }
 
 /// A cluster's identity.
@@ -78,8 +81,8 @@ impl Manifest {
         w.field_number(7, self.root.id);
         w.field_number(8, self.root.since);
         w.field_number(9, self.root.size);
-        if let Some(content) = &self.content {
-            w.field_bytes(10, content);
+        for sum in &self.replaced {
+            w.field_number(11, *sum);
         }
         w.finish()
     }
@@ -106,7 +109,9 @@ impl Manifest {
                 7 => manifest.root.id = field.number()?,
                 8 => manifest.root.since = field.number()?,
                 9 => manifest.root.size = field.number()?,
-                10 => manifest.content = Some(field.raw(field.left())?.into()),
+                11 if manifest.replaced.len() < REPLACED_MAX => {
+                    manifest.replaced.push(field.number()?)
+                }
                 _ => {}
             }
         }
@@ -146,7 +151,28 @@ impl Manifest {
                 counts.past.push_front(sum);
             }
         }
+        for other in all {
+            // Of two edits of the same file, the later one replaces the earlier.
+            if other
+                .replaced
+                .iter()
+                .any(|sum| counts.replaced.contains(sum))
+            {
+                counts.replace(other.replaced.into_iter().chain([other.sum]).collect());
+            }
+        }
         Some(counts)
+    }
+
+    /// Records that this revision replaces the contents with these sums.
+    pub(crate) fn replace(&mut self, sums: Vec<u64>) {
+        for sum in sums {
+            self.replaced.retain(|known| *known != sum);
+            self.replaced.push(sum);
+        }
+        self.replaced.retain(|sum| *sum != self.sum && *sum != 0);
+        self.replaced
+            .drain(..self.replaced.len().saturating_sub(REPLACED_MAX));
     }
 
     /// Whether this content is the present one or one of the last hundred.
@@ -171,7 +197,7 @@ impl Manifest {
             past,
             written,
             root: self.root,
-            content: None,
+            replaced: self.replaced.clone(),
         }
     }
 }

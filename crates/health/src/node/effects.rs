@@ -75,9 +75,9 @@ impl Node {
         self.end_handovers();
         if !self.cluster.is_sole {
             self.apply_revision();
-            self.settle_sections();
             self.weigh_files();
         }
+        self.settle_sections();
         if now >= self.housekeeping_at {
             self.housekeeping_at = now + HOUSEKEEPING_EVERY;
             self.housekeeping();
@@ -177,6 +177,7 @@ impl Node {
             Some(Kind::Definition(source, name)) => self.definition_stored(source, &name, key),
             Some(Kind::Status(name)) => self.adopt_status(&name),
             Some(Kind::Manifest(part)) => self.manifest_stored(&part, key),
+            Some(Kind::Chunk(sum, index)) => self.chunk_stored(sum, index),
             Some(Kind::Reading(node)) => self.reading_stored(node, key),
             Some(Kind::Unable(node, target)) => self.unable_stored(&node, &target, key),
             Some(Kind::Origins(node)) => self.origins_stored(node, key),

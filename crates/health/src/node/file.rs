@@ -25,8 +25,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const TELL_AFTER: Duration = Duration::from_secs(5);
 /// How soon an unanswered [`Output::ReadFile`] is repeated.
 const WANT_AGAIN: Duration = Duration::from_secs(5);
-/// A section that matches no live node's file still takes effect after this long.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// How long the member count must be stable before it is recorded in the manifest.
 const SETTLED: Duration = Duration::from_secs(60);
 /// The shorter wait for collapsing sibling manifests or assigning a cluster id.
@@ -36,10 +34,9 @@ const COLLAPSE: Duration = Duration::from_secs(3);
 #[derive(Debug, Default)]
 pub(super) struct OwnFile {
     /// The checksums of the file as last read; they survive a restart.
-    reading: Reading,
+    pub(super) reading: Reading,
     /// The content, kept only while it may have to be written.
     targets: Option<Targets>,
-    sections: BTreeMap<Arc<str>, Arc<[u8]>>,
     /// When this node will write each part, unless another node does so first.
     due: BTreeMap<Arc<str>, Time>,
     look_at: Time,
@@ -49,19 +46,8 @@ pub(super) struct OwnFile {
     past: Option<Wall>,
     /// Per part: whether the log last called it in effect, and since when that has been wrong.
     told: BTreeMap<Arc<str>, (bool, Option<Time>)>,
-    /// Sections as the cluster has them.
-    held: BTreeMap<Arc<str>, Section>,
     /// A pending update of the manifest's cluster identity, and since when it has been stable.
     description: Option<(Manifest, Time)>,
-}
-
-/// A section that all nodes have.
-#[derive(Debug, Default)]
-struct Section {
-    newest: Manifest,
-    since: Time,
-    /// The rank of the manifest in effect.
-    shown: (u64, u64),
 }
 
 impl OwnFile {
@@ -80,8 +66,7 @@ impl Node {
         if part == TARGETS {
             return self.cluster.revisions.manifest().clone();
         }
-        let held = self.own_file.held.get(part);
-        held.map(|held| held.newest.clone()).unwrap_or_default()
+        self.sections.manifest(part)
     }
 
     /// Restores the file's last checksums, also from a former identity of this data directory.
@@ -95,21 +80,23 @@ impl Node {
 
     /// The config file was read.
     pub(super) fn load(&mut self, file: File) {
-        if self.cluster.is_sole {
-            return self.load_at_once(file);
-        }
-        let is_boot = self.is_booting;
-        self.end_boot();
         let File {
             mut targets,
             sections,
             cause,
         } = file;
         let mut said: BTreeMap<Arc<str>, (u64, u64)> = BTreeMap::new();
-        for (name, content) in &sections {
-            let hash = hash64(content);
-            said.insert(Arc::clone(name), (hash, hash));
+        for (name, items) in sections {
+            let sum = self.sections.keep(&name, items);
+            said.insert(name, (sum, sum));
         }
+        if self.cluster.is_sole {
+            self.compare(&said);
+            self.sections.due = self.now;
+            return self.load_at_once(targets);
+        }
+        let is_boot = self.is_booting;
+        self.end_boot();
         if let Some(targets) = &mut targets {
             targets.definitions.sort_by(|a, b| a.name.cmp(&b.name));
             let encoded = targets.definitions.iter().map(|d| definition::encode(d));
@@ -136,10 +123,10 @@ impl Node {
         if let (Some(targets), Some((_, sum))) = (&targets, said.get(TARGETS)) {
             self.hold_the_file(*sum, &targets.definitions);
         }
-        (self.own_file.targets, self.own_file.sections) = (targets, sections);
+        self.own_file.targets = targets;
         self.write_reading();
         for part in parts {
-            self.write_part(&part, !is_boot);
+            self.write_part(&part, (!is_boot).then_some(cause));
         }
         self.files_changed();
         if !is_boot {
@@ -151,7 +138,14 @@ impl Node {
     fn compare(&mut self, said: &BTreeMap<Arc<str>, (u64, u64)>) -> BTreeSet<Arc<str>> {
         let wall = self.wall_ms();
         let mut news = BTreeSet::new();
-        let mut reading = Reading::default();
+        let old = &self.own_file.reading;
+        let is_upgrade =
+            !old.shares_sections && self.cluster.readings.contains_key(&self.cluster.me);
+        let mut reading = Reading {
+            shares_sections: true,
+            unusable: old.unusable.clone(),
+            ..Reading::default()
+        };
         for (part, &(written, sum)) in said {
             // `since` must exceed the current revision even if this clock is behind, or the change
             // would count as one that has already lost.
@@ -160,7 +154,14 @@ impl Node {
                 sum,
                 since: wall.max(self.manifest(part).revision.saturating_add(1)),
             };
-            let last = self.own_file.reading.parts.get(part);
+            let edited = old.sum(part).filter(|last| *last != sum);
+            let previous = edited.or_else(|| old.previous.get(part).copied());
+            // A section that an older release did not publish is no successor of another node's.
+            let previous = previous.or(is_upgrade.then_some(sum));
+            if let Some(previous) = previous.filter(|_| **part != *TARGETS) {
+                reading.previous.insert(Arc::clone(part), previous);
+            }
+            let last = old.parts.get(part);
             let since = match last.filter(|last| last.is_same(&now)) {
                 Some(last) => last.since,
                 None => {
@@ -172,12 +173,13 @@ impl Node {
                 .parts
                 .insert(Arc::clone(part), Said { since, ..now });
         }
+        self.sections.note_edit(old, &reading);
         self.own_file.reading = reading;
         news
     }
 
     /// Publishes the file's checksums if they have changed.
-    fn write_reading(&mut self) {
+    pub(super) fn write_reading(&mut self) {
         let now = self.now;
         let (me, reading) = (self.cluster.me, &self.own_file.reading);
         if self.cluster.readings.get(&me) != Some(reading) {
@@ -235,6 +237,7 @@ impl Node {
     pub(super) fn files_changed(&mut self) {
         let now = self.now;
         self.own_file.look_at = now;
+        self.sections.due = now;
         self.readers.are_seats_old = true;
     }
 
@@ -271,18 +274,18 @@ impl Node {
         let at = *own.due.entry(Arc::clone(part)).or_insert(now + after);
         if at <= now {
             own.due.remove(part);
-            self.write_part(part, false);
+            self.write_part(part, None);
         } else {
             own.look_at = own.look_at.min(at);
         }
     }
 
-    /// Writes a part of the local file as the next revision. `is_reload`: an operator reloaded it.
-    fn write_part(&mut self, part: &Arc<str>, is_reload: bool) {
+    /// Writes a part of the local file as the next revision. `reload`: an operator reloaded it.
+    fn write_part(&mut self, part: &Arc<str>, reload: Option<Cause>) {
         let now = self.now;
         if **part == *TARGETS {
             if let Some(targets) = self.own_file.targets.take() {
-                return self.write_revision(targets, is_reload);
+                return self.write_revision(targets, reload.is_some());
             }
             // The content was dropped to save memory, so the agent must read the file again.
             let is_wanted = self
@@ -295,15 +298,7 @@ impl Node {
             }
             return;
         }
-        let Some(content) = self.own_file.sections.get(part).cloned() else {
-            return;
-        };
-        let hash = hash64(&content);
-        let mut next = self.next_revision(part, hash, (hash, 1), is_reload);
-        next.content = Some(content);
-        let key = manifest_key(part);
-        self.cluster.write(now, key, Some(next.encode()));
-        self.hear_section(part, next);
+        self.write_section(part, reload);
     }
 
     /// The manifest of the next revision of a part.
@@ -350,35 +345,9 @@ impl Node {
         if part == TARGETS {
             self.cluster.revisions.hear(now, manifest);
         } else {
-            self.hear_section(part, manifest);
+            self.sections.receive(now, part, manifest);
         }
         self.files_changed();
-    }
-
-    fn hear_section(&mut self, part: &str, manifest: Manifest) {
-        let now = self.now;
-        let held = self.own_file.held.entry(part.into()).or_default();
-        if !held.newest.outranks(&manifest) && held.newest != manifest {
-            (held.newest, held.since) = (manifest, now);
-        }
-    }
-
-    /// Gives sections that take effect to whoever acts on them.
-    pub(super) fn settle_sections(&mut self) {
-        let now = self.now;
-        for (part, held) in &mut self.own_file.held {
-            let rank = held.newest.rank();
-            if held.shown == rank {
-                continue;
-            }
-            let is_vouched = self.cluster.is_vouched(part, &held.newest);
-            if is_vouched || now.since(held.since) >= PATIENCE {
-                held.shown = rank;
-                let content = held.newest.content.clone().unwrap_or_default();
-                let section = Output::Section(Arc::clone(part), content);
-                self.outputs.push_back(section);
-            }
-        }
     }
 
     /// Applies a change to a node's published file checksums.

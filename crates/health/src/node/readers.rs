@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use base::{Duration, Time};
 
+use super::sections::Sections;
 use super::{Defect, Node};
 use crate::cluster::Cluster;
 use crate::fleet::{AcceptedWatermark, Fleet, Seat};
@@ -67,10 +68,10 @@ impl Readers {
     }
 
     /// Takes in the watermarks accepted since the last call.
-    fn take_watermarks(&mut self, cluster: &mut Cluster) {
+    fn take_watermarks(&mut self, cluster: &mut Cluster, sections: &Sections) {
         let mut news = Vec::new();
         if std::mem::take(&mut self.are_seats_old) {
-            self.seats = cluster.seats().into();
+            self.seats = cluster.seats(&Vec::from_iter(sections.manifests())).into();
             self.watermarks.clear();
             let held = cluster.watermarks.held();
             news.extend(held.map(|(place, held)| (*place, held.clone())));
@@ -105,7 +106,7 @@ impl Node {
             return;
         }
         (readers.is_old, readers.due) = (false, now + EVERY);
-        readers.take_watermarks(&mut self.cluster);
+        readers.take_watermarks(&mut self.cluster, &self.sections);
         let accepted = readers.watermarks.iter();
         let fleet = Fleet {
             me: Arc::clone(&self.cluster.name),

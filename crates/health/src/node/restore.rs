@@ -169,6 +169,7 @@ impl Node {
                     self.definition_stored(Source::File, &name, &key);
                 }
                 Some(Kind::Manifest(part)) => self.manifest_stored(&part, &key),
+                Some(Kind::Chunk(sum, index)) => self.chunk_stored(sum, index),
                 Some(Kind::Reading(node)) => self.reading_stored(node, &key),
                 Some(Kind::Unable(node, target)) => {
                     self.unable_stored(&node, &target, &key);

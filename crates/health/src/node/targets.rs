@@ -11,7 +11,7 @@ use crate::catalogue::{Entry, Winner};
 use crate::cluster::{definition_key, status_key};
 use crate::definition::Source;
 use crate::definition::{self, Definition};
-use crate::file::File;
+use crate::file::Targets;
 use crate::input::{Diff, Output};
 use crate::outcome::Reason;
 use crate::row::Row;
@@ -35,12 +35,9 @@ pub(super) enum Effect {
 
 impl Node {
     /// Loads a file on a sole node: it takes effect at once and is not copied to the store.
-    pub(super) fn load_at_once(&mut self, file: File) {
+    pub(super) fn load_at_once(&mut self, targets: Option<Targets>) {
         let (is_boot, written) = (self.is_booting, self.cluster.store.version());
-        let sections = file.sections.into_iter();
-        let sections = sections.map(|(name, content)| Output::Section(name, content));
-        self.outputs.extend(sections);
-        let diff = match file.targets {
+        let diff = match targets {
             Some(targets) => self.load_targets(&targets.definitions),
             // A file without a targets part leaves the targets unchanged.
             None => self.nothing_changed(),

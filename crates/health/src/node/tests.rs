@@ -448,6 +448,7 @@ fn a_reload_says_what_changed_and_keeps_what_did_not() {
         changed: names(&["b"]),
         removed: names(&["c"]),
         unchanged: 1,
+        ..Diff::default()
     };
     assert_eq!(harness.diffs.last(), Some(&diff));
     assert!(before > 0);

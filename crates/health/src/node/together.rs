@@ -22,6 +22,7 @@ mod pair;
 mod redefined;
 mod revisions;
 mod scene;
+mod sections;
 mod shown;
 mod told;
 mod unheard;

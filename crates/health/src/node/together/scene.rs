@@ -3,6 +3,7 @@
 use world::{Disk, Happened, Host, Link};
 
 use super::*;
+use crate::section::{Item, Section};
 
 /// What comes back to a node from outside the cluster.
 #[derive(Clone, Debug)]
@@ -54,7 +55,9 @@ impl world::Node for Process {
 pub(super) struct Agent {
     /// What its config file says, if not what all say.
     pub(super) file: Vec<Arc<Definition>>,
-    pub(super) sections: BTreeMap<Arc<str>, Arc<[u8]>>,
+    pub(super) file_sections: BTreeMap<Arc<str>, Vec<Item>>,
+    /// The sections in effect.
+    pub(super) sections: BTreeMap<Arc<str>, Option<Arc<Section>>>,
     pub(super) names: BTreeMap<Slot, Arc<str>>,
     pub(super) events: Vec<String>,
     pub(super) replies: Vec<(Request, Answer)>,
@@ -161,6 +164,7 @@ impl Scene {
         self.kill(at);
         self.hosts[at].has_left = false;
         self.hosts[at].names.clear();
+        self.hosts[at].sections.clear();
         let seed = at as u64 * 1_000 + self.world.life(host(at)) + 1;
         let others = (0..self.hosts.len()).filter(|other| *other != at);
         let seeks = self.hosts[at].joins_by_name;
@@ -197,7 +201,16 @@ impl Scene {
             .collect();
         self.give(at, Input::Restored(records));
         self.tell_clock(at);
-        self.give(at, Input::Load(self.file.clone().into()));
+        self.reload(at, crate::file::Cause::Asked);
+    }
+
+    pub(super) fn reload(&mut self, at: usize, cause: crate::file::Cause) {
+        let file = crate::file::File {
+            sections: self.hosts[at].file_sections.clone(),
+            cause,
+            ..self.file.clone().into()
+        };
+        self.give(at, Input::Load(file));
     }
 
     fn tell_clock(&mut self, at: usize) {

@@ -1,0 +1,275 @@
+//! Applies the cluster's `alerts`, `maintenance` and `discover` with this node's secrets.
+//!
+//! Items of this node's file were resolved when it was read. Those of other nodes are resolved on a
+//! separate thread, because they may name files. Does not know which revision is in effect.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use base::{Duration, Time};
+use health::Input;
+use health::section::{Changes, Item, Section};
+
+use super::Driver;
+use crate::alerts::Alerting;
+use crate::applied::{Availability, Lists};
+use crate::config::shared::{ALERTS, DISCOVER, MAINTENANCE, Resolved};
+use crate::config::{Config, SharedSections};
+
+/// How often other nodes' items are resolved again: a secret file may appear or change.
+const RESOLVE_EVERY: Duration = Duration::from_secs(10);
+
+/// Resolved items by id.
+type Results = BTreeMap<u64, Result<Resolved, String>>;
+
+/// What this node's file contributes.
+#[derive(Default)]
+pub(crate) struct LocalFile {
+    shared: SharedSections,
+    resolved: Results,
+    exec: bool,
+}
+
+impl LocalFile {
+    pub(crate) fn of(config: &Config) -> Self {
+        let sinks = config.alerting.sinks.iter().cloned().map(Box::new);
+        let windows = config.alerting.windows.iter().cloned().map(Box::new);
+        let lists = config.discover.iter().flat_map(|lists| lists.iter());
+        // A valid config has one item for each of them, in the same order.
+        let ids = |section| config.shared.items(section).iter().map(Item::id);
+        let resolved = ids(ALERTS)
+            .zip(sinks.map(Resolved::Sink))
+            .chain(ids(MAINTENANCE).zip(windows.map(Resolved::Window)))
+            .chain(ids(DISCOVER).zip(lists.cloned().map(Box::new).map(Resolved::List)));
+        Self {
+            shared: config.shared.clone(),
+            resolved: resolved.map(|(id, item)| (id, Ok(item))).collect(),
+            exec: config.node.exec,
+        }
+    }
+
+    /// This file's version of the sink with this name.
+    fn sink(&self, name: &str) -> Option<&Resolved> {
+        let item = self
+            .shared
+            .items(ALERTS)
+            .iter()
+            .find(|item| *item.name == *name)?;
+        self.resolved.get(&item.id())?.as_ref().ok()
+    }
+}
+
+/// The sections in effect, and how far they are applied.
+#[derive(Default)]
+pub(super) struct Sections {
+    local: Arc<LocalFile>,
+    current: BTreeMap<Arc<str>, Arc<Section>>,
+    /// `current` at the time when the file was last read.
+    before_load: BTreeMap<Arc<str>, Arc<Section>>,
+    foreign: Results,
+    resolver: Option<JoinHandle<Results>>,
+    resolve_at: Time,
+    unreadable: BTreeMap<Arc<str>, String>,
+    is_changed: bool,
+    /// Sinks that this node leaves to others.
+    pub(super) elsewhere: Vec<Arc<str>>,
+}
+
+fn items(section: Option<&Arc<Section>>) -> &[Item] {
+    section.map_or(&[], |section| &section.items)
+}
+
+impl Sections {
+    /// Takes the file that is about to be loaded.
+    pub(super) fn load(&mut self, local: LocalFile) {
+        self.local = Arc::new(local);
+        self.before_load.clone_from(&self.current);
+        // A running resolver uses the previous file's secrets and permissions.
+        (self.resolver, self.resolve_at, self.is_changed) = (None, Time::ZERO, true);
+    }
+
+    pub(super) fn set(&mut self, name: Arc<str>, section: Option<Arc<Section>>) {
+        let (before, after) = (items(self.current.get(&name)), items(section.as_ref()));
+        if before != after {
+            let changes = Changes::between(before, after, after);
+            tracing::info!(
+                section = &*name,
+                added = changes.added.join(", "),
+                changed = changes.changed.join(", "),
+                removed = changes.removed.join(", "),
+                "config section applied"
+            );
+            self.resolve_at = Time::ZERO;
+        }
+        match section {
+            Some(section) => self.current.insert(name, section),
+            None => self.current.remove(&name),
+        };
+        self.is_changed = true;
+    }
+
+    /// What the last load changed, for the sections that have anything to report.
+    pub(super) fn changes(&self) -> BTreeMap<Arc<str>, Changes> {
+        let all = [ALERTS, MAINTENANCE, DISCOVER].into_iter().map(|name| {
+            let (before, after) = (
+                items(self.before_load.get(name)),
+                items(self.current.get(name)),
+            );
+            (
+                name.into(),
+                Changes::between(before, after, self.local.shared.items(name)),
+            )
+        });
+        all.filter(|(_, changes)| *changes != Changes::default())
+            .collect()
+    }
+
+    fn all(&self) -> impl Iterator<Item = (&Arc<str>, &Section, &Item)> {
+        let sections = self.current.iter();
+        sections.flat_map(|(name, section)| {
+            section
+                .items
+                .iter()
+                .map(move |item| (name, &**section, item))
+        })
+    }
+
+    /// Collects the resolver's results and starts it when it is due.
+    fn resolve(&mut self, now: Time) {
+        let finished = self.resolver.take_if(|thread| thread.is_finished());
+        if let Some(results) = finished.and_then(|thread| thread.join().ok()) {
+            self.is_changed |= self.foreign != results;
+            self.foreign = results;
+        }
+        if now < self.resolve_at || self.resolver.is_some() {
+            return;
+        }
+        self.resolve_at = now + RESOLVE_EVERY;
+        let local = Arc::clone(&self.local);
+        let foreign = self
+            .all()
+            .filter(|(.., item)| !local.resolved.contains_key(&item.id()));
+        let foreign: Vec<_> = foreign
+            .map(|(name, _, item)| (Arc::clone(name), item.clone()))
+            .collect();
+        if foreign.is_empty() {
+            return self.foreign.clear();
+        }
+        let resolve = move |(section, item): (Arc<str>, Item)| {
+            let env = |name: &str| std::env::var(name).ok();
+            (
+                item.id(),
+                local.shared.resolve(&section, &item, local.exec, &env),
+            )
+        };
+        let thread = std::thread::Builder::new().name("sections".into());
+        match thread.spawn(|| foreign.into_iter().map(resolve).collect()) {
+            Ok(thread) => self.resolver = Some(thread),
+            Err(error) => {
+                tracing::error!(%error, "cannot start a thread to apply the cluster's config")
+            }
+        }
+    }
+
+    /// What this node does with each item; `None` until all are resolved.
+    fn assign(&self) -> Option<Assignment> {
+        let mut all = Assignment::default();
+        for (kind, section, item) in self.all() {
+            let (id, name) = (item.id(), Arc::clone(&item.name));
+            let result = self
+                .local
+                .resolved
+                .get(&id)
+                .or_else(|| self.foreign.get(&id))?;
+            let nodes = section.nodes_for(item);
+            // This file's version of a sink is better than no alert.
+            let may_fall_back =
+                **kind == *ALERTS && (nodes.is_empty() || !section.is_file_replaced);
+            let fallback = || self.local.sink(&name).filter(|_| may_fall_back);
+            let mut error = result.as_ref().err().cloned();
+            match result.as_ref().ok().or_else(fallback).cloned() {
+                Some(Resolved::Sink(sink)) => all.alerting.sinks.push(*sink),
+                Some(Resolved::Window(window)) => all.alerting.windows.push(*window),
+                Some(Resolved::List(list)) => {
+                    error = self.unreadable.get(&name).cloned();
+                    all.lists.usable.push(*list);
+                }
+                None if **kind == *ALERTS => all.elsewhere.push(Arc::clone(&name)),
+                None => {}
+            }
+            all.unusable.extend(error.is_some().then_some(id));
+            all.items
+                .insert((Arc::clone(kind), name), Availability { nodes, error });
+        }
+        let lists = self.current.get(DISCOVER).filter(|lists| lists.is_complete);
+        all.lists.all = lists.map(|lists| {
+            lists
+                .items
+                .iter()
+                .map(|item| Arc::clone(&item.name))
+                .collect()
+        });
+        Some(all)
+    }
+}
+
+#[derive(Default)]
+struct Assignment {
+    alerting: Alerting,
+    elsewhere: Vec<Arc<str>>,
+    lists: Lists,
+    unusable: BTreeSet<u64>,
+    items: BTreeMap<(Arc<str>, Arc<str>), Availability>,
+}
+
+impl Driver {
+    /// Passes changed sections on to alerting and discovery.
+    pub(super) fn apply_sections(&mut self) {
+        let (sections, applied) = (&mut self.sections, &self.front.applied);
+        sections.resolve(self.front.clock.now());
+        if sections.unreadable != *applied.unreadable() {
+            sections.unreadable.clone_from(&applied.unreadable());
+            sections.is_changed = true;
+        }
+        let is_changed = std::mem::take(&mut sections.is_changed);
+        let Some(assignment) = is_changed.then(|| sections.assign()).flatten() else {
+            return;
+        };
+        for ((section, name), now) in &assignment.items {
+            log_availability(section, name, applied.get(section, name), now);
+        }
+        applied.items.store(Arc::new(assignment.items));
+        if **applied.lists.load() != assignment.lists {
+            applied.lists.store(Arc::new(assignment.lists));
+        }
+        self.take_alerting(assignment.alerting, assignment.elsewhere);
+        self.give(Input::Unusable(assignment.unusable));
+    }
+}
+
+fn log_availability(section: &str, name: &str, before: Option<Availability>, now: &Availability) {
+    if now.nodes.is_empty()
+        && before
+            .as_ref()
+            .is_none_or(|before| !before.nodes.is_empty())
+    {
+        tracing::error!(
+            section,
+            name,
+            error = now.error,
+            "no live node can use this config item"
+        );
+    }
+    if before.and_then(|before| before.error) != now.error {
+        match &now.error {
+            Some(error) => tracing::warn!(
+                section,
+                name,
+                error,
+                "this node cannot use a config item and leaves it to other nodes"
+            ),
+            None => tracing::info!(section, name, "this node can use the config item again"),
+        }
+    }
+}

@@ -1,0 +1,343 @@
+//! Replicates the cluster-wide sections and determines which of their items apply.
+//!
+//! `file.rs` decides which file becomes the revision, as it does for targets. Files may also differ
+//! on purpose, so a revision lists the contents that it replaces, and the items of every other
+//! member's file are kept. Contents are stored in chunks under their hash.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time, hash64};
+
+use super::Node;
+use super::file::RANK;
+use crate::cluster::{Manifest, Reading, chunk_key, manifest_key};
+use crate::file::Cause;
+use crate::input::Output;
+use crate::section::{self, Item, MAINTENANCE, Section};
+
+/// The size of a chunk; it must fit one entry of the store.
+const CHUNK: usize = 48 << 10;
+/// How often sections are evaluated when nothing happens.
+const EVALUATE_EVERY: Duration = Duration::from_secs(1);
+/// How long a revision is held back while it is incomplete or matches no live node's file.
+const HOLD_BACK: Duration = Duration::from_secs(10);
+/// How long unreferenced chunks are kept, because they may arrive before their manifest.
+const UNUSED_KEPT: Duration = Duration::from_mins(1);
+
+/// The state of all sections.
+#[derive(Debug, Default)]
+pub(super) struct Sections {
+    parts: BTreeMap<Arc<str>, Part>,
+    /// Decoded contents by hash, for as long as a file or a revision refers to them.
+    contents: BTreeMap<u64, Vec<Item>>,
+    stored: BTreeMap<u64, Stored>,
+    /// When this node writes a content that the store lacks, unless another does so first.
+    repair_at: BTreeMap<u64, Time>,
+    pub(super) due: Time,
+}
+
+#[derive(Debug, Default)]
+struct Part {
+    newest: Manifest,
+    /// When `newest` arrived.
+    since: Time,
+    effective: Manifest,
+    shown: Option<Arc<Section>>,
+    /// The section was deleted from this node's file.
+    is_deleted: bool,
+}
+
+/// The chunks of one content in the store.
+#[derive(Debug, Default)]
+struct Stored {
+    chunks: BTreeSet<u16>,
+    /// Whether they add up to the hash; `None` after a change.
+    is_whole: Option<bool>,
+    used_at: Time,
+}
+
+impl Sections {
+    pub(super) fn manifest(&self, part: &str) -> Manifest {
+        let part = self.parts.get(part);
+        part.map(|part| part.newest.clone()).unwrap_or_default()
+    }
+
+    /// Keeps a section of this node's file and returns its hash.
+    pub(super) fn keep(&mut self, part: &Arc<str>, mut items: Vec<Item>) -> u64 {
+        items.sort();
+        let sum = hash64(&section::encode(&items));
+        self.parts.entry(Arc::clone(part)).or_default();
+        self.contents.insert(sum, items);
+        sum
+    }
+
+    /// Notes which sections an edit has deleted from this node's file.
+    pub(super) fn note_edit(&mut self, old: &Reading, new: &Reading) {
+        for (name, part) in &mut self.parts {
+            part.is_deleted =
+                new.sum(name).is_none() && (part.is_deleted || old.sum(name).is_some());
+        }
+    }
+
+    pub(super) fn receive(&mut self, now: Time, part: &str, manifest: Manifest) {
+        let part = self.parts.entry(part.into()).or_default();
+        if !part.newest.outranks(&manifest) && part.newest != manifest {
+            (part.newest, part.since, self.due) = (manifest, now, now);
+        }
+    }
+
+    /// The newest revision of every section.
+    pub(super) fn manifests(&self) -> impl Iterator<Item = (&str, &Manifest)> {
+        self.parts
+            .iter()
+            .map(|(name, part)| (&**name, &part.newest))
+    }
+}
+
+impl Node {
+    /// Writes a section of this node's file as the next revision. `reload` is `None` if the file
+    /// was chosen without an operator's request.
+    pub(super) fn write_section(&mut self, part: &Arc<str>, reload: Option<Cause>) {
+        let Some(sum) = self.own_sum(part) else {
+            return;
+        };
+        let mut next = self.next_revision(part, sum, (sum, 1), reload.is_some());
+        let last = self.sections.manifest(part);
+        let readings = self.cluster.readings.values();
+        let files: BTreeSet<u64> = readings.filter_map(|file| file.sum(part)).collect();
+        let previous = self.own_file.reading.previous.get(part).copied();
+        // An edit of a file that has always differed must not remove the items of other files.
+        let succeeds_last = match previous {
+            Some(previous) => previous == last.sum || last.replaced.contains(&previous),
+            None => reload.is_some() || self.cluster.holders(part, &last).is_empty(),
+        };
+        let mut replaced = Vec::from_iter(previous);
+        if reload == Some(Cause::Forced) {
+            replaced.extend(files.iter().chain([&last.sum]));
+        } else if succeeds_last {
+            replaced.push(last.sum);
+        }
+        // Contents that a node still has move to the end, so that they are forgotten last.
+        replaced.extend(last.replaced.iter().filter(|sum| files.contains(sum)));
+        next.replace(replaced);
+        if !self.is_stored(sum) {
+            self.write_chunks(sum);
+        }
+        self.cluster
+            .write(self.now, manifest_key(part), Some(next.encode()));
+        self.sections.receive(self.now, part, next);
+    }
+
+    /// Writes a revision without content for a section that was deleted from the last file.
+    fn end_deleted_sections(&mut self) {
+        let is_in_no_file = |name: &str| {
+            let mut peers = self.cluster.peers_with_files().into_iter();
+            peers.all(|(id, is_live)| {
+                self.cluster
+                    .readings
+                    .get(&id)
+                    .map_or(!is_live, |file| file.sum(name).is_none())
+            })
+        };
+        // The delay lets the checksums of a new revision's author arrive.
+        let ended = self.sections.parts.iter().filter(|(name, part)| {
+            part.is_deleted
+                && part.newest.count > 0
+                && self.now.since(part.since) >= EVALUATE_EVERY
+                && is_in_no_file(name)
+        });
+        for name in Vec::from_iter(ended.map(|(name, _)| Arc::clone(name))) {
+            let next = self.next_revision(&name, 0, (0, 0), true);
+            self.cluster
+                .write(self.now, manifest_key(&name), Some(next.encode()));
+            self.sections.receive(self.now, &name, next);
+        }
+    }
+
+    fn own_sum(&self, part: &str) -> Option<u64> {
+        self.own_file.reading.sum(part)
+    }
+
+    fn write_chunks(&mut self, sum: u64) {
+        let Some(items) = self.sections.contents.get(&sum) else {
+            return;
+        };
+        for (index, chunk) in (0..).zip(section::encode(items).chunks(CHUNK)) {
+            self.cluster
+                .write(self.now, chunk_key(sum, index), Some(chunk.to_vec()));
+        }
+        self.sections.repair_at.insert(sum, self.now + HOLD_BACK);
+    }
+
+    pub(super) fn chunk_stored(&mut self, sum: u64, index: u16) {
+        let stored = self.sections.stored.entry(sum).or_default();
+        match self.cluster.store.get(&chunk_key(sum, index)) {
+            Some(_) => stored.chunks.insert(index),
+            None => stored.chunks.remove(&index),
+        };
+        (stored.is_whole, stored.used_at) = (None, self.now);
+        self.sections.due = self.now;
+    }
+
+    /// Whether the store has all of a content. If so, it is decoded into `contents`.
+    fn is_stored(&mut self, sum: u64) -> bool {
+        let Some(stored) = self.sections.stored.get_mut(&sum) else {
+            return false;
+        };
+        *stored.is_whole.get_or_insert_with(|| {
+            let chunk = |index: &u16| self.cluster.store.get(&chunk_key(sum, *index));
+            let bytes = Vec::from_iter(stored.chunks.iter().filter_map(chunk)).concat();
+            let items = section::decode(&bytes)
+                .ok()
+                .filter(|_| hash64(&bytes) == sum);
+            items
+                .map(|items| self.sections.contents.insert(sum, items))
+                .is_some()
+        })
+    }
+
+    fn has_content(&mut self, sum: u64) -> bool {
+        self.is_stored(sum) || self.sections.contents.contains_key(&sum)
+    }
+
+    /// Records the items that this node cannot use, so that the others take them over.
+    pub(super) fn set_unusable(&mut self, items: BTreeSet<u64>) {
+        self.own_file.reading.set_unusable(items);
+        self.sections.due = self.now;
+    }
+
+    /// Emits the sections that have changed, and maintains their contents in the store.
+    pub(super) fn settle_sections(&mut self) {
+        if self.now < self.sections.due || self.is_booting || self.sections.parts.is_empty() {
+            return;
+        }
+        self.sections.due = self.now + EVALUATE_EVERY;
+        if !self.cluster.is_sole && self.cluster.is_ready() {
+            self.write_reading();
+            self.end_deleted_sections();
+        }
+        let mut used = BTreeSet::new();
+        for (name, mut part) in std::mem::take(&mut self.sections.parts) {
+            let newest = &part.newest;
+            if part.effective != *newest {
+                let is_ready =
+                    self.has_content(newest.sum) && self.cluster.is_vouched(&name, newest);
+                if is_ready || newest.count == 0 || self.now.since(part.since) >= HOLD_BACK {
+                    part.effective = newest.clone();
+                }
+            }
+            used.extend(
+                self.own_sum(&name)
+                    .into_iter()
+                    .chain([newest.sum, part.effective.sum]),
+            );
+            let section = self
+                .evaluate(&name, &part.effective, &mut used)
+                .map(Arc::new);
+            if part.shown != section {
+                part.shown.clone_from(&section);
+                self.outputs
+                    .push_back(Output::Section(Arc::clone(&name), section));
+            }
+            self.sections.parts.insert(name, part);
+        }
+        self.maintain_chunks(&used);
+    }
+
+    /// A section under `revision`; `None` if the cluster has none. Adds its sources to `used`.
+    fn evaluate(
+        &mut self,
+        part: &str,
+        revision: &Manifest,
+        used: &mut BTreeSet<u64>,
+    ) -> Option<Section> {
+        let own = self.own_sum(part);
+        let mut section = Section {
+            is_complete: true,
+            ..Section::default()
+        };
+        let unusable = self.own_file.reading.unusable.clone();
+        section
+            .nodes
+            .insert(Arc::clone(&self.cluster.name), unusable);
+        if self.is_alone() {
+            section.items.clone_from(self.sections.contents.get(&own?)?);
+            return Some(section);
+        }
+        let mut files = BTreeSet::from_iter(own);
+        for (id, is_live) in self.cluster.peers_with_files() {
+            match self.cluster.readings.get(&id) {
+                Some(file) if file.shares_sections => {
+                    files.extend(file.sum(part));
+                    if is_live {
+                        section
+                            .nodes
+                            .insert(self.cluster.name_of(id), file.unusable.clone());
+                    }
+                }
+                None if !is_live => {}
+                Some(_) | None => section.is_complete = false,
+            }
+        }
+        // Like targets, a section outlives the nodes that had it, unless it suppresses alerts.
+        if files.is_empty() && (revision.count == 0 || part == MAINTENANCE) {
+            return None;
+        }
+        // If the revision's content was lost, outdated files are better than no sinks at all.
+        if self.has_content(revision.sum) {
+            files.retain(|sum| *sum != revision.sum && !revision.replaced.contains(sum));
+            section.is_file_replaced = own.is_some_and(|own| revision.replaced.contains(&own));
+        }
+        let mut names = BTreeSet::new();
+        for sum in [revision.sum].into_iter().chain(files) {
+            used.insert(sum);
+            section.is_complete &= self.has_content(sum);
+            let items = self.sections.contents.get(&sum).into_iter().flatten();
+            let new = items.clone().filter(|item| !names.contains(&item.name));
+            section.items.extend(new.cloned());
+            names.extend(items.map(|item| Arc::clone(&item.name)));
+        }
+        Some(section)
+    }
+
+    /// Writes used contents that the store lacks, and deletes those that are no longer used.
+    fn maintain_chunks(&mut self, used: &BTreeSet<u64>) {
+        let now = self.now;
+        self.sections.contents.retain(|sum, _| used.contains(sum));
+        self.sections.repair_at.retain(|sum, _| used.contains(sum));
+        let files = self
+            .cluster
+            .readings
+            .values()
+            .flat_map(|file| file.parts.values());
+        let in_files: BTreeSet<u64> = files.map(|part| part.sum).collect();
+        self.sections.stored.retain(|sum, stored| {
+            if !used.contains(sum) {
+                // Its decoded content was dropped above.
+                stored.is_whole = None;
+            }
+            if used.contains(sum) || in_files.contains(sum) {
+                stored.used_at = now;
+            } else if now.since(stored.used_at) >= UNUSED_KEPT && self.cluster.is_first() {
+                for index in std::mem::take(&mut stored.chunks) {
+                    self.cluster.write(now, chunk_key(*sum, index), None);
+                }
+            }
+            !stored.chunks.is_empty()
+        });
+        if self.is_alone() || !self.cluster.is_ready() {
+            return;
+        }
+        for &sum in used {
+            if self.is_stored(sum) {
+                self.sections.repair_at.remove(&sum);
+                continue;
+            }
+            let at = now + EVALUATE_EVERY + RANK * self.cluster.rank();
+            if *self.sections.repair_at.entry(sum).or_insert(at) <= now {
+                self.write_chunks(sum);
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The cluster-wide sections of the config file other than `targets`: lists of named items.
+//!
+//! Does not know what an item means; the agent encodes it, without secrets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::hash64;
+use base::wire::{DecodeError, Reader, Writer};
+
+/// The name of the section of maintenance windows.
+pub const MAINTENANCE: &str = "maintenance";
+/// The largest encoded section, in bytes.
+pub const BYTES_MAX: usize = 16 << 20;
+
+/// A sink, a maintenance window or a discovery source.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Item {
+    /// Items of different files with the same name are versions of one item.
+    pub name: Arc<str>,
+    /// Its settings, including the name.
+    pub content: Arc<[u8]>,
+}
+
+impl Item {
+    /// Identifies this version of the item.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        hash64(&self.content)
+    }
+}
+
+/// A section as it applies to the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Section {
+    /// The items of the revision in effect, then those kept from files that it has not replaced.
+    pub items: Vec<Item>,
+    /// The live nodes that apply this section, each with the ids of the items that it cannot use.
+    pub nodes: BTreeMap<Arc<str>, BTreeSet<u64>>,
+    /// A revision has replaced what this node's file specifies.
+    pub is_file_replaced: bool,
+    /// Every member's file is known, so an item that is not listed has been removed.
+    pub is_complete: bool,
+}
+
+impl Section {
+    /// The live nodes that can use an item.
+    #[must_use]
+    pub fn nodes_for(&self, item: &Item) -> Vec<Arc<str>> {
+        let id = item.id();
+        let able = self
+            .nodes
+            .iter()
+            .filter(|(_, unusable)| !unusable.contains(&id));
+        able.map(|(name, _)| Arc::clone(name)).collect()
+    }
+}
+
+/// The effect of a reload on one section.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Changes {
+    /// Names of new items.
+    pub added: Vec<Arc<str>>,
+    /// Names of items with other settings.
+    pub changed: Vec<Arc<str>>,
+    /// Names of removed items.
+    pub removed: Vec<Arc<str>>,
+    /// Names of items in which the cluster still differs from this node's file.
+    pub differing: Vec<Arc<str>>,
+}
+
+impl Changes {
+    /// Compares two versions of a section, and the later one with this node's `file`.
+    #[must_use]
+    pub fn between(before: &[Item], after: &[Item], file: &[Item]) -> Self {
+        let names = |items: &[Item]| -> BTreeSet<Arc<str>> {
+            items.iter().map(|item| Arc::clone(&item.name)).collect()
+        };
+        let (old, new) = (names(before), names(after));
+        let mut changes = Self {
+            differing: differing(file, after).into_iter().collect(),
+            ..Self::default()
+        };
+        for name in differing(before, after) {
+            match (old.contains(&name), new.contains(&name)) {
+                (false, _) => changes.added.push(name),
+                (true, true) => changes.changed.push(name),
+                (true, false) => changes.removed.push(name),
+            }
+        }
+        changes
+    }
+}
+
+fn differing(one: &[Item], other: &[Item]) -> BTreeSet<Arc<str>> {
+    let [one, other] = [one, other].map(BTreeSet::from_iter);
+    let items = one.symmetric_difference(&other);
+    items.map(|item| Arc::clone(&item.name)).collect()
+}
+
+/// The order of the items makes no difference.
+pub(crate) fn encode(items: &[Item]) -> Vec<u8> {
+    let mut w = Writer::new();
+    let items = BTreeSet::from_iter(items);
+    w.number(items.len() as u64);
+    for item in items {
+        w.bytes(item.name.as_bytes());
+        w.bytes(&item.content);
+    }
+    w.finish()
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<Item>, DecodeError> {
+    let mut r = Reader::new(bytes);
+    let mut items = Vec::new();
+    for _ in 0..r.number()? {
+        let (name, content) = (r.text()?.into(), r.bytes()?.into());
+        items.push(Item { name, content });
+    }
+    Ok(items)
+}
