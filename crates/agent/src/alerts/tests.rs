@@ -5,7 +5,7 @@ mod templates;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use base::Wall;
 use health::State;
@@ -83,8 +83,9 @@ pub(super) fn deliver_to(channel: &Channel, message: &Message) -> Answer {
         .enable_all()
         .build()
         .unwrap();
-    let postman = Arc::new(Postman::new());
-    runtime.block_on(channel.deliver(message, &origin(), &postman))
+    // Loading the system's certificates is slow.
+    static POSTMAN: LazyLock<Arc<Postman>> = LazyLock::new(|| Arc::new(Postman::new()));
+    runtime.block_on(channel.deliver(message, &origin(), &POSTMAN))
 }
 
 #[test]

@@ -19,6 +19,11 @@ const STEP: usize = 128;
 /// The deepest nesting of lists and maps.
 const DEPTH_MAX: usize = 32;
 
+/// Operations that do not look into the elements of their input.
+const SHALLOW: [&str; 10] = [
+    "$index", "$slice", "$method", "attr", "count", "d", "default", "first", "last", "length",
+];
+
 /// The work that rendering one message may still do.
 pub(super) struct Budget(AtomicUsize);
 
@@ -81,15 +86,19 @@ impl Budget {
         }
         let sizes = arguments.iter().map(|a| self.walk(a, 0, name == "$method"));
         let extra = sizes.sum::<Result<usize, Error>>()?;
-        if let "$index" | "$method" | "length" | "count" | "first" | "default" | "d" | "attr" = name
-        {
-            return self.charge(bytes(input));
+        if SHALLOW.contains(&name) {
+            let is_direct = input.kind() == ValueKind::Seq && name != "$slice";
+            let scanned = input
+                .as_object()
+                .filter(|_| !is_direct)
+                .and_then(|all| all.enumerator_len());
+            return self.charge(bytes(input) + scanned.unwrap_or(0) * VALUE);
         }
         let size = self.read(input)?;
         let count = input.len().unwrap_or(size / VALUE);
         let (times, each) = match name {
             "$read" | "safe" | "lower" | "upper" | "title" | "capitalize" | "string" | "int"
-            | "float" | "bool" | "last" | "reverse" => (0, 0),
+            | "float" | "bool" | "reverse" => (0, 0),
             "$multiply" if operands.iter().all(Value::is_number) => (0, 0),
             "$multiply" => match operands.iter().find_map(Value::as_str) {
                 Some(text) => (largest(operands), text.len()),

@@ -16,7 +16,7 @@ use super::budget::{Budget, exceeded};
 
 /// The longest template string, in bytes.
 const SOURCE_MAX: usize = 256 << 10;
-/// Limits tokens per tag and `elif` branches. The parser recurses on both without a limit.
+/// Limits tokens per tag and `elif` branches, on which the parser recurses, and names.
 const CHAIN_MAX: usize = 1_000;
 /// The name of the template in MiniJinja.
 const NAME: &str = "body";
@@ -102,6 +102,9 @@ impl Sandbox {
             match token {
                 Token::VariableStart | Token::BlockStart => (tag, tokens, joins) = (end, 0, 0),
                 Token::Ident("elif") => branches += 1,
+                Token::Ident(name) if name.len() > CHAIN_MAX => {
+                    return Err(exceeded("a name has more than 1,000 characters"));
+                }
                 // Constant folding copies the operands again at each level of a chain.
                 Token::Tilde | Token::Plus => {
                     joins += 1;
@@ -189,7 +192,10 @@ fn operands<'s>(instruction: &Instruction<'s>) -> Option<(&'s str, Option<usize>
         I::SetAttr(_) => ("$assign", Some(2)),
         I::Mul => ("$multiply", Some(2)),
         I::GetItem => ("$index", Some(2)),
-        I::Slice => ("$index", Some(4)),
+        I::Slice => ("$slice", Some(4)),
+        I::Not | I::JumpIfFalse(_) | I::JumpIfFalseOrPop(_) | I::JumpIfTrueOrPop(_) => {
+            ("length", Some(1))
+        }
         I::BuildList(count) => ("$read", count),
         I::BuildMap(pairs) | I::BuildKwargs(pairs) => ("$read", Some(2 * pairs)),
         I::MergeKwargs(count) | I::UnpackLists(count) => ("zip", Some(count)),
@@ -216,7 +222,6 @@ fn operands<'s>(instruction: &Instruction<'s>) -> Option<(&'s str, Option<usize>
         | I::Rem
         | I::Pow
         | I::Neg
-        | I::Not
         | I::PushLoop(_)
         | I::PushWith
         | I::Iterate(_)
@@ -224,9 +229,6 @@ fn operands<'s>(instruction: &Instruction<'s>) -> Option<(&'s str, Option<usize>
         | I::PopFrame
         | I::PopLoopFrame
         | I::Jump(_)
-        | I::JumpIfFalse(_)
-        | I::JumpIfFalseOrPop(_)
-        | I::JumpIfTrueOrPop(_)
         | I::PushAutoEscape
         | I::PopAutoEscape
         | I::BeginCapture(_)

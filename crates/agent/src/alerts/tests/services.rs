@@ -268,3 +268,15 @@ fn a_program_starts_whatever_the_size_and_content_of_the_text() {
         Answer::Heard
     );
 }
+
+#[test]
+fn sinks_that_see_a_key_get_one_key_per_message() {
+    for service in SERVICES {
+        let is_keyed = sink(service, "http://127.0.0.1/").sink.is_keyed;
+        assert_eq!(
+            is_keyed,
+            ["webhook", "pagerduty"].contains(&service.0),
+            "{service:?}"
+        );
+    }
+}

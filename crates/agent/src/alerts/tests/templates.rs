@@ -63,6 +63,7 @@ fn templates_that_exceed_a_limit_are_errors() {
             ""
         ),
         format!("{{% if 0 %}}{}{{% endif %}}", "{% elif 0 %}".repeat(20_000)),
+        "{% set a = range(99999) %}{% for i in a %}{{ a[99998:] }}{% endfor %}".into(),
         grown("'x'", "n.a ~ n.a"),
         grown("[text]", "n.a + n.a"),
         grown("text", "n.a | tojson"),

@@ -1,0 +1,48 @@
+//! What a real node sends to its sinks.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::sync::mpsc::channel;
+
+use crate::support::{Node, TOKEN};
+
+#[test]
+fn a_failed_job_reaches_a_repaired_sink_and_the_dead_mans_switch_resumes() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (switch, (called, calls)) = (listener.local_addr().unwrap(), channel());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let _ = BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let _ = called.send(());
+            let _ = stream.write_all(b"HTTP/1.1 204 OK\r\n\r\n");
+        }
+    });
+    // The program fails until its directory exists.
+    let parent = tempfile::tempdir().unwrap();
+    let directory = parent.path().join("out");
+    let file = directory.join("text");
+    let node = Node::start(&format!(
+        "defaults: {{ interval: 300ms, timeout: 300ms, fall: 1, rise: 1 }}
+alerts:
+  - {{ name: file, exec: 'printenv ROUNDSMAN_TEXT > {}' }}
+  - {{ name: switch, alive: {{ url: 'http://{switch}/', every: 1s }} }}
+targets: [{{ name: backup, push: 1d, labels: {{ runbook: 'https://wiki.example/b' }} }}]
+",
+        file.display()
+    ));
+    node.wait("the switch is called", || calls.try_recv().is_ok());
+    ureq::post(format!("http://{}/v1/push/backup?exit=3", node.address))
+        .header("authorization", format!("Bearer {TOKEN}"))
+        .send("copied a file\n".repeat(500) + "disk full\n")
+        .unwrap();
+    let failing = || node.metric("roundsman_alert_sink_failing{sink=\"file\"}") > 0.0;
+    node.wait("the sink fails", failing);
+    std::fs::create_dir(directory).unwrap();
+    let text = || std::fs::read_to_string(&file).unwrap_or_default();
+    node.wait("the sink works", || !failing() && !text().is_empty());
+    for part in ["backup is down", "exit status 3", "disk full", "https://wiki.example/b"] {
+        assert!(text().contains(part), "{}", text());
+    }
+    calls.try_iter().for_each(drop);
+    node.wait("the switch is called again", || calls.try_recv().is_ok());
+}
