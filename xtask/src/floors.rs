@@ -12,9 +12,12 @@ use crate::process::root;
 
 /// The simulated world, which the tests of every room above `base` may use.
 const WORLD: &str = "roundsman-world";
+/// Test support, which every crate may have as a dev-dependency.
+const TESTKIT: &str = "roundsman-testkit";
 
 /// Each package of ours, and which of ours it may import.
-const ARROWS: [(&str, &[&str]); 17] = [
+const ARROWS: [(&str, &[&str]); 18] = [
+    (TESTKIT, &[]),
     ("roundsman-base", &[]),
     (WORLD, &["roundsman-base"]),
     ("roundsman-membership", &["roundsman-base"]),
@@ -170,10 +173,9 @@ impl Import {
         };
         if self.ours {
             let allowed = arrows_of(from).unwrap_or_default();
-            let is_tested_in_world = to == WORLD
-                && self.kind == DependencyKind::Development
-                && allowed.contains(&"roundsman-base");
-            return (!allowed.contains(&to.as_str()) && !is_tested_in_world).then(|| {
+            let is_test_support = self.kind == DependencyKind::Development
+                && (to == TESTKIT || to == WORLD && allowed.contains(&"roundsman-base"));
+            return (!allowed.contains(&to.as_str()) && !is_test_support).then(|| {
                 let may = if allowed.is_empty() {
                     "none of ours".to_owned()
                 } else {

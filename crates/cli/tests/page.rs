@@ -5,7 +5,6 @@ mod devtools;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -79,35 +78,15 @@ impl Drop for Node {
     }
 }
 
-/// Chromium, or a line that says that it is missing.
-fn chromium() -> Option<PathBuf> {
-    if let Some(given) = std::env::var_os("ROUNDSMAN_TEST_CHROMIUM") {
-        return Some(given.into());
-    }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path)
-        .map(|folder| folder.join("chromium"))
-        .find(|file| file.is_file());
-    if found.is_none() {
-        if let Some(list) = std::env::var_os("ROUNDSMAN_TEST_SKIPS") {
-            let list = std::fs::File::options()
-                .append(true)
-                .create(true)
-                .open(list);
-            writeln!(list.expect("the list of skips"), "needs chromium").expect("a line fits");
-        }
-        writeln!(std::io::stderr(), "SKIPPED: needs chromium").expect("a line fits");
-    }
-    found
-}
-
 fn class_of(name: &str, class: &str) -> String {
     format!("document.querySelector('[data-key=\"{name}\"]')?.className === '{class}'")
 }
 
 #[test]
 fn a_target_that_goes_down_is_seen_found_and_opened_without_a_reload() {
-    let Some(chromium) = chromium() else { return };
+    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+        return;
+    };
     let answers = Arc::new(AtomicBool::new(true));
     let server = patient(Arc::clone(&answers));
     let mut targets = String::new();

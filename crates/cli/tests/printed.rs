@@ -131,7 +131,7 @@ impl Stage {
         if stage.run("true").status.success() {
             return Some(stage);
         }
-        skip("needs root, unshare and ip for a network of its own");
+        testkit::skip("needs root, unshare and ip for a network of its own");
         None
     }
 
@@ -159,16 +159,6 @@ impl Stage {
                 stderr: error.to_string().into_bytes(),
             })
     }
-}
-
-/// Says in plain sight that a test was not run, and why; `cargo xtask test` counts the lines.
-fn skip(why: &str) {
-    use std::io::Write;
-    if let Some(list) = std::env::var_os("ROUNDSMAN_TEST_SKIPS") {
-        let list = fs::File::options().append(true).create(true).open(list);
-        writeln!(list.expect("the list of skips"), "{why}").expect("a line fits");
-    }
-    writeln!(std::io::stderr(), "SKIPPED: {why}").expect("a line fits");
 }
 
 fn assert_well(output: &Output) {

@@ -2,39 +2,10 @@
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::thread;
 
-/// Set for the process that is inside.
-const INSIDE: &str = "ROUNDSMAN_TEST_INSIDE";
-
-/// Runs `test` of this program in a network of its own. False where none can be had.
-pub(crate) fn again(test: &str) -> bool {
-    let enter = |program: &str| {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--net", program]);
-        command
-    };
-    let mut trial = enter("ip");
-    trial.args(["link", "set", "lo", "up"]);
-    let trial = trial.stdout(Stdio::null()).stderr(Stdio::null()).status();
-    if !trial.is_ok_and(|status| status.success()) {
-        return false;
-    }
-    let program = std::env::current_exe().expect("this program is somewhere");
-    let status = enter(&program.to_string_lossy())
-        .args(["--exact", test, "--nocapture"])
-        .env(INSIDE, "1")
-        .status();
-    assert!(status.expect("it starts").success(), "see above");
-    true
-}
-
-pub(crate) fn is_inside() -> bool {
-    std::env::var_os(INSIDE).is_some()
-}
-
-/// Makes loopback work, and answers wherever this machine asks for names.
+/// Starts a name server at each address in `/etc/resolv.conf`.
 pub(crate) fn prepare() {
     let config = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let servers = config
@@ -44,7 +15,6 @@ pub(crate) fn prepare() {
     if servers.is_empty() {
         servers.push(Ipv4Addr::LOCALHOST.into());
     }
-    ip(&["link", "set", "lo", "up"]);
     for server in servers {
         if !server.is_loopback() {
             ip(&["address", "add", &server.to_string(), "dev", "lo"]);

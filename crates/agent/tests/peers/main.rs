@@ -10,8 +10,6 @@ mod differences;
 mod ground;
 mod servers;
 mod stand;
-#[path = "../web/tools.rs"]
-mod tools;
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -22,16 +20,12 @@ use stand::Stand;
 
 #[test]
 fn every_server_is_judged_as_others_judge_it_or_a_row_says_why_not() {
-    let curl_path = tools::find("ROUNDSMAN_TEST_CURL", "curl");
-    let exporter = tools::find("ROUNDSMAN_TEST_BLACKBOX", "prometheus-blackbox-exporter");
+    let curl_path = testkit::program("ROUNDSMAN_TEST_CURL", "curl");
+    let exporter = testkit::program("ROUNDSMAN_TEST_BLACKBOX", "prometheus-blackbox-exporter");
     let (Some(curl_path), Some(exporter)) = (curl_path, exporter) else {
         return;
     };
-    if !ground::is_inside() {
-        let name = "every_server_is_judged_as_others_judge_it_or_a_row_says_why_not";
-        if !ground::again(name) {
-            tools::skipped("unshare --map-root-user --net");
-        }
+    if !testkit::enter_network() {
         return;
     }
     ground::prepare();

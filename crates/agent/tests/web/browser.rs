@@ -8,7 +8,7 @@ use roundsman_agent::front::Front;
 use roundsman_agent::web;
 
 use crate::devtools::{Browser, artifacts};
-use crate::{fake, tools, uptime};
+use crate::{fake, uptime};
 
 /// Serves `front` on a thread of its own until the process ends.
 fn serve(front: Arc<Front>, port: u16) -> SocketAddr {
@@ -28,7 +28,7 @@ fn serve(front: Arc<Front>, port: u16) -> SocketAddr {
 }
 
 fn browser() -> Option<Browser> {
-    tools::find("ROUNDSMAN_TEST_CHROMIUM", "chromium").map(|file| Browser::start(&file))
+    testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium").map(|file| Browser::start(&file))
 }
 
 const ROWS: &str = "document.querySelectorAll('tbody tr').length";

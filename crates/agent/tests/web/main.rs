@@ -15,5 +15,4 @@ mod public;
 mod random;
 mod schema;
 mod sockets;
-mod tools;
 mod uptime;

@@ -9,8 +9,8 @@ use roundsman_agent::config::Metrics;
 use roundsman_agent::front::Settings;
 use roundsman_agent::web;
 
+use crate::fake;
 use crate::schema::get;
-use crate::{fake, tools};
 
 const ALWAYS: [&str; 17] = [
     "roundsman_checks_total",
@@ -78,7 +78,7 @@ async fn series_of_targets_can_be_switched_off() {
 
 #[tokio::test]
 async fn promtool_has_nothing_to_say_even_about_odd_names() {
-    let Some(promtool) = tools::find("ROUNDSMAN_TEST_PROMTOOL", "promtool") else {
+    let Some(promtool) = testkit::program("ROUNDSMAN_TEST_PROMTOOL", "promtool") else {
         return;
     };
     let text = get(&web::router(fake::odd()), "/metrics").await.text;

@@ -19,16 +19,3 @@ mod targets;
 mod versions;
 mod watch;
 mod writer;
-
-/// Says in plain sight that a test was not run, and why; `cargo xtask test` counts the lines.
-fn skip(why: &str) {
-    use std::io::Write;
-    if let Some(list) = std::env::var_os("ROUNDSMAN_TEST_SKIPS") {
-        let list = std::fs::File::options()
-            .append(true)
-            .create(true)
-            .open(list);
-        writeln!(list.expect("the list of skips"), "{why}").expect("a line fits");
-    }
-    report::show(&format!("SKIPPED: {why}"));
-}

@@ -129,6 +129,6 @@ fn storm(ground: Ground) {
 #[ignore = "takes a quarter of an hour: `cargo xtask bench fleet`"]
 fn long_storm() {
     if Ground::namespaces(storm).is_none() {
-        crate::skip("needs network namespaces, ip and nft");
+        testkit::skip("needs network namespaces, ip and nft");
     }
 }

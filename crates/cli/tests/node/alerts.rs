@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::cluster::{Fleet, config};
 use crate::server::{Mode, Targets};
-use crate::support::{Node, TOKEN, free_address, skip};
+use crate::support::{Node, TOKEN, free_address};
 
 /// What a webhook has heard: how often each trouble began and ended, by its key.
 #[derive(Clone, Default)]
@@ -199,7 +199,7 @@ struct Manager {
 impl Manager {
     fn start() -> Option<Self> {
         let Some(program) = std::env::var_os("ROUNDSMAN_TEST_ALERTMANAGER") else {
-            skip("needs alertmanager");
+            testkit::skip("needs alertmanager");
             return None;
         };
         let folder = tempfile::tempdir().expect("a folder");
@@ -286,7 +286,7 @@ fn alertmanager_has_one_alert_that_stays_over_a_takeover_and_is_resolved() {
 #[test]
 fn amtool_silences_a_node_and_lists_what_it_did() {
     let Some(amtool) = std::env::var_os("ROUNDSMAN_TEST_AMTOOL") else {
-        return skip("needs amtool");
+        return testkit::skip("needs amtool");
     };
     let targets = Targets::start();
     let node = Node::start(&config(&targets, 1));

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 
 use crate::server::{Mode, Targets};
-use crate::support::{Node, free_address, skip};
+use crate::support::{Node, free_address};
 
 /// Ended when dropped.
 struct Prometheus(Child);
@@ -29,7 +29,7 @@ fn program() -> Option<PathBuf> {
 #[test]
 fn prometheus_changes_nothing_but_the_port() {
     let Some(program) = program() else {
-        return skip("needs prometheus");
+        return testkit::skip("needs prometheus");
     };
     let targets = Targets::start();
     targets.set(1, Mode::Status503);

@@ -10,22 +10,6 @@ use crate::alerts::{Judge, with_hook};
 use crate::cluster::Fleet;
 use crate::server::{Mode, Targets};
 
-/// Set in the network of the test's own, where cuts are rules that harm nobody else.
-const INSIDE: &str = "ROUNDSMAN_TEST_NETWORK";
-
-/// The same test again, in such a network.
-fn inside() {
-    let this = std::env::current_exe().expect("the test has a path");
-    let status = Command::new("unshare")
-        .args(["--user", "--map-root-user", "--net", "sh", "-c"])
-        .arg("ip link set lo up && exec \"$0\" \"$@\"")
-        .arg(this)
-        .args(["two_hundred_outages", "--ignored", "--nocapture"])
-        .env(INSIDE, "1")
-        .status();
-    assert!(status.expect("unshare runs").success());
-}
-
 /// Lets nothing through to a node and back but what it begins over TCP; without one all goes again.
 fn cut(node: Option<SocketAddr>) {
     let mut rules = "table inet cut; delete table inet cut;".to_owned();
@@ -42,8 +26,8 @@ fn cut(node: Option<SocketAddr>) {
 #[test]
 #[ignore = "a quarter of an hour; part of the campaign"]
 fn two_hundred_outages_are_told_within_seconds() {
-    if std::env::var_os(INSIDE).is_none() {
-        return inside();
+    if !testkit::enter_network() {
+        return;
     }
     let (targets, (judge, hook)) = (Targets::start(), Judge::start());
     // Each is down once: who is down three times in ten minutes flaps.

@@ -41,9 +41,8 @@ fn the_quickstart_shows_the_same_on_page_status_and_api() {
     let binary = env!("CARGO_BIN_EXE_roundsman");
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/quickstart.yaml");
     let directory = tempfile::tempdir().expect("a directory");
-    if std::net::TcpListener::bind("127.0.0.1:7717").is_err() {
-        // A node that somebody runs on this machine is not ours to test.
-        crate::support::skip("needs port 7717, which is taken");
+    // The example uses the default port, which may be taken on this machine.
+    if !testkit::enter_network() {
         return;
     }
     let child = Command::new(binary)

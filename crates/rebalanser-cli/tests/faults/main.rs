@@ -415,15 +415,7 @@ fn stand(kind: Kind, seed: u64, course: impl Iterator<Item = usize>) {
     let ground = Ground::new(kind, seed);
     let mut ground = match ground {
         Ok(ground) => ground,
-        Err(why) => {
-            eprintln!("skipped: {why:#}");
-            if let Some(file) = std::env::var_os("ROUNDSMAN_TEST_SKIPS") {
-                use std::io::Write;
-                let file = fs::File::options().append(true).open(file);
-                writeln!(file.expect("the list of skips"), "{why:#}").expect("a line in it");
-            }
-            return;
-        }
+        Err(why) => return testkit::skip(&format!("{why:#}")),
     };
     for at in course {
         let fault = match ALL[at % ALL.len()] {

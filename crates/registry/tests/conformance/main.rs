@@ -11,7 +11,6 @@ mod tls;
 mod trouble;
 mod writes;
 
-use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ macro_rules! promises {
     ($kind:expr; $($room:ident::$promise:ident),* $(,)?) => {{
         let ground = match Ground::start($kind).await {
             Ok(ground) => Arc::new(ground),
-            Err(why) => return skip(&why),
+            Err(why) => return testkit::skip(&why),
         };
         let mut broken = Vec::new();
         $(
@@ -37,16 +36,6 @@ macro_rules! promises {
         )*
         assert!(broken.is_empty(), "{:?} breaks {broken:#?}", $kind);
     }};
-}
-
-/// Where `cargo xtask test` counts what a machine lacks.
-#[expect(clippy::print_stderr, reason = "for whoever runs this by hand")]
-fn skip(why: &str) {
-    eprintln!("skipped: {why}");
-    if let Some(file) = std::env::var_os("ROUNDSMAN_TEST_SKIPS") {
-        let file = std::fs::File::options().append(true).open(file);
-        writeln!(file.expect("the list of skips"), "{why}").expect("a line in it");
-    }
 }
 
 async fn conforms(kind: Kind) {

@@ -110,7 +110,7 @@ async fn etcd_is_used_over_tls_and_says_what_is_wrong_with_certificates() {
     let data = TempDir::new().expect("a folder");
     let (_server, port) = match serve(&files, data.path()).await {
         Ok(served) => served,
-        Err(why) => return crate::skip(&why),
+        Err(why) => return testkit::skip(&why),
     };
     let (mine, user) = (
         files.tls("ca.pem", Some("me")),
@@ -200,7 +200,7 @@ async fn a_servers_own_certificate_is_trust_enough() {
     let data = TempDir::new().expect("a folder");
     let _server = match etcd(port, "https", data.path(), &options) {
         Ok(server) => server,
-        Err(why) => return crate::skip(&why),
+        Err(why) => return testkit::skip(&why),
     };
     let trusted = files.tls("own.pem", None);
     let address = format!("etcds://localhost:{port}");

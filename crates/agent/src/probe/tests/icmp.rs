@@ -2,21 +2,19 @@
 
 use std::time::Duration;
 
-use health::{Doubt, Finding, Icmp, Probe};
+use health::{Finding, Icmp, Probe};
 
 use super::servers::ask;
 
 #[test]
 fn this_machine_answers_pings_by_both_families() {
+    if !testkit::enter_network() {
+        return;
+    }
     for (address, packets) in [("127.0.0.1", 1), ("localhost", 5), ("::1", 1)] {
         let mut icmp = Icmp::ping(address);
         (icmp.packets, icmp.max_loss) = (packets, 20);
         let outcome = ask(Probe::Icmp(Box::new(icmp)), Duration::from_millis(500));
-        if outcome.finding == Finding::Inconclusive(Doubt::Unable) {
-            let detail = outcome.detail.expect("it names the way out");
-            assert!(detail.contains("net.ipv4.ping_group_range"), "{detail}");
-            return;
-        }
         assert_eq!(outcome.finding, Finding::Passed, "{address}: {outcome:?}");
         assert!(outcome.address.is_some_and(|ip| ip.is_loopback()));
     }

@@ -1,7 +1,7 @@
 //! Servers that speak TLS as old devices do, and certificates that OpenSSL makes. Debian's
 //! `openssl` is the server: what it takes, other clients take.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -35,11 +35,7 @@ fn certificate(folder: &Path, words: &[&str]) -> Option<()> {
         "subjectAltName=IP:127.0.0.1",
     ]);
     let Ok(made) = command.args(words).output() else {
-        if let Some(list) = std::env::var_os("ROUNDSMAN_TEST_SKIPS") {
-            let mut options = std::fs::OpenOptions::new();
-            let mut list = options.create(true).append(true).open(list).unwrap();
-            writeln!(list, "needs openssl").unwrap();
-        }
+        testkit::skip("needs openssl");
         return None;
     };
     assert!(

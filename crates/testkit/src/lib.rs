@@ -1,0 +1,77 @@
+//! Support for tests that depend on the machine: skips, external programs and network namespaces.
+//!
+//! Rust's test runners cannot skip a test at run time, so a test that returns early looks like a
+//! pass. Such a test must call [`skip`]: `cargo xtask test` counts these calls, and CI fails on them.
+
+use std::env;
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Set for the process that [`enter_network`] starts.
+const INSIDE: &str = "ROUNDSMAN_TEST_INSIDE";
+
+/// Records that the current test did not run, for example because it "needs chromium".
+pub fn skip(reason: &str) {
+    // One line in one write, because tests append concurrently and lines are counted.
+    let line = format!("{}\n", reason.replace('\n', " "));
+    if let Some(path) = env::var_os("ROUNDSMAN_TEST_SKIPS") {
+        let list = File::options().append(true).create(true).open(path);
+        list.and_then(|mut list| list.write_all(line.as_bytes()))
+            .expect("the list of skipped tests is writable");
+    }
+    write!(io::stderr(), "SKIPPED: {line}").expect("standard error is writable");
+}
+
+/// Returns the program that `variable` names, or `name` in `PATH`. Records a skip if neither exists.
+#[must_use]
+pub fn program(variable: &str, name: &str) -> Option<PathBuf> {
+    let found = env::var_os(variable).map(PathBuf::from).or_else(|| {
+        env::split_paths(&env::var_os("PATH")?)
+            .map(|folder| folder.join(name))
+            .find(|file| file.is_file())
+    });
+    if found.is_none() {
+        skip(&format!("needs {name}"));
+    }
+    found
+}
+
+/// Runs the current test again as root in a network namespace that has only loopback.
+///
+/// Returns `true` inside the namespace. Outside, it returns `false` once the inner run has passed or
+/// a skip has been recorded, and the test should then return.
+///
+/// # Panics
+/// If the inner run fails.
+#[must_use]
+pub fn enter_network() -> bool {
+    if env::var_os(INSIDE).is_some() {
+        return true;
+    }
+    let unshare = || {
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--net", "sh", "-c"]);
+        command.arg(r#"ip link set lo up && exec "$0" "$@""#);
+        command
+    };
+    let trial = unshare().arg("true").output();
+    if !trial.is_ok_and(|output| output.status.success()) {
+        skip("needs network namespaces, unshare and ip");
+        return false;
+    }
+    let thread = std::thread::current();
+    let test = thread.name().expect("a test's thread has the test's name");
+    let output = unshare()
+        .arg(env::current_exe().expect("the test has a path"))
+        .args(["--exact", test, "--include-ignored", "--nocapture"])
+        .env(INSIDE, "1")
+        .stderr(io::stderr())
+        .output()
+        .expect("unshare starts");
+    // A name that matches no test would also exit with 0.
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains(" 1 passed;"), "{test}: {report}");
+    false
+}
