@@ -40,5 +40,6 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
     };
     let seeded = release(&["--package", "roundsman-sim"]);
     let specs = specs::run(&specs::Options::long()).map(|_| ());
-    seeded.and(ignored).and(faults).and(specs)
+    let advisories = crate::check::deny(&["advisories"], false);
+    seeded.and(ignored).and(faults).and(specs).and(advisories)
 }

@@ -1,45 +1,52 @@
 //! What can be said about the code without running it.
 
+use std::process::Command;
+
 use anyhow::{Result, bail};
 
-use crate::process::{cargo, run, works};
-use crate::{floors, names, reasons};
+use crate::process::{cargo, root, run};
+use crate::steps::Steps;
+use crate::{floors, names, reasons, tools};
 
 const CLIPPY: [&str; 3] = ["clippy", "--workspace", "--all-targets"];
 
-/// Every check, also after one has failed, so that one run names all that is wrong.
-pub(crate) fn check() -> Result<()> {
-    let mut failed = Vec::new();
-    let mut step = |name: &'static str, result: Result<()>| {
-        if let Err(error) = result {
-            eprintln!("{name}: {error:#}");
-            failed.push(name);
+/// Runs every static check. With `strict`, a check that cannot run is a failure.
+pub(crate) fn check(strict: bool) -> Result<()> {
+    let mut steps = Steps::default();
+    steps.run("format", || run(&mut cargo(&["fmt", "--all", "--check"])));
+    steps.run("floors", floors::run);
+    steps.run("reasons", reasons::run);
+    steps.run("names", names::run);
+    steps.run("clippy", || {
+        run(cargo(&CLIPPY).args(["--", "-D", "warnings"]))
+    });
+    steps.run("docs", || {
+        run(cargo(&["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-Dwarnings"))
+    });
+    // Advisories need the internet and change without a commit, so the campaign checks them.
+    steps.run("deny", || deny(&["licenses", "bans", "sources"], strict));
+    steps.finish()
+}
+
+/// Runs these checks of cargo-deny.
+pub(crate) fn deny(checks: &[&str], strict: bool) -> Result<()> {
+    const MISSING: &str = "cargo-deny is missing; run `cargo install --locked cargo-deny`";
+    match tools::from_conda("cargo-deny") {
+        Some(program) => run(Command::new(program)
+            .args([
+                "--workspace",
+                "--all-features",
+                "--log-level=error",
+                "check",
+            ])
+            .args(checks)
+            .current_dir(root())),
+        None if strict => bail!(MISSING),
+        None => {
+            eprintln!("skipped: {MISSING}");
+            Ok(())
         }
-    };
-    step("format", run(&mut cargo(&["fmt", "--all", "--check"])));
-    step("floors", floors::run());
-    step("reasons", reasons::run());
-    step("names", names::run());
-    step("clippy", run(cargo(&CLIPPY).args(["--", "-D", "warnings"])));
-    step(
-        "docs",
-        run(cargo(&["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-Dwarnings")),
-    );
-    if works(&mut cargo(&["deny", "--version"])) {
-        step("deny", run(&mut cargo(&["deny", "check"])));
-    } else {
-        eprintln!(
-            "deny: skipped, cargo-deny is missing (cargo install cargo-deny); licences and banned crates are unchecked"
-        );
     }
-    if failed.is_empty() {
-        println!("check: all is well");
-        return Ok(());
-    }
-    bail!(
-        "failed: {}; `cargo xtask fix` mends what a program can",
-        failed.join(", ")
-    )
 }
 
 /// Formats and applies what clippy can mend.

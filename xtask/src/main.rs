@@ -20,6 +20,7 @@ mod names;
 mod process;
 mod reasons;
 mod specs;
+mod steps;
 mod test;
 mod timeline;
 mod tools;
@@ -39,7 +40,11 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Format, clippy with warnings as errors, floors, docs, licences. Never edits
-    Check,
+    Check {
+        /// Fail if a check is skipped because a tool is missing
+        #[arg(long)]
+        strict: bool,
+    },
     /// Edits what `check` would complain about and a program can mend
     Fix,
     /// Which crate may import which, and what a core may depend on
@@ -49,6 +54,9 @@ enum Command {
         /// Only what takes a minute: unit tests and a few seeds of every promise
         #[arg(long)]
         quick: bool,
+        /// Fail if a test is skipped because a tool or a permission is missing
+        #[arg(long, conflicts_with = "quick")]
+        strict: bool,
     },
     /// The long runs: ignored tests, in release, many seeds
     Campaign {
@@ -93,11 +101,11 @@ fn main() -> ExitCode {
 
 fn perform(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Check => check::check(),
+        Command::Check { strict } => check::check(strict),
         Command::Fix => check::fix(),
         Command::Floors => floors::run(),
-        Command::Test { quick: true } => test::run_quick(),
-        Command::Test { quick: false } => test::run_all(),
+        Command::Test { quick: true, .. } => test::run_quick(),
+        Command::Test { strict, .. } => test::run_all(strict),
         Command::Campaign { seeds } => campaign::run(seeds),
         Command::Fuzz { seconds, targets } => fuzz::run_all(seconds, &targets),
         Command::Specs(options) => {

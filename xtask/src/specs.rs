@@ -6,6 +6,7 @@
 //! Configurations named `…_long.cfg` are for the campaign. Checks run beside each other, one on
 //! each core. Knows nothing of what the specs say.
 
+mod checked;
 mod configuration;
 mod tlc;
 mod trace;
@@ -33,7 +34,10 @@ pub(crate) struct Options {
     /// The larger constants too; for nights
     #[arg(long)]
     long: bool,
-    /// Put states and times into the table of specs/README.md
+    /// Skip configurations that are unchanged since the last `--write`
+    #[arg(long)]
+    changed: bool,
+    /// Update the table in specs/README.md and, unless `--only` is given, specs/checked.sha256
     #[arg(long)]
     write: bool,
     /// Only the configurations whose names contain this
@@ -45,6 +49,14 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// The recorded traces, and the configurations that have changed.
+    pub(crate) fn changed() -> Self {
+        Self {
+            changed: true,
+            ..Self::default()
+        }
+    }
+
     /// Everything, the larger constants included.
     pub(crate) fn long() -> Self {
         Self {
@@ -91,7 +103,13 @@ pub(crate) fn run(options: &Options) -> Result<usize> {
         bail!("not as it must be: {}", wrong.join("; "));
     }
     if options.write {
-        write_table(&root().join("specs").join("README.md"), &rows)?;
+        let folder = root().join("specs");
+        write_table(&folder.join("README.md"), &rows)?;
+        if options.only.is_empty() && options.trace.is_empty() {
+            let all = configuration::all(&folder, "", false)?;
+            let files: Vec<String> = all.iter().flat_map(Configuration::files).collect();
+            checked::record(&folder, &files)?;
+        }
     }
     Ok(tasks.len())
 }
@@ -119,7 +137,12 @@ fn tasks(options: &Options) -> Result<Vec<Task>> {
     }
     let folder = root().join("specs");
     let all = configuration::all(&folder, &options.only, options.long)?;
-    let mut tasks: Vec<Task> = all.into_iter().map(Task::Configuration).collect();
+    let mut tasks = Vec::new();
+    for configuration in all {
+        if !options.changed || !checked::is_current(&folder, &configuration.files())? {
+            tasks.push(Task::Configuration(configuration));
+        }
+    }
     if options.only.is_empty() {
         let recorded = record(if options.long { SEEDS_LONG } else { SEEDS })?;
         for folder in [&folder.join("traces"), &recorded] {

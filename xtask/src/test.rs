@@ -1,24 +1,26 @@
-//! Everything that guards a landing, and one honest line at its end.
+//! Runs the tests, the doctests and the specs, and prints one summary line.
 //!
-//! A test that lacks a tool says so by appending a line to the file named by
-//! `ROUNDSMAN_TEST_SKIPS` and returns; its runner counts it as passed, we count it as skipped.
+//! A test that lacks a tool calls `testkit::skip`, which appends a line to the file named by
+//! `ROUNDSMAN_TEST_SKIPS`. The test runner counts that test as passed; this module counts it as skipped.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::process::Command;
+use std::thread;
 
 use anyhow::{Context, Result, bail};
 
 use crate::process::{cargo, root, run, run_and_read, works};
 use crate::specs;
+use crate::steps::Steps;
 use crate::tools::{self, TOOLS, on_workspace};
 
 /// What needs neither another program nor a process of its own: unit tests, transcripts, and the
 /// simulator's promises. Left to the full run: the labs, and slow tests of the simulator's own workings.
 const QUICK: &str = "(kind(lib) | kind(bin) | binary(transcripts) | \
-    (package(roundsman-sim) & (binary(lone) | binary(fleet) | binary(membership) | binary(groups) | binary(store)))) \
+    (package(roundsman-sim) & test(/^(lone|fleet|membership|groups|store)::/))) \
     - package(roundsman-maelstrom) - test(the_same_seed) - test(unaware_of_its_own_stalls)";
 /// How many seeds each promise is held against then.
 const QUICK_SEEDS: &str = "20";
@@ -32,42 +34,43 @@ pub(crate) fn run_quick() -> Result<()> {
     run(tests.env("ROUNDSMAN_SEEDS", QUICK_SEEDS))
 }
 
-/// Installs what the tests need if it may, runs them all, and counts.
-pub(crate) fn run_all() -> Result<()> {
-    tools::install(&TOOLS);
+/// Installs the tools if permitted, then builds and runs all tests. With `strict`, a skip is a failure.
+pub(crate) fn run_all(strict: bool) -> Result<()> {
     let skips = root().join("target").join("test-skips");
     fs::create_dir_all(root().join("target")).context("target/")?;
     fs::write(&skips, "").with_context(|| skips.display().to_string())?;
-    let with_tools = |mut command: Command| {
-        command.env("ROUNDSMAN_TEST_SKIPS", &skips);
-        for tool in &TOOLS {
-            match tool.path() {
-                Some(path) => command.env(tool.variable, path),
-                None => command.env_remove(tool.variable),
-            };
+    let (mut steps, mut tally) = (Steps::default(), Tally::default());
+    steps.run("tools", || {
+        tools::install(&TOOLS);
+        if !tools::has("protoc") {
+            skip(&mut tally, &skips, "needs protoc and its standard files")?;
         }
+        Ok(())
+    });
+    let command = |arguments: &[&str]| {
+        let mut command = on_workspace(arguments);
+        command.env("ROUNDSMAN_TEST_SKIPS", &skips);
         command
     };
-
-    let mut all = with_tools(if works(&mut cargo(&["nextest", "--version"])) {
-        on_workspace(&["nextest", "run", "--test-threads", &threads()])
-    } else {
-        on_workspace(&["test", "--all-targets"])
-    });
-    let (tests_well, lines) = run_and_read(all.arg("--no-fail-fast"))?;
-    let mut tally = Tally::read(&lines);
-    if !tools::has("protoc") {
-        skip(&mut tally, &skips, "needs protoc and its standard files")?;
+    if !steps.run("build", || run(&mut command(&["test", "--no-run"]))) {
+        return steps.finish();
     }
-    let doc = on_workspace(&["test", "--doc", "--no-fail-fast"]);
-    let (docs_well, lines) = run_and_read(&mut with_tools(doc))?;
-    tally.add(&Tally::read(&lines));
+    if works(&mut cargo(&["nextest", "--version"])) {
+        steps.run("tests", || run_nextest(&mut tally, command));
+    } else {
+        steps.run("tests", || {
+            tally.count(command(&["test", "--tests", "--no-fail-fast"]))
+        });
+    }
+    steps.run("doctests", || {
+        tally.count(command(&["test", "--doc", "--no-fail-fast"]))
+    });
+    steps.run("specs", || check_specs(&mut tally, &skips));
 
-    let specs_well = check_specs(&mut tally, &skips)?;
-
-    let said = fs::read_to_string(&skips).unwrap_or_default();
-    let skipped: Vec<&str> = said.lines().filter(|line| !line.is_empty()).collect();
+    let reasons = fs::read_to_string(&skips).with_context(|| skips.display().to_string())?;
+    let skipped: Vec<&str> = reasons.lines().collect();
     println!();
+    let finished = steps.finish();
     for tool in TOOLS.iter().filter(|tool| tool.path().is_none()) {
         println!("missing: {}", tool.name);
     }
@@ -75,19 +78,35 @@ pub(crate) fn run_all() -> Result<()> {
         println!("skipped: {line} ({times})");
     }
     println!("{}", tally.line(skipped.len()));
-    if !tests_well || !docs_well || !specs_well {
-        bail!("tests failed");
-    }
-    if tally.passed == 0 {
-        bail!("no test ran");
-    }
-    Ok(())
+    finished.and(tally.verify(&skipped, strict))
 }
 
-/// How many tests run at a time: those with real processes wait more than they work.
-fn threads() -> String {
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    (cores + 1).to_string()
+/// Runs the two profiles of `.config/nextest.toml` at the same time. Real-time tests mostly wait,
+/// and the simulations use the idle CPU at the lowest priority.
+fn run_nextest(tally: &mut Tally, command: impl Fn(&[&str]) -> Command) -> Result<()> {
+    let [simulated, real] = ["simulated", "real-time"]
+        .map(|profile| command(&["nextest", "run", "--profile", profile]));
+    let background = thread::spawn(move || {
+        let mut tally = Tally::default();
+        (tally.count(at_lowest_priority(&simulated)), tally)
+    });
+    let real = tally.count(real);
+    let (simulated, more) = background.join().expect("counting does not panic");
+    tally.add(&more);
+    real.and(simulated)
+}
+
+fn at_lowest_priority(command: &Command) -> Command {
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(command.get_program());
+    nice.args(command.get_args()).current_dir(root());
+    for (key, value) in command.get_envs() {
+        match value {
+            Some(value) => nice.env(key, value),
+            None => nice.env_remove(key),
+        };
+    }
+    nice
 }
 
 /// Counts a test that can't run here.
@@ -98,21 +117,14 @@ fn skip(tally: &mut Tally, skips: &Path, why: &str) -> Result<()> {
     Ok(())
 }
 
-/// The specs with small constants; without TLC they are one skipped test.
-fn check_specs(tally: &mut Tally, skips: &Path) -> Result<bool> {
+/// Checks the recorded traces and the changed specs; without TLC they are one skipped test.
+fn check_specs(tally: &mut Tally, skips: &Path) -> Result<()> {
     if !specs::is_to_be_had() {
-        skip(tally, skips, "needs TLC")?;
-        return Ok(true);
+        return skip(tally, skips, "needs TLC");
     }
-    match specs::run(&specs::Options::default()) {
-        Ok(checked) => tally.passed += checked,
-        Err(error) => {
-            println!("specs: {error:#}");
-            tally.failed += 1;
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    let checked = specs::run(&specs::Options::changed()).inspect_err(|_| tally.failed += 1)?;
+    tally.passed += checked;
+    Ok(())
 }
 
 /// How many tests ended how, as their runner says.
@@ -120,12 +132,42 @@ fn check_specs(tally: &mut Tally, skips: &Path) -> Result<bool> {
 struct Tally {
     passed: usize,
     failed: usize,
-    ignored: usize,
     /// Passed, and not the first time.
     flaky: usize,
 }
 
 impl Tally {
+    /// Runs a test command and adds its results.
+    fn count(&mut self, mut command: Command) -> Result<()> {
+        let (passed, lines) = run_and_read(&mut command)?;
+        self.add(&Self::read(&lines));
+        if !passed {
+            bail!("tests failed");
+        }
+        Ok(())
+    }
+
+    /// Rejects a run that the test runner accepts although it proves too little.
+    fn verify(&self, skipped: &[&str], strict: bool) -> Result<()> {
+        if self.passed <= skipped.len() {
+            bail!("no test ran");
+        }
+        if self.flaky > 0 {
+            bail!(
+                "{} tests passed only on a retry; turn retries off and fix them",
+                self.flaky
+            );
+        }
+        // The shared cases are not part of the repository.
+        let unexpected = skipped
+            .iter()
+            .find(|why| !why.starts_with("needs ../shared"));
+        if let Some(why) = unexpected.filter(|_| strict) {
+            bail!("a test was skipped ({why}); provide what it needs, or omit --strict");
+        }
+        Ok(())
+    }
+
     /// Adds up every summary line, nextest's or libtest's.
     fn read(lines: &[String]) -> Self {
         let mut sum = Self::default();
@@ -160,7 +202,6 @@ impl Tally {
             match words.next() {
                 Some("passed") => tally.passed += number,
                 Some("failed" | "timed" | "exec") => tally.failed += number,
-                Some("skipped" | "ignored") => tally.ignored += number,
                 _ => {}
             }
         }
@@ -170,21 +211,13 @@ impl Tally {
     fn add(&mut self, other: &Self) {
         self.passed += other.passed;
         self.failed += other.failed;
-        self.ignored += other.ignored;
         self.flaky += other.flaky;
     }
 
     /// The last line: a skipped test does not count as passed.
     fn line(&self, skipped: usize) -> String {
         let passed = self.passed.saturating_sub(skipped);
-        let mut line = format!("{passed} passed, {} failed, {skipped} skipped", self.failed);
-        if self.flaky > 0 {
-            line += &format!(", {} passed only when asked again", self.flaky);
-        }
-        if self.ignored > 0 {
-            line += &format!(" ({} more are for `cargo xtask campaign`)", self.ignored);
-        }
-        line
+        format!("{passed} passed, {} failed, {skipped} skipped", self.failed)
     }
 }
 
@@ -216,7 +249,6 @@ mod tests {
         let expected = Tally {
             passed: 20,
             failed: 4,
-            ignored: 2,
             flaky: 1,
         };
         assert_eq!(next, expected);
@@ -227,7 +259,6 @@ mod tests {
         let expected = Tally {
             passed: 10,
             failed: 2,
-            ignored: 1,
             flaky: 0,
         };
         assert_eq!(lib, expected);
@@ -245,7 +276,19 @@ mod tests {
             ..Tally::default()
         };
         assert_eq!(tally.line(3), "7 passed, 0 failed, 3 skipped");
-        let told = Tally { flaky: 1, ..tally }.line(3);
-        assert!(told.ends_with(", 1 passed only when asked again"), "{told}");
+    }
+
+    #[test]
+    fn a_retry_or_an_unexpected_skip_fails_the_run() {
+        let tally = Tally {
+            passed: 10,
+            ..Tally::default()
+        };
+        assert!(tally.verify(&[], true).is_ok());
+        assert!(tally.verify(&["needs ../shared"], true).is_ok());
+        assert!(tally.verify(&["needs etcd"], false).is_ok());
+        assert!(tally.verify(&["needs etcd"], true).is_err());
+        assert!(Tally { flaky: 1, ..tally }.verify(&[], false).is_err());
+        assert!(Tally::default().verify(&[], false).is_err());
     }
 }

@@ -4,7 +4,7 @@ use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::process::{run, works};
+use crate::process::{root, run, works};
 
 /// A program that some tests or benches need.
 pub(crate) struct Tool {
@@ -144,6 +144,12 @@ pub(crate) fn on_workspace(arguments: &[&str]) -> Command {
     if has("protoc") {
         command.args(["--features", REGISTRIES]);
     }
+    for tool in &TOOLS {
+        match tool.path() {
+            Some(path) => command.env(tool.variable, path),
+            None => command.env_remove(tool.variable),
+        };
+    }
     command
 }
 
@@ -181,6 +187,23 @@ pub(crate) fn install(tools: &[Tool]) {
     if let Err(error) = installed {
         eprintln!("could not install {packages}: {error:#}");
     }
+}
+
+/// Finds a program that Debian lacks in `PATH`, or installs it from conda-forge under `target/tools`.
+pub(crate) fn from_conda(name: &str) -> Option<PathBuf> {
+    if works(Command::new(name).arg("--version")) {
+        return Some(name.into());
+    }
+    let prefix = root().join("target/tools").join(name);
+    let program = prefix.join("bin").join(name);
+    if !program.is_file() {
+        let mut create = Command::new("micromamba");
+        create.args(["create", "-q", "-y", "-c", "conda-forge", name, "-p"]);
+        if let Err(error) = run(create.arg(&prefix)) {
+            eprintln!("could not install {name}: {error:#}");
+        }
+    }
+    program.is_file().then_some(program)
 }
 
 fn apt(arguments: &[&str]) -> Command {

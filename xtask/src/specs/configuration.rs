@@ -58,6 +58,11 @@ impl Configuration {
         self.name.split('_').next().unwrap_or(&self.name)
     }
 
+    /// The files that decide its result.
+    pub(super) fn files(&self) -> [String; 2] {
+        [format!("{}.cfg", self.name), format!("{}.tla", self.spec())]
+    }
+
     /// Lets TLC say what comes out.
     pub(super) fn check(&self, tlc: &Tlc) -> Result<Row> {
         let run = tlc.run(&Check {

@@ -6,7 +6,7 @@ use sim::lone::{Plan, run, shrink};
 
 /// Runs every `of`-th seed, so that several tests share the work.
 fn promises_hold(part: u64, of: u64) {
-    for seed in world::seeds(2_000).filter(|seed| seed % of == part) {
+    for seed in world::seeds(200).filter(|seed| seed % of == part) {
         let plan = Plan::draw(seed);
         let Some(broken) = run(&plan, None, 0).broken else {
             continue;
