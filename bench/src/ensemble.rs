@@ -4,7 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl Ensemble {
     /// Three `rebalanser serve`, as `program` has it.
     pub fn log(program: &Path) -> Result<Self> {
         let folder = TempDir::new()?;
-        let addresses = places()?.map(|[port]| format!("127.0.0.1:{port}"));
+        let addresses = places().map(|[port]| format!("127.0.0.1:{port}"));
         let flags = |at: usize| {
             let data = folder.path().join(at.to_string()).display().to_string();
             let join = addresses.join(",");
@@ -76,7 +76,7 @@ impl Ensemble {
     /// Three servers of Debian's etcd.
     pub fn etcd() -> Result<Self> {
         let folder = TempDir::new()?;
-        let ports: [[u16; 2]; 3] = places()?;
+        let ports: [[u16; 2]; 3] = places();
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let peers = (0..3).map(|at| format!("n{at}={}", url(ports[at][1])));
         let peers = peers.collect::<Vec<_>>().join(",");
@@ -111,7 +111,7 @@ impl Ensemble {
             "{JAR} is not there; install the package zookeeper"
         );
         let folder = TempDir::new()?;
-        let ports: [[u16; 3]; 3] = places()?;
+        let ports: [[u16; 3]; 3] = places();
         let lines = ports.iter().enumerate();
         let lines = lines
             .map(|(at, [_, data, votes])| format!("server.{}=127.0.0.1:{data}:{votes}\n", at + 1));
@@ -273,14 +273,6 @@ impl Drop for Ensemble {
 }
 
 /// Free ports for three servers, so many for each.
-fn places<const N: usize>() -> Result<[[u16; N]; 3]> {
-    // All are held until the last is found, so that none comes twice.
-    let mut held = Vec::new();
-    let mut places = [[0; N]; 3];
-    for port in places.iter_mut().flatten() {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        *port = listener.local_addr()?.port();
-        held.push(listener);
-    }
-    Ok(places)
+fn places<const N: usize>() -> [[u16; N]; 3] {
+    [[(); N]; 3].map(|ports| ports.map(|()| testkit::free_address().port()))
 }

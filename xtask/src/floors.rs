@@ -62,6 +62,7 @@ const ARROWS: [(&str, &[&str]); 18] = [
     (
         "roundsman-bench",
         &[
+            TESTKIT,
             "roundsman-kv",
             "roundsman-agent",
             "roundsman-health",

@@ -42,8 +42,7 @@ impl Node {
     fn start(targets: &str) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let config = directory.path().join("page.yaml");
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr());
-        let address = free.expect("a free port");
+        let address = testkit::free_address();
         let defaults = "node: { name: night }\ndefaults: { interval: 200ms, timeout: 100ms, fall: 2, rise: 2 }\n";
         std::fs::write(&config, format!("{defaults}targets:\n{targets}")).expect("a config");
         let log = std::fs::File::create(directory.path().join("log")).expect("a log");

@@ -4,7 +4,6 @@
 mod process;
 
 use std::fs;
-use std::net::TcpListener;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
@@ -32,9 +31,7 @@ struct Place {
 
 impl Place {
     fn new() -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let address = port.local_addr().expect("an address").to_string();
-        drop(port);
+        let address = testkit::free_address().to_string();
         let folder = TempDir::new().expect("a folder");
         let serve = program()
             .args(["serve", "--listen", &address, "--data"])
@@ -388,9 +385,7 @@ fn operators_see_and_say_what_moves() {
 #[test]
 fn a_member_says_why_it_waits_for_its_registry() {
     let folder = TempDir::new().expect("a folder");
-    let port = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = port.local_addr().expect("an address").to_string();
-    drop(port);
+    let address = testkit::free_address().to_string();
     let member = program()
         .args(["run", "--group", "orders", "--registry"])
         .arg(format!("log://{address}"))
@@ -465,9 +460,7 @@ fn work_behind_a_wrapper_script_has_its_time_to_stop_and_the_log_says_why() {
 fn a_member_that_keeps_its_own_registry_works_though_nobody_reads_its_log() {
     use std::io::Write;
     let folder = TempDir::new().expect("a folder");
-    let port = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = port.local_addr().expect("an address").to_string();
-    drop(port);
+    let address = testkit::free_address().to_string();
     let (mut full, _unread) = std::os::unix::net::UnixStream::pair().expect("a socket");
     full.set_nonblocking(true).expect("a socket");
     while full.write(b"\n").is_ok() {}

@@ -1,7 +1,6 @@
 //! A log of three members: what a majority has answered outlives any one of them.
 #![cfg(feature = "log")]
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,9 +17,9 @@ struct Trio {
 
 fn three_addresses() -> Vec<String> {
     // All at once, so that no port is given twice.
-    let ports = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-    let address = |port: &TcpListener| port.local_addr().expect("an address").to_string();
-    ports.iter().map(address).collect()
+    (0..3)
+        .map(|_| testkit::free_address().to_string())
+        .collect()
 }
 
 impl Trio {
@@ -161,11 +160,7 @@ async fn members_that_name_different_partners_form_no_log() {
         TempDir::new().expect("a folder"),
         TempDir::new().expect("a folder"),
     );
-    let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-    let addresses = ports
-        .each_ref()
-        .map(|port| port.local_addr().expect("an address").to_string());
-    drop(ports);
+    let addresses = [(); 2].map(|()| testkit::free_address().to_string());
     let nobody = "127.0.0.1:1".to_owned();
     let three = [addresses[0].clone(), addresses[1].clone(), nobody];
     let _one = member(&addresses[0], &addresses, one.path()).await;

@@ -1,4 +1,4 @@
-//! Support for tests that depend on the machine: skips, external programs and network namespaces.
+//! Support for tests that depend on the machine: skips, programs, ports and network namespaces.
 //!
 //! Rust's test runners cannot skip a test at run time, so a test that returns early looks like a
 //! pass. Such a test must call [`skip`]: `cargo xtask test` counts these calls, and CI fails on them.
@@ -6,6 +6,7 @@
 use std::env;
 use std::fs::File;
 use std::io::{self, Write};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -36,6 +37,34 @@ pub fn program(variable: &str, name: &str) -> Option<PathBuf> {
         skip(&format!("needs {name}"));
     }
     found
+}
+
+/// Reserves a loopback port, for TCP and UDP, until this process exits.
+///
+/// A port found by binding to port 0 can be taken by any connection while its server restarts. These
+/// ports are below the ephemeral range, and a lock file keeps other tests away from them.
+///
+/// # Panics
+/// If every port of the range is in use.
+#[must_use]
+pub fn free_address() -> SocketAddr {
+    let folder = env::temp_dir().join("roundsman-test-ports");
+    std::fs::create_dir_all(&folder).expect("the temporary directory is writable");
+    // Processes start at different ports, so that a port is not reused right after a test ends.
+    let ports = 20_000..22_000_u16;
+    let first = std::process::id() as usize * 16 % ports.len();
+    let reserve = |port: u16| {
+        let lock = File::create(folder.join(port.to_string())).ok()?;
+        lock.try_lock().ok()?;
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        TcpListener::bind(address)
+            .and(UdpSocket::bind(address))
+            .ok()?;
+        std::mem::forget(lock);
+        Some(address)
+    };
+    let found = ports.clone().skip(first).chain(ports).find_map(reserve);
+    found.unwrap_or_else(|| panic!("no port is free, or {} is not writable", folder.display()))
 }
 
 /// Runs the current test again as root in a network namespace that has only loopback.

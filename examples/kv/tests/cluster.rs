@@ -1,6 +1,5 @@
 //! Three real processes on loopback sockets: what one is told, all know; what was confirmed, stays.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread::sleep;
@@ -22,10 +21,7 @@ struct Node {
 impl Node {
     /// A node that is not started yet, on two ports that were free just now.
     fn new(name: &'static str, folder: &Path) -> Self {
-        let free = || {
-            let any = TcpListener::bind("127.0.0.1:0").expect("a free port");
-            any.local_addr().expect("it is bound").to_string()
-        };
+        let free = || testkit::free_address().to_string();
         let (listen, client) = (free(), free());
         let data = folder.join(name);
         let process = None;

@@ -180,10 +180,14 @@ fn a_node_that_is_asked_to_end_hands_over_first_and_one_that_drains_stays() {
     let mut leaver = fleet.nodes.pop().expect("three");
     leaver.signal("TERM");
     assert_eq!(leaver.wait_end(), Some(0), "{}", leaver.log());
-    let members = fleet.nodes[0].get("/v1/members");
-    let items = members["items"].as_array().expect("members");
-    let n2 = items.iter().find(|m| m["name"] == "n2").expect("n2");
-    assert_eq!(n2["state"], "left");
+    // n0 acknowledges the leave before it publishes its next view.
+    fleet.wait_until("n0 shows that n2 has left", |fleet| {
+        let members = fleet.nodes[0].get("/v1/members");
+        let items = members["items"].as_array().expect("members");
+        let n2 = items.iter().find(|m| m["name"] == "n2").expect("n2");
+        assert!(n2["state"] == "alive" || n2["state"] == "left", "{n2}");
+        n2["state"] == "left"
+    });
     fleet.wait_until("n0 has it all", |fleet| {
         fleet.nodes[0].metric("roundsman_owned_targets") == 12.0
     });

@@ -16,7 +16,7 @@ use crate::support::{Node, free_address};
 const FLOOD: u64 = 12_000;
 /// Of how many one datagram tells.
 const AT_ONCE: usize = 12;
-/// Members that a node remembers.
+/// The limit on living members, and the separate limit on dead ones.
 const MEMBERS_MAX: usize = 4_096;
 
 /// Some ask to join, each is sent the whole table; of the others they bring news.
@@ -74,8 +74,11 @@ fn a_flood_of_joins_with_the_key_fills_a_bounded_room_and_stops_no_check() {
             refused() > before + 1_000.0
         });
         let members = node.get("/v1/members");
-        let known = members["items"].as_array().map_or(0, Vec::len);
-        assert!(known <= MEMBERS_MAX + 1, "{known} members");
+        let items = members["items"].as_array().expect("members");
+        let dead = items.iter().filter(|item| item["state"] == "dead").count();
+        let living = items.len() - dead;
+        assert!(living <= MEMBERS_MAX + 1, "{living} living members");
+        assert!(dead <= MEMBERS_MAX, "{dead} dead members");
         resident.push(resident_kib(&node));
     }
     // The first fills the room, the others find it full.

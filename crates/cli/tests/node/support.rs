@@ -1,12 +1,13 @@
 //! A node to play with: the real binary, its files, and its API.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
+pub(crate) use testkit::free_address;
 
 pub(crate) const TOKEN: &str = "for-tests-only";
 
@@ -19,13 +20,6 @@ pub(crate) struct Node {
     prefix: Vec<String>,
     /// More arguments of `run`.
     more: Vec<String>,
-}
-
-/// A free port of loopback; another process may take it before it is used, but rarely does.
-pub(crate) fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0")
-        .and_then(|l| l.local_addr())
-        .expect("a free port")
 }
 
 impl Node {

@@ -1,6 +1,5 @@
 //! Registries to test: each with its server, if it has one, and a way to it that can be disturbed.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -160,8 +159,7 @@ pub(crate) fn at(kind: Kind, port: u16) -> Result<Arc<dyn Registry>, String> {
 
 /// Nobody listens there just now.
 pub(crate) fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("its address").port()
+    testkit::free_address().port()
 }
 
 async fn serve(kind: Kind, port: u16, folder: &Path) -> Result<Server, String> {
