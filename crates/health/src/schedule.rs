@@ -171,12 +171,15 @@ impl Ring {
         if self.beats.is_empty() {
             self.done = now.0;
         }
-        if let [beat] = beats[..] {
-            let at = self.beats.partition_point(|other| *other < beat);
-            self.beats.insert(at, beat);
-        } else {
-            self.beats.append(&mut beats);
-            self.beats.sort_unstable();
+        // Merged from the back, so that a small batch does not sort the whole ring again.
+        beats.sort_unstable();
+        let mut end = self.beats.len();
+        self.beats.extend_from_slice(&beats);
+        for (earlier, beat) in beats.into_iter().enumerate().rev() {
+            let at = self.beats[..end].partition_point(|other| *other < beat);
+            self.beats.copy_within(at..end, at + earlier + 1);
+            self.beats[at + earlier] = beat;
+            end = at;
         }
         self.find_cursor();
     }

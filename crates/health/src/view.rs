@@ -309,7 +309,7 @@ impl View {
         }
         if !renamed.is_empty() {
             // The name index costs O(n), so a mere status change must not rebuild it.
-            next.by_name = next.merged(renamed);
+            next.by_name = next.merged(self, &renamed);
         }
         next
     }
@@ -321,26 +321,31 @@ impl View {
     }
 
     /// The list by name, with `renamed` slots where they belong now. O(n + r log r).
-    fn merged(&self, mut renamed: Vec<Slot>) -> Arc<[Slot]> {
-        renamed.sort_unstable();
-        renamed.dedup();
-        let is_kept = |slot: &Slot| renamed.binary_search(slot).is_err();
-        let mut kept = self.by_name.iter().copied().filter(is_kept).peekable();
-        let mut fresh: Vec<Slot> = renamed
+    fn merged(&self, before: &Self, renamed: &[Slot]) -> Arc<[Slot]> {
+        // Discovery changes a large index in many small batches, so the unchanged runs are found by
+        // search and copied without looking at their names.
+        let removed = renamed
             .iter()
-            .copied()
-            .filter(|&s| self.row(s).is_some())
-            .collect();
-        fresh.sort_unstable_by(|&a, &b| self.at(a).name().cmp(self.at(b).name()));
-        let mut merged = Vec::with_capacity(self.by_name.len() + fresh.len());
-        for slot in fresh {
-            let name = self.at(slot).name();
-            while let Some(earlier) = kept.next_if(|&other| self.at(other).name() < name) {
-                merged.push(earlier);
+            .filter_map(|&slot| Some((before.row(slot)?.name(), None)));
+        let added = renamed
+            .iter()
+            .filter_map(|&slot| Some((self.row(slot)?.name(), Some(slot))));
+        let mut edits: Vec<(&str, Option<Slot>)> = removed.chain(added).collect();
+        edits.sort_unstable();
+        let mut rest = &before.by_name[..];
+        let mut merged = Vec::with_capacity(rest.len() + renamed.len());
+        for (name, added) in edits {
+            let is_earlier = |slot: &Slot| before.at(*slot).name() < name;
+            let mut bound = 1;
+            while rest.get(bound - 1).is_some_and(is_earlier) {
+                bound *= 2;
             }
-            merged.push(slot);
+            let run = rest[..rest.len().min(bound - 1)].partition_point(is_earlier);
+            merged.extend_from_slice(&rest[..run]);
+            merged.extend(added);
+            rest = &rest[run + usize::from(added.is_none())..];
         }
-        merged.extend(kept);
+        merged.extend_from_slice(rest);
         merged.into()
     }
 }

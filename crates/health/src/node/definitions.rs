@@ -287,8 +287,8 @@ impl Node {
         for name in &names {
             let row = self.row_hash(name);
             self.cluster.revisions.settle(name, row);
+            self.unmark_orphan(name);
         }
-        self.unmark_defined_orphans();
     }
 
     fn apply(&mut self, source: Source, name: &Arc<str>) {
@@ -296,19 +296,13 @@ impl Node {
             Some(definition) => drop(self.set_all(source, &[definition])),
             None => drop(self.set(name, source, None)),
         }
-        self.unmark_defined_orphans();
+        self.unmark_orphan(name);
     }
 
-    /// Cancels the expiry of orphaned statuses whose definition has now arrived.
-    fn unmark_defined_orphans(&mut self) {
-        if self.verdicts.undefined.is_empty() {
-            return;
-        }
-        let names: Vec<Arc<str>> = self.verdicts.undefined.keys().cloned().collect();
-        for name in names {
-            if self.known(&name).is_some() {
-                self.verdicts.undefined.remove(&name);
-            }
+    /// Cancels the expiry of an orphaned status whose definition has now arrived.
+    fn unmark_orphan(&mut self, name: &str) {
+        if self.verdicts.undefined.contains_key(name) && self.known(name).is_some() {
+            self.verdicts.undefined.remove(name);
         }
     }
 
