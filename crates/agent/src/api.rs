@@ -95,6 +95,7 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
         ("/v1/targets/{name}/badge.svg", get(badge::badge)),
         ("/v1/uptime", get(uptime::list)),
         ("/v1/summary", get(node::summary)),
+        ("/v1/config", get(node::config)),
         ("/v1/members", get(node::members)),
         ("/v1/members/{name}/forget", post(writes::forget)),
         ("/v1/drain", post(writes::drain)),

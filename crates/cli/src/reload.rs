@@ -32,9 +32,31 @@ pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<ExitCode,
         }
         counts.push(format!("{} {key}", count(&diff[key])));
     }
+    diff["sections"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .for_each(print_section);
     counts.push(format!("{} unchanged", count(&diff["unchanged"])));
     out::say(format!("reloaded: {}", counts.join(", ")));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the changes of `alerts`, `maintenance` or `discover`.
+fn print_section(changes: &Value) {
+    let section = plain(changes["section"].as_str().unwrap_or_default());
+    let differs = " differs between this file and the cluster";
+    for (key, sign, note) in [
+        ("added", "+", ""),
+        ("changed", "~", ""),
+        ("removed", "-", ""),
+        ("differing", "!", differs),
+    ] {
+        let names = changes[key].as_array().into_iter().flatten();
+        for name in names.filter_map(Value::as_str) {
+            out::say(format!("{sign} {section}: {}{note}", plain(name)));
+        }
+    }
 }
 
 /// A number, or how many names a list has.

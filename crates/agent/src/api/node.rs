@@ -106,6 +106,20 @@ fn member(seat: &Seat) -> Value {
     })
 }
 
+/// `GET /v1/config`.
+pub(super) async fn config(
+    State(app): State<Arc<AppState>>,
+    query: Query,
+) -> Result<Json<Value>, Problem> {
+    query.allow(&[], &[])?;
+    let items = app.front.applied.items.load();
+    let items = items.iter().map(|((section, name), item)| {
+        let nodes: Vec<&str> = item.nodes.iter().map(|node| &**node).collect();
+        json!({ "section": &**section, "name": &**name, "nodes": nodes, "error": item.error })
+    });
+    Ok(Json(json!({ "items": items.collect::<Value>() })))
+}
+
 /// `GET /openapi.json`.
 pub(super) async fn openapi() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response()

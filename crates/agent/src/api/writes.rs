@@ -187,7 +187,17 @@ pub(super) async fn reload(
     let names = |names: &[Arc<str>]| names.iter().map(|name| Value::from(&**name)).collect();
     let (added, changed): (Vec<Value>, Vec<Value>) = (names(&diff.added), names(&diff.changed));
     let removed: Vec<Value> = names(&diff.removed);
+    let sections = diff.sections.iter().map(|(section, changes)| {
+        json!({
+            "section": &**section,
+            "added": names(&changes.added),
+            "changed": names(&changes.changed),
+            "removed": names(&changes.removed),
+            "differing": names(&changes.differing),
+        })
+    });
     let body = json!({
+        "sections": sections.collect::<Value>(),
         "added": added,
         "changed": changed,
         "removed": removed,

@@ -71,7 +71,7 @@ pub(crate) enum List {
 }
 
 /// A service that is asked for a list, as written: nothing is expanded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Service {
     pub(crate) url: Box<str>,
     pub(crate) headers: Pairs,
@@ -109,7 +109,7 @@ const KINDS: [(&str, RecordKind); 5] = [
 ];
 
 /// How targets are checked, as written.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 struct Template {
     at: Position,
     probe: Option<Probe>,
@@ -125,14 +125,14 @@ struct Template {
 }
 
 /// The kind of a probe and its settings without an address.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 struct Probe {
     kind: Key<'static>,
     settings: Vec<(Key<'static>, Node<'static>)>,
 }
 
 /// A target as a list has it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Found {
     pub(crate) address: String,
     pub(crate) labels: BTreeMap<String, String>,

@@ -137,7 +137,7 @@ impl Service {
         }
         let text = String::from_utf8(body).map_err(|_| "its answer is not UTF-8".to_owned())?;
         // Relabeling can copy this label into names.
-        let url = config::without_credentials(&url);
+        let url = config::without_credentials(&health::redact::url(&self.of.url));
         let found = groups::in_json(&text)?.into_iter();
         Ok(Listing {
             found: found.map(|one| one.noting("__meta_url", &url)).collect(),

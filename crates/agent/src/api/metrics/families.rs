@@ -130,6 +130,7 @@ pub(super) fn node(front: &Front, view: &View, now: Time, out: &mut Writer) {
     queues(&front.meters, out);
     alerts(front, out);
     lists(&front.meters, out);
+    config_items(front, out);
     history(&front.meters, out);
     process(&front.meters, out);
 }
@@ -201,7 +202,7 @@ fn targets(front: &Front, view: &View, now: Time, out: &mut Writer) {
 
 fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
     let name = "roundsman_config_in_effect";
-    let help = "Whether what this node's config file says of targets is in effect; 1 if it says nothing of them.";
+    let help = "Whether the cluster-wide sections of this node's config file are in effect; 1 if it has none.";
     let is_in_effect = view.fleet().is_none_or(|fleet| {
         let mut seats = fleet.members.iter();
         !seats.any(|seat| seat.name == fleet.me && seat.file == Some(false))
@@ -313,6 +314,19 @@ fn alerts(front: &Front, out: &mut Writer) {
     for sink in &front.board.load().sinks {
         let is_failing = u8::from(sink.failure.is_some());
         out.sample(name, &[("sink", &sink.name)], is_failing);
+    }
+}
+
+fn config_items(front: &Front, out: &mut Writer) {
+    let name = "roundsman_config_item_nodes";
+    let help = "Live nodes that can use a sink, maintenance window or discovery source.";
+    out.family(name, "gauge", help);
+    for ((section, item), availability) in front.applied.items.load().iter() {
+        out.sample(
+            name,
+            &[("section", section), ("name", item)],
+            availability.nodes.len(),
+        );
     }
 }
 

@@ -1,23 +1,20 @@
 //! Keeps credentials in discovered addresses out of names, labels and error messages.
 
-use health::redact::{HIDDEN, is_sensitive};
+use std::fmt;
 
-use super::Found;
+use health::redact::{self, HIDDEN, is_sensitive};
+
+use super::{Found, Service, Template};
 
 /// A shorter password is not searched for on its own, because it would match ordinary text.
 const SEARCHED_MIN: usize = 6;
 
 /// The user and password of an address, with the `@` that ends them.
 pub(super) fn userinfo(address: &str) -> &str {
-    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
-    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let host = authority.rsplit(['@', ']']).next().unwrap_or_default();
-    // An invalid port suggests a password with an unescaped slash.
-    let is_cut = host
-        .rsplit_once(':')
-        .is_some_and(|(_, port)| port.parse::<u16>().is_err());
-    let searched = if is_cut { rest } else { authority };
-    searched.rfind('@').map_or("", |at| &rest[..=at])
+    let parts = redact::split_userinfo(address);
+    parts.map_or("", |(scheme, login, _)| {
+        &address[scheme.len()..][..=login.len()]
+    })
 }
 
 /// An address without user and password, and with `***` for sensitive query parameters.
@@ -73,5 +70,25 @@ impl Credentials {
         secrets.fold(hide_query(text), |text, (secret, shown)| {
             text.replace(secret, shown)
         })
+    }
+}
+
+impl fmt::Debug for Found {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Found")
+            .field(&redact::url(&self.address))
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Service").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Template {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Template").finish_non_exhaustive()
     }
 }

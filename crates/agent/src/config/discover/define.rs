@@ -25,6 +25,7 @@ impl Discovery {
         let mut reading = Reading::new(env);
         let mut defined = BTreeMap::new();
         let mut wrong = Vec::new();
+        let mut variants: BTreeMap<String, BTreeMap<String, usize>> = BTreeMap::new();
         for listed in found {
             let Some(one) = &self.template.relabelled(listed) else {
                 continue;
@@ -41,10 +42,16 @@ impl Discovery {
                 };
                 (label.clone(), value)
             });
-            let public = Found {
+            let mut public = Found {
                 address: without_credentials(&one.address),
                 labels: labels.collect(),
             };
+            // Addresses that differ only in their credentials remain separate targets.
+            let known = variants.entry(public.address.clone()).or_default();
+            let next = known.len() + 1;
+            if let number @ 2.. = *known.entry(one.address.clone()).or_insert(next) {
+                public.address = format!("{} ({number})", public.address);
+            }
             let name = self.template.title(&self.name, &public);
             let target = self
                 .template

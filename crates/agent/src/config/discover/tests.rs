@@ -240,3 +240,18 @@ fn probes_that_an_allow_list_cannot_restrict_are_refused() {
     );
     assert!(only_source("probe: { exec: { command: [date] } }").is_err());
 }
+
+#[test]
+fn addresses_that_differ_only_in_credentials_are_all_checked() {
+    let found = ["http://a:1@h/", "http://b:2@h/"].map(|address| Found {
+        address: address.to_owned(),
+        ..Found::default()
+    });
+    let (defined, _) = only_source("probe: http")
+        .unwrap()
+        .define(&found.into(), &|_| None);
+    assert_eq!(
+        Vec::from_iter(defined.keys().map(|name| &**name)),
+        ["d/http://h/", "d/http://h/ (2)"]
+    );
+}
