@@ -7,6 +7,7 @@ mod channel;
 mod hook;
 mod layout;
 mod mail;
+pub(crate) mod patterns;
 mod program;
 mod redact;
 mod samples;
@@ -17,40 +18,19 @@ mod tests;
 mod windows;
 mod words;
 
-use std::cell::RefCell;
-use std::collections::HashMap;
-
 use base::{Duration, Wall};
 use health::alerting::{Plan, Sink};
-use regex::Regex;
 
 pub(crate) use channel::Channel;
 pub(crate) use hook::Hook;
 pub(crate) use mail::{Encryption, Mail};
+pub(crate) use patterns::fits;
 pub(crate) use program::Program;
 pub(crate) use samples::{of_every_state, over, sample};
 pub(crate) use service::Service;
 pub(crate) use template::Template;
 pub(crate) use windows::Window;
 pub(crate) use words::{Origin, span};
-
-/// Regular expressions that are kept ready at most.
-const PATTERNS: usize = 256;
-
-/// Whether a regular expression fits the whole of a text, as Alertmanager's matchers do.
-pub(crate) fn fits(pattern: &str, text: &str) -> bool {
-    thread_local! {
-        static READY: RefCell<HashMap<String, Option<Regex>>> = RefCell::default();
-    }
-    READY.with_borrow_mut(|ready| {
-        if ready.len() >= PATTERNS {
-            ready.clear();
-        }
-        let make = || Regex::new(&format!("^(?:{pattern})$")).ok();
-        let regex = ready.entry(pattern.to_owned()).or_insert_with(make);
-        regex.as_ref().is_some_and(|regex| regex.is_match(text))
-    })
-}
 
 /// What the config says of alerts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -52,6 +52,7 @@ use silences::Silences;
 pub use subject::{Kind, Subject, Trouble};
 pub(crate) use subject::{after, is_node, node_id};
 use told::Told;
+pub(crate) use warning::FLAPS_FOR;
 pub use warning::{STEPS, Warning};
 
 use crate::defect::Defect;
@@ -424,10 +425,7 @@ impl Alerts {
             .filter(|s| flaps && !s.is_gone && s.state != State::Paused)
         {
             Some(subject) if before.is_some_and(|before| before.since == subject.since) => {}
-            Some(_) => drop(
-                self.unsettled
-                    .insert(Arc::clone(&id), now + warning::FLAPS_FOR),
-            ),
+            Some(_) => drop(self.unsettled.insert(Arc::clone(&id), now + FLAPS_FOR)),
             None => drop(self.unsettled.remove(&id)),
         }
         if before != subject.as_ref() {

@@ -387,3 +387,16 @@ fn a_proxy_is_told_the_whole_url_of_a_plain_sink_and_its_refusal_is_told() {
     };
     assert!(why.contains("opens no way to hooks.example:443"), "{why}");
 }
+
+#[test]
+fn validate_warns_about_dependency_cycles() {
+    let yaml = "
+targets:
+  - { name: a, tcp: 'x:1', depends_on: [b] }
+  - { name: b, tcp: 'x:1', depends_on: [c] }
+  - { name: c, tcp: 'x:1', depends_on: [a] }
+  - { name: d, tcp: 'x:1', depends_on: [a] }
+";
+    let remarks = parse("c", yaml, &|_| None).unwrap().remarks(Wall(0));
+    assert!(remarks.join("").contains("cycle: a, b, c;"), "{remarks:?}");
+}

@@ -38,9 +38,15 @@ impl Window {
         spans.take(most).collect()
     }
 
-    /// The same as what holds alerts back.
+    /// The openings as silences, including those that closed recently enough to affect flapping.
     pub(crate) fn silences(&self, now: Wall) -> Vec<Silence> {
-        let spans = self.next(now, AHEAD).into_iter();
+        let past = Silence::AFFECTS_FLAPPING;
+        let since = now.plus_micros(-i64::try_from(past.as_micros()).expect("minutes"));
+        let closed = self
+            .next(since, AHEAD)
+            .into_iter()
+            .filter(|(_, end)| end.as_millisecond() <= now.0);
+        let spans = closed.chain(self.next(now, AHEAD));
         let silence = |(from, until): (Timestamp, Timestamp)| Silence {
             id: Arc::clone(&self.name),
             of: self.of.clone(),
@@ -59,5 +65,24 @@ impl Window {
         let there = at.to_zoned(self.zone.clone());
         let zone = self.zone.iana_name().unwrap_or("UTC");
         format!("{} {zone}", there.strftime("%a %Y-%m-%d %H:%M"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_that_has_just_closed_is_still_listed() {
+        let window = Window {
+            name: "nightly".into(),
+            cron: "0 0 * * *".parse().unwrap(),
+            lasts: Duration::from_mins(5),
+            zone: TimeZone::UTC,
+            of: Box::default(),
+        };
+        let day = 86_400_000;
+        let first = |minute: i64| window.silences(Wall(day + minute * 60_000))[0].from.0 / day;
+        assert_eq!([1, 10, 30].map(first), [1, 1, 2]);
     }
 }

@@ -1,6 +1,6 @@
 //! Sinks and how it stands with them, tests of sinks, and who has an outage in hand.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
@@ -28,6 +28,9 @@ const IN_HAND: Duration = Duration::from_hours(7 * 24);
 
 /// Of each maintenance window so many openings are listed.
 const OPENINGS: usize = 3;
+
+/// A target with more failed ancestors is not searched for a cycle, and not shown as dependent.
+const ANCESTORS_MAX: usize = 100;
 
 /// `GET /v1/alerts`.
 pub(super) async fn board(
@@ -57,6 +60,7 @@ fn standing(sink: &Standing) -> Value {
         "sender": sink.sender.as_deref(),
         "failing_since": failure.map(|failure| rfc3339(failure.at)),
         "failure": failure.map(|failure| &*failure.why),
+        "rejected": sink.rejected.as_ref().map(|rejected| &*rejected.why),
     })
 }
 
@@ -148,11 +152,22 @@ fn explained(front: &Front, row: &OpenRow, subject: &Subject) -> Option<Value> {
     subject.trouble(Kind::Outage)?;
     let view = front.view.load();
     let mut parents = subject.depends_on.iter().filter_map(|name| view.get(name));
-    let parent = parents.find(|parent| {
-        let alerting = parent.open().definition.alerting.clone();
-        let both_ways = alerting.is_some_and(|a| a.depends_on.contains(&row.definition.name));
-        parent.is_outage() && !both_ways
-    })?;
+    let is_in_cycle = |parent: &health::Row| {
+        let (mut seen, mut next) = (BTreeSet::new(), vec![parent]);
+        while let Some(one) = next.pop() {
+            if *one.name() == *row.definition.name || seen.len() > ANCESTORS_MAX {
+                return true;
+            }
+            if one.is_outage()
+                && seen.insert(one.name())
+                && let Some(alerting) = &one.open().definition.alerting
+            {
+                next.extend(alerting.depends_on.iter().filter_map(|name| view.get(name)));
+            }
+        }
+        false
+    };
+    let parent = parents.find(|parent| parent.is_outage() && !is_in_cycle(parent))?;
     let name = parent.name();
     Some(json!({
         "id": name,

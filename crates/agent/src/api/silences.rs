@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::targets::{Name, name_of};
 use super::writes::{authorize, read};
 use super::{AppState, Problem, Query, rfc3339};
+use crate::alerts::patterns::{self, PATTERNS_MAX};
 use crate::front::Front;
 use crate::text::parse_rfc3339;
 
@@ -64,24 +65,72 @@ pub(super) async fn list(
         .collect::<Result<Vec<_>, _>>()?;
     let board = app.front.board.load();
     let silences = board.quiet.silences.values();
-    let fits = |silence: &&Arc<Silence>| {
-        filters.iter().all(|(name, value)| {
-            let mut of = silence.of.iter();
-            of.any(|matcher| *matcher.name == **name && *matcher.value == **value)
-        })
-    };
+    // As in Alertmanager, a filter selects the silences that contain that very matcher.
+    let fits = |silence: &&Arc<Silence>| filters.iter().all(|m| silence.of.contains(m));
     let listed = silences
         .filter(fits)
         .map(|silence| to_json(&app.front, silence));
     Ok(Json(listed.collect()))
 }
 
-/// A filter as `amtool` sends it: `name="value"`.
-fn filter(text: &str) -> Result<(String, String), Problem> {
-    let wrong = || Problem::bad_request(format!("'filter' is name=\"value\", not '{text}'"));
-    let (name, value) = text.split_once('=').ok_or_else(wrong)?;
-    let value = value.trim_start_matches('~').trim_matches('"');
-    Ok((name.trim_end_matches('!').to_owned(), value.to_owned()))
+/// Parses a filter: a name, one of `=`, `!=`, `=~` and `!~`, and a value. Quotes are optional.
+fn filter(text: &str) -> Result<Matcher, Problem> {
+    let parse = || {
+        let (name, rest) = word(text, &['=', '!'])?;
+        let operator = ["=~", "!~", "!=", "="]
+            .into_iter()
+            .find(|op| rest.starts_with(op))?;
+        let (value, rest) = word(&rest[operator.len()..], &[])?;
+        (!name.is_empty() && rest.is_empty()).then(|| Matcher {
+            name: name.into(),
+            value: value.into(),
+            is_regex: operator.ends_with('~'),
+            is_equal: operator.starts_with('='),
+        })
+    };
+    let matcher = parse().ok_or_else(|| {
+        Problem::bad_request(format!(
+            "'filter' must be name=\"value\", with =, !=, =~ or !~, not '{text}'"
+        ))
+    })?;
+    check_pattern(&matcher)?;
+    Ok(matcher)
+}
+
+/// Splits off a quoted string, or the text before one of `ends`.
+fn word<'a>(text: &'a str, ends: &[char]) -> Option<(String, &'a str)> {
+    let Some(quoted) = text.trim_start().strip_prefix('"') else {
+        let (word, rest) = text.split_at(text.find(ends).unwrap_or(text.len()));
+        return Some((word.trim().to_owned(), rest));
+    };
+    let (mut word, mut chars) = (String::new(), quoted.chars());
+    loop {
+        match chars.next()? {
+            '"' => return Some((word, chars.as_str().trim_start())),
+            '\\' => match chars.next()? {
+                'n' => word.push('\n'),
+                escaped @ ('"' | '\\') => word.push(escaped),
+                other => word.extend(['\\', other]),
+            },
+            other => word.push(other),
+        }
+    }
+}
+
+fn check_pattern(matcher: &Matcher) -> Result<(), Problem> {
+    let Matcher {
+        value,
+        is_regex: true,
+        ..
+    } = matcher
+    else {
+        return Ok(());
+    };
+    patterns::check(value).map_err(|why| {
+        Problem::bad_request(format!(
+            "'{value}' is no regular expression that a matcher can use: {why}"
+        ))
+    })
 }
 
 /// A silence in Alertmanager's words.
@@ -136,8 +185,13 @@ pub(super) async fn put(
     let body = read(body).await?;
     let posted: Posted = serde_json::from_str(&body)
         .map_err(|why| Problem::bad_request(format!("this is no silence: {why}")))?;
-    let silence = silence(&app.front, posted)?;
-    let count = covered(&app.front, &silence);
+    // Compiling patterns and matching every target takes too long for a request thread.
+    let front = Arc::clone(&app.front);
+    let prepare =
+        move || silence(&front, posted).map(|silence| (covered(&front, &silence), silence));
+    let (count, silence) = tokio::task::spawn_blocking(prepare)
+        .await
+        .map_err(|why| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why.to_string()))??;
     let Json(mut answer) = keep(&app.front, silence).await?;
     answer["targets"] = count.into();
     Ok(Json(answer))
@@ -145,12 +199,14 @@ pub(super) async fn put(
 
 /// How many targets there are now that it is for.
 fn covered(front: &Front, silence: &Silence) -> usize {
-    let (view, now) = (front.view.load(), front.clock.wall());
+    let view = front.view.load();
     let patterns = Patterns(crate::alerts::fits);
     let is_for = |row: &health::Row| {
-        let subject = Subject::of_row(&row.open(), now);
-        let mut of = silence.of.iter();
-        of.all(|matcher| matcher.holds(&subject, Kind::Outage, patterns))
+        let target = row.open().definition;
+        silence
+            .of
+            .iter()
+            .all(|matcher| matcher.selects(&target, Kind::Outage, patterns))
     };
     view.rows(None).filter(|row| is_for(row)).count()
 }
@@ -200,15 +256,10 @@ fn silence(front: &Front, posted: Posted) -> Result<Silence, Problem> {
         ));
     }
     let of: Vec<Matcher> = posted.matchers.into_iter().map(Matcher::from).collect();
-    if let Some(wrong) = of
-        .iter()
-        .find(|m| m.is_regex && regex::Regex::new(&m.value).is_err())
-    {
-        let value = &wrong.value;
-        return Err(Problem::bad_request(format!(
-            "'{value}' is no regular expression"
-        )));
+    if of.iter().any(|m| m.name.is_empty()) {
+        return Err(Problem::bad_request("a matcher needs a label name"));
     }
+    of.iter().try_for_each(check_pattern)?;
     // One that only asks for what is missing would silence everything.
     let says_something = |m: &Matcher| {
         let fits_nothing = match m.is_regex {
@@ -228,6 +279,21 @@ fn silence(front: &Front, posted: Posted) -> Result<Silence, Problem> {
         Some(id) if board.quiet.silences.contains_key(&*id) => id.into(),
         Some(id) => return Err(Problem::not_found(format!("there is no silence '{id}'"))),
     };
+    let others = board
+        .quiet
+        .silences
+        .values()
+        .filter(|s| s.until > now && s.id != id);
+    let count = others
+        .flat_map(|s| &s.of)
+        .chain(&of)
+        .filter(|m| m.is_regex)
+        .count();
+    if count > PATTERNS_MAX && of.iter().any(|m| m.is_regex) {
+        return Err(Problem::bad_request(format!(
+            "silences would contain {count} regular expressions (limit: {PATTERNS_MAX}); end some first"
+        )));
+    }
     Ok(Silence {
         id,
         of: of.into(),
@@ -311,4 +377,25 @@ pub(super) async fn end(
     show(&app.front, &id, now).await;
     tracing::info!(id, "silence ended");
     Ok(StatusCode::OK)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_keep_their_operator_and_escapes() {
+        for (text, expected) in [
+            ("team=pay", ("team", "pay", false, true)),
+            (r#"team != "a=\"b\"""#, ("team", "a=\"b\"", false, false)),
+            (r#"team=~"\\d\.""#, ("team", r"\d\.", true, true)),
+            (r#""a=b"!~"~""#, ("a=b", "~", true, false)),
+        ] {
+            let m = filter(text).ok().unwrap();
+            assert_eq!((&*m.name, &*m.value, m.is_regex, m.is_equal), expected);
+        }
+        for text in ["team", "=pay", "team!pay", "team=\"pay", "team=~("] {
+            assert!(filter(text).is_err(), "{text}");
+        }
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use health::Definition;
-use health::alerting::{Matcher, label_name};
+use health::alerting::{Graph, Kind, Matcher, Patterns};
 
 use crate::alerts::{Alerting, Way, fits};
 
@@ -18,7 +18,7 @@ pub(super) fn remarks(
     has_lists: bool,
     now: base::Wall,
 ) -> Vec<String> {
-    let mut remarks = Vec::new();
+    let mut remarks = cycles(targets);
     let sinks = alerting.sinks.iter().filter(|way| way.sink.hears.down);
     let sinks: Vec<&Way> = sinks.collect();
     if !alerting.sinks.is_empty() {
@@ -108,22 +108,34 @@ fn idle(alerting: &Alerting, targets: &[Arc<Definition>]) -> Vec<String> {
     idle
 }
 
+/// Warnings about cycles in `depends_on`.
+fn cycles(targets: &[Arc<Definition>]) -> Vec<String> {
+    let dependents = targets
+        .iter()
+        .filter_map(|t| Some((&*t.name, &*t.alerting.as_ref()?.depends_on)));
+    let dependents: Vec<_> = dependents.collect();
+    let cycles = Graph::new(dependents.iter().copied()).cycles();
+    let describe = |members: &Vec<usize>| {
+        let names = members.iter().take(IDLE_MAX).map(|n| dependents[*n].0);
+        let mut names = names.collect::<Vec<_>>().join(", ");
+        if members.len() > IDLE_MAX {
+            names += &format!(" and {} more", members.len() - IDLE_MAX);
+        }
+        format!(
+            "'depends_on' forms a cycle: {names}; if all of them are down, all alert. Remove one of the dependencies"
+        )
+    };
+    let mut warnings: Vec<String> = cycles.iter().take(IDLE_MAX).map(describe).collect();
+    if cycles.len() > IDLE_MAX {
+        warnings.push(format!("and {} more cycles", cycles.len() - IDLE_MAX));
+    }
+    warnings
+}
+
 fn covers(matcher: &Matcher, target: &Definition) -> bool {
-    let labels = target.labels.iter();
-    let label = || {
-        let mut named =
-            labels.filter(|(name, _)| **name == *matcher.name || label_name(name) == *matcher.name);
-        named.next().map_or("", |(_, value)| &**value)
-    };
-    let value = match &*matcher.name {
-        "target" | "instance" | "name" => &*target.name,
-        "group" => target.group.as_deref().unwrap_or(""),
-        "alertname" => return true,
-        _ => label(),
-    };
-    let fits = match matcher.is_regex {
-        true => fits(&matcher.value, value),
-        false => *matcher.value == *value,
-    };
-    fits == matcher.is_equal
+    let selects = |kind| matcher.selects(target, kind, Patterns(fits));
+    match &*matcher.name {
+        "alertname" => Kind::ALL.into_iter().any(selects),
+        _ => selects(Kind::Outage),
+    }
 }

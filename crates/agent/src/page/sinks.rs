@@ -10,7 +10,7 @@ pub(super) fn strip(board: &Board) -> Markup {
     let failing = board
         .sinks
         .iter()
-        .filter_map(|sink| Some((sink, sink.failure.as_ref()?)));
+        .filter_map(|sink| Some((sink, sink.failure.as_ref().or(sink.rejected.as_ref())?)));
     let failing: Vec<_> = failing.collect();
     html! {
         section.groups data-live="sinks" aria-label="Alerts" {

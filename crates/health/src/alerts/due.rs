@@ -258,7 +258,10 @@ impl Sight<'_> {
                     self.push(id, Act::Ends, told);
                     continue;
                 }
-                *open = Some(open.map_or(told.kind, |open| open.min(told.kind)));
+                // An undeliverable alert must not hold the incident open. A retry reopens it.
+                if told.times > 0 {
+                    *open = Some(open.map_or(told.kind, |open| open.min(told.kind)));
+                }
                 let repeats = self.sink.repeat.is_some() && told.is_heard;
                 if repeats && !delivery.repeated.contains(&(Arc::clone(id), told.kind)) {
                     self.push(id, Act::Repeats, told.clone());

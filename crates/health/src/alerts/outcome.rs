@@ -128,6 +128,14 @@ impl Alerts {
             };
             let mut has_changed = record.as_ref() != known;
             delivery.unseen.remove(&alert.told.group);
+            if alert.act == Act::Begins && *answer == Answer::Heard {
+                // A queued recovery must not close the incident that this alert has just joined.
+                delivery
+                    .groups
+                    .entry(alert.told.group)
+                    .or_default()
+                    .get_or_insert(alert.told.kind);
+            }
             match record {
                 Some(told) => delivery.put(&alert.id, told),
                 None => delivery.take(&alert.id, &alert.told),

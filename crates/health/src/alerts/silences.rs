@@ -16,6 +16,9 @@ use super::subject::{Kind, Subject, after};
 /// Index lookups and matcher evaluations per turn.
 pub(super) const BUDGET: usize = 50_000;
 
+/// Up to this many rules are cheaper to evaluate than to look up.
+const FEW: u64 = 16;
+
 /// Whether a trouble is silenced.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Coverage {
@@ -172,8 +175,10 @@ impl Silences {
     /// Finds a matching rule with a number above `checked`.
     fn search(&mut self, subject: &Subject, (kind, at): Query, checked: u64) -> Option<u64> {
         let labels = Labels::of(subject, kind);
-        let mut lists = BTreeSet::from([&self.unindexed]);
-        for ((label, length), texts) in &self.indexed {
+        let few: Option<Vec<u64>> = (self.last - checked <= FEW)
+            .then(|| self.rules.range(checked + 1..).map(|(n, _)| *n).collect());
+        let mut lists = BTreeSet::from([few.as_ref().unwrap_or(&self.unindexed)]);
+        for ((label, length), texts) in self.indexed.iter().take_while(|_| few.is_none()) {
             self.spent += 1;
             for text in labels
                 .values(label)

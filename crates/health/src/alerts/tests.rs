@@ -422,7 +422,7 @@ fn pain_18_who_flaps_is_one_message_and_one_when_it_is_calm() {
         });
         subject.troubles = troubles.into();
         subject.downs = [subject.since; 3].into();
-        subject.look_at = Some(after(subject.since, warning::FLAPS_FOR));
+        subject.look_at = Some(after(subject.since, FLAPS_FOR));
     };
     for _ in 0..10 {
         office.becomes("web", State::Down, flaps);

@@ -102,7 +102,12 @@ impl Node {
         self.alerting.is_watching = self.alerting.core.has_sinks();
         if self.alerting.is_watching && !was_watching {
             // Rows were not tracked while there was no sink, so catch up on those that matter.
-            let unwell = self.rows.iter().filter(|(_, row)| row.state() != State::Up);
+            // A target that is up may be flapping if it changed recently.
+            let wall = self.clock.wall(self.now);
+            let unwell = self.rows.iter().filter(|(_, row)| {
+                row.state() != State::Up
+                    || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall
+            });
             self.alerting.touched.extend(unwell.map(|(slot, _)| slot));
             let warned = self.alerting.warnings.keys();
             let ids: Vec<Arc<str>> = warned.chain(self.alerting.core.ids()).cloned().collect();

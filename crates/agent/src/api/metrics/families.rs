@@ -315,6 +315,16 @@ fn alerts(front: &Front, out: &mut Writer) {
         let is_failing = u8::from(sink.failure.is_some());
         out.sample(name, &[("sink", &sink.name)], is_failing);
     }
+    let name = "roundsman_alert_sink_rejecting";
+    out.family(
+        name,
+        "gauge",
+        "1 while the sink does not accept a pending message.",
+    );
+    for sink in &front.board.load().sinks {
+        let is_rejecting = u8::from(sink.rejected.is_some());
+        out.sample(name, &[("sink", &sink.name)], is_rejecting);
+    }
 }
 
 fn config_items(front: &Front, out: &mut Writer) {

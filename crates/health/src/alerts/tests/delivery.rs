@@ -66,8 +66,8 @@ fn an_undeliverable_alert_does_not_block_its_group() {
             1
         });
         assert_eq!(office.delivered(Act::Begins), 39, "{error:?}");
-        office.all(40, State::Up);
-        office.pass(5);
+        (1..40).for_each(|n| office.is(&format!("t{n}"), State::Up));
+        office.pass(1);
         assert_eq!(office.delivered(Act::Ends), 39, "{error:?}");
         let last = &office.heard.last().unwrap().items[0];
         assert!(last.closes_group);

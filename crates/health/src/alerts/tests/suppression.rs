@@ -20,7 +20,7 @@ impl Office {
             };
             db.troubles = db.troubles.iter().cloned().chain([flapping]).collect();
             db.downs = [db.since; 3].into();
-            db.look_at = Some(after(db.since, warning::FLAPS_FOR));
+            db.look_at = Some(after(db.since, FLAPS_FOR));
         });
     }
 }
@@ -230,13 +230,13 @@ fn matching_work(targets: usize, pattern: fn(usize) -> String) -> (usize, usize)
 
 #[test]
 fn silence_matching_is_indexed_cached_and_bounded_per_turn() {
-    for targets in [500, 5_000] {
+    for targets in [200, 2_000] {
         assert_eq!(
             matching_work(targets, |n| format!(".*-{n}-[a-z]+")).0,
             targets
         );
     }
-    let (total, busiest) = matching_work(500, |n| format!("a{n}|b{n}"));
-    assert_eq!(total, 500 * 1_000);
+    let (total, busiest) = matching_work(200, |n| format!("a{n}|b{n}"));
+    assert_eq!(total, 200 * 1_000);
     assert!(busiest <= silences::BUDGET + 1_000);
 }

@@ -113,3 +113,23 @@ fn pain_1_nodes_that_were_just_started_do_not_take_a_dead_one_for_living() {
     scene.run(20);
     assert_eq!(heard(&mut scene), [told(Act::Ends, "n0")]);
 }
+
+#[test]
+fn flapping_is_neither_repeated_nor_resolved_across_restarts_and_takeovers() {
+    let mut scene = scene(3, 6, &[]);
+    for finding in [REFUSED, Finding::Passed].repeat(3) {
+        scene.everybody_sees("t1", finding);
+        scene.run(8);
+    }
+    (0..3).for_each(|at| learn(&mut scene, at));
+    scene.run(10);
+    assert!(heard(&mut scene).contains(&told(Act::Begins, "t1")));
+    for at in 0..3 {
+        scene.kill(at);
+        scene.run(10);
+        scene.boot(at);
+        learn(&mut scene, at);
+        scene.run(10);
+        assert_eq!(heard(&mut scene), []);
+    }
+}
