@@ -198,7 +198,7 @@ impl Scenario {
         self.rig.disk(host).slowness = Duration::ZERO;
         if std::mem::take(&mut self.is_stopped) {
             self.rig.start(host);
-            let (due, stopped) = (self.stops_at + PERIOD, now - now % EPISODE);
+            let (due, stopped) = (self.deadline - GRACE, now - now % EPISODE);
             if stopped <= due + GRACE && now + 3 >= due {
                 // The heartbeat may have been sent to the stopped node, so one more run is awaited.
                 self.deadline = now + PERIOD + GRACE;
@@ -217,7 +217,7 @@ impl Scenario {
                 rig.push(name, true);
             }
         }
-        if now == self.fails_at && !(rig.push("fails", false) && rig.push("fails", true)) {
+        if now == self.fails_at && !rig.push_all("fails", &[false, true]) {
             self.fails_at += 1;
         }
         let outcome = match now {

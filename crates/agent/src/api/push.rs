@@ -47,11 +47,12 @@ pub(super) async fn push(
     let front = &*app.front;
     let name = name_of(name)?;
     let (token, source) = expected(front, &name, &headers)?;
+    let shown = query.get("token").or_else(|| shown_token(&headers));
     if let Some(token) = token {
-        let shown = query.get("token").or_else(|| shown_token(&headers));
         authorize(front, (&token, source), shown, &headers)?;
     }
-    let (report, is_complete) = receive(front, &name, &query, body).await;
+    let mut report = Report::new(shown);
+    let is_complete = receive(front, &name, &query, body, &mut report).await;
     let (heartbeat, mut warnings) = report.heartbeat(&query);
     if !is_complete {
         warnings.push("the body was cut off or too slow; only its beginning was read".to_owned());
@@ -70,12 +71,18 @@ pub(super) async fn push(
 
 /// Reads a body, and returns whether it was complete. If it is slow, the result so far is
 /// submitted in the meantime.
-async fn receive(front: &Front, name: &str, query: &Query, body: Body) -> (Report, bool) {
-    let (mut body, mut report) = (body.into_data_stream(), Report::default());
+async fn receive(
+    front: &Front,
+    name: &str,
+    query: &Query,
+    body: Body,
+    report: &mut Report,
+) -> bool {
+    let mut body = body.into_data_stream();
     let began = Instant::now();
     for (wait, is_well) in [(SUCCESS_WAIT, true), (FAILURE_WAIT, false)] {
-        if let Ok(is_complete) = timeout_at(began + wait, read(&mut body, &mut report)).await {
-            return (report, is_complete);
+        if let Ok(is_complete) = timeout_at(began + wait, read(&mut body, report)).await {
+            return is_complete;
         }
         let (heartbeat, _) = report.heartbeat(query);
         // The rest of the body may still report a failure, so this must not end an outage.
@@ -88,8 +95,8 @@ async fn receive(front: &Front, name: &str, query: &Query, body: Body) -> (Repor
             drop(front.heartbeat(name, heartbeat));
         }
     }
-    let ended = timeout_at(began + BODY_MAX, read(&mut body, &mut report)).await;
-    (report, ended == Ok(true))
+    let ended = timeout_at(began + BODY_MAX, read(&mut body, report)).await;
+    ended == Ok(true)
 }
 
 async fn read(body: &mut BodyDataStream, report: &mut Report) -> bool {

@@ -1,5 +1,7 @@
 //! Targets that tell by themselves how they are, and programs that tell it of others.
 
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use crate::cluster::Fleet;
@@ -90,6 +92,53 @@ fn heartbeats_outlive_a_restart() {
     let explained = || node.get("/v1/targets/nightly/explain").to_string();
     node.wait("it was looked at", || explained().contains("passed"));
     assert_eq!(node.state("nightly"), "up");
+}
+
+#[test]
+fn a_heartbeat_counts_although_its_body_stalls_or_its_client_disconnects() {
+    let node = Node::start(JOBS);
+    let send = |query: &str, rest: &str| {
+        let mut stream = TcpStream::connect(node.address).expect("a connection");
+        let head = format!("POST /v1/push/nightly?token=s3cret&{query} HTTP/1.1\r\nHost: a\r\n");
+        stream
+            .write_all((head + rest).as_bytes())
+            .expect("a request");
+        stream
+    };
+    let shows = |text: &str| {
+        node.wait(text, || {
+            node.get("/v1/targets/nightly/explain")
+                .to_string()
+                .contains(text)
+        });
+    };
+    let mut stalled = send("", "Transfer-Encoding: chunked\r\n\r\nb\r\nmsg=copying\r\n");
+    shows("copying");
+    stalled
+        .write_all(b"7\r\n&exit=2\r\n0\r\n\r\n")
+        .expect("the rest");
+    shows("copying (exit status 2)");
+    drop(send("exit=3", "\r\n"));
+    shows("exit status 3");
+    drop(send("exit=4", "Content-Length: 900000\r\n\r\ncut off"));
+    shows("cut off (exit status 4)");
+}
+
+#[test]
+fn heartbeats_count_while_the_disk_is_full() {
+    // A file size limit acts as a full disk; its signal would end the process.
+    let node = Node::start_under(&["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"], JOBS);
+    let limited = std::process::Command::new("prlimit")
+        .args(["--pid", &node.pid().to_string(), "--fsize=1:unlimited"])
+        .status();
+    assert!(limited.expect("prlimit runs").success());
+    node.wait("the disk fails", || {
+        node.post("/v1/push/nightly") == Some(503)
+    });
+    for (exit, state) in [(1, "down"), (0, "up")] {
+        node.post(&format!("/v1/push/nightly?exit={exit}"));
+        node.wait(state, || node.state("nightly") == state);
+    }
 }
 
 #[test]

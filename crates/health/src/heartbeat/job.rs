@@ -149,11 +149,12 @@ impl Job {
     /// Waits for the following run if a heartbeat may have been sent while it could not be received.
     /// Returns whether the record changed.
     ///
-    /// Unless `may_renew` is set, this happens once per heartbeat, so that a node that keeps
-    /// restarting still reports the job.
-    pub(crate) fn extend(&mut self, push: &Push, now: Now, may_renew: bool) -> bool {
+    /// A restart renews an extension only if the awaited run fell into the downtime too, so a node
+    /// that keeps restarting still reports the job.
+    pub(crate) fn extend(&mut self, push: &Push, now: Now, is_restart: bool) -> bool {
         let (age, extension) = (self.age(now), self.record.extension);
         let is_due = self.due(push, now).is_some_and(|due| age + JITTER >= due);
+        let may_renew = !is_restart || self.is_awaited_run_due(push, now);
         let renews = may_renew && self.overdue(push, now) < EXTENSION_MAX;
         if !is_due || self.record.is_missed || !(extension.is_zero() || renews) {
             return false;
@@ -166,6 +167,13 @@ impl Job {
             self.record.extension = age + wait;
         }
         is_needed
+    }
+
+    /// Whether the run that an extension waits for is due, and no owner has noted that yet.
+    pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
+        let extension = self.record.extension;
+        let is_open = !extension.is_zero() && !self.record.is_extension_used;
+        is_open && self.age(now) >= extension.saturating_sub(push.grace)
     }
 
     /// The finding of a check, and its detail.

@@ -27,6 +27,8 @@ pub(crate) struct Record {
     pub(crate) is_missed: bool,
     /// The age that the heartbeat may reach because its successor could not be received.
     pub(crate) extension: Duration,
+    /// An owner was running when the run that the extension waits for became due.
+    pub(crate) is_extension_used: bool,
     /// The latest failed run. Later successes carry it along.
     pub(crate) failure: Option<Failure>,
 }
@@ -98,6 +100,7 @@ impl Record {
         }
         if other.rank() == self.rank() {
             self.is_missed |= other.is_missed;
+            self.is_extension_used |= other.is_extension_used;
             self.extension = self.extension.max(other.extension);
             other.stamps.iter().for_each(|at| self.add_stamp(*at));
         }
@@ -145,6 +148,9 @@ impl Record {
                 w.bytes(failure.words.as_bytes());
             });
         }
+        if self.is_extension_used {
+            w.field_bytes(10, &[]);
+        }
         w.finish()
     }
 
@@ -168,6 +174,7 @@ impl Record {
                         words: field.text()?.into(),
                     });
                 }
+                10 => record.is_extension_used = true,
                 _ => {}
             }
         }
@@ -208,6 +215,7 @@ mod tests {
             stamps: vec![Wall(-3), Wall(9)],
             receiver: Some(4),
             is_missed: true,
+            is_extension_used: true,
             extension: Duration::from_secs(5),
             ..Record::after(None, run(false), Wall(9))
         };

@@ -130,6 +130,9 @@ impl Node {
                 job.record.is_missed = true;
                 self.store_job(&name);
             }
+        } else if writes && job.is_awaited_run_due(push, now) {
+            job.record.is_extension_used = true;
+            self.store_job(&name);
         }
         outcome
     }
@@ -315,7 +318,7 @@ impl Node {
             false => reports_here,
         };
         let is_planted = Defect::DowntimeBlamesJobs.is_in(self.config.defect);
-        if may_be_lost && !is_planted && job.extend(&push, now, !is_restart) {
+        if may_be_lost && !is_planted && job.extend(&push, now, is_restart) {
             self.store_job(name);
         }
     }

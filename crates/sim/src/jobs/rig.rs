@@ -182,19 +182,26 @@ impl Rig {
 
     /// Sends a heartbeat to a random node that shows the target. Returns whether there was one.
     pub fn push(&mut self, target: &str, is_well: bool) -> bool {
+        self.push_all(target, &[is_well])
+    }
+
+    /// Sends several results at one instant. They go to one node, or their order would be undefined.
+    pub fn push_all(&mut self, target: &str, results: &[bool]) -> bool {
         let hosts: Vec<Host> = self.states(target).into_keys().collect();
         let Some(host) = hosts.into_iter().max_by_key(|_| self.rng.word()) else {
             return false;
         };
-        let heartbeat = Heartbeat {
-            is_well,
-            took: None,
-            words: if is_well { "" } else { "exit status 3" }.into(),
-        };
-        self.give(
-            host,
-            Input::Heartbeat(Request(0), target.into(), Box::new(heartbeat)),
-        );
+        for &is_well in results {
+            let heartbeat = Heartbeat {
+                is_well,
+                took: None,
+                words: if is_well { "" } else { "exit status 3" }.into(),
+            };
+            self.give(
+                host,
+                Input::Heartbeat(Request(0), target.into(), Box::new(heartbeat)),
+            );
+        }
         true
     }
 

@@ -109,8 +109,8 @@ fn a_pause_neither_causes_nor_ends_an_outage() {
 #[test]
 fn a_node_that_keeps_restarting_waits_only_once() {
     let [mut rig, _] = rigs();
-    for _ in 0..12 {
-        rig.run(4);
+    for _ in 0..8 {
+        rig.run(7);
         rig.start(Host(0));
     }
     expect_after(&mut rig, 3, State::Down);

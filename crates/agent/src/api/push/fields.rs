@@ -85,7 +85,10 @@ impl Fields {
     /// Whether the body consists of fields rather than plain output.
     pub(super) fn is_structured(&self) -> bool {
         let has_parts = self.format == Format::Multipart && !self.part.is_empty();
-        has_parts || NAMES.iter().any(|name| self.get(name).is_some())
+        let is_word = |value: String| !value.contains(char::is_whitespace);
+        has_parts
+            || self.get("msg").is_some()
+            || NAMES.iter().any(|name| self.get(name).is_some_and(is_word))
     }
 
     fn append(&mut self, byte: u8) {
@@ -120,10 +123,13 @@ impl Fields {
             }
             return;
         }
+        let is_closed = self.depth == 0 && self.current.is_some();
         match byte {
             _ if byte.is_ascii_whitespace() => {}
-            // Something follows the object, so this is a log with one object per line.
-            _ if self.depth == 0 && self.current.is_some() => self.format = Format::Text,
+            // A second object means that this is a log with one object per line.
+            b'{' if is_closed => self.format = Format::Text,
+            // The log's own quotes may have ended the object early; keep what was found.
+            _ if is_closed => {}
             b'"' => self.in_string = true,
             b'{' | b'[' => self.depth += 1,
             b'}' | b']' => self.depth = self.depth.saturating_sub(1),

@@ -16,13 +16,22 @@ const FAILURE: [&str; 7] = ["down", "fail", "failed", "failure", "error", "false
 const UNKNOWN_MAX: usize = 8;
 
 /// What has been read of a request body.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Report {
+    /// The token of the request. Output may contain it, for example under `set -x`.
+    token: Option<String>,
     text: Excerpt,
     fields: Fields,
 }
 
 impl Report {
+    pub(super) fn new(token: Option<&str>) -> Self {
+        Self {
+            token: token.filter(|token| !token.is_empty()).map(str::to_owned),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn extend(&mut self, bytes: &[u8]) {
         self.text.extend(bytes);
         self.fields.scan(bytes);
@@ -81,20 +90,31 @@ impl Report {
 
     /// The values of a field. The query overrides the body.
     fn values(&self, query: &Query, name: &str) -> Vec<String> {
+        let has_result = query.get("status").or(query.get("exit")).is_some();
         match query.get(name) {
             Some(_) => query.all(name).map(str::to_owned).collect(),
+            // The body is a log that happens to begin like a form.
+            None if has_result && !self.fields.is_structured() => Vec::new(),
             None => self.fields.get(name).into_iter().collect(),
         }
     }
 
+    fn mask(&self, text: String) -> String {
+        let Some(token) = &self.token else {
+            return text;
+        };
+        let encoded: String = url::form_urlencoded::byte_serialize(token.as_bytes()).collect();
+        text.replace(token, "***").replace(&encoded, "***")
+    }
+
     fn words(&self, query: &Query, is_well: bool, cause: Option<String>) -> String {
-        let message = self.values(query, "msg").join("\n");
+        let message = self.mask(self.values(query, "msg").join("\n"));
         let is_structured = self.fields.is_structured();
         let output = match is_structured {
             true => self.fields.get("output").unwrap_or_default(),
             false => String::from_utf8_lossy(self.text.bytes()).into(),
         };
-        let text = format!("{message}\n{output}");
+        let text = format!("{message}\n{}", self.mask(output));
         let first = summary(if is_structured { &message } else { &text });
         if is_well {
             return first;
@@ -123,7 +143,7 @@ mod tests {
     use super::*;
 
     fn read(query: &str, body: impl AsRef<[u8]>) -> (Heartbeat, Vec<String>) {
-        let mut report = Report::default();
+        let mut report = Report::new(Some("s3cret/"));
         body.as_ref().chunks(7).for_each(|part| report.extend(part));
         assert!(report.text.bytes().len() <= 24 << 10);
         report.heartbeat(&Query::read(query))
@@ -137,7 +157,9 @@ mod tests {
             format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
         };
         let parts = [part("out", &log), part("exit", "3"), part("err", &log)];
-        let requests: [(&str, Vec<u8>); 10] = [
+        let requests: [(&str, Vec<u8>); 12] = [
+            ("", "exit=3\ncopying\ndisk full".into()),
+            ("", r#"{"exit":3,"msg":"disk full: "}" found"}"#.into()),
             ("exit=3", log.clone().into()),
             ("exit=3", b"\x80\x98\0\xff\ndisk full".into()),
             ("exit=3", ("é".repeat(50_000) + "disk full").into()),
@@ -185,7 +207,14 @@ mod tests {
             assert!(read("", body).0.is_well, "{body}");
         }
         assert_eq!(&*read("", "\n  \u{1b}done \r\nmore").0.words, "done");
+        assert!(read("exit=0", "status=error retry=1\nstatus=ok").0.is_well);
         assert_eq!(&*read("", "--- log\n\nmore\n").0.words, "--- log");
+    }
+
+    #[test]
+    fn the_token_is_masked_in_the_output() {
+        let (heartbeat, _) = read("status=down&msg=s3cret/", "+ curl ?token=s3cret%2F");
+        assert_eq!(&*heartbeat.words, "***\n+ curl ?token=***");
     }
 
     #[test]
