@@ -39,6 +39,15 @@ struct Sheets {
 }
 
 impl Pages for Counted {
+    fn size(&self) -> u64 {
+        let sheets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        sheets
+            .blocks
+            .keys()
+            .last()
+            .map_or(0, |last| (last + 1) * BLOCK)
+    }
+
     fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken> {
         let sheets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut done = 0;
@@ -115,7 +124,7 @@ fn hour(targets: u32, checks: u32) {
     );
     let kept = sheets.blocks.len() as u64 * BLOCK / 1_024;
     println!(
-        "{targets:<9}  {nanos:>8.0}   {writes:>8.1}   {bytes:>7.0} B   {kept:>17} KiB   4,092 B"
+        "{targets:<9}  {nanos:>8.0}   {writes:>8.1}   {bytes:>7.0} B   {kept:>17} KiB   4,515 B"
     );
 }
 

@@ -1,4 +1,4 @@
-//! A backup: all records of a store file as one stream of bytes that is whole or refused.
+//! A backup: the store and the history as one stream of bytes that is whole or refused.
 //!
 //! A line that names the format, then each record as two lengths with their bytes, then an end that
 //! holds how many there were and the SHA-256 of all before it. So a download that broke off, a disk
@@ -12,7 +12,7 @@ use thiserror::Error;
 
 const HEAD: &[u8] = b"roundsman backup ";
 /// The format of this version's backups; one with a higher number is refused.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// Instead of a key's length: no record follows.
 const END: u32 = u32::MAX;
 /// No key is so long: what says so is damaged.
@@ -20,6 +20,24 @@ const KEY_MAX: u32 = 1 << 20;
 
 /// A key with its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
+
+/// A piece of the history file with its offset.
+pub type Piece = (u64, Vec<u8>);
+
+/// Since format 2, a record whose key is this and an offset holds a [`Piece`]. No store key starts so.
+const HISTORY: &[u8] = b"\xffhistory";
+
+/// The record that holds a piece of the history file.
+pub(crate) fn history_record((at, bytes): Piece) -> Pair {
+    ([HISTORY, &at.to_be_bytes()].concat(), bytes)
+}
+
+/// The offset in the history file, unless this is the key of a store record.
+pub(crate) fn history_offset(key: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(
+        key.strip_prefix(HISTORY)?.try_into().ok()?,
+    ))
+}
 
 /// Why a backup can't be used.
 #[derive(Debug, Error)]
@@ -221,6 +239,14 @@ mod tests {
         assert_eq!(back(&written()).unwrap(), pairs());
     }
 
+    #[test]
+    fn format_1_is_still_read() {
+        let mut bytes = b"roundsman backup 1\n\0\0\0\x01k\0\0\0\x01v\xff\xff\xff\xff".to_vec();
+        bytes.extend(1_u64.to_be_bytes());
+        bytes.extend(ring::digest::digest(&SHA256, &bytes).as_ref());
+        assert_eq!(back(&bytes).unwrap(), [(b"k".to_vec(), b"v".to_vec())]);
+    }
+
     /// Broken by: the sum is not compared.
     #[test]
     fn a_backup_that_lost_or_changed_any_byte_is_refused() {
@@ -238,8 +264,8 @@ mod tests {
 
     #[test]
     fn a_newer_format_and_a_strange_file_are_told_apart() {
-        let newer = [HEAD, b"2\nwhatever"].concat();
-        assert!(matches!(back(&newer), Err(Unusable::Newer(2))));
+        let newer = [HEAD, b"3\nwhatever"].concat();
+        assert!(matches!(back(&newer), Err(Unusable::Newer(3))));
         let strange = back(b"targets: [{ name: a, tcp: 10.0.0.1:1 }]");
         assert!(matches!(strange, Err(Unusable::Foreign)));
         assert!(matches!(back(b""), Err(Unusable::Foreign)));

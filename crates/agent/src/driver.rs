@@ -312,6 +312,9 @@ impl Driver {
     }
 
     fn until_wake(&self) -> Duration {
+        if self.awaits_history() {
+            return TICK;
+        }
         let now = self.front.clock.now();
         let wake = self
             .node
@@ -522,7 +525,7 @@ impl Driver {
     fn leave(&mut self) {
         self.is_leaving = true;
         self.front.ready.store(false, Relaxed);
-        self.give(Input::Leave(DRAIN));
+        self.drain_and_leave();
     }
 
     fn judged(&mut self, slot: Slot, finding: Finding) {

@@ -196,9 +196,8 @@ impl Surroundings for Front {
         &self.identity.name
     }
 
-    fn remembers(&self, targets: u64, failures: u64) {
-        self.meters.history_targets.set(targets);
-        self.meters.history_failures.set(failures);
+    fn is_checking(&self) -> bool {
+        self.is_ready()
     }
 }
 

@@ -1,73 +1,72 @@
-//! The memory of months on a thread of its own, with its file.
+//! Runs `health::history` with its file on a dedicated thread.
 //!
-//! The driver hands over what checks say once a second and never waits: a disk that stands still costs
-//! what it can't take, and no check. Readers ask through [`Memory`]. What is counted, and how copies
-//! are joined, is `health::history`.
+//! The driver hands over check results without waiting, so a stalled disk delays no check. Readers,
+//! backups, readiness and shutdown go through [`Memory`].
 
+mod inbox;
 mod keeper;
 mod sheet;
 mod uptime;
 
-use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
-use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, OnceLock, Weak};
 
-use base::{Duration, Wall};
-use health::history::{Note, Past, Ring, Slice};
+use arc_swap::ArcSwap;
+use base::{Duration, Time, Wall};
+use health::history::{
+    Export, Note, Past, Question, Ring, STALLED, Slice, Tally, mark_partial, reconcile,
+};
 use health::{Row, View};
-use tokio::sync::oneshot;
 
+use crate::backup::Piece;
 use crate::clock::Clock;
+use inbox::{Command, Inbox};
 use keeper::Keeper;
 
+pub use sheet::at_rest;
+pub(crate) use sheet::{FILE, MIGRATING};
 pub use uptime::percent_in_words;
 pub(crate) use uptime::{Uptime, cell_percent};
 
-/// Batches that may wait: a minute of them.
-const WAITING: usize = 64;
-/// How long a reader waits at most; other nodes have 400 ms.
-const PATIENCE: Duration = Duration::from_millis(900);
+/// How long a reader waits for one batch of targets; peers have 400 ms of that.
+const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// The node around the memory, as far as that must know it.
+/// What the history needs to know about its node.
 pub trait Surroundings: Send + Sync {
-    /// What everyone sees.
+    /// The current view.
     fn view(&self) -> Arc<View>;
     /// The node's name.
     fn name(&self) -> &Arc<str>;
-    /// How many targets are remembered, and how often the file could not be written.
-    fn remembers(&self, targets: u64, failures: u64);
+    /// Whether the node has loaded its targets and checks them.
+    fn is_checking(&self) -> bool;
 }
 
-/// Takes a message for the memory of another node, by its name.
+/// Sends a history message to the peer with this name.
 pub type Post = Box<dyn Fn(Arc<str>, Vec<u8>) + Send>;
 
-/// The way to the thread.
+/// The handle of the history thread.
 #[derive(Debug, Default)]
-pub struct Memory(OnceLock<(Clock, SyncSender<Told>)>);
-
-/// What the thread is told, and when: it may hear of it much later, and time must run evenly there.
-type Told = (Wall, Command);
-
-/// What the thread is told.
-#[derive(Debug)]
-enum Command {
-    Notes(Vec<Note>),
-    Heard(Arc<str>, Vec<u8>),
-    Ask(
-        Vec<(u64, Vec<Arc<str>>)>,
-        Vec<Slice>,
-        oneshot::Sender<Recalled>,
-    ),
-    Stop(SyncSender<()>),
+pub struct Memory {
+    inbox: OnceLock<Arc<Inbox>>,
+    progress: Arc<ArcSwap<Progress>>,
 }
 
-/// What is remembered of some targets, in their order, and which nodes did not say what they know.
+/// What the thread publishes after each step.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    at: Time,
+    tally: Tally,
+    is_leaving: bool,
+}
+
+/// The result of a read.
 #[derive(Clone, Debug, Default)]
 pub struct Recalled {
-    /// By target.
+    /// By target, in the order of the request.
     pub pasts: Vec<Past>,
-    /// Nodes that did not answer in time.
+    /// Nodes that did not respond in time.
     pub silent: Vec<Arc<str>>,
 }
 
@@ -75,94 +74,176 @@ impl Memory {
     /// Starts the thread over the history file of this directory; `seed` is random.
     ///
     /// # Errors
-    /// When there can be no thread. A file that can't be used is said, and nothing is kept.
+    /// If the thread cannot be started. An unusable file is only logged.
     pub fn start(
         &self,
         directory: &Path,
         clock: Clock,
         around: Weak<dyn Surroundings>,
         (seed, post): (u64, Post),
-    ) -> std::io::Result<()> {
-        let (to, words) = sync_channel(WAITING);
-        let directory = directory.to_owned();
+    ) -> io::Result<()> {
+        let inbox = Arc::clone(self.inbox.get_or_init(|| Arc::new(Inbox::new(clock))));
+        let (directory, progress) = (directory.to_owned(), Arc::clone(&self.progress));
+        progress.store(Arc::new(Progress {
+            at: clock.now(),
+            ..Progress::default()
+        }));
         let thread = std::thread::Builder::new().name("history".into());
+        // The thread opens the file, so that a stalled disk does not delay the start.
         thread.spawn(move || {
-            // A disk that does not answer must not hold up the start.
-            let keeper = Keeper::new(&directory, clock, around, (seed, post));
-            keeper.run(&words);
+            Keeper::new(&directory, clock.wall(), (seed, post)).run(&inbox, &around, &progress)
         })?;
-        let _ = self.0.set((clock, to));
         Ok(())
     }
 
-    /// Hands over what checks say, without waiting.
+    /// Hands over check results without waiting.
     ///
     /// # Errors
-    /// Gives back what there is no room for.
+    /// Returns them if their queue is full, which only a stalled disk can cause.
     pub fn note(&self, notes: Vec<Note>) -> Result<(), Vec<Note>> {
-        match self.tell(Command::Notes(notes)) {
-            Err(Command::Notes(notes)) => Err(notes),
-            Ok(()) | Err(_) => Ok(()),
-        }
+        self.inbox.get().map_or(Ok(()), |inbox| inbox.note(notes))
     }
 
-    /// Something came from the memory of another node.
+    /// Hands over a message from a peer.
     pub fn heard(&self, from: Arc<str>, bytes: Vec<u8>) {
-        let _ = self.tell(Command::Heard(from, bytes));
-    }
-
-    /// Gives back what there is no room for.
-    fn tell(&self, command: Command) -> Result<(), Command> {
-        let Some((clock, to)) = self.0.get() else {
-            return Ok(());
-        };
-        match to.try_send((clock.wall(), command)) {
-            Err(TrySendError::Full((_, command))) => Err(command),
-            Ok(()) | Err(TrySendError::Disconnected(_)) => Ok(()),
+        if let Some(inbox) = self.inbox.get() {
+            inbox.heard(from, bytes);
         }
     }
 
-    /// Writes what was seen so far; waits for it a moment.
+    pub(crate) fn tally(&self) -> Tally {
+        self.progress.load().tally
+    }
+
+    /// Whether the history has arrived from peers, or waiting for it has timed out.
+    pub(crate) fn is_ready(&self) -> bool {
+        let progress = self.progress.load();
+        let is_stalled = |inbox: &Arc<Inbox>| inbox.clock.now().since(progress.at) > 3 * STALLED;
+        progress.tally.is_ready || self.inbox.get().is_none_or(is_stalled)
+    }
+
+    /// Sends everything recorded so far to the replicas that remain.
+    pub(crate) fn leave(&self) {
+        self.command(Command::Leave);
+    }
+
+    /// Whether peers have acknowledged everything since [`Self::leave`].
+    pub(crate) fn is_handed_over(&self) -> bool {
+        let progress = self.progress.load();
+        progress.is_leaving && progress.tally.backlog == 0
+    }
+
+    /// Saves the period in progress and waits briefly for the disk.
     pub(crate) fn stop(&self) {
         let (done, is_done) = sync_channel(1);
-        if self.0.get().is_some() && self.tell(Command::Stop(done)).is_ok() {
-            let _ = is_done.recv_timeout(Duration::from_millis(500));
+        self.command(Command::Stop(done));
+        let _ = is_done.recv_timeout(Duration::from_millis(500));
+    }
+
+    fn command(&self, command: Command) {
+        if let Some(inbox) = self.inbox.get() {
+            inbox.command(command);
         }
     }
 
-    /// What is remembered of these targets in these periods, by this node (`me`) and others.
+    /// A copy of the history file for a backup, including the period in progress. Blocks.
+    pub(crate) fn export(&self) -> impl Iterator<Item = io::Result<Piece>> {
+        self.command(Command::Checkpoint);
+        let mut next = self.inbox.get().map(|_| Export::START);
+        std::iter::from_fn(move || {
+            let (reply, response) = sync_channel(1);
+            self.command(Command::Export(next.take()?, reply));
+            let Ok((export, piece)) = response.recv_timeout(STALLED) else {
+                return Some(Err(io::Error::other(
+                    "reading the history file timed out; check the disk",
+                )));
+            };
+            next = Some(export);
+            piece.map(Ok)
+        })
+    }
+
+    /// The history of these targets from this node (`me`) and their replicas, checked against the
+    /// outages in their statuses. Missing data is marked in the cells.
     pub(crate) async fn recall(
         &self,
         me: &Arc<str>,
         (view, rows): (&View, &[&Row]),
         slices: Vec<Slice>,
     ) -> Recalled {
-        let whom = |row: &Row| {
-            let owners = view.owners(row.slot).filter(|name| *name != me);
-            owners.cloned().collect()
-        };
-        let targets = rows.iter().map(|row| (name_of(row.name()), whom(row)));
-        let (reply, answer) = oneshot::channel();
-        let nothing = || Recalled {
-            pasts: vec![BTreeMap::new(); rows.len()],
-            silent: vec![Arc::clone(me)],
-        };
-        let ask = Command::Ask(targets.collect(), slices, reply);
-        if self.0.get().is_none() || self.tell(ask).is_err() {
-            return nothing();
+        let mut all = Recalled::default();
+        let now = self.inbox.get().map(|inbox| inbox.clock.wall());
+        // Three dead nodes may have held all copies of a target.
+        let may_be_lost = view.fleet().is_some_and(|fleet| {
+            fleet
+                .members
+                .iter()
+                .filter(|seat| seat.state == "dead" && !fleet.lives(&seat.name))
+                .count()
+                >= 3
+        });
+        for rows in rows.chunks(Question::targets_max(&slices)) {
+            // A node that timed out is skipped in later batches, so it costs only one timeout.
+            let targets = rows.iter().map(|row| {
+                let peers = view
+                    .owners(row.slot)
+                    .filter(|node| *node != me && !all.silent.contains(node));
+                (name_of(row.name()), peers.cloned().collect())
+            });
+            let question = Question {
+                number: 0,
+                targets: targets.collect(),
+                slices: slices.clone(),
+            };
+            let batch = match all.silent.contains(me) {
+                true => Recalled::default(),
+                false => self.ask(question).await.unwrap_or_else(|| Recalled {
+                    pasts: Vec::new(),
+                    silent: vec![Arc::clone(me)],
+                }),
+            };
+            all.silent.extend(batch.silent);
+            let mut pasts = batch.pasts.into_iter();
+            for row in rows {
+                let mut past = pasts.next().unwrap_or_default();
+                if may_be_lost
+                    || view
+                        .owners(row.slot)
+                        .chain([me])
+                        .any(|node| all.silent.contains(node))
+                {
+                    mark_partial(&mut past, &slices);
+                }
+                // Without any history, the outages alone would read as 0 %.
+                if let Some(now) = now.filter(|_| !all.silent.contains(me)) {
+                    let status = row.status();
+                    slices
+                        .iter()
+                        .for_each(|slice| reconcile(&mut past, *slice, &status.recent, now));
+                }
+                all.pasts.push(past);
+            }
         }
-        let answer = tokio::time::timeout(PATIENCE, answer).await;
-        answer.ok().and_then(Result::ok).unwrap_or_else(nothing)
+        all
+    }
+
+    async fn ask(&self, question: Question) -> Option<Recalled> {
+        let response = self.inbox.get()?.ask(question);
+        let recalled = tokio::time::timeout(READ_TIMEOUT, response)
+            .await
+            .ok()?
+            .ok()?;
+        Some(Arc::unwrap_or_clone(recalled))
     }
 }
 
-/// What stands for a target's name in its memory.
+/// The hash that identifies a target in the history.
 #[must_use]
 pub(crate) fn name_of(target: &str) -> u64 {
     base::hash64(target.as_bytes())
 }
 
-/// The periods that say how the last `over` were.
+/// The periods that cover the last `over`.
 pub(crate) fn slice(over: Duration, now: Wall) -> Slice {
     let (ring, from) = Ring::for_the_last(over, now);
     (ring, from, ring.period_at(now))

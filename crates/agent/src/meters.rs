@@ -95,10 +95,6 @@ pub struct Meters {
     pub store_unreadable: Meter,
     /// Records in the store file.
     pub store_records: Meter,
-    /// Targets whose last months this node remembers.
-    pub history_targets: Meter,
-    /// Reads and writes of the history file that failed.
-    pub history_failures: Meter,
     /// Seconds of checks that the memory of months had no time to take in.
     pub history_dropped: Meter,
     /// Alerts by sink and what became of them.

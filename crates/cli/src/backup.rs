@@ -36,7 +36,11 @@ pub(crate) fn at_rest(directory: &Path, file: &Path) -> Result<ExitCode, Failure
             "--data-dir {directory}: there is no store file (store.redb) in it"
         )));
     };
-    write(file, |to| snapshot.write(to).map(drop))
+    write(file, |to| {
+        snapshot
+            .write(agent::history::at_rest(directory)?, to)
+            .map(drop)
+    })
 }
 
 /// Has `fill` write to `file`, which is replaced only by a whole backup.

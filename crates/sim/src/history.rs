@@ -1,295 +1,326 @@
-//! A year of the memory of months: nodes that die, leave, come back and lose their disks, targets that
-//! fail, messages that are lost; and at its end what any node tells of every window.
+//! Uptime history under node replacement, crashes, wrong clocks, full disks and damaged files.
 //!
-//! The memories are the product's own. Who owns what is a plain draw here, and a dead owner is replaced
-//! after half a minute: membership has simulations of its own. Start reading at [`Year::run`].
+//! After every fault, each period that a reader gets is compared with what the target really did.
+//! Start reading at [`run`].
 
+mod cluster;
 mod keeper;
 mod pages;
-mod truth;
 
-use std::sync::Arc;
+use base::{Duration, Wall};
+use health::State;
+use health::history::{Defect, Ring, Slice};
 
-use base::{Duration, Rng, Slot, Wall, Way};
-use health::history::{
-    History, Input, Message, Note, Output, Past, Question, Ring, Seen, Sum, Terms,
-};
-use world::{Host, Link, Node as _, World};
+use cluster::{Cluster, TARGETS};
+use pages::File;
 
-use keeper::{BEGIN, Keeper, host, node_name, wall};
-use pages::Sheets;
-use truth::Truth;
-
-const NODES: usize = 5;
-const TARGETS: usize = 3;
-/// Each target is checked once a minute.
-const MINUTE: i64 = 60_000;
-/// How long nobody has what a dead node owned.
-const UNOWNED: i64 = 30_000;
-
-/// What outlives a node's process.
-#[derive(Debug)]
-struct Node {
-    sheets: Sheets,
-    /// When it comes back.
-    back_at: i64,
+/// Something that happens to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// One by one, a new node joins and an old one stops as soon as the new one is ready.
+    ReplaceNodes,
+    /// One by one, each node stops and returns with an empty disk.
+    ReplaceDisks,
+    /// Three nodes join, and three of the others leave.
+    Scale,
+    /// An owner is killed shortly after an outage, and returns later.
+    Crash,
+    /// One node's clock is wrong by hours to decades, in either direction.
+    WrongClock,
+    /// All disks are full for a while; later all nodes restart.
+    FullDisks,
+    /// The file of a stopped node is damaged.
+    Damage,
+    /// All nodes are off for up to a month.
+    Shutdown,
 }
 
-/// How a window was told, beside how it was.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Told {
-    /// How long the window is.
-    pub over: Duration,
-    /// What was told, in seconds: up and down.
-    pub told: (u64, u64),
-    /// What was true.
-    pub true_of: (u64, u64),
-    /// How often the target changed hands in it.
-    pub takeovers: u64,
+impl Fault {
+    /// Every kind.
+    pub const ALL: [Self; 8] = [
+        Self::ReplaceNodes,
+        Self::ReplaceDisks,
+        Self::Scale,
+        Self::Crash,
+        Self::WrongClock,
+        Self::FullDisks,
+        Self::Damage,
+        Self::Shutdown,
+    ];
 }
 
-/// A year of a few targets on five nodes.
-pub struct Year {
-    world: World<Keeper>,
-    rng: Rng,
-    nodes: Vec<Node>,
-    truths: Vec<Truth>,
-    /// By target and node: the lowest that lives owns.
-    draws: [[u64; NODES]; TARGETS],
-    /// Who owns each target, and since when that is in force.
-    owners: Vec<(usize, i64)>,
-    told: Option<(Vec<Past>, Vec<Arc<str>>)>,
+/// What must hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Invariant {
+    /// No period has less time than was observed. A crash may cost a minute.
+    NothingLost,
+    /// No period has more time than was observed.
+    NothingCountedTwice,
+    /// No period with an outage shows 100 %.
+    OutageShown,
+    /// A node becomes ready in time, and then holds the history of its targets by itself.
+    ReadyMeansCopied,
+    /// Damage and failed writes are reported.
+    FaultReported,
+    /// No result is partial once all faults are repaired.
+    PartialClears,
 }
 
-impl Year {
-    /// A year, drawn from a seed.
-    #[must_use]
-    pub fn new(seed: u64) -> Self {
-        // One message in a hundred is lost.
-        let mut world = World::scripted(seed, Link::lossy(10));
-        for node in 0..NODES {
-            world.host_at(host(node).address(0));
-        }
-        let nodes = (0..NODES).map(|_| Node {
-            sheets: Sheets::default(),
-            back_at: BEGIN,
-        });
-        let mut rng = Rng::new(seed);
-        let truths = (0..TARGETS).map(|_| Truth::draw(BEGIN, &mut rng)).collect();
-        let draws = std::array::from_fn(|_| std::array::from_fn(|_| rng.word()));
-        let mut year = Self {
-            world,
-            draws,
-            truths,
-            rng,
-            nodes: nodes.collect(),
-            owners: vec![(usize::MAX, 0); TARGETS],
-            told: None,
-        };
-        (0..NODES).for_each(|node| year.start(node));
-        year
-    }
+/// A violated invariant, with the details.
+pub type Violation = (Invariant, String);
 
-    /// Lets so many days pass, kills an owner, and asks another node of every window.
-    pub fn run(mut self, days: i64) -> Vec<Told> {
-        let end = BEGIN + days * 86_400_000;
-        while self.now() < end {
-            self.pass(Duration::from_mins(1));
-            self.trouble();
-            self.check();
-            for node in 0..NODES {
-                self.give(node, Input::Tick);
-            }
-        }
-        // What is asked is what the keepers hold, not whether a question gets through.
-        self.world.network.default = Link::distant(0);
-        let victim = self.order(0)[0];
-        self.world.kill(host(victim));
-        self.nodes[victim].back_at = i64::MAX;
-        let reader = (victim + 1) % NODES;
-        if !self.runs(reader) {
-            self.start(reader);
-        }
-        let days = [1, 7, 30, 90, 365].map(|days| Duration::from_hours(days * 24));
-        let windows = [Duration::from_hours(1)].into_iter().chain(days);
-        let all = windows.flat_map(|over| (0..TARGETS).map(move |target| (target, over)));
-        all.map(|(target, over)| self.ask(reader, target, over))
-            .collect()
-    }
+/// What rounding and a handover that overlaps a checkpoint may cost, in milliseconds.
+const SLACK: u64 = 2_000;
 
-    fn start(&mut self, node: usize) {
-        let pages = Box::new(self.nodes[node].sheets.clone());
-        let history = History::new(pages, Wall(self.now()), self.rng.word());
-        self.world.start(host(node), Keeper(history));
-        let terms = (0..TARGETS).map(|target| Note::Terms(slot(target), terms(target)));
-        self.give(node, Input::Notes(terms.collect()));
-    }
+struct Run {
+    cluster: Cluster,
+    /// Spans that may be missing: before a crash, and while nobody could correct a wrong clock.
+    excused: Vec<(Wall, Wall)>,
+    /// Spans into which a wrong clock may have recorded.
+    misdated: Vec<(Wall, Wall)>,
+}
 
-    fn runs(&self, node: usize) -> bool {
-        self.world.is_running(host(node))
+/// Runs `rounds` faults drawn from `faults` on a cluster of `nodes`, and returns the time at the end.
+///
+/// # Errors
+/// The first violation.
+pub fn run(
+    seed: u64,
+    nodes: usize,
+    faults: &[Fault],
+    rounds: usize,
+    defect: Option<Defect>,
+) -> Result<Wall, Violation> {
+    let mut run = Run {
+        cluster: Cluster::new(seed, defect),
+        excused: Vec::new(),
+        misdated: Vec::new(),
+    };
+    for _ in 0..nodes {
+        run.cluster.add();
     }
-
-    /// The wall clock of all nodes, in milliseconds.
-    const fn now(&self) -> i64 {
-        wall(self.world.now()).0
+    for round in 0..rounds {
+        run.cluster.work(Duration::from_mins(25));
+        let fault = faults[run.cluster.rng.below(faults.len() as u64) as usize];
+        let result = run.inflict(fault).and_then(|()| run.judge());
+        result.map_err(|(invariant, why)| {
+            (
+                invariant,
+                format!("seed {seed}, {nodes} nodes, round {round}, {fault:?}: {why}"),
+            )
+        })?;
     }
+    Ok(run.cluster.now())
+}
 
-    /// Nodes die and come back; at most two are away at once.
-    fn trouble(&mut self) {
-        for node in 0..NODES {
-            let is_dead = !self.runs(node);
-            if is_dead && self.now() >= self.nodes[node].back_at {
-                if self.rng.chance(5) {
-                    self.nodes[node].sheets = Sheets::default();
+impl Run {
+    fn inflict(&mut self, fault: Fault) -> Result<(), Violation> {
+        let nodes: Vec<usize> = self.cluster.live.iter().copied().collect();
+        let owner = self.cluster.replicas(0)[0];
+        match fault {
+            // A lone node has no other copy. The unit tests of `health::history` cover its damage.
+            Fault::ReplaceDisks | Fault::Damage if nodes.len() == 1 => {}
+            Fault::ReplaceNodes => {
+                for old in nodes {
+                    let new = self.cluster.add();
+                    self.await_ready(new)?;
+                    self.cluster.stop(old);
                 }
-                self.start(node);
             }
-            let away = NODES - self.world.nodes().count();
-            // About every ten days.
-            if is_dead || away >= 2 || self.rng.below(14_400) > 0 {
-                continue;
+            Fault::ReplaceDisks => {
+                for node in nodes {
+                    self.cluster.stop(node);
+                    self.cluster.files[node] = File::default();
+                    self.cluster.start(node);
+                    self.await_ready(node)?;
+                }
             }
-            if self.rng.chance(50) {
-                let owned = (0..TARGETS).filter(|target| self.order(*target)[0] == node);
-                let left = owned.map(|target| Note::Left(slot(target))).collect();
-                self.give(node, Input::Notes(left));
-                self.give(node, Input::Stop);
+            Fault::Scale => {
+                let new = [(); 3].map(|()| self.cluster.add());
+                nodes
+                    .into_iter()
+                    .chain(new)
+                    .take(3)
+                    .for_each(|node| self.cluster.stop(node));
             }
-            self.world.kill(host(node));
-            let most = if self.rng.chance(30) { 4_320 } else { 10 };
-            let minutes = 1 + self.rng.below(most);
-            self.nodes[node].back_at = self.now() + minutes.cast_signed() * MINUTE;
+            Fault::Crash => self.crash(owner)?,
+            Fault::WrongClock => self.wrong_clock(owner),
+            Fault::FullDisks => self.fill_disks(&nodes)?,
+            Fault::Damage => {
+                self.cluster.stop(owner);
+                self.cluster.files[owner].damage(&mut self.cluster.rng);
+                self.cluster.start(owner);
+                if self.cluster.keeper(owner).history.tally().damaged == 0 {
+                    return Err((Invariant::FaultReported, "no damaged block".into()));
+                }
+                self.await_ready(owner)?;
+            }
+            Fault::Shutdown => {
+                let hours = self.cluster.rng.below(31 * 24);
+                self.restart(&nodes, Duration::from_hours(hours));
+            }
+        }
+        Ok(())
+    }
+
+    fn crash(&mut self, owner: usize) -> Result<(), Violation> {
+        let began = Ring::Minutes.period_at(self.cluster.now());
+        for state in [State::Down, State::Up] {
+            self.cluster.check(0, state);
+            self.cluster.pass(Duration::from_secs(5));
+        }
+        let now = self.cluster.now();
+        self.excused.push((Wall(now.0 - 65_000), now));
+        self.cluster.kill(owner);
+        self.cluster.work(Duration::from_mins(10));
+        self.cluster.start(owner);
+        (0..TARGETS).for_each(|target| self.cluster.check(target, State::Up));
+        // The minute that a crash may cost never includes an outage that has ended.
+        let past = self.cluster.read(
+            owner,
+            0,
+            &self.cluster.replicas(0),
+            &[(Ring::Minutes, began, Ring::Minutes.period_at(now))],
+        );
+        match past.values().map(|cell| cell.down_ms).sum::<u32>() {
+            5_000.. => Ok(()),
+            shown => Err((
+                Invariant::OutageShown,
+                format!("{shown} ms of a 5 s outage are left"),
+            )),
         }
     }
 
-    /// The living nodes for a target, best first.
-    fn order(&self, target: usize) -> Vec<usize> {
-        let living = (0..NODES).filter(|node| self.runs(*node));
-        let mut order: Vec<usize> = living.collect();
-        order.sort_unstable_by_key(|node| self.draws[target][*node]);
-        order
-    }
-
-    /// Every owner checks its targets; what it says of their states is what was decided.
-    fn check(&mut self) {
-        for target in 0..TARGETS {
-            let owner = self.order(target)[0];
-            if self.owners[target].0 != owner {
-                let former = self.owners[target].0;
-                if former < NODES {
-                    self.give(former, Input::Notes(vec![Note::Left(slot(target))]));
-                }
-                self.owners[target] = (owner, self.now() + UNOWNED);
-                let now = self.now();
-                self.truths[target].takeovers.push(now);
-            }
-            if self.owners[target].1 > self.now() {
-                continue;
-            }
-            let truth = &self.truths[target];
-            let (at, state) = (Wall(self.now()), truth.state_at(self.now()));
-            let took = Duration::from_millis(20 + self.rng.below(10));
-            let seen = Seen {
-                at,
-                state,
-                passed: (state == health::State::Up).then_some(took),
-                counts: true,
+    fn wrong_clock(&mut self, node: usize) {
+        let hours = [2, 24, 170, 93 * 24, 371 * 24, 30 * 8_760][self.cluster.rng.below(6) as usize];
+        let skew = hours
+            * if self.cluster.rng.chance(50) {
+                3_600_000
+            } else {
+                -3_600_000
             };
-            let turns = truth.turns(self.now() - MINUTE, self.now());
-            let turns = turns.map(|(at, to)| Note::Turned(name(target), Wall(at), to));
-            let notes = turns.chain([Note::Seen(slot(target), seen)]).collect();
-            self.give(owner, Input::Notes(notes));
+        let from = self.cluster.now().0;
+        self.cluster.keeper(node).skew_ms = skew;
+        self.cluster.work(Duration::from_mins(15));
+        self.cluster.keeper(node).skew_ms = 0;
+        (0..TARGETS).for_each(|target| self.cluster.check(target, State::Up));
+        if self.cluster.live.len() < 3 {
+            let until = self.cluster.now().0;
+            self.excused.push((Wall(from), Wall(until)));
+            self.misdated.push((Wall(from + skew), Wall(until + skew)));
         }
     }
 
-    fn give(&mut self, node: usize, input: Input) {
-        for output in self
-            .world
-            .act(host(node), |keeper, now| keeper.call(now, input))
+    fn fill_disks(&mut self, nodes: &[usize]) -> Result<(), Violation> {
+        let owner = self.cluster.replicas(0)[0];
+        for node in nodes {
+            self.cluster.files[*node].fill(*node == owner || self.cluster.rng.chance(50));
+        }
+        self.cluster.check(0, State::Up);
+        self.cluster.pass(Duration::from_mins(6));
+        if self.cluster.keeper(owner).history.tally().failures == 0 {
+            return Err((Invariant::FaultReported, "no failed write".into()));
+        }
+        self.cluster.files.iter().for_each(File::make_room);
+        self.restart(nodes, Duration::ZERO);
+        Ok(())
+    }
+
+    fn restart(&mut self, nodes: &[usize], pause: Duration) {
+        nodes.iter().for_each(|node| self.cluster.stop(*node));
+        (0..TARGETS).for_each(|target| self.cluster.check(target, State::Unknown));
+        self.cluster.pass(pause);
+        nodes.iter().for_each(|node| self.cluster.start(*node));
+    }
+
+    fn await_ready(&mut self, node: usize) -> Result<(), Violation> {
+        // Standbys are up to one checkpoint behind.
+        let until = Wall(self.cluster.now().0 - 70_000);
+        if !self
+            .cluster
+            .wait(node, Duration::from_secs(9), |tally| tally.is_ready)
         {
-            self.carry_out(host(node), output);
+            return Err((
+                Invariant::ReadyMeansCopied,
+                format!("node {node} is not ready"),
+            ));
         }
-    }
-
-    fn carry_out(&mut self, from: Host, output: Output) {
-        match output {
-            Output::Share(records) => {
-                for (slot, record) in records {
-                    let message = Message::Cells(vec![record]).encode();
-                    self.tell_keepers(from, slot, &message);
-                }
-            }
-            Output::Lack(names) => {
-                for (slot, name, since) in names {
-                    let message = Message::Lack(vec![(name, since)]).encode();
-                    self.tell_keepers(from, slot, &message);
-                }
-            }
-            Output::Say(node, message) => {
-                let to = node.parse().expect("nodes are named by their addresses");
-                self.world.send(from, to, Way::Datagram, message.encode());
-            }
-            Output::Told(_, pasts, silent) => self.told = Some((pasts, silent)),
-        }
-    }
-
-    /// Owner and standbys, all but the sender.
-    fn tell_keepers(&mut self, from: Host, slot: Slot, message: &[u8]) {
-        let keepers = self.order(slot.index()).into_iter().take(3);
-        for to in keepers.map(host).filter(|to| *to != from) {
-            self.world
-                .send(from, to.address(0), Way::Datagram, message.to_vec());
-        }
-    }
-
-    fn pass(&mut self, span: Duration) {
-        let end = self.world.now() + span;
-        while let Some(step) = self.world.step_until(end) {
-            for output in step.observed {
-                self.carry_out(step.host.expect("a node said it"), output);
+        for target in 0..TARGETS {
+            if self.cluster.replicas(target).contains(&node) {
+                self.compare(node, target, &[], until)
+                    .map_err(|(_, why)| (Invariant::ReadyMeansCopied, why))?;
             }
         }
+        Ok(())
     }
 
-    fn ask(&mut self, reader: usize, target: usize, over: Duration) -> Told {
-        let now = Wall(self.now());
-        let (ring, from) = Ring::for_the_last(over, now);
-        let keepers = self.order(target).into_iter().take(3);
-        let others = keepers.filter(|node| *node != reader);
-        let others = others.map(|node| node_name(host(node)));
-        let question = Question {
-            number: 1,
-            targets: vec![(name(target), others.collect())],
-            slices: vec![(ring, from, ring.period_at(now))],
-        };
-        self.give(reader, Input::Ask(question));
-        self.pass(Duration::ZERO);
-        let (pasts, silent) = self.told.take().expect("all that live have answered");
-        assert_eq!(silent, Vec::<Arc<str>>::new());
-        let sum = Sum::of(pasts[0].values().copied());
-        let truth = &self.truths[target];
-        let begin = ring.start(from).0.max(BEGIN);
-        Told {
-            over,
-            told: (sum.up_ms / 1_000, sum.down_ms / 1_000),
-            true_of: truth.between(begin, self.now()),
-            takeovers: truth.takeovers.iter().filter(|at| **at >= begin).count() as u64,
+    fn judge(&mut self) -> Result<(), Violation> {
+        self.cluster.pass(Duration::from_secs(10));
+        for target in 0..TARGETS {
+            let nth = self.cluster.rng.below(self.cluster.live.len() as u64) as usize;
+            let reader = *self
+                .cluster
+                .live
+                .iter()
+                .nth(nth)
+                .expect("a node is running");
+            self.compare(
+                reader,
+                target,
+                &self.cluster.replicas(target),
+                Wall(i64::MAX),
+            )?;
         }
+        Ok(())
     }
-}
 
-fn slot(target: usize) -> Slot {
-    Slot(u32::try_from(target).expect("a few targets"))
-}
-
-const fn name(target: usize) -> u64 {
-    1_000 + target as u64
-}
-
-fn terms(target: usize) -> Terms {
-    Terms {
-        name: name(target),
-        good_for: Duration::from_secs(127),
-        content: Duration::from_millis(500),
+    /// Compares every period of every ring that ends by `limit` with the truth.
+    fn compare(
+        &mut self,
+        reader: usize,
+        target: usize,
+        peers: &[usize],
+        limit: Wall,
+    ) -> Result<(), Violation> {
+        let slices: [Slice; 4] = Ring::ALL.map(|ring| {
+            let last = ring.period_at(self.cluster.now());
+            (ring, last + 1 - ring.count(), last)
+        });
+        let past = self.cluster.read(reader, target, peers, &slices);
+        for (ring, first, last) in slices {
+            for period in (first..=last).filter(|period| ring.start(period + 1) <= limit) {
+                let (from, until) = (ring.start(period), ring.start(period + 1));
+                let parts = self.cluster.truth[target]
+                    .range(Ring::Minutes.period_at(from)..Ring::Minutes.period_at(until));
+                let (up, down) =
+                    parts.fold((0, 0), |(up, down), (_, part)| (up + part.0, down + part.1));
+                let overlap = |(a, b): &(Wall, Wall)| {
+                    (b.0.min(until.0) - a.0.max(from.0)).max(0).unsigned_abs()
+                };
+                let misdated: u64 = self.misdated.iter().map(overlap).sum();
+                let excused: u64 = self.excused.iter().map(overlap).sum();
+                let cell = past.get(&(ring, period)).copied().unwrap_or_default();
+                let (seen, shown) = (cell.seen_ms(), u64::from(cell.down_ms));
+                let (missing, extra) = (excused + SLACK, misdated + SLACK);
+                let violated = if down > missing && shown == 0 {
+                    Invariant::OutageShown
+                } else if seen + missing < up + down || shown + missing < down {
+                    Invariant::NothingLost
+                } else if seen > up + down + extra || shown > down + extra {
+                    Invariant::NothingCountedTwice
+                } else if cell.is_partial {
+                    Invariant::PartialClears
+                } else {
+                    continue;
+                };
+                return Err((
+                    violated,
+                    format!(
+                        "target {target}, {ring:?} {period} of {last}: {up} ms up and {down} ms down, but node {reader} has {cell:?}"
+                    ),
+                ));
+            }
+        }
+        Ok(())
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn backup(
     tokio::task::spawn_blocking(move || {
         let out = BufWriter::with_capacity(PIECE, Pieces(sender));
         // Without its end the client takes it for what it is: broken off.
-        match snapshot.write(out) {
+        match snapshot.write(app.front.memory.export(), out) {
             Ok(records) => tracing::info!(records, "a backup was taken"),
             Err(error) => tracing::warn!(%error, "a backup broke off"),
         }

@@ -24,10 +24,13 @@ pub(super) async fn healthz(State(app): State<Arc<AppState>>) -> Result<String, 
     }
 }
 
-/// `GET /readyz`: checks have begun, and go on.
+/// `GET /readyz`: checks are running, and the node has its share of the history.
 pub(super) async fn readyz(State(app): State<Arc<AppState>>) -> Result<&'static str, Problem> {
     let detail = match life(&app).await {
         _ if *app.front.stopping.borrow() => "the node is stopping".to_owned(),
+        Life::Running if app.front.is_ready() && !app.front.memory.is_ready() => {
+            "the uptime history is being loaded or copied from other nodes".to_owned()
+        }
         Life::Running if app.front.is_ready() => return Ok("ok\n"),
         Life::Running => "checks have not begun, or the node hands over".to_owned(),
         Life::Still(since) => still(since),

@@ -1,10 +1,10 @@
-//! A backup becomes the store file of a node that does not run: all of it, or nothing changes.
+//! A backup becomes the store and the history of a stopped node: all of it, or nothing changes.
 //!
 //! Does not know how a backup is written.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,11 +15,12 @@ use thiserror::Error;
 
 use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in};
 use crate::backup::{self, Pair, Unusable};
+use crate::history;
 
 /// What came of it.
 #[derive(Debug)]
 pub struct Restored {
-    /// How many records the store file has now.
+    /// How many records the backup held.
     pub records: u64,
     /// Where the file lies that was there before.
     pub former: Option<PathBuf>,
@@ -80,12 +81,20 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
         path: new.clone(),
         why,
     };
-    let filled = fill(&new, read().map_err(unusable)?);
+    let history = directory.join(history::FILE);
+    let new_history = history.with_extension("restored");
+    let filled = fill(&new, &new_history, read().map_err(unusable)?);
     let records = filled.map_err(|error| {
         drop(fs::remove_file(&new));
+        drop(fs::remove_file(&new_history));
         unwritable(error.to_string())
     })?;
-    let placed = place(&new, &path, was_there);
+    // A backup without history leaves the existing file alone.
+    if new_history.exists() {
+        let placed = place(&new_history, &history, history.exists(), history::MIGRATING);
+        placed.map_err(|error| unwritable(error.to_string()))?;
+    }
+    let placed = place(&new, &path, was_there, "new");
     let former = placed.map_err(|error| unwritable(error.to_string()))?;
     drop(held);
     Ok(Restored { records, former })
@@ -109,12 +118,16 @@ fn hold(directory: &Path, is_forced: bool) -> Result<Option<Store>, RestoreError
     }
 }
 
-/// Writes the backup's records to a new store file.
-fn fill(new: &Path, from: BufReader<File>) -> Result<u64, redb::Error> {
-    match fs::remove_file(new) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-        Ok(()) | Err(_) => {}
+/// Writes the backup to a new store file and, if it has history, a new history file.
+fn fill(new: &Path, new_history: &Path, from: BufReader<File>) -> Result<u64, redb::Error> {
+    for path in [new, new_history] {
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
+            Ok(()) | Err(_) => {}
+        }
     }
+    let history = File::create(new_history)?;
+    history.set_permissions(fs::Permissions::from_mode(0o600))?;
     let store = Store {
         path: new.to_owned(),
         database: None,
@@ -126,6 +139,11 @@ fn fill(new: &Path, from: BufReader<File>) -> Result<u64, redb::Error> {
     let origin = Origin(getrandom::u64().map_err(io::Error::other)?);
     let mut waiting = Vec::new();
     let count = backup::read(from, |pair| {
+        if let Some(at) = backup::history_offset(&pair.0) {
+            return history
+                .write_all_at(&pair.1, at)
+                .map_err(|error| Failed(error.into()));
+        }
         waiting.push(renumbered(pair, origin));
         match waiting.len() < AT_ONCE {
             true => Ok(()),
@@ -134,6 +152,10 @@ fn fill(new: &Path, from: BufReader<File>) -> Result<u64, redb::Error> {
     })
     .map_err(|Failed(error)| error)?;
     insert(&database, &mut waiting).map_err(|Failed(error)| error)?;
+    match history.metadata()?.len() {
+        0 => fs::remove_file(new_history)?,
+        _ => history.sync_all()?,
+    }
     Ok(count)
 }
 
@@ -171,21 +193,26 @@ fn insert(database: &Database, pairs: &mut Vec<Pair>) -> Result<(), Failed> {
 }
 
 /// Puts the new file in the place of the old one, which keeps another name.
-fn place(new: &Path, path: &Path, was_there: bool) -> io::Result<Option<PathBuf>> {
+fn place(
+    new: &Path,
+    path: &Path,
+    was_there: bool,
+    unfinished: &str,
+) -> io::Result<Option<PathBuf>> {
     let directory = path.parent().expect("the store file lies in one");
     // Who restores is often root, and the node is not: the file is the directory's owner's.
     let owner = fs::metadata(directory)?;
     if fs::metadata(new)?.uid() != owner.uid() {
         chown(new, Some(owner.uid()), Some(owner.gid()))?;
     }
-    let former = path.with_extension("redb.former");
+    let former = path.with_added_extension("former");
     if was_there {
         drop(fs::remove_file(&former));
         // A second name, so that at no moment there is none under the first.
         fs::hard_link(path, &former).or_else(|_| fs::copy(path, &former).map(drop))?;
     }
     // What an unfinished renewal of the old file left says nothing of this one.
-    drop(fs::remove_file(path.with_extension("redb.new")));
+    drop(fs::remove_file(path.with_added_extension(unfinished)));
     fs::rename(new, path)?;
     File::open(directory)?.sync_all()?;
     Ok(was_there.then_some(former))

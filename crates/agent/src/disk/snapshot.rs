@@ -8,7 +8,7 @@ use std::path::Path;
 use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable};
 
 use super::file::{OpenError, RECORDS, Store, open, path_in};
-use crate::backup::Pair;
+use crate::backup::{Pair, Piece, history_record};
 
 /// All records as they were at one commit. As long as it lives, the file keeps what they take.
 pub struct Snapshot(ReadOnlyTable<&'static [u8], &'static [u8]>);
@@ -24,17 +24,24 @@ impl Snapshot {
         Ok(Self(database.begin_read()?.open_table(RECORDS)?))
     }
 
-    /// Writes them as a backup; how many there were.
+    /// Writes the records and the history as a backup, and returns its number of records.
     ///
     /// # Errors
     /// When the file can't be read any more, or `out` takes nothing.
-    pub fn write(&self, out: impl io::Write) -> io::Result<u64> {
+    pub fn write(
+        &self,
+        history: impl Iterator<Item = io::Result<Piece>>,
+        out: impl io::Write,
+    ) -> io::Result<u64> {
         let rows = self.0.iter().map_err(io::Error::other)?;
         let pairs = rows.map(|row| -> io::Result<Pair> {
             let (key, value) = row.map_err(io::Error::other)?;
             Ok((key.value().to_vec(), value.value().to_vec()))
         });
-        crate::backup::write(pairs, out)
+        crate::backup::write(
+            pairs.chain(history.map(|piece| piece.map(history_record))),
+            out,
+        )
     }
 }
 

@@ -1,12 +1,15 @@
-//! What the memory of months is told of checks: collected here, handed over once a second.
+//! Collects check results and changes of ownership for the history, and hands it over on shutdown.
 //!
-//! Nothing here waits, and nothing grows: what the memory can't take is dropped and counted.
+//! Nothing here waits: results that the history thread cannot take are dropped and counted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
 use health::history::{Note, Seen, Terms};
-use health::{Definition, Event, Finding, Reason, State};
+use health::{Definition, Event, Finding, Input, Reason, Seat, State};
 
-use super::Driver;
+use super::{DRAIN, Driver};
 use crate::history::name_of;
 
 /// What was seen since the last time.
@@ -18,6 +21,15 @@ pub(super) struct Remembered {
     at: Time,
     /// Some maintenance window is open: most of the time none is.
     has_window: bool,
+    /// The members as last seen. Owners change together with them.
+    members: Arc<[Seat]>,
+    /// In a cluster: whether the history takes this node for the owner of a slot.
+    owned: BTreeMap<Slot, bool>,
+    /// Slots whose owner may have changed.
+    moved: BTreeSet<Slot>,
+    /// When the shutdown began, while it waits for the history.
+    leaving_since: Option<Time>,
+    has_left: bool,
 }
 
 const EVERY: Duration = Duration::from_secs(1);
@@ -36,6 +48,8 @@ const fn counted(state: State, is_outage: bool) -> State {
 
 impl Remembered {
     pub(super) fn forget(&mut self, slot: Slot) {
+        self.owned.remove(&slot);
+        self.moved.remove(&slot);
         self.notes.push(Note::Gone(slot));
     }
 }
@@ -50,17 +64,87 @@ impl Driver {
             content: alerting.and_then(|a| a.latency).unwrap_or(CONTENT),
         };
         self.remembered.notes.push(Note::Terms(slot, terms));
-        let (front, view) = (&self.front, self.node.view());
-        let row = view
-            .get(&definition.name)
-            .filter(|_| view.fleet().is_some());
-        if let Some(row) = row.filter(|row| !front.is_stale(row, front.clock.now())) {
-            // Another node had the target until now: here its turn comes within an interval.
-            let span = definition.interval + definition.timeout + Duration::from_secs(5);
-            let state = counted(row.state(), row.is_outage());
-            let trusted = Note::Trusted(slot, front.clock.wall(), state, span);
-            self.remembered.notes.push(trusted);
+        if self.cluster.is_some() {
+            self.remembered.owned.entry(slot).or_default();
+            self.remembered.moved.insert(slot);
         }
+    }
+
+    /// Moves recording together with ownership, without waiting for a check that may be hours away.
+    fn follow_owners(&mut self) {
+        let (view, wall) = (Arc::clone(self.node.view()), self.front.clock.wall());
+        let this = &mut self.remembered;
+        if let Some(fleet) = view
+            .fleet()
+            .filter(|fleet| !Arc::ptr_eq(&fleet.members, &this.members))
+        {
+            (this.members, this.is_due) = (Arc::clone(&fleet.members), true);
+            let moved = this
+                .owned
+                .iter()
+                .filter(|(slot, was)| self.node.owns(**slot) != **was);
+            this.moved.extend(moved.map(|(slot, _)| *slot));
+        }
+        for slot in std::mem::take(&mut this.moved) {
+            let is_owner = self.node.owns(slot);
+            // A target that is not in the view yet is looked at again with the next members.
+            let (Some(state), Some(defined)) = (view.state(slot), self.defined.get(&slot)) else {
+                continue;
+            };
+            let span =
+                defined.definition.interval + defined.definition.timeout + Duration::from_secs(5);
+            let note = match is_owner && !self.is_maintained(slot, wall) {
+                true => Note::Trusted(slot, wall, counted(state, view.is_outage(slot)), span),
+                false => Note::Left(slot),
+            };
+            if self.remembered.owned.insert(slot, is_owner) != Some(is_owner) {
+                self.remembered.notes.push(note);
+            }
+        }
+    }
+
+    /// Gives all targets away. The node leaves once peers have their history, or after [`DRAIN`].
+    pub(super) fn drain_and_leave(&mut self) {
+        self.remembered
+            .leaving_since
+            .get_or_insert(self.front.clock.now());
+        self.last_request.0 += 1;
+        self.give(Input::Drain(self.last_request));
+    }
+
+    /// Whether the shutdown is waiting for the history, which does not wake the driver.
+    pub(super) const fn awaits_history(&self) -> bool {
+        self.remembered.leaving_since.is_some()
+    }
+
+    fn leave_once_handed_over(&mut self) {
+        let Some(since) = self.remembered.leaving_since else {
+            return;
+        };
+        let live = self
+            .remembered
+            .members
+            .iter()
+            .filter(|seat| matches!(seat.state, "alive" | "suspect"));
+        let is_drained = |seat: &Seat| {
+            seat.name == self.front.identity.name && seat.is_draining && seat.owned == 0
+        };
+        let is_final = live.clone().any(is_drained) || live.clone().all(|seat| seat.is_draining);
+        if is_final && !std::mem::replace(&mut self.remembered.has_left, true) {
+            self.front.memory.leave();
+        }
+        let remaining = DRAIN.saturating_sub(self.front.clock.now().since(since));
+        if !self.front.memory.is_handed_over() {
+            if !remaining.is_zero() {
+                return;
+            }
+            tracing::warn!(
+                backlog = self.front.memory.tally().backlog,
+                "handing over the history timed out; keep this data directory until roundsman_history_backlog is 0 on the other nodes"
+            );
+        }
+        self.remembered.leaving_since = None;
+        self.give(Input::Leave(remaining));
     }
 
     pub(super) fn remember_turn(&mut self, event: &Event) {
@@ -69,6 +153,8 @@ impl Driver {
         let to = counted(event.transition.to, is_outage);
         let name = name_of(&event.target);
         self.remembered.notes.push(Note::Turned(name, at, to));
+        // An outage that readers can see must survive a crash.
+        self.remembered.is_due = true;
     }
 
     /// A check came back. Only the owner's count: others check for it, or in its place.
@@ -100,14 +186,20 @@ impl Driver {
         row.is_some_and(|row| self.front.is_maintained(row, now))
     }
 
-    /// Gives the memory what was collected.
+    /// Passes what was collected to the history thread.
     pub(super) fn hand_over(&mut self) {
+        self.follow_owners();
+        self.send_notes();
+        self.leave_once_handed_over();
+    }
+
+    fn send_notes(&mut self) {
         let now = self.front.clock.now();
         let is_due = now.since(self.remembered.at) >= EVERY || self.remembered.is_due;
         if !is_due && self.remembered.notes.len() < NOTES {
             return;
         }
-        self.remembered.at = now;
+        (self.remembered.at, self.remembered.is_due) = (now, false);
         let wall = self.front.clock.wall();
         let board = self.front.board.load();
         let mut windows = board.quiet.windows.iter();
@@ -117,6 +209,7 @@ impl Driver {
             self.front.meters.history_dropped.add(1);
             // Without these a target would not be remembered at all.
             refused.retain(|note| matches!(note, Note::Terms(..) | Note::Gone(_)));
+            refused.push(Note::Dropped);
             self.remembered.notes = refused;
         }
     }

@@ -1,181 +1,237 @@
-//! The thread that drives a [`History`]: words in, messages and answers out.
+//! The thread that drives a [`History`]: commands in; messages, results and log lines out.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::path::Path;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
-use base::{Duration, Slot, Time, Wall};
-use health::history::{History, Input, Message, Output, Question};
-use tokio::sync::oneshot;
+use arc_swap::ArcSwap;
+use base::{Duration, Time, Wall};
+use health::View;
+use health::history::{History, Input, Layout, Output, Question, Tally};
 
-use super::sheet::Sheet;
-use super::{Command, Post, Recalled, Surroundings, Told, name_of};
-use crate::clock::Clock;
+use super::inbox::{Command, Inbox, Readers};
+use super::{FILE, Post, Progress, Recalled, Surroundings, name_of, sheet};
 
-/// How often what was written is synced.
-const SYNC_EVERY: Duration = Duration::from_secs(30);
-/// How often it is looked which targets are not this node's any more.
-const TIDY_EVERY: Duration = Duration::from_hours(6);
-/// Copies that one message to another node holds at most.
-const RECORDS: usize = 20_000;
+/// How often the file is synced. Only a power failure can lose what was written since.
+const SYNC_EVERY: Duration = Duration::from_mins(1);
+/// How often the next part of the file is checked for damage.
+const VERIFY_EVERY: Duration = Duration::from_secs(10);
+/// The least time between two layouts, and what each target adds to keep their cost below 1 % CPU.
+const LAYOUT_EVERY: Duration = Duration::from_millis(20);
+const LAYOUT_EACH: Duration = Duration::from_micros(20);
 
-/// The thread's state.
 pub(super) struct Keeper {
     history: History,
-    file: Option<File>,
-    clock: Clock,
-    around: Weak<dyn Surroundings>,
+    path: PathBuf,
+    /// The converted file has yet to replace the one in format 1.
+    is_migrating: bool,
     post: Post,
-    asked: BTreeMap<u64, oneshot::Sender<Recalled>>,
-    last: u64,
+    now: Time,
+    wall: Wall,
+    readers: BTreeMap<u64, Readers>,
+    last_number: u64,
+    /// The view and the readiness from which the layout was last made.
+    laid_out: (Weak<View>, bool),
+    layout_at: Time,
+    verify_at: Time,
     sync_at: Time,
     syncing: Option<JoinHandle<()>>,
-    tidy_at: Time,
+    is_leaving: bool,
 }
 
 impl Keeper {
-    pub(super) fn new(
-        directory: &Path,
-        clock: Clock,
-        around: Weak<dyn Surroundings>,
-        (seed, post): (u64, Post),
-    ) -> Self {
-        let sheet = Sheet::open(directory);
-        let file = sheet.handle();
+    pub(super) fn new(directory: &Path, wall: Wall, (seed, post): (u64, Post)) -> Self {
+        let path = directory.join(FILE);
+        let (history, is_migrating) = sheet::load(&path, wall, seed);
         Self {
-            history: History::new(Box::new(sheet), clock.wall(), seed),
-            file,
-            clock,
-            around,
+            history,
+            path,
+            is_migrating,
             post,
-            asked: BTreeMap::new(),
-            last: 0,
-            sync_at: clock.now() + SYNC_EVERY,
+            now: Time::ZERO,
+            wall,
+            readers: BTreeMap::new(),
+            last_number: 0,
+            laid_out: (Weak::new(), false),
+            layout_at: Time::ZERO,
+            verify_at: Time::ZERO + VERIFY_EVERY,
+            sync_at: Time::ZERO + SYNC_EVERY,
             syncing: None,
-            tidy_at: clock.now() + TIDY_EVERY,
+            is_leaving: false,
         }
     }
 
-    pub(super) fn run(mut self, words: &Receiver<Told>) {
+    /// Runs until the node is gone.
+    pub(super) fn run(
+        mut self,
+        inbox: &Inbox,
+        around: &Weak<dyn Surroundings>,
+        progress: &ArcSwap<Progress>,
+    ) {
+        let mut wake_at = Time::ZERO;
         loop {
-            let wait = self.history.deadline();
-            let wait = wait.map_or(SYNC_EVERY, |due| due.since(self.clock.now()));
-            let heard = words.recv_timeout(wait.min(SYNC_EVERY));
-            let wall = match &heard {
-                Ok((at, _)) => *at,
-                Err(_) => self.clock.wall(),
+            let (at, command) = inbox.take(wake_at.since(inbox.clock.now()));
+            (self.now, self.wall) = at;
+            let Some(around) = around.upgrade() else {
+                return;
             };
-            let input = match heard.map(|(_, command)| command) {
-                Ok(Command::Notes(notes)) => Input::Notes(notes),
-                Ok(Command::Heard(from, bytes)) => Input::Heard(from, bytes),
-                Ok(Command::Ask(targets, slices, reply)) => {
-                    self.last += 1;
-                    self.asked.insert(self.last, reply);
-                    Input::Ask(Question {
-                        number: self.last,
-                        targets,
-                        slices,
-                    })
-                }
-                Ok(Command::Stop(done)) => {
-                    self.give(wall, Input::Stop);
-                    // A failure is said with the next write.
-                    let _ = self.file.as_ref().map(File::sync_data);
-                    let _ = done.send(());
-                    continue;
-                }
-                Err(RecvTimeoutError::Timeout) => Input::Tick,
-                Err(RecvTimeoutError::Disconnected) => return,
+            match command {
+                Some(command) => self.execute(command),
+                None => self.give(Input::Tick),
+            }
+            let is_current = self.lay_out(&*around);
+            self.maintain_file();
+            let tally = self.history.tally();
+            let before = progress.swap(Arc::new(Progress {
+                at: self.now,
+                tally,
+                is_leaving: self.is_leaving,
+            }));
+            self.report(before.tally, tally);
+            wake_at = match is_current && tally.is_ready {
+                true => self.verify_at,
+                false => self.layout_at.max(self.now + LAYOUT_EVERY),
             };
-            self.give(wall, input);
-            self.tend(wall);
+            wake_at = self
+                .history
+                .deadline()
+                .map_or(wake_at, |due| due.min(wake_at));
         }
     }
 
-    fn give(&mut self, wall: Wall, input: Input) {
-        self.history.handle(self.clock.now(), wall, input);
+    fn execute(&mut self, command: Command) {
+        match command {
+            Command::Notes(notes) => self.give(Input::Notes(notes)),
+            Command::Heard(from, bytes) => self.give(Input::Heard(from, bytes)),
+            Command::Ask(_, readers) if readers.iter().all(|reader| reader.is_closed()) => {}
+            Command::Ask(question, readers) => {
+                self.last_number += 1;
+                self.readers.insert(self.last_number, readers);
+                self.give(Input::Ask(Question {
+                    number: self.last_number,
+                    ..question
+                }));
+            }
+            Command::Checkpoint => self.give(Input::Checkpoint),
+            Command::Export(mut export, reply) => {
+                let piece = self.history.export(&mut export);
+                let _ = reply.send((export, piece));
+            }
+            Command::Leave => {
+                (self.is_leaving, self.layout_at) = (true, Time::ZERO);
+                self.give(Input::Checkpoint);
+            }
+            Command::Stop(done) => {
+                self.give(Input::Checkpoint);
+                let blocks = self.history.tally().unwritten;
+                if blocks > 0 {
+                    tracing::error!(
+                        blocks,
+                        "recent history could not be written before the shutdown"
+                    );
+                }
+                sync(&self.path);
+                let _ = done.send(());
+            }
+        }
+    }
+
+    fn give(&mut self, input: Input) {
+        self.history.handle(self.now, self.wall, input);
         while let Some(output) = self.history.poll() {
-            self.carry_out(output);
-        }
-    }
-
-    fn carry_out(&mut self, output: Output) {
-        match output {
-            Output::Share(records) => {
-                for (node, records) in self.by_keeper(records) {
-                    for part in records.chunks(RECORDS) {
-                        let message = Message::Cells(part.to_vec());
-                        (self.post)(Arc::clone(&node), message.encode());
+            match output {
+                Output::Send(peer, bytes) => (self.post)(peer, bytes),
+                Output::Told(number, pasts, silent) => {
+                    let recalled = Arc::new(Recalled { pasts, silent });
+                    for reader in self.readers.remove(&number).unwrap_or_default() {
+                        let _ = reader.send(Arc::clone(&recalled));
                     }
                 }
             }
-            Output::Lack(names) => {
-                let names = names.into_iter().map(|(slot, n, since)| (slot, (n, since)));
-                for (node, names) in self.by_keeper(names.collect()) {
-                    (self.post)(node, Message::Lack(names).encode());
-                }
-            }
-            Output::Say(node, message) => (self.post)(node, message.encode()),
-            Output::Told(number, pasts, silent) => {
-                if let Some(reply) = self.asked.remove(&number) {
-                    let _ = reply.send(Recalled { pasts, silent });
-                }
-            }
         }
     }
 
-    /// What concerns these slots, by the other nodes that keep their targets.
-    fn by_keeper<T: Copy>(&self, all: Vec<(Slot, T)>) -> BTreeMap<Arc<str>, Vec<T>> {
-        let mut nodes: BTreeMap<Arc<str>, Vec<T>> = BTreeMap::new();
-        let Some(around) = self.around.upgrade() else {
-            return nodes;
-        };
-        let view = around.view();
-        for (slot, what) in all {
-            for name in view.owners(slot).filter(|n| *n != around.name()) {
-                match nodes.get_mut(name) {
-                    Some(known) => known.push(what),
-                    None => drop(nodes.insert(Arc::clone(name), vec![what])),
-                }
+    /// Passes on the members and replicas of a new view. Returns `false` if that has to wait.
+    fn lay_out(&mut self, around: &dyn Surroundings) -> bool {
+        let (is_checking, view, me) = (around.is_checking(), around.view(), around.name());
+        if self.laid_out.0.as_ptr() == Arc::as_ptr(&view) && self.laid_out.1 == is_checking {
+            return true;
+        }
+        if self.now < self.layout_at && self.laid_out.1 == is_checking {
+            return false;
+        }
+        self.laid_out = (Arc::downgrade(&view), is_checking);
+        self.layout_at = self.now + LAYOUT_EVERY + LAYOUT_EACH * view.len() as u32;
+        let seats = view
+            .fleet()
+            .into_iter()
+            .flat_map(|fleet| fleet.members.iter());
+        let live = seats.filter(|seat| matches!(seat.state, "alive" | "suspect"));
+        let peers = live.map(|seat| Arc::clone(&seat.name)).collect();
+        let is_joined = is_checking && view.fleet().is_none_or(|fleet| fleet.is_ready);
+        let targets = view
+            .rows(None)
+            .map(|row| (name_of(row.name()), view.owners(row.slot)));
+        self.give(Input::Layout(Layout::new(me, peers, is_joined, targets)));
+        true
+    }
+
+    fn maintain_file(&mut self) {
+        if self.is_migrating && self.history.tally().unwritten == 0 {
+            self.is_migrating = false;
+            sheet::finish_migration(&self.path);
+        }
+        if self.now >= self.verify_at {
+            self.verify_at = self.now + VERIFY_EVERY;
+            self.give(Input::Verify);
+        }
+        if self.now >= self.sync_at && self.syncing.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.sync_at = self.now + SYNC_EVERY;
+            // On another thread, because a slow disk may take longer than readers wait.
+            let (thread, path) = (
+                std::thread::Builder::new().name("history-sync".into()),
+                self.path.clone(),
+            );
+            self.syncing = thread.spawn(move || sync(&path)).ok();
+        }
+    }
+
+    fn report(&self, before: Tally, after: Tally) {
+        let path = self.path.display();
+        if after.damaged > before.damaged {
+            tracing::error!(%path, blocks = after.damaged - before.damaged, "the history file is damaged; all other blocks remain in use; check the disk");
+        }
+        match (before.has_gap, after.has_gap) {
+            (false, true) => {
+                tracing::warn!(%path, "history is missing; uptime is marked partial until a peer or a backup replaces it")
             }
+            (true, false) => tracing::info!(%path, "missing history was copied from peers"),
+            _ => {}
         }
-        nodes
-    }
-
-    /// What is done now and then.
-    fn tend(&mut self, wall: Wall) {
-        let now = self.clock.now();
-        if now >= self.sync_at {
-            self.sync_at = now + SYNC_EVERY;
-            self.sync();
+        if before.unwritten > 0 && after.unwritten == 0 {
+            tracing::info!(%path, "the history file is writable again");
         }
-        let Some(around) = self.around.upgrade() else {
-            return;
-        };
-        let (targets, broken) = self.history.tally();
-        around.remembers(targets as u64, broken);
-        if now >= self.tidy_at {
-            self.tidy_at = now + TIDY_EVERY;
-            let (view, me) = (around.view(), around.name());
-            let is_kept = |row: &&health::Row| {
-                view.fleet().is_none() || view.owners(row.slot).any(|name| name == me)
-            };
-            let kept = view.rows(None).filter(is_kept);
-            let kept = kept.map(|row| name_of(row.name())).collect();
-            self.give(wall, Input::Keep(kept));
+        if after.is_ready && !before.is_ready && after.incoming > 0 {
+            tracing::warn!(
+                targets = after.incoming,
+                "copying history from peers timed out; the node reports ready and keeps copying"
+            );
+        }
+        match after.clock_offset_ms {
+            offset if offset == before.clock_offset_ms => {}
+            0 => tracing::info!("history is recorded by this node's clock again"),
+            offset => tracing::warn!(
+                ahead_seconds = -offset / 1_000,
+                "this node's clock disagrees with most nodes; history uses their time; check NTP"
+            ),
         }
     }
+}
 
-    /// Beside this thread: a slow disk may take longer than readers wait.
-    fn sync(&mut self) {
-        let is_idle = self.syncing.as_ref().is_none_or(JoinHandle::is_finished);
-        let file = self.file.as_ref().and_then(|file| file.try_clone().ok());
-        if let Some(file) = file.filter(|_| is_idle) {
-            let thread = std::thread::Builder::new().name("history-sync".into());
-            self.syncing = thread.spawn(move || drop(file.sync_data())).ok();
-        }
+fn sync(path: &Path) {
+    if let Err(error) = File::open(path).and_then(|file| file.sync_data()) {
+        tracing::warn!(%error, path = %path.display(), "cannot sync the history file");
     }
 }

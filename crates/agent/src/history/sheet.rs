@@ -1,122 +1,159 @@
-//! The history file: fixed places, read and written where they lie.
+//! The history file in the data directory: reads, writes, and what to do with other formats.
 //!
-//! Nothing of it waits for the disk but its own thread; it is synced now and then, because whatever a
-//! crash takes away costs those minutes and nothing else. Does not know what lies where.
+//! Does not know what the bytes mean.
 
-use std::fs::{File, OpenOptions};
-use std::io::ErrorKind;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
-use health::history::{Broken, MAGIC, Pages};
+use base::{Duration, Wall};
+use health::history::{Broken, Format, History, Pages};
 
-/// What a file says that was opened for reading only.
-const EBADF: i32 = 9;
+use crate::backup::Piece;
 
-/// The file, or nothing where it can't be used.
+/// The file's name.
+pub(crate) const FILE: &str = "history";
+/// The extension of a converted file until it is complete.
+pub(crate) const MIGRATING: &str = "new";
+/// How often a lasting error is logged.
+const LOG_EVERY: Duration = Duration::from_mins(10);
+
+/// Opens the history, and returns whether [`finish_migration`] is due once all of it is written.
+pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
+    let mut sheet = Sheet::open(path);
+    let open = |sheet: Sheet| History::new(Box::new(sheet), wall, seed);
+    let beside = || Sheet::open(&path.with_extension(MIGRATING));
+    let replacement = match Format::of(&mut sheet) {
+        // The first write follows the creation at once, so an empty file was truncated.
+        Ok(Format::Current) if sheet.file.is_some() && sheet.size() == 0 => sheet,
+        Ok(Format::Current) => return (open(sheet), false),
+        Ok(Format::One) => {
+            let mut history = open(beside());
+            let is_whole = history.import(&mut sheet).is_ok();
+            if !is_whole {
+                tracing::error!(path = %path.display(), "cannot convert all of the history file; check the disk and restart the node");
+            }
+            return (history, is_whole);
+        }
+        Ok(Format::Unknown) if fs::rename(path, path.with_extension("other")).is_ok() => {
+            tracing::warn!(path = %path.display(), "the history file has an unknown format and was renamed to history.other");
+            Sheet::open(path)
+        }
+        // A file that cannot be read now must not be overwritten.
+        Ok(Format::Unknown) | Err(Broken) => beside(),
+    };
+    let mut history = open(replacement);
+    history.lost_file();
+    (history, false)
+}
+
+/// Replaces the format 1 file with its conversion. After a failure, the next start tries again.
+pub(super) fn finish_migration(path: &Path) {
+    let new = path.with_extension(MIGRATING);
+    match File::open(&new)
+        .and_then(|file| file.sync_all())
+        .and_then(|()| fs::rename(&new, path))
+    {
+        Ok(()) => {
+            tracing::info!(path = %path.display(), "the history file was converted to format 2")
+        }
+        Err(error) => {
+            tracing::error!(%error, path = %path.display(), "cannot replace the history file with its conversion")
+        }
+    }
+}
+
+/// The history file of a stopped node, for a backup; empty if there is none.
+///
+/// # Errors
+/// If the file exists and cannot be opened.
+pub fn at_rest(directory: &Path) -> io::Result<impl Iterator<Item = io::Result<Piece>>> {
+    let file = match File::open(directory.join(FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        opened => Some(opened?),
+    };
+    let size = 1 << 20;
+    Ok((0..).map_while(move |piece| {
+        let mut bytes = Vec::new();
+        match file.as_ref()?.take(size).read_to_end(&mut bytes) {
+            Ok(0) => None,
+            read => Some(read.map(|_| (piece * size, bytes))),
+        }
+    }))
+}
+
+/// A file that is opened for writing by the first write that succeeds in doing so.
 #[derive(Debug)]
-pub(super) struct Sheet {
+struct Sheet {
     path: PathBuf,
     file: Option<File>,
-    is_failing: bool,
+    is_writable: bool,
+    logged_at: Option<Instant>,
 }
 
 impl Sheet {
-    /// Opens the file of a data directory. One of another format is put aside.
-    pub(super) fn open(directory: &Path) -> Self {
-        let path = directory.join("history");
-        // What can only be read is still told.
-        let readable = |_| File::open(&path);
-        let opened = aside(&path).and_then(|()| open(&path).or_else(readable));
-        if let Err(error) = &opened {
-            tracing::error!(%error, path = %path.display(), "the history file can't be used: uptime is told of this life of the node only");
-        }
+    fn open(path: &Path) -> Self {
         Self {
-            path,
-            file: opened.ok(),
-            is_failing: false,
+            path: path.to_owned(),
+            file: None,
+            is_writable: false,
+            logged_at: None,
         }
     }
 
-    /// The same file, for syncing.
-    pub(super) fn handle(&self) -> Option<File> {
-        self.file.as_ref()?.try_clone().ok()
-    }
-
-    fn told<T>(&mut self, outcome: std::io::Result<T>) -> Result<T, Broken> {
-        match &outcome {
-            Err(error) if !self.is_failing => {
-                tracing::error!(%error, path = %self.path.display(), "the history file can't be read or written: uptime has a gap until it can; checks go on");
-            }
-            Ok(_) if self.is_failing => tracing::info!("the history file works again"),
-            Ok(_) | Err(_) => {}
+    fn file(&mut self, is_write: bool) -> io::Result<&File> {
+        if self.file.is_none() || is_write && !self.is_writable {
+            let mut options = OpenOptions::new();
+            options
+                .read(true)
+                .write(is_write)
+                .create(is_write)
+                .truncate(false)
+                .mode(0o600);
+            (self.file, self.is_writable) = (Some(options.open(&self.path)?), is_write);
         }
-        self.is_failing = outcome.is_err();
-        outcome.map_err(|_| Broken)
+        Ok(self.file.as_ref().expect("it was just opened"))
     }
-}
 
-fn open(path: &Path) -> std::io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false);
-    options.mode(0o600).open(path)
-}
-
-/// Moves a file that is not ours out of the way: its bytes would read as cells.
-fn aside(path: &Path) -> std::io::Result<()> {
-    let mut magic = [0; MAGIC.len()];
-    let is_ours = match File::open(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error),
-        Ok(file) => match file.read_exact_at(&mut magic, 0) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => file.metadata()?.len() == 0,
-            read => read.map(|()| magic == *MAGIC)?,
-        },
-    };
-    if is_ours {
-        return Ok(());
+    fn failed(&mut self, error: &io::Error) -> Broken {
+        if self.logged_at.is_none_or(|at| at.elapsed() > LOG_EVERY) {
+            self.logged_at = Some(Instant::now());
+            tracing::error!(%error, path = %self.path.display(), "cannot read or write the history file; new history is kept in memory; check the disk");
+        }
+        Broken
     }
-    let other = path.with_extension("other");
-    tracing::warn!(path = %path.display(), to = %other.display(), "the history file has another format; it is put aside, and a new one begun");
-    std::fs::rename(path, other)
 }
 
 impl Pages for Sheet {
     fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken> {
-        let file = self.file.as_ref().ok_or(Broken)?;
         let mut done = 0;
-        let outcome = loop {
-            match file.read_at(&mut into[done..], at + done as u64) {
-                Ok(0) => break Ok(()),
+        while done < into.len() {
+            match self
+                .file(false)
+                .and_then(|file| file.read_at(&mut into[done..], at + done as u64))
+            {
+                Ok(0) => break,
                 Ok(count) => done += count,
+                Err(error) if error.kind() == ErrorKind::NotFound => break,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => break Err(error),
+                Err(error) => return Err(self.failed(&error)),
             }
-            if done == into.len() {
-                break Ok(());
-            }
-        };
-        into[done..].fill(0);
-        if outcome.is_ok() {
-            // Reading works from memory while a full disk takes no writes: it is no sign of health.
-            return Ok(());
         }
-        self.told(outcome)
+        into[done..].fill(0);
+        Ok(())
     }
 
     fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), Broken> {
-        let file = self.file.as_ref().ok_or(Broken)?;
-        let mut outcome = file.write_all_at(bytes, at);
-        // A disk that was read-only at the start may not be any more.
-        if outcome
-            .as_ref()
-            .is_err_and(|error| error.raw_os_error() == Some(EBADF))
-            && let Ok(again) = open(&self.path)
-        {
-            outcome = again.write_all_at(bytes, at);
-            self.file = Some(again);
-        }
-        self.told(outcome)
+        let written = self
+            .file(true)
+            .and_then(|file| file.write_all_at(bytes, at));
+        written.map_err(|error| self.failed(&error))
+    }
+
+    fn size(&self) -> u64 {
+        fs::metadata(&self.path).map_or(0, |metadata| metadata.len())
     }
 }
 
@@ -125,36 +162,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_never_written_reads_as_zeros_and_what_was_is_there_again() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let mut sheet = Sheet::open(directory.path());
-        sheet.write(0, MAGIC).expect("written");
-        sheet.write(5_000_000, b"cell").expect("written");
-        let mut sheet = Sheet::open(directory.path());
+    fn written_bytes_survive_and_the_rest_reads_as_zeros() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
+        Sheet::open(&path).write(5_000_000, b"cell").unwrap();
         let mut bytes = [7; 8];
-        sheet.read(5_000_000, &mut bytes).expect("read");
+        Sheet::open(&path).read(5_000_000, &mut bytes).unwrap();
         assert_eq!(&bytes, b"cell\0\0\0\0");
-        sheet.read(1 << 40, &mut bytes).expect("read");
-        assert_eq!(bytes, [0; 8]);
     }
 
     #[test]
-    fn a_file_of_another_format_is_put_aside_and_not_lost() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let path = directory.path().join("history");
-        std::fs::write(&path, b"roundsman hist 2, from tomorrow").expect("written");
-        let mut sheet = Sheet::open(directory.path());
-        let mut magic = [1; 16];
-        sheet.read(0, &mut magic).expect("read");
-        assert_eq!(magic, [0; 16]);
-        let kept = std::fs::read(path.with_extension("other")).expect("kept");
-        assert!(kept.ends_with(b"tomorrow"));
+    fn an_empty_or_unknown_file_is_reported_and_the_unknown_one_is_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
+        assert_eq!(load(&path, Wall(1), 1).0.tally().damaged, 0);
+        for content in ["", "roundsman hist 3, from tomorrow"] {
+            fs::write(&path, content).unwrap();
+            let tally = load(&path, Wall(1), 1).0.tally();
+            assert!(tally.damaged > 0 && tally.has_gap);
+        }
+        assert!(
+            fs::read(path.with_extension("other"))
+                .unwrap()
+                .ends_with(b"tomorrow")
+        );
     }
 
     #[test]
-    fn a_directory_that_takes_no_file_breaks_nothing() {
-        let mut sheet = Sheet::open(Path::new("/proc/nowhere"));
-        assert_eq!(sheet.write(0, b"x"), Err(Broken));
-        assert_eq!(sheet.read(0, &mut [0]), Err(Broken));
+    fn a_format_1_file_stays_until_its_conversion_is_written() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
+        fs::write(&path, "roundsman hist 1").unwrap();
+        let (history, is_migrating) = load(&path, Wall(1), 1);
+        assert!(is_migrating && history.tally().unwritten == 0);
+        assert_eq!(fs::read(&path).unwrap(), b"roundsman hist 1");
+        finish_migration(&path);
+        assert!(fs::read(&path).unwrap().starts_with(b"roundsman hist 2"));
     }
 }

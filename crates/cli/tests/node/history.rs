@@ -94,6 +94,113 @@ fn every_node_tells_uptime_and_a_handover_loses_next_to_nothing() {
     }
 }
 
+/// Has `t0` fail and recover, and returns the recorded downtime.
+fn outage(targets: &Targets, node: &Node) -> i64 {
+    node.wait("it is up", || node.state("t0") == "up");
+    targets.set(0, Mode::Status503);
+    node.wait("the outage is recorded", || {
+        millis(&uptime(node, "t0"), "down_ms") > 500
+    });
+    targets.set(0, Mode::Up);
+    node.wait("it is up again", || node.state("t0") == "up");
+    // Until the history has the recovery too, the downtime still grows.
+    let up = millis(&uptime(node, "t0"), "up_ms");
+    node.wait("the recovery is recorded", || {
+        millis(&uptime(node, "t0"), "up_ms") > up
+    });
+    millis(&uptime(node, "t0"), "down_ms")
+}
+
+/// The outage must come from the history: one that is taken from the status is partial.
+fn assert_kept(node: &Node, down: i64) {
+    let mut after = Value::Null;
+    node.wait("all replicas respond", || {
+        after = uptime(node, "t0");
+        after["silent"][0].is_null()
+    });
+    assert!(
+        (millis(&after, "down_ms") - down).abs() <= 100 && after["partial"] == false,
+        "{down} ms, then {after}"
+    );
+}
+
+#[test]
+fn an_outage_survives_a_kill_and_both_kinds_of_backup_and_damage_is_reported() {
+    let targets = Targets::start();
+    let mut node = Node::start(&config(&targets, 1).replace("confirm: 2", "confirm: 0"));
+    let down = outage(&targets, &node);
+    let path = |name: &str| node.directory.path().join(name).display().to_string();
+    let (live, stopped, data) = (
+        path("live"),
+        path("stopped"),
+        node.data().display().to_string(),
+    );
+    assert!(node.ask(&["backup", &live]).status.success());
+    node.kill();
+    assert!(
+        node.ask(&["backup", &stopped, "--data-dir", &data])
+            .status
+            .success()
+    );
+    for backup in [live, stopped] {
+        std::fs::remove_dir_all(&data).expect("it exists");
+        assert!(
+            node.ask(&["restore", &backup, "--data-dir", &data])
+                .status
+                .success()
+        );
+        node.spawn();
+        node.wait_ready();
+        assert_kept(&node, down);
+        assert_eq!(node.metric("roundsman_history_damaged_blocks_total"), 0.0);
+        node.kill();
+    }
+
+    let file = std::fs::File::options()
+        .write(true)
+        .open(node.data().join("history"));
+    file.and_then(|file| file.set_len(4_096))
+        .expect("truncated");
+    node.spawn();
+    node.wait_ready();
+    assert!(node.metric("roundsman_history_damaged_blocks_total") > 0.0);
+    node.wait("the damage is logged", || {
+        node.log().contains("history file is damaged")
+    });
+    let list = node.get("/v1/uptime");
+    assert!(
+        list["partial"] == true && millis(&list["items"][0], "down_ms") > 0,
+        "{list}"
+    );
+    let pages = ["/", "/targets/t0", "/v1/targets/t0/badge.svg?show=uptime"]
+        .map(|path| node.try_get(path).expect("a response").1);
+    let table = String::from_utf8(node.ask(&["uptime"]).stdout).expect("text");
+    for text in pages.into_iter().chain([table]) {
+        assert!(
+            text.contains("% (partial)") && !text.contains("100 %"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn replacing_every_disk_in_turn_keeps_the_period_in_progress() {
+    let targets = Targets::start();
+    let mut fleet = Fleet::start(2, &config(&targets, 2));
+    fleet.wait_until("all answer alike", |fleet| fleet.agrees());
+    let down = outage(&targets, &fleet.nodes[0]);
+    for at in 0..2 {
+        let node = &mut fleet.nodes[at];
+        node.signal("TERM");
+        assert_eq!(node.wait_end(), Some(0));
+        std::fs::remove_dir_all(node.data()).expect("it exists");
+        node.spawn();
+        node.wait_ready();
+        fleet.wait_until("both are members", Fleet::alive);
+    }
+    assert_kept(&fleet.nodes[1], down);
+}
+
 /// uptime-kuma #1384 and #5590: reboots in a maintenance window lowered the uptime.
 #[test]
 fn an_outage_in_a_maintenance_window_costs_no_uptime() {

@@ -1,7 +1,7 @@
 //! What was seen of one target in one period: twelve bytes.
 //!
-//! Two copies of the same period are joined by taking the one that saw more of it. That may be done
-//! in any order and as often as one likes, so nothing is ever counted twice. Does not know who saw it.
+//! Two copies of a period are joined by taking the larger observed time and the larger downtime. The
+//! join can be repeated in any order, counts nothing twice and never drops an outage.
 
 use super::ring::Ring;
 use super::step::Step;
@@ -43,27 +43,62 @@ impl Cell {
         self.up_ms == 0 && self.down_ms == 0
     }
 
-    /// The better of two copies of the same period.
+    /// Joins two copies of the same period.
     #[must_use]
     pub(crate) fn or(self, other: Self) -> Self {
-        let weight = |cell: Self| (cell.seen_ms(), cell);
-        if weight(other) > weight(self) {
-            other
-        } else {
-            self
+        let longer =
+            std::cmp::max_by_key(self, other, |cell| (cell.seen_ms(), cell.score, cell.steps));
+        let down_ms = self.down_ms.max(other.down_ms);
+        let up_ms = longer.up_ms - (down_ms - longer.down_ms);
+        Self {
+            up_ms,
+            down_ms,
+            ..longer
+        }
+        .with_flags(self.flags() | other.flags())
+    }
+
+    pub(super) const fn flags(&self) -> u8 {
+        self.is_partial as u8 | (self.has_exclusion as u8) << 1
+    }
+
+    pub(super) const fn with_flags(self, flags: u8) -> Self {
+        Self {
+            is_partial: flags & 1 != 0,
+            has_exclusion: flags & 2 != 0,
+            ..self
         }
     }
 
-    /// The cell as it is stored for a period; the first byte tells the period from those that were
-    /// in its place before.
-    pub(crate) fn encode(&self, ring: Ring, period: u32) -> [u8; BYTES] {
+    /// The cell at the precision of a ring.
+    pub(super) fn rounded(&self, ring: Ring) -> Self {
+        Self::unpack(ring, &self.pack(ring))
+    }
+
+    /// The cell as messages and format 1 hold it: a tag of the period replaces the flags.
+    pub(super) fn encode(&self, ring: Ring, period: u32) -> [u8; BYTES] {
+        let mut bytes = self.pack(ring);
+        bytes[0] = tag(ring, period);
+        bytes
+    }
+
+    /// The inverse of [`Self::encode`]; empty if the tag is that of another period.
+    pub(super) fn decode(ring: Ring, period: u32, bytes: &[u8; BYTES]) -> Self {
+        match bytes[0] == tag(ring, period) {
+            true => Self::unpack(ring, bytes).with_flags(0),
+            false => Self::default(),
+        }
+    }
+
+    /// The cell as it is stored.
+    pub(super) fn pack(&self, ring: Ring) -> [u8; BYTES] {
         let unit = ring.unit_ms();
         // An outage never rounds to nothing, and up time never makes up for it.
         let down = u64::from(self.down_ms.div_ceil(unit)).min(TWENTY);
         let up = u64::from(self.up_ms / unit).min(TWENTY);
         let spans = (up | down << 20).to_le_bytes();
         let mut bytes = [0; BYTES];
-        bytes[0] = tag(ring, period);
+        bytes[0] = self.flags();
         bytes[1..6].copy_from_slice(&spans[..5]);
         bytes[6] = self.score;
         for (byte, step) in bytes[7..].iter_mut().zip(self.steps) {
@@ -72,23 +107,21 @@ impl Cell {
         bytes
     }
 
-    /// What the bytes say of a period: nothing where they are of another.
-    pub(crate) fn decode(ring: Ring, period: u32, bytes: &[u8; BYTES]) -> Self {
-        if bytes[0] != tag(ring, period) {
-            return Self::default();
-        }
+    pub(super) fn unpack(ring: Ring, bytes: &[u8; BYTES]) -> Self {
         let mut spans = [0; 8];
         spans[..5].copy_from_slice(&bytes[1..6]);
         let spans = u64::from_le_bytes(spans);
         let millis = |units: u64| (units & TWENTY) as u32 * ring.unit_ms();
+        let period = ring.period_ms() as u32;
+        let down_ms = millis(spans >> 20).min(period);
         let cell = Self {
-            up_ms: millis(spans),
-            down_ms: millis(spans >> 20),
+            up_ms: millis(spans).min(period - down_ms),
+            down_ms,
             score: bytes[6],
             steps: std::array::from_fn(|at| Step(bytes[7 + at])),
             ..Self::default()
         };
-        Sum::of([cell]).within(ring)
+        cell.with_flags(bytes[0])
     }
 }
 
@@ -140,20 +173,22 @@ impl Sum {
     /// The slowest response time of the fastest `rank` percent, in microseconds.
     #[must_use]
     pub fn latency(&self, rank: u64) -> Option<u64> {
-        self.step(rank).micros()
+        self.steps([rank])[0].micros()
     }
 
-    fn step(&self, rank: u64) -> Step {
+    /// The response times at these ascending ranks.
+    fn steps<const N: usize>(&self, ranks: [u64; N]) -> [Step; N] {
         let Some(spread) = &self.spread else {
-            return Step::NONE;
+            return [Step::NONE; N];
         };
-        let wanted = spread.iter().sum::<u64>() * rank.min(100);
-        let mut below = 0;
-        let at = spread.iter().position(|weight| {
-            below += weight * 100;
-            below > 0 && below >= wanted
-        });
-        at.map_or(Step::NONE, |at| Step(at as u8))
+        let (all, mut at, mut below) = (spread.iter().sum::<u64>(), 0, 0);
+        ranks.map(|rank| {
+            while below == 0 || below * 100 < all * rank.min(100) {
+                below += spread[at];
+                at += 1;
+            }
+            Step((at - 1) as u8)
+        })
     }
 
     /// Apdex: 1 when every check was answered in time, 0 when none was.
@@ -174,7 +209,7 @@ impl Sum {
             up_ms: up as u32,
             down_ms: down as u32,
             score: (score + seen / 2).checked_div(seen).unwrap_or(0) as u8,
-            steps: RANKS.map(|rank| self.step(rank)),
+            steps: self.steps(RANKS),
             is_partial: self.is_partial,
             has_exclusion: self.has_exclusion,
         }
@@ -255,6 +290,7 @@ mod tests {
         for _ in 0..2_000 {
             let mut copy = || cell(rng.below(9) as u32, rng.below(3) as u32, [60; 5]);
             let (a, b, c) = (copy(), copy(), copy());
+            assert_eq!(a.or(b).down_ms, a.down_ms.max(b.down_ms));
             assert_eq!(a.or(b), b.or(a));
             assert_eq!(a.or(b).or(c), a.or(b.or(c)));
             assert_eq!(a.or(b).or(b).or(a), a.or(b));

@@ -6,7 +6,8 @@
 
 use base::{Duration, Wall};
 
-use super::cell::{Cell, RANKS};
+use super::cell::{Cell, RANKS, Sum};
+use super::ring::Ring;
 use super::step::Step;
 use crate::status::State;
 
@@ -38,15 +39,23 @@ pub struct Seen {
 #[derive(Clone, Debug)]
 pub(super) struct Running {
     pub(super) terms: Terms,
-    /// Others were asked what they know of the time before.
-    pub(super) is_known: bool,
+    is_owner: bool,
+    /// The last check did not count, as during maintenance.
+    is_excluded: bool,
+    /// Until when an inherited state holds, once it proves to be recent.
+    inherited: Option<Wall>,
+    /// Durations and flags of this period, and how much of them is in the stored cell.
+    counted: Cell,
+    saved: Cell,
+    has_outage: bool,
+    /// When the state began, and when it was last saved since.
+    since: Wall,
+    saved_at: Option<Wall>,
     /// Up to when time is accounted for.
     at: Wall,
     /// How long the last check is good for.
     until: Wall,
     state: State,
-    up_ms: u32,
-    down_ms: u32,
     /// Two for each check whose users were content, one for those who bore it; and the checks.
     content: (u32, u32),
     /// How many passed in which time, fastest first.
@@ -54,15 +63,20 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub(super) const fn new(terms: Terms, now: Wall) -> Self {
+    pub(super) fn new(terms: Terms, now: Wall) -> Self {
         Self {
             terms,
-            is_known: false,
+            is_owner: false,
+            is_excluded: false,
+            inherited: None,
+            counted: Cell::default(),
+            saved: Cell::default(),
+            has_outage: false,
+            since: now,
+            saved_at: None,
             at: now,
             until: now,
             state: State::Unknown,
-            up_ms: 0,
-            down_ms: 0,
             content: (0, 0),
             times: Vec::new(),
         }
@@ -73,20 +87,34 @@ impl Running {
         if now < self.at && !is_set_back(self.at, now) {
             return;
         }
+        if now < self.at {
+            self.move_to(now);
+        }
         let span = now.0.min(self.until.0) - self.at.0;
         // At most a period at a time: longer means that a clock was moved.
         let span = u32::try_from(span.clamp(0, 300_000)).unwrap_or(0);
         match self.state {
-            State::Up => self.up_ms += span,
-            State::Down => self.down_ms += span,
+            State::Up => self.counted.up_ms = self.counted.up_ms.saturating_add(span),
+            State::Down if self.is_owner && self.is_excluded => self.counted.has_exclusion = true,
+            State::Down => self.counted.down_ms = self.counted.down_ms.saturating_add(span),
             State::Unknown | State::Paused => {}
         }
         self.at = now;
     }
 
+    /// Follows a jump of the clock. The last check stays valid for as long as it would have.
+    pub(super) fn move_to(&mut self, now: Wall) {
+        let by = now.0 - self.at.0;
+        let optional = self.inherited.iter_mut().chain(&mut self.saved_at);
+        for time in optional.chain([&mut self.at, &mut self.until, &mut self.since]) {
+            time.0 = time.0.saturating_add(by);
+        }
+    }
+
     pub(super) fn seen(&mut self, seen: &Seen) {
         self.account(seen.at);
-        self.state = seen.state;
+        (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
+        self.enter(seen.state);
         if !seen.counts {
             self.until = seen.at;
             return;
@@ -111,55 +139,110 @@ impl Running {
         }
     }
 
-    /// Somebody else saw it in this state a moment ago; says nothing where this node did.
-    pub(super) fn trust(&mut self, at: Wall, state: State, span: Duration) {
-        self.account(at);
-        if self.until <= at {
-            self.state = state;
-            self.until = Wall(at.0.saturating_add(millis(span)));
+    fn enter(&mut self, state: State) {
+        if std::mem::replace(&mut self.state, state) != state {
+            (self.since, self.saved_at) = (self.at, None);
         }
+        if self.is_owner && state == State::Down {
+            self.has_outage |= !self.is_excluded;
+            self.counted.has_exclusion |= self.is_excluded;
+        }
+    }
+
+    /// Takes over the previous owner's state. It counts only after [`Self::trust`].
+    pub(super) fn inherit(&mut self, at: Wall, state: State, span: Duration) {
+        self.account(at);
+        if !self.is_owner {
+            (self.is_owner, self.is_excluded, self.state) = (true, false, state);
+            self.inherited = Some(Wall(at.0.saturating_add(millis(span))));
+        }
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.inherited.is_some()
+    }
+
+    pub(super) fn trust(&mut self) {
+        self.until = self.inherited.take().unwrap_or(self.until);
     }
 
     /// The target's state changed.
     pub(super) fn turned(&mut self, at: Wall, to: State) {
         self.account(at.max(self.at));
-        self.state = to;
+        self.enter(to);
     }
 
-    /// Another node has the target: what is not accounted for is that one's. What was seen so far.
-    pub(super) fn leave(&mut self) -> Cell {
+    /// Stops counting, because another node owns the target.
+    pub(super) fn leave(&mut self, at: Wall) {
+        self.account(at);
+        (self.is_owner, self.until, self.inherited) = (false, self.at, None);
+    }
+
+    /// Stops counting until the next check, because results were dropped.
+    pub(super) const fn interrupt(&mut self) {
         self.until = self.at;
-        self.is_known = false;
-        self.close(self.at)
+        self.counted.is_partial |= self.is_owner;
     }
 
-    /// What was seen so far.
-    pub(super) fn cell(&self) -> Cell {
-        let (points, checks) = self.content;
-        let score = (points * 127 + checks / 2).checked_div(checks);
+    /// An outage counts for a millisecond as soon as it begins.
+    fn durations(&self) -> Cell {
         Cell {
-            up_ms: self.up_ms,
-            down_ms: self.down_ms,
-            score: score.map_or(0, |score| 1 + score as u8),
-            steps: self.steps(),
-            ..Cell::default()
+            down_ms: self.counted.down_ms.max(self.has_outage.into()),
+            ..self.counted
         }
     }
 
-    /// The same with the time until `now`.
-    pub(super) fn cell_at(&self, now: Wall) -> Cell {
-        let mut ahead = self.clone();
-        ahead.account(now.max(self.at));
-        ahead.cell()
+    pub(super) fn is_unsaved(&self) -> bool {
+        self.durations() != self.saved
     }
 
-    /// What was seen, and a fresh beginning.
-    pub(super) fn close(&mut self, now: Wall) -> Cell {
-        self.account(now);
-        let cell = self.cell();
-        (self.up_ms, self.down_ms, self.content) = (0, 0, (0, 0));
+    /// Whether to save now: the state has changed, or an outage has doubled in length.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.saved_at.is_none_or(|saved| {
+            self.state == State::Down && self.at.0 - saved.0 >= saved.0 - self.since.0
+        })
+    }
+
+    pub(super) fn saved(&mut self) {
+        (self.saved, self.saved_at) = (self.durations(), Some(self.at));
+    }
+
+    /// What this node has counted in this period.
+    fn cell(&self) -> Cell {
+        let (points, checks) = self.content;
+        let score = (points * 127 + checks / 2).checked_div(checks);
+        Cell {
+            score: score.map_or(0, |score| 1 + score as u8),
+            steps: self.steps(),
+            ..self.durations()
+        }
+    }
+
+    /// Adds the unsaved time to the stored cell, which may also hold the time of earlier owners.
+    pub(super) fn added_to(&self, stored: Cell) -> Cell {
+        let others = Cell {
+            up_ms: stored.up_ms.saturating_sub(self.saved.up_ms),
+            down_ms: stored.down_ms.saturating_sub(self.saved.down_ms),
+            ..stored
+        };
+        match others.is_empty() {
+            true => self.cell().rounded(Ring::Minutes),
+            false => Sum::of([others, self.cell()]).within(Ring::Minutes),
+        }
+    }
+
+    /// A copy that has counted until `now`.
+    pub(super) fn as_of(&self, now: Wall) -> Self {
+        let mut ahead = self.clone();
+        ahead.account(now.max(self.at));
+        ahead
+    }
+
+    /// Begins a new period and returns whether any time was counted in the old one.
+    pub(super) fn reset(&mut self) -> bool {
+        (self.saved, self.has_outage, self.content) = (Cell::default(), false, (0, 0));
         self.times.clear();
-        cell
+        !std::mem::take(&mut self.counted).is_empty()
     }
 
     fn steps(&self) -> [Step; 5] {
@@ -204,7 +287,7 @@ mod tests {
     }
 
     fn spans(running: &Running, at: i64) -> (u32, u32) {
-        let cell = running.cell_at(Wall(at * 1_000));
+        let cell = running.as_of(Wall(at * 1_000)).cell();
         (cell.up_ms / 1_000, cell.down_ms / 1_000)
     }
 
@@ -225,7 +308,7 @@ mod tests {
         running.turned(Wall(30_400), State::Down);
         running.seen(&check(40, State::Down, Some(5)));
         running.turned(Wall(50_400), State::Up);
-        let cell = running.cell_at(Wall(60_000));
+        let cell = running.as_of(Wall(60_000)).cell();
         assert_eq!((cell.up_ms, cell.down_ms), (40_000, 20_000));
     }
 
@@ -298,7 +381,11 @@ mod tests {
         };
         let mut running = Running::new(terms, Wall(0));
         running.seen(&check(0, State::Up, Some(5)));
-        let closed = (1..=288).map(|period| running.close(Wall(period * 300_000)).up_ms);
+        let closed = (1..=288).map(|period| {
+            running.reset();
+            running.account(Wall(period * 300_000));
+            running.cell().up_ms
+        });
         assert_eq!(closed.sum::<u32>(), 86_400_000);
     }
 }

@@ -1,431 +1,343 @@
-//! Where the cells lie: one file of fixed places, 4 KiB for each target.
+//! The stored cells of all targets: their places, their retention, and the roll-up into longer periods.
 //!
-//! Groups of 256 targets take a mebibyte: a page of names, then a page for each period of each ring,
-//! so that what is written at the same time lies together. A cell is written by itself and stands for
-//! itself: whatever a crash tears off, all others are whole. The shell brings the bytes ([`Pages`]).
+//! Retention counts recorded periods, not elapsed time: a period is dropped only to make room for a
+//! new one. A clock jump of any size therefore uses up one spare period per ring and deletes nothing.
+//! Does not know where cells come from.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::Wall;
 
+use super::Defect;
+use super::block::{GROUP, Key, entry_of, name_in};
 use super::cell::{BYTES, Cell, Sum};
+use super::pager::{Pager, Pages};
 use super::ring::Ring;
+use super::talk::Slice;
 
-/// Bytes that outlive the process, as a file has them: zeros where nothing was written.
-pub trait Pages: std::fmt::Debug + Send {
-    /// Reads bytes from this place on.
-    fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken>;
-    /// Writes bytes from this place on.
-    fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), Broken>;
-}
+/// Periods that each ring keeps beyond [`Ring::count`].
+const SPARE: usize = 6;
+/// The most targets in one file.
+const PLACES_MAX: usize = 1 << 20;
 
-/// The bytes could not be read or written. The shell knows why, and says it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Broken;
-
-/// What the file begins with: another format has other bytes there.
-pub const MAGIC: &[u8; 16] = b"roundsman hist 1";
-const HEAD: u64 = 4_096;
-const GROUP: u32 = 256;
-const GROUP_BYTES: u64 = 1 << 20;
-const PAGE: u64 = GROUP as u64 * BYTES as u64;
-/// Targets that are remembered at most.
-const PLACES_MAX: u32 = 1 << 20;
-/// A place that was given back. A page of zeros would end the file.
-const NOBODY: [u8; BYTES] = [0xff; BYTES];
-
-/// The place of one target.
+/// A target's group and its index in that group's blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place(u32);
+pub(super) struct Place(u32, u8);
 
 #[derive(Debug)]
 pub(super) struct Shelf {
-    pages: Box<dyn Pages>,
-    places: BTreeMap<u64, Place>,
-    /// By place: whose it is; 0 where it is nobody's.
-    names: Vec<u64>,
-    free: Vec<Place>,
-    /// The first place that was never taken.
-    end: u32,
-    /// Reads and writes that failed.
-    pub(super) broken: u64,
+    pub(super) pager: Pager,
+    pub(super) places: BTreeMap<u64, Place>,
+    free: BTreeSet<Place>,
+    groups: u32,
+    /// By ring, period and group: blocks whose parts have changed since their last roll-up.
+    stale: BTreeSet<(Ring, u32, u32)>,
+    defect: Option<Defect>,
+}
+
+fn places_of(group: u32) -> impl Iterator<Item = Place> {
+    (0..GROUP as u8).map(move |at| Place(group, at))
 }
 
 impl Shelf {
-    /// What lies there; nothing where the bytes are of another kind.
-    pub(super) fn open(mut pages: Box<dyn Pages>) -> Self {
-        let mut magic = [0; 16];
-        let is_ours = pages.read(0, &mut magic).is_ok() && magic == *MAGIC;
+    pub(super) fn open(pages: Box<dyn Pages>, now: Wall, defect: Option<Defect>) -> Self {
+        let (mut names, mut used) = (BTreeMap::new(), BTreeMap::<u32, u128>::new());
+        let pager = Pager::open(pages, now, defect, |key, entries| match key {
+            Key::Names(group, _) => {
+                used.entry(group).or_default();
+                let named = places_of(group).zip(entries);
+                names.extend(named.filter_map(|(place, entry)| Some((place, name_in(entry)?))));
+            }
+            Key::Cells(group, ..) => {
+                let filled = (0..GROUP).filter(|at| entries[*at] != [0; BYTES]);
+                *used.entry(group).or_default() |= filled.fold(0, |all, at| all | 1 << at);
+            }
+            Key::Free => {}
+        });
         let mut shelf = Self {
-            pages,
-            places: BTreeMap::new(),
-            names: Vec::new(),
-            free: Vec::new(),
-            end: 0,
-            broken: 0,
+            pager,
+            places: names.iter().map(|(place, name)| (*name, *place)).collect(),
+            free: BTreeSet::new(),
+            groups: used.keys().last().map_or(0, |last| last.saturating_add(1)),
+            stale: BTreeSet::new(),
+            defect,
         };
-        if is_ours {
-            shelf.read_names();
-        } else {
-            shelf.write(0, MAGIC);
+        for (group, used) in used {
+            for place in places_of(group).filter(|place| !names.contains_key(place)) {
+                // The next target in this place must not inherit cells whose name is lost.
+                if used >> place.1 & 1 == 1 {
+                    shelf.clear(place);
+                    if shelf.pager.damaged > 0 {
+                        shelf.pager.lose(None);
+                    }
+                }
+                shelf.free.insert(place);
+            }
         }
+        shelf.rebuild();
         shelf
     }
 
-    fn read_names(&mut self) {
-        let mut page = vec![0; PAGE as usize];
-        while self.end < PLACES_MAX {
-            let group = self.end / GROUP;
-            let is_read = self.pages.read(group_at(group), &mut page).is_ok();
-            if !is_read || page.iter().all(|byte| *byte == 0) {
-                break;
-            }
-            for entry in page.as_chunks::<BYTES>().0 {
-                let place = Place(self.end);
-                self.end += 1;
-                let name = name_in(entry);
-                self.names.push(name.unwrap_or(0));
-                match name {
-                    Some(name) => drop(self.places.insert(name, place)),
-                    None => self.free.push(place),
-                }
+    /// Restores what follows from other blocks: both copies of the names, and the roll-ups.
+    pub(super) fn rebuild(&mut self) {
+        let mut names: Vec<(Place, u64)> = self
+            .places
+            .iter()
+            .map(|(name, place)| (*place, *name))
+            .collect();
+        names.sort_unstable();
+        for (place, name) in names {
+            self.set_name(place, entry_of(name));
+        }
+        for key in self.pager.index.keys() {
+            if let Key::Cells(group, ring, period) = *key {
+                self.stale.extend(ancestors(group, ring, period));
             }
         }
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.places.len()
     }
 
     pub(super) fn find(&self, name: u64) -> Option<Place> {
         self.places.get(&name).copied()
     }
 
-    /// The place of a target, and whether it is new; `None` when there is no room.
-    pub(super) fn place(&mut self, name: u64) -> Option<(Place, bool)> {
+    /// The place of a target, assigned if necessary; `None` if the file is at its limit.
+    pub(super) fn place(&mut self, name: u64) -> Option<Place> {
         if let Some(place) = self.find(name) {
-            return Some((place, false));
+            return Some(place);
         }
-        let place = match self.free.pop() {
-            Some(place) => place,
-            None if self.end < PLACES_MAX => {
-                // The whole group at once, so that its page of names is there.
-                let more = self.end..self.end + GROUP;
-                self.free.extend(more.rev().map(Place));
-                self.end += GROUP;
-                self.names.resize(self.end as usize, 0);
-                self.free.pop()?
-            }
-            None => return None,
-        };
-        self.write(self.name_at(place), &entry_of(name));
+        if self.places.len() >= PLACES_MAX {
+            self.pager.failures += 1;
+            return None;
+        }
+        if self.free.is_empty() {
+            self.free.extend(places_of(self.groups));
+            self.groups = self.groups.saturating_add(1);
+        }
+        let place = self.free.pop_first()?;
+        self.set_name(place, entry_of(name));
         self.places.insert(name, place);
-        self.names[place.0 as usize] = name;
-        Some((place, true))
+        Some(place)
     }
 
-    /// Gives the place of a target back, with all that lies there.
-    pub(super) fn forget(&mut self, name: u64) {
-        let Some(place) = self.places.remove(&name) else {
+    fn set_name(&mut self, place: Place, entry: [u8; BYTES]) {
+        for copy in 0..2 {
+            self.set(Key::Names(place.0, copy), place, entry);
+        }
+    }
+
+    fn entry(&mut self, key: Key, place: Place) -> [u8; BYTES] {
+        self.pager
+            .get(key)
+            .map_or([0; BYTES], |entries| entries[usize::from(place.1)])
+    }
+
+    /// Returns whether the entry changed.
+    fn set(&mut self, key: Key, place: Place, entry: [u8; BYTES]) -> bool {
+        if self.entry(key, place) == entry {
+            return false;
+        }
+        self.pager
+            .edit(key)
+            .map(|entries| entries[usize::from(place.1)] = entry)
+            .is_some()
+    }
+
+    fn clear(&mut self, place: Place) {
+        for ring in Ring::ALL {
+            for period in self.stored(place.0, (ring, 0, u32::MAX)) {
+                self.set(Key::Cells(place.0, ring, period), place, [0; BYTES]);
+            }
+        }
+    }
+
+    /// Deletes those of `names` that have no data in the last eight days on which anything was recorded.
+    pub(super) fn forget_idle(&mut self, names: Vec<u64>) {
+        let until_today = (Ring::Days, 0, Ring::Days.period_at(self.pager.now));
+        let days: BTreeSet<u32> = (0..self.groups)
+            .flat_map(|group| self.stored(group, until_today))
+            .collect();
+        let Some(first) = days.into_iter().nth_back(7) else {
             return;
         };
-        for ring in Ring::ALL {
-            for period in 0..ring.count() {
-                self.write(cell_at(place, ring, period), &[0; BYTES]);
+        // On a full disk, clearing a place could stop halfway.
+        if self.pager.is_failing() {
+            return;
+        }
+        for name in names {
+            let Some(place) = self.find(name) else {
+                continue;
+            };
+            if self
+                .cells(place, (Ring::Days, first, u32::MAX), None)
+                .is_empty()
+            {
+                self.clear(place);
+                self.set_name(place, [0; BYTES]);
+                self.places.remove(&name);
+                self.free.insert(place);
             }
         }
-        self.write(self.name_at(place), &NOBODY);
-        self.names[place.0 as usize] = 0;
-        self.free.push(place);
     }
 
-    /// The hashes of all names that have a place.
-    pub(super) fn names(&self) -> Vec<u64> {
-        self.places.keys().copied().collect()
+    /// The periods of a slice for which a group has a block.
+    fn stored(&self, group: u32, (ring, from, to): Slice) -> Vec<u32> {
+        let keys = self.pager.index.range(Key::Cells(group, ring, from)..);
+        let period = |(key, _): (&Key, _)| match *key {
+            Key::Cells(.., period) if *key <= Key::Cells(group, ring, to) => Some(period),
+            _ => None,
+        };
+        keys.map_while(period).collect()
     }
 
-    /// What was stored of a period.
     pub(super) fn get(&mut self, place: Place, ring: Ring, period: u32) -> Cell {
-        let mut bytes = [0; BYTES];
-        self.read(cell_at(place, ring, period), &mut bytes);
-        Cell::decode(ring, period, &bytes)
+        Cell::unpack(ring, &self.entry(Key::Cells(place.0, ring, period), place))
     }
 
-    pub(super) fn put(&mut self, place: Place, ring: Ring, period: u32, cell: &Cell) {
-        self.write(cell_at(place, ring, period), &cell.encode(ring, period));
+    /// Joins a cell with the stored one and returns whether that changed.
+    pub(super) fn put(&mut self, place: Place, ring: Ring, period: u32, cell: Cell) -> bool {
+        let stored = self.get(place, ring, period);
+        let joined = stored.or(cell);
+        let is_changed = joined != stored
+            && self.make_room(place.0, ring, period)
+            && self.set(Key::Cells(place.0, ring, period), place, joined.pack(ring));
+        if is_changed {
+            self.stale.extend(ancestors(place.0, ring, period));
+        }
+        is_changed
     }
 
-    /// All that is known of a period: what was stored, or what its parts add up to while they are
-    /// still there.
-    pub(super) fn whole(&mut self, place: Place, ring: Ring, period: u32, now: Wall) -> Cell {
+    /// Drops one period if the ring is full. Returns `false` if that would be `period` itself.
+    fn make_room(&mut self, group: u32, ring: Ring, period: u32) -> bool {
+        if self
+            .pager
+            .index
+            .contains_key(&Key::Cells(group, ring, period))
+        {
+            return true;
+        }
+        let stored = self.stored(group, (ring, 0, u32::MAX));
+        let (now, capacity) = (
+            ring.period_at(self.pager.now),
+            ring.count() as usize + SPARE,
+        );
+        if Defect::ExpiresByClock.is_in(self.defect) {
+            for old in stored.iter().filter(|old| **old + ring.count() <= now) {
+                self.pager.remove(Key::Cells(group, ring, *old));
+            }
+        }
+        // Future periods have room of their own: either they or the current clock may be wrong.
+        let is_past = |period: &u32| period.saturating_sub(1) <= now;
+        let victim = if is_past(&period) && stored.partition_point(is_past) >= capacity {
+            stored[0].min(period)
+        } else if stored.len() >= 2 * capacity {
+            stored[stored.len() - 1].max(period)
+        } else {
+            return true;
+        };
+        if victim == period {
+            return false;
+        }
+        if let Some(parent) = ancestors(group, ring, victim).next() {
+            self.roll_up(parent);
+        }
+        self.pager.remove(Key::Cells(group, ring, victim));
+        true
+    }
+
+    /// All that is known of a slice. `running` replaces the stored cell of its five minutes.
+    pub(super) fn cells(
+        &mut self,
+        place: Place,
+        slice: Slice,
+        running: Option<(u32, Cell)>,
+    ) -> Vec<(u32, Cell)> {
+        let (ring, from, to) = slice;
+        let mut periods = self.stored(place.0, slice);
+        let mut next = Some(from);
+        while let Some(&(_, period, _)) = next
+            .and_then(|next| self.stale.range((ring, next, 0)..).next())
+            .filter(|stale| stale.0 == ring && stale.1 <= to)
+        {
+            periods.push(period);
+            next = period.checked_add(1);
+        }
+        let current = running.map(|(period, _)| ring.period_at(Ring::Minutes.start(period)));
+        periods.extend(current.filter(|period| (from..=to).contains(period)));
+        periods.sort_unstable();
+        periods.dedup();
+        let cells = periods.into_iter().map(|period| {
+            (
+                period,
+                self.whole(
+                    place,
+                    ring,
+                    period,
+                    running.filter(|_| current == Some(period)),
+                ),
+            )
+        });
+        cells.filter(|(_, cell)| *cell != Cell::default()).collect()
+    }
+
+    fn whole(
+        &mut self,
+        place: Place,
+        ring: Ring,
+        period: u32,
+        running: Option<(u32, Cell)>,
+    ) -> Cell {
         let stored = self.get(place, ring, period);
         let Some(finer) = ring.finer() else {
-            return stored;
+            return running.map_or(stored, |(_, cell)| stored.or(cell));
         };
-        if period + 1 < ring.period_at(now) {
+        if running.is_none() && !self.stale.contains(&(ring, period, place.0)) {
             return stored;
         }
-        let latest = finer.period_at(now);
-        let parts = ring.parts(period).filter(|part| *part <= latest);
-        let parts: Vec<Cell> = parts
-            .map(|part| self.whole(place, finer, part, now))
-            .collect();
-        stored.or(Sum::of(parts).within(ring))
-    }
-
-    /// A period of a whole group is over: it is stored as the sum of its parts. What it was for a
-    /// target is told if it is more than was known.
-    pub(super) fn fold(&mut self, group: u32, ring: Ring, period: u32) -> Vec<(u64, Cell)> {
-        let Some(finer) = ring.finer() else {
-            return Vec::new();
-        };
         let parts = ring.parts(period);
-        let pages: Vec<(u32, Vec<u8>)> = parts
-            .map(|part| (part, self.page(group, finer, part)))
-            .collect();
-        let mut page = self.page(group, ring, period);
-        let mut folded = Vec::new();
-        for (at, bytes) in page.as_chunks_mut::<BYTES>().0.iter_mut().enumerate() {
-            let parts = pages.iter().filter_map(|(part, page)| {
-                let cell = Cell::decode(finer, *part, &page.as_chunks().0[at]);
-                (!cell.is_empty()).then_some(cell)
-            });
-            let parts: Vec<Cell> = parts.collect();
-            let stored = Cell::decode(ring, period, bytes);
-            let sum = match parts.is_empty() {
-                true => continue,
-                false => stored.or(Sum::of(parts).within(ring)),
-            };
-            if sum != stored {
-                *bytes = sum.encode(ring, period);
-                folded.push((self.names[group as usize * GROUP as usize + at], sum));
-            }
-        }
-        if !folded.is_empty() {
-            self.write(page_at(group, ring, period), &page);
-        }
-        folded
-    }
-
-    /// Takes away what the minutes still hold of hours before the last two: their number comes round
-    /// again after three weeks.
-    pub(super) fn sweep(&mut self, group: u32, now: Wall) {
-        self.mend_names(group);
-        let hour = Ring::Hours.period_at(now);
-        let kept = Ring::Hours.parts(hour.saturating_sub(1)).start..Ring::Hours.parts(hour).end;
-        for period in kept {
-            let mut page = self.page(group, Ring::Minutes, period);
-            let mut is_old = false;
-            for bytes in page.as_chunks_mut::<BYTES>().0 {
-                let is_empty = Cell::decode(Ring::Minutes, period, bytes).is_empty();
-                if is_empty && *bytes != [0; BYTES] {
-                    *bytes = [0; BYTES];
-                    is_old = true;
-                }
-            }
-            if is_old {
-                self.write(page_at(group, Ring::Minutes, period), &page);
-            }
+        let parts = self.cells(place, (finer, parts.start, parts.end - 1), running);
+        let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(ring);
+        // The parts are more precise, so they win unless the stored cell has more than rounding adds.
+        match stored.up_ms <= sum.up_ms
+            && stored.down_ms <= sum.down_ms.next_multiple_of(ring.unit_ms())
+        {
+            true => sum.with_flags(sum.flags() | stored.flags()),
+            false => stored.or(sum),
         }
     }
 
-    pub(super) const fn groups(&self) -> u32 {
-        self.end / GROUP
+    /// A block to roll up. Periods in progress wait, because they would be rewritten every minute.
+    pub(super) fn next_roll_up(&self) -> Option<(Ring, u32, u32)> {
+        Ring::ALL.into_iter().find_map(|ring| {
+            let ended = (ring, 0, 0)..(ring, ring.period_at(self.pager.now), 0);
+            self.stale.range(ended).next().copied()
+        })
     }
 
-    /// The hour up to which all was folded; 0 if never.
-    pub(super) fn folded(&mut self) -> u32 {
-        let mut bytes = [0; 4];
-        self.read(MAGIC.len() as u64, &mut bytes);
-        u32::from_le_bytes(bytes)
+    /// Rolls up at most `count` blocks, periods in progress included.
+    pub(super) fn roll_up_all(&mut self, count: usize) {
+        for block in self.stale.iter().copied().take(count).collect::<Vec<_>>() {
+            self.roll_up(block);
+        }
     }
 
-    /// With the magic bytes: when the file was made the disk may have been full.
-    pub(super) fn set_folded(&mut self, hour: u32) {
-        let mut head = [0; MAGIC.len() + 4];
-        head[..MAGIC.len()].copy_from_slice(MAGIC);
-        head[MAGIC.len()..].copy_from_slice(&hour.to_le_bytes());
-        self.write(0, &head);
-    }
-
-    /// Writes again the names of a group that the disk did not take.
-    fn mend_names(&mut self, group: u32) {
-        let first = group as usize * GROUP as usize;
-        let Some(names) = self.names.get(first..first + GROUP as usize) else {
+    /// Stores a period of a group as the sum of its parts.
+    pub(super) fn roll_up(&mut self, block: (Ring, u32, u32)) {
+        let (ring, period, group) = block;
+        if !self.stale.contains(&block) {
             return;
-        };
-        let entries = names.iter().map(|name| match name {
-            0 => NOBODY,
-            name => entry_of(*name),
-        });
-        let wanted: Vec<u8> = entries.flatten().collect();
-        let mut page = vec![0; PAGE as usize];
-        self.read(group_at(group), &mut page);
-        if page != wanted {
-            self.write(group_at(group), &wanted);
         }
-    }
-
-    fn page(&mut self, group: u32, ring: Ring, period: u32) -> Vec<u8> {
-        let mut page = vec![0; PAGE as usize];
-        self.read(page_at(group, ring, period), &mut page);
-        page
-    }
-
-    const fn name_at(&self, place: Place) -> u64 {
-        group_at(place.0 / GROUP) + (place.0 % GROUP) as u64 * BYTES as u64
-    }
-
-    fn read(&mut self, at: u64, into: &mut [u8]) {
-        if self.pages.read(at, into).is_err() {
-            self.broken += 1;
-            into.fill(0);
-        }
-    }
-
-    fn write(&mut self, at: u64, bytes: &[u8]) {
-        self.broken += u64::from(self.pages.write(at, bytes).is_err());
-    }
-}
-
-const fn group_at(group: u32) -> u64 {
-    HEAD + group as u64 * GROUP_BYTES
-}
-
-const fn page_at(group: u32, ring: Ring, period: u32) -> u64 {
-    let before = match ring {
-        Ring::Minutes => 1,
-        Ring::Hours => 1 + Ring::Minutes.count(),
-        Ring::Days => 1 + Ring::Minutes.count() + Ring::Hours.count(),
-        Ring::Weeks => 1 + Ring::Minutes.count() + Ring::Hours.count() + Ring::Days.count(),
-    };
-    group_at(group) + (before + period % ring.count()) as u64 * PAGE
-}
-
-const fn cell_at(place: Place, ring: Ring, period: u32) -> u64 {
-    page_at(place.0 / GROUP, ring, period) + (place.0 % GROUP) as u64 * BYTES as u64
-}
-
-/// A name's hash with a sum of its own: a torn one is none.
-fn entry_of(name: u64) -> [u8; BYTES] {
-    let mut entry = [0; BYTES];
-    entry[..8].copy_from_slice(&name.to_le_bytes());
-    let sum = base::hash64(&entry[..8]) as u32 | 1;
-    entry[8..].copy_from_slice(&sum.to_le_bytes());
-    entry
-}
-
-fn name_in(entry: &[u8; BYTES]) -> Option<u64> {
-    let name = u64::from_le_bytes(entry[..8].try_into().expect("eight bytes"));
-    (entry_of(name) == *entry).then_some(name)
-}
-
-#[cfg(test)]
-pub(super) mod tests {
-    use super::*;
-    use std::sync::{Arc, Mutex};
-
-    /// Bytes that may be opened again, torn or refused.
-    #[derive(Clone, Debug, Default)]
-    pub(crate) struct Sheets {
-        pub(crate) bytes: Arc<Mutex<Vec<u8>>>,
-        pub(crate) is_full: Arc<std::sync::atomic::AtomicBool>,
-    }
-
-    impl Pages for Sheets {
-        fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken> {
-            let bytes = self.bytes.lock().unwrap();
-            for (to, from) in into.iter_mut().zip(at as usize..) {
-                *to = bytes.get(from).copied().unwrap_or(0);
+        for place in places_of(group) {
+            if !self.free.contains(&place) {
+                let cell = self.whole(place, ring, period, None);
+                self.put(place, ring, period, cell.rounded(ring));
             }
-            Ok(())
         }
-
-        fn write(&mut self, at: u64, new: &[u8]) -> Result<(), Broken> {
-            if self.is_full.load(std::sync::atomic::Ordering::Relaxed) {
-                return Err(Broken);
-            }
-            let mut bytes = self.bytes.lock().unwrap();
-            let end = at as usize + new.len();
-            let len = bytes.len().max(end);
-            bytes.resize(len, 0);
-            bytes[at as usize..end].copy_from_slice(new);
-            Ok(())
-        }
+        self.stale.remove(&block);
     }
+}
 
-    fn cell(up_ms: u32) -> Cell {
-        Cell {
-            up_ms,
-            ..Cell::default()
-        }
-    }
-
-    #[test]
-    fn a_year_of_one_target_takes_no_more_than_four_kibibytes() {
-        let periods: u32 = Ring::ALL.into_iter().map(Ring::count).sum();
-        let last = page_at(0, Ring::Weeks, Ring::Weeks.count() - 1) + PAGE;
-        assert_eq!(u64::from(periods + 1) * PAGE, last - HEAD);
-        assert!(last - HEAD <= GROUP_BYTES);
-        assert_eq!(GROUP_BYTES / u64::from(GROUP), 4_096);
-    }
-
-    #[test]
-    fn names_and_cells_are_there_again_after_a_restart() {
-        let sheets = Sheets::default();
-        let mut shelf = Shelf::open(Box::new(sheets.clone()));
-        for name in 1..=600 {
-            let (place, is_new) = shelf.place(name).unwrap();
-            assert!(is_new);
-            shelf.put(place, Ring::Days, 20_000, &cell(name as u32 * 100));
-        }
-        shelf.forget(7);
-        let mut again = Shelf::open(Box::new(sheets));
-        assert_eq!((again.len(), again.groups()), (599, 3));
-        for name in (1..=600).filter(|name| *name != 7) {
-            let place = again.find(name).unwrap();
-            assert_eq!(
-                again.get(place, Ring::Days, 20_000),
-                cell(name as u32 * 100)
-            );
-        }
-        let (reused, _) = again.place(601).unwrap();
-        assert_eq!(again.get(reused, Ring::Days, 20_000), Cell::default());
-    }
-
-    /// Whatever part of a write reaches the disk, no other target's memory is touched.
-    #[test]
-    fn a_torn_file_costs_what_was_written_last_and_nothing_else() {
-        let sheets = Sheets::default();
-        let mut shelf = Shelf::open(Box::new(sheets.clone()));
-        let (one, _) = shelf.place(1).unwrap();
-        shelf.put(one, Ring::Hours, 480_000, &cell(3_600_000));
-        let (two, _) = shelf.place(2).unwrap();
-        let whole = sheets.bytes.lock().unwrap().clone();
-        shelf.put(two, Ring::Hours, 480_000, &cell(3_600_000));
-        for torn in 0..BYTES {
-            let mut bytes = sheets.bytes.lock().unwrap().clone();
-            let at = cell_at(two, Ring::Hours, 480_000) as usize;
-            let before = |byte| whole.get(byte).copied().unwrap_or(0);
-            let lost: Vec<u8> = (at + torn..at + BYTES).map(before).collect();
-            bytes[at + torn..at + BYTES].copy_from_slice(&lost);
-            let torn = Sheets::default();
-            *torn.bytes.lock().unwrap() = bytes;
-            let mut again = Shelf::open(Box::new(torn));
-            assert_eq!(again.get(one, Ring::Hours, 480_000), cell(3_600_000));
-            assert!(again.get(two, Ring::Hours, 480_000).up_ms <= 3_600_000);
-        }
-    }
-
-    #[test]
-    fn minutes_of_three_weeks_ago_are_not_taken_for_those_of_now() {
-        let mut shelf = Shelf::open(Box::new(Sheets::default()));
-        let (place, _) = shelf.place(1).unwrap();
-        let old = 5_000_000;
-        shelf.put(place, Ring::Minutes, old, &cell(300_000));
-        let again = old + 256 * Ring::Minutes.count();
-        assert_eq!(shelf.get(place, Ring::Minutes, again), cell(300_000));
-        shelf.sweep(0, Ring::Minutes.start(old + 30));
-        assert_eq!(shelf.get(place, Ring::Minutes, again), Cell::default());
-    }
+/// The longer periods that contain this one, shortest first.
+fn ancestors(group: u32, ring: Ring, period: u32) -> impl Iterator<Item = (Ring, u32, u32)> {
+    let longer = Ring::ALL.into_iter().filter(move |longer| *longer > ring);
+    longer.map(move |longer| (longer, longer.period_at(ring.start(period)), group))
 }

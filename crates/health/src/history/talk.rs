@@ -1,8 +1,13 @@
-//! What nodes say to each other of a target's memory. Bytes of a newer kind are skipped.
+//! History messages between nodes.
+//!
+//! A message is one field, optionally followed by an [`Extension`]. Older releases read only the first
+//! field, so they respond to an offer as to an empty read. Unknown kinds are skipped.
 
+use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
 use super::cell::{BYTES, Cell};
+use super::clock::TOLERANCE;
 use super::ring::Ring;
 
 /// One period of one target.
@@ -18,22 +23,129 @@ pub struct Record {
     pub cell: Cell,
 }
 
+impl Record {
+    pub(super) fn all(
+        name: u64,
+        ring: Ring,
+        cells: Vec<(u32, Cell)>,
+    ) -> impl Iterator<Item = Self> {
+        cells.into_iter().map(move |(period, cell)| Self {
+            name,
+            ring,
+            period,
+            cell,
+        })
+    }
+}
+
 /// Periods of one ring, both ends included.
 pub type Slice = (Ring, u32, u32);
 
 /// One message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// So it was; say so if you know more.
+    /// Cells to store.
     Cells(Vec<Record>),
-    /// Tell me all that came after the beginning of this hour, of these names.
+    /// Requests all history of these names since an hour. Used only with older releases.
     Lack(Vec<(u64, u32)>),
-    /// How were these? The number comes back.
+    /// A numbered read of these names. With an extension it is an offer.
     Ask(u64, Vec<Slice>, Vec<u64>),
-    /// Like this.
+    /// The response to the request with this number.
     Told(u64, Vec<Record>),
 }
 
+/// The sender's state, and the parts of replication that older releases lack.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Extension {
+    /// The number of a request.
+    pub(super) number: u64,
+    pub(super) session: u64,
+    /// The sender's wall clock, and its correction in milliseconds.
+    pub(super) wall: Wall,
+    pub(super) offset: i64,
+    /// The sender has copied all it holds of the receiver's targets, which have this checksum.
+    pub(super) copied: Option<u64>,
+    pub(super) has_gap: bool,
+    /// In an offer: names with a digest for each ring.
+    pub(super) digests: Vec<(u64, [u64; 4])>,
+    /// In the response to an offer: the rings that differ.
+    pub(super) wanted: Vec<(u64, Ring)>,
+    /// In the response to a read: names of which the sender lacks data.
+    pub(super) incomplete: Vec<u64>,
+}
+
+impl Extension {
+    /// Whether the sender records by a clock that disagrees with `wall`.
+    pub(super) const fn is_skewed(&self, wall: Wall) -> bool {
+        self.wall.0.saturating_add(self.offset).abs_diff(wall.0) > TOLERANCE
+    }
+
+    fn put(&self, w: &mut Writer, records: &[Record]) {
+        w.number(self.number);
+        w.number(self.session);
+        w.signed(self.wall.0);
+        w.signed(self.offset);
+        w.number(self.has_gap.into());
+        self.copied
+            .iter()
+            .for_each(|share| w.field_number(1, *share));
+        for (name, digests) in &self.digests {
+            w.field(2, |w| {
+                w.raw(&name.to_le_bytes());
+                w.raw(digests.map(u64::to_le_bytes).as_flattened());
+            });
+        }
+        for (name, ring) in &self.wanted {
+            w.field(3, |w| {
+                w.raw(&name.to_le_bytes());
+                w.number(*ring as u64);
+            });
+        }
+        self.incomplete
+            .iter()
+            .for_each(|name| w.field_number(4, *name));
+        w.field(5, |w| {
+            records
+                .iter()
+                .for_each(|record| w.raw(&[record.cell.flags()]))
+        });
+    }
+
+    fn get(mut r: Reader<'_>, records: &mut [Record]) -> Result<Self, DecodeError> {
+        let mut this = Self {
+            number: r.number()?,
+            session: r.number()?,
+            wall: Wall(r.signed()?.clamp(0, WALL_MAX)),
+            offset: r.signed()?,
+            has_gap: r.number()? != 0,
+            ..Self::default()
+        };
+        while let Some((tag, mut field)) = r.field()? {
+            let r = &mut field;
+            match tag {
+                1 => this.copied = Some(r.number()?),
+                2 => this
+                    .digests
+                    .push((fixed(r)?, [fixed(r)?, fixed(r)?, fixed(r)?, fixed(r)?])),
+                3 => this.wanted.push((fixed(r)?, get_ring(r)?)),
+                4 => this.incomplete.push(r.number()?),
+                5 => {
+                    for (record, flags) in records.iter_mut().zip(r.raw(r.left())?) {
+                        record.cell = record.cell.with_flags(*flags);
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(this)
+    }
+}
+
+const EXTENSION: u64 = 5;
+/// Later clocks, beyond the year 10,000, could overflow calculations.
+const WALL_MAX: i64 = 1 << 48;
+/// Records per message. They take at most 28 bytes each, and a message may have 1 MiB.
+pub(super) const RECORDS_MAX: usize = 20_000;
 /// Names in one message at most.
 pub(super) const NAMES_MAX: usize = 1_000;
 /// Periods that one question names at most: more than there are.
@@ -70,12 +182,31 @@ impl Message {
         w.finish()
     }
 
-    /// What the bytes say; `None` of a newer kind.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Option<Self>, DecodeError> {
-        let Some((tag, mut r)) = Reader::new(bytes).field()? else {
+    pub(super) fn encode_with(&self, extension: &Extension) -> Vec<u8> {
+        let records = match self {
+            Self::Cells(records) | Self::Told(_, records) => &records[..],
+            Self::Lack(_) | Self::Ask(..) => &[],
+        };
+        let mut w = Writer::new();
+        w.raw(&self.encode());
+        w.field(EXTENSION, |w| extension.put(w, records));
+        w.finish()
+    }
+
+    /// Whether these bytes are a peer's read, which has a lower priority than replication.
+    #[must_use]
+    pub fn is_read(bytes: &[u8]) -> bool {
+        let mut r = Reader::new(bytes);
+        matches!(r.field(), Ok(Some((3, _)))) && r.is_empty()
+    }
+
+    /// Returns `None` for a newer kind of message.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Option<(Self, Option<Extension>)>, DecodeError> {
+        let mut fields = Reader::new(bytes);
+        let Some((tag, mut r)) = fields.field()? else {
             return Ok(None);
         };
-        Ok(Some(match tag {
+        let mut message = match tag {
             1 => Self::Cells(get_records(&mut r)?),
             2 => {
                 let mut names = Vec::new();
@@ -103,7 +234,20 @@ impl Message {
             }
             4 => Self::Told(fixed(&mut r)?, get_records(&mut r)?),
             _ => return Ok(None),
-        }))
+        };
+        let records = match &mut message {
+            Self::Cells(records) | Self::Told(_, records) => &mut records[..],
+            Self::Lack(_) | Self::Ask(..) => &mut [],
+        };
+        let Some((EXTENSION, r)) = fields.field()? else {
+            // Older releases do not say where maintenance excluded an outage.
+            records
+                .iter_mut()
+                .for_each(|record| record.cell.has_exclusion = true);
+            return Ok(Some((message, None)));
+        };
+        let extension = Extension::get(r, records)?;
+        Ok(Some((message, Some(extension))))
     }
 }
 
@@ -152,6 +296,20 @@ fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
 mod tests {
     use super::*;
 
+    fn extension() -> Extension {
+        Extension {
+            number: 1,
+            session: 2,
+            wall: Wall(3),
+            offset: -4,
+            copied: Some(0),
+            has_gap: true,
+            digests: vec![(5, [6, 7, 8, 9])],
+            wanted: vec![(10, Ring::Days)],
+            incomplete: vec![11],
+        }
+    }
+
     fn messages() -> Vec<Message> {
         let record = |name, ring, period| Record {
             name,
@@ -160,6 +318,7 @@ mod tests {
             cell: Cell {
                 up_ms: 1_000,
                 down_ms: 2_000,
+                is_partial: name == 2,
                 ..Cell::default()
             },
         };
@@ -179,7 +338,15 @@ mod tests {
     #[test]
     fn every_message_comes_back_and_a_newer_one_is_skipped() {
         for message in messages() {
-            assert_eq!(Message::decode(&message.encode()), Ok(Some(message)));
+            let bytes = message.encode_with(&extension());
+            assert!(
+                bytes.starts_with(&message.encode()),
+                "older releases read the first field"
+            );
+            assert_eq!(
+                Message::decode(&bytes),
+                Ok(Some((message, Some(extension()))))
+            );
         }
         let mut w = Writer::new();
         w.field_bytes(9, b"of tomorrow");
@@ -190,7 +357,7 @@ mod tests {
     fn no_bytes_whatever_make_the_reader_panic() {
         let mut rng = base::Rng::new(4);
         for message in messages() {
-            let bytes = message.encode();
+            let bytes = message.encode_with(&extension());
             for len in 0..bytes.len() {
                 let _ = Message::decode(&bytes[..len]);
             }

@@ -1,262 +1,534 @@
-//! Small worlds of memories that speak to each other.
+//! One node and its file, and pairs of nodes. Larger clusters are in `sim::history`.
 
-use super::shelf::tests::Sheets;
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
 use super::*;
+use crate::outcome::Reason;
+use crate::status::{State, Status};
 
-const SHOP: u64 = 77;
+/// A full hour.
 const BEGIN: i64 = 1_760_000_400_000;
+const DAY: i64 = 86_400_000;
 
-/// Nodes `a` and `b`, which keep the memory of one target.
-struct Pair {
-    now: i64,
-    nodes: [History; 2],
-    sheets: [Sheets; 2],
-    told: Vec<(u64, Vec<Past>, Vec<Arc<str>>)>,
-    /// Whoever is dead hears nothing.
-    dead: [bool; 2],
+#[derive(Clone, Debug, Default)]
+struct File(Arc<Mutex<Content>>);
+
+#[derive(Debug, Default)]
+struct Content {
+    bytes: Vec<u8>,
+    /// Writes beyond this offset fail.
+    limit: Option<usize>,
+    dirty_pages: BTreeSet<u64>,
 }
 
-const NAMES: [&str; 2] = ["a", "b"];
+impl File {
+    fn of(bytes: Vec<u8>) -> Self {
+        Self(Arc::new(Mutex::new(Content {
+            bytes,
+            ..Content::default()
+        })))
+    }
 
-impl Pair {
-    fn new() -> Self {
-        let sheets = [Sheets::default(), Sheets::default()];
-        let open = |sheets: &Sheets| History::new(Box::new(sheets.clone()), Wall(BEGIN), 9);
+    fn content(&self) -> std::sync::MutexGuard<'_, Content> {
+        self.0.lock().unwrap()
+    }
+}
+
+impl Pages for File {
+    fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken> {
+        let content = self.content();
+        let bytes = content.bytes.get(at as usize..).unwrap_or_default();
+        let count = into.len().min(bytes.len());
+        into[..count].copy_from_slice(&bytes[..count]);
+        into[count..].fill(0);
+        Ok(())
+    }
+
+    fn write(&mut self, at: u64, new: &[u8]) -> Result<(), Broken> {
+        let (mut content, end) = (self.content(), at as usize + new.len());
+        if content.limit.is_some_and(|limit| end > limit) {
+            return Err(Broken);
+        }
+        let len = content.bytes.len().max(end);
+        content.bytes.resize(len, 0);
+        content.bytes[at as usize..end].copy_from_slice(new);
+        content.dirty_pages.insert(at / 4_096);
+        Ok(())
+    }
+
+    fn size(&self) -> u64 {
+        self.content().bytes.len() as u64
+    }
+}
+
+/// A node whose targets are named by the numbers of their slots.
+struct Node {
+    history: History,
+    file: File,
+    now: Time,
+    wall: Wall,
+}
+
+impl Node {
+    fn open(file: File, wall: Wall) -> Self {
+        let history = History::new(Box::new(file.clone()), wall, 9);
         Self {
-            now: BEGIN,
-            nodes: [open(&sheets[0]), open(&sheets[1])],
-            sheets,
-            told: Vec::new(),
-            dead: [false; 2],
+            history,
+            file,
+            now: Time::ZERO,
+            wall,
         }
     }
 
-    fn give(&mut self, node: usize, input: Input) {
-        let time = Time((self.now - BEGIN) as u64 * 1_000);
-        self.nodes[node].handle(time, Wall(self.now), input);
-        while let Some(output) = self.nodes[node].poll() {
-            let message = match output {
-                Output::Share(shared) if shared.is_empty() => continue,
-                Output::Share(shared) => {
-                    Message::Cells(shared.into_iter().map(|(_, record)| record).collect())
+    fn new() -> Self {
+        Self::open(File::default(), Wall(BEGIN))
+    }
+
+    /// Every ring of target 0 is full, with a second of downtime in each period that has ended.
+    fn after_a_year() -> Self {
+        let mut node = Self::new();
+        let place = node.history.shelf.place(0).unwrap();
+        for ring in Ring::ALL {
+            let now = ring.period_at(node.wall);
+            for period in now - 2 * ring.count()..now {
+                node.history
+                    .shelf
+                    .put(place, ring, period, cell(9_000, 1_000));
+            }
+        }
+        node.give(Input::Checkpoint);
+        node
+    }
+
+    /// The same file after `kill -9`, with the clock moved by `by` milliseconds.
+    fn restarted(&self, by: i64) -> Self {
+        Self::open(self.file.clone(), Wall(self.wall.0 + by))
+    }
+
+    fn give(&mut self, input: Input) {
+        self.history.handle(self.now, self.wall, input);
+        while self.history.deadline().is_some_and(|due| due <= self.now) {
+            self.history.handle(self.now, self.wall, Input::Tick);
+        }
+    }
+
+    fn pass(&mut self, millis: u64) {
+        (self.now, self.wall) = (
+            self.now + Duration::from_millis(millis),
+            Wall(self.wall.0 + millis.cast_signed()),
+        );
+        self.give(Input::Tick);
+    }
+
+    /// Checks targets once, then lets time pass.
+    fn check(&mut self, targets: std::ops::Range<u32>, state: State, seconds: u64) {
+        let seen = Seen {
+            at: self.wall,
+            state,
+            passed: Some(Duration::from_millis(12)),
+            counts: true,
+        };
+        self.give(Input::Notes(
+            targets
+                .flat_map(|target| [terms(target), Note::Seen(Slot(target), seen)])
+                .collect(),
+        ));
+        self.pass(seconds * 1_000);
+    }
+
+    fn lay_out(&mut self, me: &str, nodes: &[&str], targets: std::ops::Range<u64>) {
+        let nodes: Vec<Arc<str>> = nodes.iter().map(|node| Arc::from(*node)).collect();
+        self.give(Input::Layout(Layout::new(
+            me,
+            nodes.clone(),
+            true,
+            targets.map(|name| (name, nodes.iter())),
+        )));
+    }
+
+    fn past(&mut self, name: u64, rings: &[Ring]) -> Past {
+        let slice = |ring: &Ring| {
+            (
+                *ring,
+                ring.period_at(self.wall) + 1 - ring.count(),
+                ring.period_at(self.wall),
+            )
+        };
+        self.give(Input::Ask(Question {
+            number: 1,
+            targets: vec![(name, Vec::new())],
+            slices: rings.iter().map(slice).collect(),
+        }));
+        let Some(Output::Told(_, mut pasts, _)) = self.history.outputs.pop_back() else {
+            panic!("no result")
+        };
+        pasts.remove(0)
+    }
+
+    /// Seconds up and down, and whether that is partial.
+    fn sum(&mut self, name: u64, ring: Ring) -> (u64, u64, bool) {
+        let sum = Sum::of(self.past(name, &[ring]).into_values());
+        (sum.up_ms / 1_000, sum.down_ms / 1_000, sum.is_partial)
+    }
+
+    fn sent(&mut self) -> Option<Vec<u8>> {
+        match self.history.poll()? {
+            Output::Send(_, bytes) => Some(bytes),
+            Output::Told(..) => panic!("an unexpected result"),
+        }
+    }
+}
+
+fn terms(target: u32) -> Note {
+    let terms = Terms {
+        name: target.into(),
+        good_for: Duration::from_hours(48),
+        content: Duration::from_millis(500),
+    };
+    Note::Terms(Slot(target), terms)
+}
+
+fn cell(up_ms: u32, down_ms: u32) -> Cell {
+    Cell {
+        up_ms,
+        down_ms,
+        ..Cell::default()
+    }
+}
+
+/// Lets nodes `a` and `b` exchange messages for two seconds, and returns their bytes.
+fn exchange(a: &mut Node, b: &mut Node, targets: u64) -> usize {
+    a.lay_out("a", &["a", "b"], 0..targets);
+    b.lay_out("b", &["a", "b"], 0..targets);
+    let mut total = 0;
+    let mut deliver = |from: &mut Node, name: &str, to: &mut Node| {
+        from.pass(10);
+        while let Some(bytes) = from.sent() {
+            assert!(bytes.len() < 1 << 20);
+            total += bytes.len();
+            to.give(Input::Heard(name.into(), bytes));
+        }
+    };
+    for _ in 0..200 {
+        deliver(a, "a", b);
+        deliver(b, "b", a);
+    }
+    total
+}
+
+#[test]
+fn an_outage_survives_a_kill_from_its_first_moment_in_every_ring() {
+    let mut node = Node::new();
+    node.check(0..1, State::Up, 20);
+    node.check(0..1, State::Down, 0);
+    assert!(
+        node.restarted(0)
+            .past(0, &[Ring::Minutes])
+            .values()
+            .any(|cell| cell.down_ms > 0)
+    );
+    node.pass(12_000);
+    node.check(0..1, State::Up, 0);
+    for ring in [Ring::Hours, Ring::Days, Ring::Weeks] {
+        assert_eq!(node.restarted(2 * DAY).sum(0, ring), (20, 12, false));
+    }
+}
+
+#[test]
+fn a_wrong_clock_deletes_nothing_from_full_rings_and_recording_resumes() {
+    for days in [1, 93, 371, 3_650, -1, -93, -371, -20_000] {
+        for is_restart in [false, true] {
+            let mut node = Node::after_a_year();
+            let before = node.past(0, &Ring::ALL);
+            node.check(0..1, State::Up, 0);
+            for (by, seconds) in [(days * DAY, 600), (-days * DAY - 600_000, 100)] {
+                node.give(Input::Checkpoint);
+                node.wall.0 += by;
+                if is_restart {
+                    node = node.restarted(0);
                 }
-                Output::Lack(names) => {
-                    Message::Lack(names.into_iter().map(|(_, n, since)| (n, since)).collect())
-                }
-                Output::Say(_, message) => message,
-                Output::Told(number, pasts, silent) => {
-                    self.told.push((number, pasts, silent));
+                node.check(0..1, State::Up, seconds);
+            }
+            let after = node.past(0, &Ring::ALL);
+            for (key, cell) in before {
+                assert_eq!(
+                    after.get(&key).map(|kept| kept.down_ms),
+                    Some(cell.down_ms),
+                    "{days} days, {key:?}"
+                );
+            }
+            assert_eq!(
+                after[&(Ring::Minutes, Ring::Minutes.period_at(node.wall))].up_ms,
+                100_000
+            );
+        }
+    }
+}
+
+#[test]
+fn a_successor_with_a_wrong_clock_still_gets_everything() {
+    for skew in [400 * DAY, -400 * DAY] {
+        let (mut a, mut b) = (Node::after_a_year(), Node::new().restarted(skew));
+        exchange(&mut a, &mut b, 1);
+        assert_eq!(
+            b.restarted(-skew).past(0, &Ring::ALL),
+            a.past(0, &Ring::ALL)
+        );
+    }
+}
+
+#[test]
+fn a_year_of_one_target_takes_under_five_kibibytes() {
+    assert!(Node::after_a_year().file.size() / (block::GROUP as u64) < 4_700);
+}
+
+#[test]
+fn damage_anywhere_is_reported_and_costs_at_most_its_own_blocks() {
+    let mut node = Node::new();
+    node.check(0..2, State::Down, 7_000);
+    node.give(Input::Checkpoint);
+    let whole = node.file.content().bytes.clone();
+    let before = node.past(1, &Ring::ALL);
+    let flips = (0..block::HEADER)
+        .step_by(5)
+        .chain((4_096..whole.len()).step_by(511))
+        .map(|at| (at..at + 1, 1));
+    let pages = (0..whole.len())
+        .step_by(4_096)
+        .map(|at| (at..whole.len().min(at + 4_096), 4));
+    for (range, most) in flips.chain(pages) {
+        let mut bytes = whole.clone();
+        bytes[range.clone()]
+            .iter_mut()
+            .for_each(|byte| *byte = if most == 1 { !*byte } else { 0 });
+        let mut file = File::of(bytes);
+        assert_eq!(Format::of(&mut file), Ok(Format::Current));
+        let mut damaged = Node::open(file, node.wall);
+        damaged.give(Input::Tick);
+        assert!(damaged.history.tally().damaged > 0, "{range:?}");
+        // The file is consistent again, and still knows what it has lost.
+        let mut again = damaged.restarted(0);
+        assert_eq!(again.history.tally().damaged, 0);
+        let after = again.past(1, &Ring::ALL);
+        let lost = before
+            .iter()
+            .filter(|(key, cell)| after.get(key).map(Cell::seen_ms) != Some(cell.seen_ms()))
+            .count();
+        assert!(
+            lost <= most && (lost == 0 || Sum::of(after.into_values()).is_partial),
+            "{range:?}: {lost} periods"
+        );
+    }
+}
+
+#[test]
+fn damage_at_run_time_is_found_and_repaired_from_a_peer() {
+    let (mut a, mut b) = (Node::after_a_year(), Node::new());
+    exchange(&mut a, &mut b, 1);
+    b = b.restarted(0);
+    b.file.content().bytes.truncate(100_000);
+    b.give(Input::Verify);
+    assert!(b.history.tally().damaged > 0 && b.sum(0, Ring::Weeks).2);
+    exchange(&mut a, &mut b, 1);
+    assert_eq!(b.restarted(0).past(0, &Ring::ALL), a.past(0, &Ring::ALL));
+}
+
+#[test]
+fn thousands_of_targets_are_copied_and_equal_copies_exchange_only_digests() {
+    let (mut a, mut b) = (Node::new(), Node::new().restarted(1_800_000));
+    a.check(0..2_000, State::Down, 1_800);
+    a.check(0..2_000, State::Paused, 0);
+    exchange(&mut a, &mut b, 2_000);
+    assert!(b.history.tally().is_ready && a.history.tally().backlog == 0);
+    assert!((0..2_000).all(|name| b.sum(name, Ring::Hours) == (0, 1_800, false)));
+    assert!(exchange(&mut a.restarted(0), &mut b.restarted(0), 2_000) < 2_000 * 100);
+}
+
+#[test]
+fn a_silent_peer_delays_readiness_for_ten_seconds_and_results_stay_partial() {
+    let mut node = Node::new();
+    node.lay_out("a", &["a", "b"], 0..1);
+    node.pass(9_999);
+    assert!(!node.history.tally().is_ready);
+    node.pass(1);
+    assert!(node.history.tally().is_ready && node.sum(0, Ring::Days).2);
+}
+
+#[test]
+fn history_is_copied_to_and_from_a_release_without_offers() {
+    let (mut node, mut received) = (Node::after_a_year(), 0);
+    let record = Record {
+        name: 1,
+        ring: Ring::Days,
+        period: Ring::Days.period_at(node.wall) - 3,
+        cell: cell(5_000, 7_000),
+    };
+    node.lay_out("a", &["a", "old"], 0..2);
+    for _ in 0..10 {
+        while let Some(bytes) = node.sent() {
+            let response = match Message::decode(&bytes).unwrap().unwrap().0 {
+                Message::Ask(number, ..) => Message::Told(number, Vec::new()),
+                Message::Lack(_) => Message::Told(0, vec![record]),
+                Message::Cells(records) | Message::Told(_, records) => {
+                    received += records.len();
                     continue;
                 }
             };
-            if !self.dead[1 - node] {
-                let from = NAMES[node].into();
-                self.give(1 - node, Input::Heard(from, message.encode()));
-            }
+            node.give(Input::Heard("old".into(), response.encode()));
         }
+        node.pass(100);
     }
-
-    /// The owner checks the target every ten seconds for so long.
-    fn check(&mut self, owner: usize, state: State, seconds: i64) {
-        let terms = Terms {
-            name: SHOP,
-            good_for: Duration::from_secs(27),
-            content: Duration::from_millis(500),
-        };
-        let end = self.now + seconds * 1_000;
-        self.give(owner, Input::Notes(vec![Note::Terms(Slot(3), terms)]));
-        while self.now < end {
-            let seen = Seen {
-                at: Wall(self.now),
-                state,
-                passed: (state == State::Up).then_some(Duration::from_millis(12)),
-                counts: true,
-            };
-            self.give(owner, Input::Notes(vec![Note::Seen(Slot(3), seen)]));
-            self.now += 10_000;
-            self.give(1 - owner, Input::Tick);
-        }
-        self.give(owner, Input::Tick);
-    }
-
-    /// How long it was up and down in the last `over`, as `node` says after asking the other.
-    fn ask(&mut self, node: usize, over: u64) -> (u64, u64) {
-        let (ring, from) = Ring::for_the_last(Duration::from_secs(over), Wall(self.now));
-        let question = Question {
-            number: 5,
-            targets: vec![(SHOP, vec![NAMES[1 - node].into()])],
-            slices: vec![(ring, from, u32::MAX)],
-        };
-        self.give(node, Input::Ask(question));
-        if self.told.is_empty() {
-            self.now += 400;
-            self.give(node, Input::Tick);
-        }
-        let (_, pasts, _) = self.told.pop().expect("an answer within its time");
-        let sum = Sum::of(pasts[0].values().copied());
-        (sum.up_ms / 1_000, sum.down_ms / 1_000)
-    }
+    assert!(received >= 340 && node.history.tally().backlog == 0);
+    assert_eq!(node.sum(1, Ring::Weeks), (5, 7, false));
 }
 
 #[test]
-fn what_is_seen_is_told_at_once_on_any_node() {
-    let mut pair = Pair::new();
-    pair.check(0, State::Up, 30);
-    assert_eq!(pair.ask(0, 3_600), (30, 0));
-    assert_eq!(pair.ask(1, 86_400 * 30), (30, 0));
-}
-
-#[test]
-fn every_window_says_the_same_of_a_target_that_is_younger() {
-    let mut pair = Pair::new();
-    pair.check(0, State::Up, 3_000);
-    pair.check(0, State::Down, 60);
-    pair.check(0, State::Up, 240);
-    for over in [
-        3_600,
-        86_400,
-        7 * 86_400,
-        30 * 86_400,
-        90 * 86_400,
-        365 * 86_400,
+fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
+    let (mut old, mut expected) = (File::default(), Past::new());
+    old.write(16, &Ring::Hours.period_at(Wall(BEGIN)).to_le_bytes())
+        .unwrap();
+    old.write(4_096, &block::entry_of(1)).unwrap();
+    // The fourth target of the second group.
+    let at = |page: u32| 4_096 + (1 << 20) + u64::from(page) * 3_072 + 36;
+    old.write(at(0), &block::entry_of(7)).unwrap();
+    for ((ring, page), scale) in Ring::ALL
+        .into_iter()
+        .zip([1, 25, 195, 288])
+        .zip([1, 20, 1_000, 10_000])
+    {
+        let now = ring.period_at(Wall(BEGIN));
+        for period in now + 1 - ring.count()..=now {
+            let cell = cell(scale * (9_000 + period % 50), scale * 1_000);
+            old.write(at(page + period % ring.count()), &cell.encode(ring, period))
+                .unwrap();
+            expected.insert((ring, period), cell);
+        }
+    }
+    for (magic, skew) in [
+        ("roundsman hist 1", 0),
+        ("roundsman hist 1", 4_000 * DAY),
+        ("roundsman hist 1", -4_000 * DAY),
+        ("????", 0),
     ] {
-        let (up, down) = pair.ask(1, over);
-        assert_eq!((up, down), (3_240, 60), "over {over} s");
+        old.write(0, magic.as_bytes()).unwrap();
+        assert_eq!(Format::of(&mut old), Ok(Format::One));
+        let mut node = Node::new().restarted(skew);
+        node.history.import(&mut old).unwrap();
+        let past = node.restarted(-skew).past(7, &Ring::ALL).into_iter();
+        assert_eq!(
+            past.map(|(key, cell)| (key, cell.with_flags(0)))
+                .collect::<Past>(),
+            expected
+        );
     }
 }
 
 #[test]
-fn a_standby_that_takes_over_goes_on_where_the_dead_owner_stood() {
-    let mut pair = Pair::new();
-    pair.check(0, State::Up, 7_200);
-    pair.dead[0] = true;
-    pair.check(1, State::Up, 7_200);
-    let (up, down) = pair.ask(1, 86_400);
-    assert_eq!(down, 0);
-    // What the dead had not written yet: at most five minutes.
-    assert!((14_400 - 300..=14_400).contains(&up), "{up}");
-}
-
-#[test]
-fn a_handover_loses_and_doubles_nothing() {
-    let mut pair = Pair::new();
-    for turn in 0..20 {
-        let owner = turn % 2;
-        pair.check(owner, State::Up, 100);
-        pair.give(owner, Input::Notes(vec![Note::Left(Slot(3))]));
-    }
-    let (up, _) = pair.ask(0, 86_400);
-    // Each leaves the time since its last check to the other.
-    assert!((2_000 - 20 * 10..=2_000).contains(&up), "{up}");
-    assert_eq!(pair.ask(1, 86_400).0, up);
-}
-
-#[test]
-fn who_was_away_for_a_day_gets_what_it_missed() {
-    let mut pair = Pair::new();
-    pair.check(0, State::Up, 86_400);
-    pair.dead[1] = true;
-    pair.check(0, State::Up, 86_400);
-    pair.dead[1] = false;
-    pair.check(0, State::Up, 900);
-    pair.dead[0] = true;
-    let (up, _) = pair.ask(1, 7 * 86_400);
-    assert!((173_000..=173_700).contains(&up), "{up}");
-}
-
-#[test]
-fn a_restart_loses_nothing_that_was_written_at_its_end() {
-    let mut pair = Pair::new();
-    pair.check(0, State::Up, 100);
-    pair.give(0, Input::Stop);
-    // Off over the end of the hour and the day.
-    pair.now += 30 * 3_600_000;
-    let sheets = pair.sheets[0].clone();
-    pair.nodes[0] = History::new(Box::new(sheets), Wall(pair.now), 10);
-    pair.check(0, State::Up, 100);
-    pair.dead[1] = true;
-    for over in [7 * 86_400, 30 * 86_400, 365 * 86_400] {
-        assert_eq!(pair.ask(0, over), (200, 0), "over {over} s");
+fn a_full_disk_loses_nothing_unless_the_node_restarts_and_then_says_so() {
+    for is_full_from_the_start in [true, false] {
+        let mut node = Node::new();
+        node.file.content().limit = Some(if is_full_from_the_start { 0 } else { 16_384 });
+        node.check(0..1, State::Down, 10_800);
+        assert!(node.history.tally().failures > 0);
+        assert_eq!(node.sum(0, Ring::Hours), (0, 10_800, false));
+        let mut killed = Node::open(File::of(node.file.content().bytes.clone()), node.wall);
+        assert!(is_full_from_the_start || killed.sum(0, Ring::Hours).2);
+        node.file.content().limit = None;
+        node.pass(2_000);
+        assert_eq!(node.restarted(0).sum(0, Ring::Hours), (0, 10_800, false));
     }
 }
 
 #[test]
-fn a_full_disk_is_counted_and_the_running_period_is_still_told() {
-    let mut pair = Pair::new();
-    let full = &pair.sheets[0].is_full;
-    full.store(true, std::sync::atomic::Ordering::Relaxed);
-    pair.dead[1] = true;
-    pair.check(0, State::Up, 3_610);
-    assert!(pair.nodes[0].tally().1 > 0);
-    assert!(pair.ask(0, 3_600).0 > 0);
+fn fifty_targets_with_frequent_outages_write_under_15_mb_a_day() {
+    let (mut node, mut pages) = (Node::new(), 0);
+    for step in 0..240 {
+        node.check(
+            0..1,
+            if step % 2 == 0 {
+                State::Down
+            } else {
+                State::Up
+            },
+            0,
+        );
+        node.check(1..50, State::Up, 30);
+        // Linux writes a dirty page back after 30 s.
+        pages += std::mem::take(&mut node.file.content().dirty_pages).len();
+    }
+    assert!(
+        pages * 4_096 * 12 < 15_000_000,
+        "{pages} pages in two hours"
+    );
 }
 
 #[test]
-fn a_target_that_is_gone_is_forgotten_after_a_week_and_no_other() {
-    let mut pair = Pair::new();
-    pair.check(0, State::Up, 900);
-    pair.give(0, Input::Notes(vec![Note::Gone(Slot(3))]));
-    pair.give(0, Input::Keep(BTreeSet::new()));
-    assert_eq!(pair.nodes[0].tally().0, 1);
-    pair.now += 9 * 86_400_000;
-    pair.give(0, Input::Tick);
-    pair.give(0, Input::Keep(BTreeSet::from([SHOP])));
-    assert_eq!(pair.nodes[0].tally().0, 1);
-    pair.give(0, Input::Keep(BTreeSet::new()));
-    assert_eq!(pair.nodes[0].tally().0, 0);
+fn a_deleted_target_is_forgotten_after_a_week_of_recording_and_not_by_the_clock() {
+    let mut node = Node::new();
+    node.check(0..3, State::Up, 10);
+    node.give(Input::Notes(vec![Note::Gone(Slot(1)), Note::Gone(Slot(2))]));
+    node.lay_out("a", &[], 0..2);
+    node.wall.0 += 400 * DAY;
+    for day in 0..11 {
+        assert!(day > 6 || node.history.tally().targets == 3, "day {day}");
+        node.check(0..1, State::Up, 10);
+        node.check(0..1, State::Paused, 86_400);
+    }
+    assert_eq!(node.restarted(0).history.tally().targets, 2);
 }
 
 #[test]
-fn hours_are_kept_though_the_clock_was_years_ahead_for_a_minute() {
-    let mut pair = Pair::new();
-    pair.dead[1] = true;
-    pair.now += 10 * 365 * 86_400_000;
-    pair.check(0, State::Up, 60);
-    pair.now = BEGIN;
-    pair.check(0, State::Up, 6 * 3_600);
-    let (up, _) = pair.ask(0, 86_400);
-    assert!((21_000..=21_600).contains(&up), "{up}");
+fn an_inherited_state_counts_only_if_it_was_recorded_recently() {
+    for (pause, up) in [(0, 3_660), (DAY, 60)] {
+        let mut node = Node::new();
+        node.check(0..1, State::Up, 60);
+        node.give(Input::Checkpoint);
+        node = node.restarted(pause);
+        node.give(Input::Notes(vec![
+            terms(0),
+            Note::Trusted(Slot(0), node.wall, State::Up, Duration::from_hours(1)),
+        ]));
+        node.pass(7_200_000);
+        assert_eq!(node.sum(0, Ring::Hours), (up, 0, false));
+    }
 }
 
 #[test]
-fn a_file_that_began_on_a_full_disk_is_whole_once_there_is_room() {
-    let mut pair = Pair::new();
-    let sheets = Sheets::default();
-    let is_full = |full| {
-        let flag = &sheets.is_full;
-        flag.store(full, std::sync::atomic::Ordering::Relaxed);
+fn dropped_results_make_their_period_partial() {
+    let mut node = Node::new();
+    node.check(0..1, State::Up, 10);
+    node.give(Input::Notes(vec![Note::Dropped]));
+    node.pass(600_000);
+    assert!(node.restarted(0).sum(0, Ring::Weeks).2);
+}
+
+#[test]
+fn an_outage_in_the_status_is_never_shown_as_100_percent_unless_it_was_excluded() {
+    let status = Status::new(Wall(0))
+        .changed(State::Down, Wall(BEGIN + 10_000), Reason::Refused, None, 1)
+        .changed(State::Up, Wall(BEGIN + 40_000), Reason::None, None, 2);
+    let hour = Ring::Hours.period_at(Wall(BEGIN));
+    let excluded = Cell {
+        has_exclusion: true,
+        ..cell(9_000, 0)
     };
-    is_full(true);
-    pair.nodes[0] = History::new(Box::new(sheets.clone()), Wall(BEGIN), 9);
-    pair.dead[1] = true;
-    pair.check(0, State::Up, 600);
-    is_full(false);
-    pair.check(0, State::Up, 3 * 3_600);
-    pair.give(0, Input::Stop);
-    pair.nodes[0] = History::new(Box::new(sheets.clone()), Wall(pair.now), 10);
-    let (up, _) = pair.ask(0, 86_400);
-    assert!(up > 2 * 3_600, "{up}");
-}
-
-#[test]
-fn who_takes_a_rare_target_over_trusts_what_was_seen_until_its_own_turn() {
-    let mut pair = Pair::new();
-    pair.dead[1] = true;
-    let terms = Terms {
-        name: SHOP,
-        good_for: Duration::from_hours(2),
-        content: Duration::from_millis(500),
-    };
-    let trusted = Note::Trusted(Slot(3), Wall(pair.now), State::Up, Duration::from_hours(1));
-    pair.give(0, Input::Notes(vec![Note::Terms(Slot(3), terms), trusted]));
-    let wait = |pair: &mut Pair, minutes: i64| {
-        for _ in 0..minutes {
-            pair.now += 60_000;
-            pair.give(0, Input::Tick);
-        }
-    };
-    wait(&mut pair, 30);
-    assert_eq!(pair.ask(0, 3_600), (1_800, 0));
-    wait(&mut pair, 60);
-    assert_eq!(pair.ask(0, 86_400), (3_600, 0));
+    for (stored, first, expected) in [
+        (cell(9_000, 0), hour, (30_000, true)),
+        (cell(3_600_000, 0), hour, (1, true)),
+        (cell(9_000, 4_000), hour, (4_000, true)),
+        (cell(9_000, 29_900), hour, (29_900, false)),
+        (excluded, hour, (0, false)),
+        (cell(9_000, 0), hour + 1, (0, false)),
+    ] {
+        let mut past = Past::from([((Ring::Hours, hour), stored)]);
+        reconcile(
+            &mut past,
+            (Ring::Hours, first, hour + 24),
+            &status.recent,
+            Wall(BEGIN + DAY),
+        );
+        let sum = Sum::of(past.into_values());
+        assert_eq!((sum.down_ms, sum.is_partial), expected, "{stored:?}");
+    }
 }

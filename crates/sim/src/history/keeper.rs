@@ -1,24 +1,28 @@
-//! One node's memory of months as the world drives it. Does not know who owns what.
+//! One node's history as the world drives it. Does not know who owns what.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::{Time, Wall, Way};
-use health::history::{History, Input, Output};
+use health::history::{History, Input, Output, Past};
 use world::{Effect, Host, Node};
 
 /// 2026-01-01, in the middle of a week of ours.
-pub(super) const BEGIN: i64 = 1_767_225_600_000;
+const BEGIN: i64 = 1_767_225_600_000;
 
-pub(super) struct Keeper(pub(super) History);
+pub(super) struct Keeper {
+    pub(super) history: History,
+    /// How far its wall clock is ahead.
+    pub(super) skew_ms: i64,
+}
 
 pub(super) fn host(node: usize) -> Host {
     Host(u32::try_from(node).expect("a few nodes"))
 }
 
 /// A node is named by its address, so that an answer finds its way back.
-pub(super) fn node_name(host: Host) -> Arc<str> {
-    host.address(0).to_string().into()
+pub(super) fn node_name(node: usize) -> Arc<str> {
+    host(node).address(0).to_string().into()
 }
 
 pub(super) const fn wall(now: Time) -> Wall {
@@ -27,14 +31,15 @@ pub(super) const fn wall(now: Time) -> Wall {
 
 impl Node for Keeper {
     type Call = Input;
-    type Observation = Output;
+    type Observation = Vec<Past>;
 
     fn received(&mut self, now: Time, from: SocketAddr, _: Way, bytes: Vec<u8>) {
         self.call(now, Input::Heard(from.to_string().into(), bytes));
     }
 
     fn call(&mut self, now: Time, input: Input) {
-        self.0.handle(now, wall(now), input);
+        self.history
+            .handle(now, Wall(wall(now).0 + self.skew_ms), input);
     }
 
     fn tick(&mut self, now: Time) {
@@ -42,10 +47,17 @@ impl Node for Keeper {
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.0.deadline()
+        self.history.deadline()
     }
 
-    fn poll(&mut self) -> Option<Effect<Output>> {
-        self.0.poll().map(Effect::Report)
+    fn poll(&mut self) -> Option<Effect<Vec<Past>>> {
+        Some(match self.history.poll()? {
+            Output::Send(to, bytes) => Effect::Send(
+                to.parse().expect("nodes are named by their addresses"),
+                Way::Datagram,
+                bytes,
+            ),
+            Output::Told(_, pasts, _) => Effect::Report(pasts),
+        })
     }
 }

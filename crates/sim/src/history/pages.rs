@@ -1,31 +1,78 @@
-//! A history file in memory, which outlives its node.
+//! A history file in memory, which outlives its node and can fill up or be damaged.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use base::Rng;
 use health::history::{Broken, Pages};
 
-/// The bytes of one disk.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sheets(Arc<Mutex<Vec<u8>>>);
+pub(super) struct File(Arc<Mutex<Content>>);
 
-impl Pages for Sheets {
+#[derive(Debug, Default)]
+struct Content {
+    bytes: Vec<u8>,
+    /// While the disk is full: writes beyond this offset fail.
+    limit: Option<usize>,
+}
+
+impl File {
+    fn lock(&self) -> MutexGuard<'_, Content> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fills the disk. A copy-on-write file system then refuses overwrites too.
+    pub(super) fn fill(&self, is_copy_on_write: bool) {
+        let mut content = self.lock();
+        content.limit = Some(if is_copy_on_write {
+            0
+        } else {
+            content.bytes.len()
+        });
+    }
+
+    pub(super) fn make_room(&self) {
+        self.lock().limit = None;
+    }
+
+    /// Flips a bit, zeroes a page, overwrites the header or truncates the file.
+    pub(super) fn damage(&self, rng: &mut Rng) {
+        let bytes = &mut self.lock().bytes;
+        let at = 4_096 + rng.below(bytes.len() as u64 - 4_096) as usize;
+        match rng.below(4) {
+            0 => bytes[at] ^= 1,
+            1 => bytes[at & !4_095..]
+                .iter_mut()
+                .take(4_096)
+                .for_each(|byte| *byte = 0),
+            2 => bytes[..64].fill(0xaa),
+            _ => bytes.truncate(at & !7),
+        }
+    }
+}
+
+impl Pages for File {
     fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken> {
-        let bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let from = usize::try_from(at).map_err(|_| Broken)?.min(bytes.len());
-        let count = into.len().min(bytes.len() - from);
-        into[..count].copy_from_slice(&bytes[from..from + count]);
+        let content = self.lock();
+        let bytes = content.bytes.get(at as usize..).unwrap_or_default();
+        let count = into.len().min(bytes.len());
+        into[..count].copy_from_slice(&bytes[..count]);
         into[count..].fill(0);
         Ok(())
     }
 
     fn write(&mut self, at: u64, new: &[u8]) -> Result<(), Broken> {
-        let mut bytes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let from = usize::try_from(at).map_err(|_| Broken)?;
-        let end = from + new.len();
-        if bytes.len() < end {
-            bytes.resize(end, 0);
+        let (mut content, end) = (self.lock(), at as usize + new.len());
+        if content.limit.is_some_and(|limit| end > limit) {
+            return Err(Broken);
         }
-        bytes[from..end].copy_from_slice(new);
+        if content.bytes.len() < end {
+            content.bytes.resize(end, 0);
+        }
+        content.bytes[at as usize..end].copy_from_slice(new);
         Ok(())
+    }
+
+    fn size(&self) -> u64 {
+        self.lock().bytes.len() as u64
     }
 }

@@ -1,39 +1,97 @@
-//! What is told of months after a year of takeovers. Broken once to see it fail, each by itself:
-//! copies that are added instead of joined; nobody asks for what it missed; hours that are not folded.
+//! The invariants of the uptime history, and a planted defect for each.
 
-use sim::history::{Told, Year};
-
-/// What a takeover may cost: the five minutes that were under way, the half minute until somebody
-/// else has the target, and the minute until its next check.
-const LOST: u64 = 300 + 30 + 60;
-/// Spans are rounded in every period: down to whole units up, up time to whole units down.
-const ROUNDED: u64 = 60;
+use health::history::Defect;
+use sim::history::{Fault, Invariant, run};
 
 #[test]
-fn after_a_year_of_takeovers_any_node_tells_every_window_and_nothing_is_counted_twice() {
-    for seed in world::seeds(1).take(200) {
-        for told in Year::new(seed).run(366) {
-            judge(seed, &told);
-        }
+fn history_survives_replacement_crashes_wrong_clocks_full_disks_and_damage() {
+    for seed in world::seeds(20).take(2_000) {
+        run(seed, 1 + seed as usize % 5, &Fault::ALL, 12, None).unwrap();
     }
 }
 
-fn judge(seed: u64, window: &Told) {
-    let (up, down) = window.told;
-    let (true_up, true_down) = window.true_of;
-    // The last owner has just died: its last five minutes are gone, too.
-    let lost = (window.takeovers + 1) * LOST + ROUNDED;
-    assert!(
-        up <= true_up + ROUNDED && down <= true_down + ROUNDED,
-        "seed {seed}: counted twice: {window:?}"
-    );
-    assert!(
-        up + down + lost >= true_up + true_down,
-        "seed {seed}: more is missing than {lost} s: {window:?}"
-    );
+#[test]
+fn every_ring_is_right_after_more_than_a_year() {
+    for seed in world::fewer_seeds(1, 100).take(200) {
+        run(
+            seed,
+            3,
+            &[Fault::Shutdown, Fault::Shutdown, Fault::ReplaceNodes],
+            60,
+            None,
+        )
+        .unwrap();
+    }
 }
 
 #[test]
-fn the_same_seed_gives_the_same_year() {
-    assert_eq!(Year::new(7).run(40), Year::new(7).run(40));
+fn every_planted_defect_violates_its_invariant() {
+    for (defect, nodes, fault, invariant) in [
+        (Defect::NoCopy, 3, Fault::Scale, Invariant::NothingLost),
+        (
+            Defect::ReadyAtOnce,
+            3,
+            Fault::ReplaceDisks,
+            Invariant::ReadyMeansCopied,
+        ),
+        (
+            Defect::NoCheckpoint,
+            3,
+            Fault::Crash,
+            Invariant::OutageShown,
+        ),
+        (
+            Defect::CheckpointsAddUp,
+            3,
+            Fault::Scale,
+            Invariant::NothingCountedTwice,
+        ),
+        (
+            Defect::ExpiresByClock,
+            1,
+            Fault::WrongClock,
+            Invariant::NothingLost,
+        ),
+        (
+            Defect::TrustsLocalClock,
+            3,
+            Fault::WrongClock,
+            Invariant::NothingLost,
+        ),
+        (
+            Defect::FailedWriteIsDropped,
+            1,
+            Fault::FullDisks,
+            Invariant::NothingLost,
+        ),
+        (
+            Defect::DamageIsSilent,
+            3,
+            Fault::Damage,
+            Invariant::FaultReported,
+        ),
+        (
+            Defect::NeverComplete,
+            3,
+            Fault::Scale,
+            Invariant::PartialClears,
+        ),
+    ] {
+        let is_caught = |seed: &u64| {
+            run(*seed, nodes, &[fault], 3, Some(defect))
+                .is_err_and(|(violated, _)| violated == invariant)
+        };
+        let seed = (0..20)
+            .find(is_caught)
+            .unwrap_or_else(|| panic!("{invariant:?} misses {defect:?}"));
+        run(seed, nodes, &[fault], 3, None).unwrap();
+    }
+}
+
+#[test]
+fn the_same_seed_gives_the_same_run() {
+    assert_eq!(
+        run(7, 3, &Fault::ALL, 5, None),
+        run(7, 3, &Fault::ALL, 5, None)
+    );
 }

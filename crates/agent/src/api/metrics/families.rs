@@ -131,7 +131,7 @@ pub(super) fn node(front: &Front, view: &View, now: Time, out: &mut Writer) {
     alerts(front, out);
     lists(&front.meters, out);
     config_items(front, out);
-    history(&front.meters, out);
+    history(front, out);
     process(&front.meters, out);
 }
 
@@ -360,13 +360,26 @@ fn lists(meters: &Meters, out: &mut Writer) {
     }
 }
 
-fn history(meters: &Meters, out: &mut Writer) {
+fn history(front: &Front, out: &mut Writer) {
+    let (meters, tally) = (&front.meters, front.memory.tally());
     let name = "roundsman_history_targets";
-    let help = "Targets whose last months this node remembers.";
-    out.single(name, "gauge", help, meters.history_targets.get());
+    let help = "Targets in this node's history file.";
+    out.single(name, "gauge", help, tally.targets);
+    let name = "roundsman_history_backlog";
+    let help = "Items of history that have yet to be copied to or from peers.";
+    out.single(name, "gauge", help, tally.backlog + tally.incoming);
     let name = "roundsman_history_failures_total";
-    let help = "Reads and writes of the history file that failed.";
-    out.single(name, "counter", help, meters.history_failures.get());
+    let help = "Reads and writes of the history file that failed or found damage.";
+    out.single(name, "counter", help, tally.failures + tally.damaged);
+    let name = "roundsman_history_damaged_blocks_total";
+    let help = "Damaged or missing blocks found in the history file.";
+    out.single(name, "counter", help, tally.damaged);
+    let name = "roundsman_history_unwritten_blocks";
+    let help = "Blocks of history that exist only in memory.";
+    out.single(name, "gauge", help, tally.unwritten);
+    let name = "roundsman_history_clock_offset_seconds";
+    let help = "Correction of this node's clock for recording history.";
+    out.single(name, "gauge", help, tally.clock_offset_ms / 1_000);
     let name = "roundsman_history_dropped_total";
     let help = "Batches of checks that are missing in the uptime because the disk stood still.";
     out.single(name, "counter", help, meters.history_dropped.get());

@@ -1,0 +1,125 @@
+//! The bytes of the history file, format 2: a header page, then blocks of 1 KiB in any order.
+//!
+//! Every block names its content and carries its own checksum, so it is readable without the header
+//! or any other block. Does not know what an entry means.
+
+use base::{Wall, hash64};
+
+use super::cell::BYTES;
+use super::ring::Ring;
+
+pub(super) const MAGIC: &[u8; 16] = b"roundsman hist 2";
+pub(super) const HEADER: usize = 56;
+pub(super) const BLOCK: usize = 1_024;
+/// Targets that share a block.
+pub(super) const GROUP: usize = 83;
+
+/// One entry for each target of a group.
+pub(super) type Entries = [[u8; BYTES]; GROUP];
+pub(super) const EMPTY: Entries = [[0; BYTES]; GROUP];
+
+/// What a block holds. Names sort first, so they are written before the cells that need them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Key {
+    /// Nothing. Unused blocks are written too, so that zeros always mean damage.
+    Free,
+    /// The names of a group, and which of the two copies this is.
+    Names(u32, u32),
+    /// One period of a group.
+    Cells(u32, Ring, u32),
+}
+
+/// The file offset of a block.
+pub(super) const fn offset(position: u32) -> u64 {
+    4_096 + position as u64 * BLOCK as u64
+}
+
+pub(super) fn encode(key: Key, entries: &Entries) -> [u8; BLOCK] {
+    let numbers = match key {
+        Key::Free => [5, 0, 0],
+        Key::Names(group, copy) => [4, group, copy],
+        Key::Cells(group, ring, period) => [ring as u32, group, period],
+    };
+    let mut block = [0; BLOCK];
+    block[..12].copy_from_slice(numbers.map(u32::to_le_bytes).as_flattened());
+    // The key has its own checksum: if only the entries are damaged, it says which period is lost.
+    seal(&mut block[..20]);
+    block[20..BLOCK - 8].copy_from_slice(entries.as_flattened());
+    seal(&mut block);
+    block
+}
+
+/// The key of a block, unless the key itself is damaged.
+pub(super) fn key(block: &[u8; BLOCK]) -> Option<Key> {
+    let numbers = unseal(&block[..20])?.as_chunks().0;
+    let [kind, group, period] = [0, 1, 2].map(|at| u32::from_le_bytes(numbers[at]));
+    Some(match kind {
+        5 => Key::Free,
+        4 => Key::Names(group, period),
+        ring => Key::Cells(group, *Ring::ALL.get(ring as usize)?, period),
+    })
+}
+
+/// The entries of an undamaged block.
+pub(super) fn entries(block: &[u8; BLOCK]) -> Option<&Entries> {
+    unseal(block)?[20..].as_chunks().0.try_into().ok()
+}
+
+/// What the blocks cannot say themselves: what is missing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Header {
+    /// How many blocks were written. A shorter file was truncated.
+    pub(super) blocks: u32,
+    /// A time span that covers all data lost to damage.
+    pub(super) gap: Option<(Wall, Wall)>,
+    /// Since when some blocks exist only in memory, because the disk is full.
+    pub(super) unsaved_since: Option<Wall>,
+}
+
+impl Header {
+    pub(super) fn encode(self) -> [u8; HEADER] {
+        let (from, until) = self.gap.unwrap_or_default();
+        let unsaved = self.unsaved_since.unwrap_or_default();
+        let numbers = [self.blocks.into(), from.0, until.0, unsaved.0];
+        let mut bytes = [0; HEADER];
+        bytes[..16].copy_from_slice(MAGIC);
+        bytes[16..48].copy_from_slice(numbers.map(i64::to_le_bytes).as_flattened());
+        seal(&mut bytes);
+        bytes
+    }
+
+    pub(super) fn decode(bytes: &[u8; HEADER]) -> Option<Self> {
+        let numbers = unseal(bytes)?.strip_prefix(MAGIC)?.as_chunks().0;
+        let [blocks, from, until, unsaved] = [0, 1, 2, 3].map(|at| i64::from_le_bytes(numbers[at]));
+        Some(Self {
+            blocks: blocks.try_into().ok()?,
+            gap: (until != 0).then_some((Wall(from), Wall(until))),
+            unsaved_since: (unsaved != 0).then_some(Wall(unsaved)),
+        })
+    }
+}
+
+/// Fills the last eight bytes with the checksum of the others.
+fn seal(bytes: &mut [u8]) {
+    let (content, sum) = bytes.split_at_mut(bytes.len() - 8);
+    sum.copy_from_slice(&hash64(content).to_le_bytes());
+}
+
+fn unseal(bytes: &[u8]) -> Option<&[u8]> {
+    let (content, sum) = bytes.split_last_chunk()?;
+    (hash64(content).to_le_bytes() == *sum).then_some(content)
+}
+
+/// The entry for a name's hash; the same in formats 1 and 2.
+pub(super) fn entry_of(name: u64) -> [u8; BYTES] {
+    let mut entry = [0; BYTES];
+    entry[..8].copy_from_slice(&name.to_le_bytes());
+    let sum = hash64(&entry[..8]) as u32 | 1;
+    entry[8..].copy_from_slice(&sum.to_le_bytes());
+    entry
+}
+
+pub(super) fn name_in(entry: &[u8; BYTES]) -> Option<u64> {
+    let name = u64::from_le_bytes(*entry.first_chunk()?);
+    (entry_of(name) == *entry).then_some(name)
+}

@@ -1,0 +1,72 @@
+//! Which nodes keep the history of which target. Does not know how owners are chosen.
+
+use std::sync::Arc;
+
+/// The live nodes and the replicas of every target, as one node sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Layout {
+    /// This node knows the cluster's targets and has taken its share of them.
+    pub(super) is_joined: bool,
+    /// Sorted.
+    pub(super) peers: Vec<Arc<str>>,
+    /// Sorted by name, each with indexes into `peers`.
+    targets: Vec<(u64, [u16; 3])>,
+}
+
+const NOBODY: u16 = u16::MAX;
+const ME: u16 = u16::MAX - 1;
+
+impl Layout {
+    /// `targets` holds the hash of each name with the target's owner and standbys. A target without
+    /// a live replica stays on this node.
+    pub fn new<'a>(
+        me: &str,
+        mut peers: Vec<Arc<str>>,
+        is_joined: bool,
+        targets: impl Iterator<Item = (u64, impl Iterator<Item = &'a Arc<str>>)>,
+    ) -> Self {
+        peers.retain(|peer| **peer != *me);
+        peers.sort_unstable();
+        peers.dedup();
+        let index = |node: &Arc<str>| match **node == *me {
+            true => Some(ME),
+            false => u16::try_from(peers.binary_search(node).ok()?).ok(),
+        };
+        let mut targets: Vec<_> = targets
+            .map(|(name, replicas)| {
+                let mut replicas = replicas.filter_map(index);
+                (
+                    name,
+                    [ME, NOBODY, NOBODY].map(|none| replicas.next().unwrap_or(none)),
+                )
+            })
+            .collect();
+        targets.sort_unstable();
+        Self {
+            is_joined,
+            peers,
+            targets,
+        }
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = u64> {
+        self.targets.iter().map(|(name, _)| *name)
+    }
+
+    fn replicas(&self, name: u64) -> [u16; 3] {
+        let at = self.targets.binary_search_by_key(&name, |(name, _)| *name);
+        at.map_or([NOBODY; 3], |at| self.targets[at].1)
+    }
+
+    /// Whether this node is a replica of the target.
+    pub(super) fn is_mine(&self, name: u64) -> bool {
+        self.replicas(name).contains(&ME)
+    }
+
+    /// The other replicas of the target.
+    pub(super) fn peers_of(&self, name: u64) -> impl Iterator<Item = &Arc<str>> {
+        self.replicas(name)
+            .into_iter()
+            .filter_map(|at| self.peers.get(usize::from(at)))
+    }
+}

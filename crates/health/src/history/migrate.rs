@@ -1,0 +1,118 @@
+//! Recognises the format of a history file and imports format 1.
+//!
+//! Format 1 has a header page, then 1 MiB for each 256 targets: a page of names and one page for each
+//! slot of each ring. A cell's period follows from its slot, a one-byte tag and the time in the header.
+
+use base::Wall;
+
+use super::History;
+use super::block::{self, BLOCK, MAGIC, name_in, offset};
+use super::cell::{BYTES, Cell};
+use super::pager::{Broken, Pages};
+use super::ring::Ring;
+
+const MAGIC_1: &[u8; 16] = b"roundsman hist 1";
+const GROUP: usize = 256;
+const GROUP_BYTES: usize = 1 << 20;
+
+/// What a file contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Format 2, possibly damaged or empty.
+    Current,
+    /// Format 1; see [`History::import`].
+    One,
+    /// A newer format, or no history at all.
+    Unknown,
+}
+
+impl Format {
+    /// Decides by the content first, because the header may be damaged.
+    pub fn of(pages: &mut dyn Pages) -> Result<Self, Broken> {
+        let mut start = vec![0; pages.size().clamp(8_192, 1 << 20) as usize];
+        pages.read(0, &mut start)?;
+        let body = &start[offset(0) as usize..];
+        let mut names = body.as_chunks().0[..GROUP].iter();
+        Ok(
+            if body
+                .as_chunks::<BLOCK>()
+                .0
+                .iter()
+                .any(|bytes| block::key(bytes).is_some())
+            {
+                Self::Current
+            } else if start.starts_with(MAGIC_1) || names.any(|entry| name_in(entry).is_some()) {
+                Self::One
+            } else if start.starts_with(MAGIC) || pages.size() < MAGIC.len() as u64 {
+                Self::Current
+            } else {
+                Self::Unknown
+            },
+        )
+    }
+}
+
+impl History {
+    /// Adds the content of a format 1 file. Importing a file twice changes nothing.
+    ///
+    /// # Errors
+    /// If part of it could not be read or kept. The old file is still needed then.
+    pub fn import(&mut self, old: &mut dyn Pages) -> Result<(), Broken> {
+        let mut header = [0; 20];
+        old.read(0, &mut header)?;
+        let hour = u32::from_le_bytes([header[16], header[17], header[18], header[19]]);
+        self.shelf.pager.damaged += u64::from(!header.starts_with(MAGIC_1));
+        let hour = Some(hour).filter(|hour| *hour > 0 && header.starts_with(MAGIC_1));
+        // The header was updated a few minutes into each hour.
+        let written = hour.map_or(self.wall, |hour| Ring::Hours.start(hour.saturating_add(1)));
+        let mut bytes = vec![0; GROUP_BYTES];
+        for at in (offset(0)..old.size()).step_by(GROUP_BYTES) {
+            old.read(at, &mut bytes)?;
+            let entries = bytes.as_chunks::<BYTES>().0;
+            for (index, entry) in entries[..GROUP].iter().enumerate() {
+                if let Some(name) = name_in(entry) {
+                    let slots: Vec<_> = entries[GROUP + index..].iter().step_by(GROUP).collect();
+                    self.import_target(name, &slots, written);
+                } else if *entry != [0; BYTES] && *entry != [0xff; BYTES] {
+                    self.shelf.pager.damaged += 1;
+                    self.shelf.pager.lose(None);
+                }
+            }
+        }
+        self.shelf.pager.flush();
+        if self.shelf.pager.refused == 0 {
+            Ok(())
+        } else {
+            Err(Broken)
+        }
+    }
+
+    fn import_target(&mut self, name: u64, mut slots: &[&[u8; BYTES]], written: Wall) {
+        let Some(place) = self.shelf.place(name) else {
+            return;
+        };
+        // The node stopped some time in the hour before `written`.
+        let stopped = if self.wall <= written {
+            self.wall
+        } else {
+            Wall(written.0 - Ring::Hours.period_ms())
+        };
+        for ring in Ring::ALL {
+            // Either clock may be wrong. Tags of minutes repeat after three weeks, too soon to try both.
+            let clocks = [Some(written), (ring != Ring::Minutes).then_some(self.wall)];
+            for last in clocks.into_iter().flatten().map(|at| ring.period_at(at)) {
+                let mut has_begun = false;
+                for period in last.saturating_sub(ring.count() + 12)..=last.saturating_add(12) {
+                    let mut cell =
+                        Cell::decode(ring, period, slots[(period % ring.count()) as usize]);
+                    has_begun |= !cell.is_empty();
+                    // Format 1 does not say where maintenance excluded an outage.
+                    cell.has_exclusion =
+                        has_begun && (!cell.is_empty() || ring.start(period) <= stopped);
+                    self.shelf.put(place, ring, period, cell);
+                }
+            }
+            slots = &slots[ring.count() as usize..];
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Compares a target's history with the transitions in its status.
+//!
+//! Statuses are synced to disk before anyone sees them and are held by every node, so they survive
+//! losses that history does not. Does not know why history is missing.
+
+use base::Wall;
+
+use super::clock::TOLERANCE;
+use super::{Past, Slice};
+use crate::outcome::Reason;
+use crate::status::{State, Transition};
+
+/// How many milliseconds of an outage may be unrecorded, as during a restart, before it is partial.
+const SLACK: i64 = 5_000;
+
+/// Marks outages that `past` holds only in part, and adds those that it lacks entirely.
+pub fn reconcile(past: &mut Past, slice: Slice, transitions: &[Transition], now: Wall) {
+    let (ring, first, last) = slice;
+    for (index, begin) in transitions.iter().enumerate() {
+        if begin.to != State::Down && begin.reason != Reason::Unconfirmed {
+            continue;
+        }
+        let end = transitions.get(index + 1).map_or(now, |next| next.at);
+        // An end in the future was written under a wrong clock and says nothing about the length.
+        let end = if end.0 > now.0.saturating_add_unsigned(TOLERANCE) {
+            begin.at
+        } else {
+            end.min(now)
+        };
+        let (from, until) = (begin.at.0, end.0.max(begin.at.0.saturating_add(1)));
+        let periods =
+            ring.period_at(begin.at).max(first)..=ring.period_at(Wall(until - 1)).min(last);
+        let overlap = |period| {
+            until.min(ring.start(period).0 + ring.period_ms()) - from.max(ring.start(period).0)
+        };
+        let cells = periods
+            .clone()
+            .filter_map(|period| past.get(&(ring, period)));
+        if cells.clone().any(|cell| cell.has_exclusion) {
+            continue;
+        }
+        let recorded: i64 = cells.map(|cell| i64::from(cell.down_ms)).sum();
+        if recorded > 0 && recorded + SLACK >= periods.clone().map(overlap).sum() {
+            continue;
+        }
+        for period in periods {
+            let cell = past.entry((ring, period)).or_default();
+            cell.is_partial = true;
+            if recorded == 0 {
+                let unseen = ring.period_ms() - i64::from(cell.up_ms);
+                cell.down_ms = overlap(period).min(unseen).max(1) as u32;
+            }
+        }
+    }
+}
+
+/// Marks every window that ends with one of these slices as incomplete.
+pub fn mark_partial(past: &mut Past, slices: &[Slice]) {
+    for (ring, _, last) in slices {
+        past.entry((*ring, *last)).or_default().is_partial = true;
+    }
+}

@@ -1,0 +1,203 @@
+//! Reads: joins the local history of some targets with that of their other replicas.
+//!
+//! A result is partial if a replica does not respond, if no replica has a complete copy, or if the
+//! clocks disagree. Does not know who reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time};
+
+use super::talk::{Extension, NAMES_MAX, RECORDS_MAX};
+use super::{Cell, History, Message, Output, Record, Ring, Slice, mark_partial};
+
+/// How long peers have to respond.
+const TIMEOUT: Duration = Duration::from_millis(400);
+
+/// What is known of one target, by period.
+pub type Past = BTreeMap<(Ring, u32), Cell>;
+
+/// A request for the history of some targets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Question {
+    /// Returned with the result.
+    pub number: u64,
+    /// The hashes of their names, each with the peers to query; see [`Question::targets_max`].
+    pub targets: Vec<(u64, Vec<Arc<str>>)>,
+    /// Which periods.
+    pub slices: Vec<Slice>,
+}
+
+impl Question {
+    /// The most targets for which these slices fit one message.
+    #[must_use]
+    pub fn targets_max(slices: &[Slice]) -> usize {
+        let periods =
+            |(ring, from, to): &Slice| to.saturating_sub(*from).min(ring.count()) as usize + 1;
+        (RECORDS_MAX / slices.iter().map(periods).sum::<usize>().max(1)).clamp(1, NAMES_MAX / 2)
+    }
+}
+
+/// A question that waits for peers.
+#[derive(Debug)]
+pub(super) struct Waiting {
+    question: Question,
+    pasts: Vec<Past>,
+    /// By target: whether any copy so far was complete.
+    complete: Vec<bool>,
+    silent: BTreeSet<Arc<str>>,
+    pub(super) until: Time,
+}
+
+impl History {
+    /// The local history of a target, including the period in progress.
+    pub(super) fn look(&mut self, name: u64, slices: &[Slice]) -> Vec<Record> {
+        let (wall, period) = (self.wall, self.period);
+        let slot = self.by_name.get(&name).copied();
+        let running = slot
+            .and_then(|slot| self.at(slot))
+            .map(|running| running.as_of(wall));
+        let running = running.filter(|running| running.is_unsaved());
+        let place = match running {
+            Some(_) => self.shelf.place(name),
+            None => self.shelf.find(name),
+        };
+        let Some(place) = place else {
+            return Vec::new();
+        };
+        let running = running.map(|running| {
+            (
+                period,
+                running.added_to(self.shelf.get(place, Ring::Minutes, period)),
+            )
+        });
+        let of =
+            |slice: &Slice| Record::all(name, slice.0, self.shelf.cells(place, *slice, running));
+        slices.iter().flat_map(of).collect()
+    }
+
+    fn is_complete(&self, name: u64, slices: &[Slice]) -> bool {
+        let is_lost = |(ring, first, _): &Slice| {
+            self.shelf
+                .pager
+                .header
+                .gap
+                .is_some_and(|(_, until)| until > ring.start(*first))
+        };
+        self.has_copy(name) && !slices.iter().any(is_lost)
+    }
+
+    pub(super) fn ask(&mut self, question: Question) {
+        let mut peers: BTreeMap<Arc<str>, Vec<u64>> = BTreeMap::new();
+        let (mut pasts, mut complete) = (Vec::new(), Vec::new());
+        for (name, replicas) in &question.targets {
+            let records = self.look(*name, &question.slices).into_iter();
+            pasts.push(
+                records
+                    .map(|record| ((record.ring, record.period), record.cell))
+                    .collect(),
+            );
+            complete.push(self.is_complete(*name, &question.slices));
+            for peer in replicas {
+                peers.entry(Arc::clone(peer)).or_default().push(*name);
+            }
+        }
+        let number = self.next_number();
+        let silent: BTreeSet<Arc<str>> = peers.keys().cloned().collect();
+        for (peer, names) in peers {
+            let request = Message::Ask(number, question.slices.clone(), names);
+            self.outputs.push_back(Output::Send(peer, request.encode()));
+        }
+        let until = self.now + TIMEOUT;
+        self.waiting.insert(
+            number,
+            Waiting {
+                question,
+                pasts,
+                complete,
+                silent,
+                until,
+            },
+        );
+    }
+
+    /// Responds to a peer's read.
+    pub(super) fn serve(&mut self, peer: &Arc<str>, number: u64, slices: &[Slice], names: &[u64]) {
+        let (mut records, mut extension) = (Vec::new(), self.extension(peer));
+        for name in names.iter().take(NAMES_MAX) {
+            records.extend(self.look(*name, slices));
+            if !self.is_complete(*name, slices) {
+                extension.incomplete.push(*name);
+            }
+        }
+        self.send(peer, &Message::Told(number, records), &extension);
+    }
+
+    /// Joins a peer's response with what is known so far.
+    pub(super) fn collect(
+        &mut self,
+        peer: &Arc<str>,
+        number: u64,
+        records: Vec<Record>,
+        extension: Option<&Extension>,
+    ) {
+        let is_skewed = extension.is_some_and(|extension| extension.is_skewed(self.wall));
+        let Some(waiting) = self.waiting.get_mut(&number) else {
+            return;
+        };
+        waiting.silent.remove(peer);
+        let mut indexes = BTreeMap::new();
+        for (at, (name, replicas)) in waiting.question.targets.iter().enumerate() {
+            if replicas.contains(peer) {
+                indexes.insert(*name, at);
+                waiting.complete[at] |=
+                    extension.is_none_or(|extension| !extension.incomplete.contains(name));
+                if is_skewed {
+                    mark_partial(&mut waiting.pasts[at], &waiting.question.slices);
+                }
+            }
+        }
+        for record in records {
+            if let Some(at) = indexes.get(&record.name) {
+                let cell = waiting.pasts[*at]
+                    .entry((record.ring, record.period))
+                    .or_default();
+                *cell = cell.or(record.cell);
+            }
+        }
+    }
+
+    /// Returns the results of questions that are complete or have timed out.
+    pub(super) fn finish_questions(&mut self) {
+        let now = self.now;
+        let over = self.waiting.extract_if(.., |_, waiting| {
+            waiting.silent.is_empty() || waiting.until <= now
+        });
+        for (
+            _,
+            Waiting {
+                question,
+                mut pasts,
+                complete,
+                silent,
+                ..
+            },
+        ) in over
+        {
+            for (at, (_, replicas)) in question.targets.iter().enumerate() {
+                // With an offset, the reader has chosen its window by a wrong clock.
+                if !complete[at]
+                    || self.clock.offset != 0
+                    || replicas.iter().any(|peer| silent.contains(peer))
+                {
+                    mark_partial(&mut pasts[at], &question.slices);
+                }
+            }
+            self.outputs.push_back(Output::Told(
+                question.number,
+                pasts,
+                silent.into_iter().collect(),
+            ));
+        }
+    }
+}

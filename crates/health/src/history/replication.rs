@@ -1,0 +1,502 @@
+//! Keeps the history of each target on its owner and standbys.
+//!
+//! Whoever holds history pushes it. When a target's replicas change or one of them restarts, each
+//! holder offers a digest per ring, and sends the rings that the replica requests. New cells are sent
+//! without an offer. One request per peer is in flight and is repeated until it is acknowledged, which
+//! also paces a large copy. Each response says how much its sender has left to copy, so a new replica
+//! knows when it is complete. Does not know why replicas change.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time, hash64};
+
+use super::block::GROUP;
+use super::shelf::Place;
+use super::talk::{Extension, NAMES_MAX, RECORDS_MAX};
+use super::{Defect, History, Layout, Message, Output, Record, Ring, Slice};
+
+/// The first and the longest wait before a request is repeated.
+const RETRY: Duration = Duration::from_millis(500);
+const RETRY_MAX: Duration = Duration::from_secs(10);
+/// How often an incomplete replica polls its peers.
+const POLL: Duration = Duration::from_millis(150);
+/// Readiness stops waiting for a copy that makes no progress for this long.
+pub const STALLED: Duration = Duration::from_secs(10);
+/// Readiness never waits longer for a copy.
+const READY_WITHIN: Duration = Duration::from_mins(5);
+/// The request number of cells that expect no response.
+const UNNUMBERED: u64 = 0;
+
+#[derive(Debug, Default)]
+pub(super) struct Replication {
+    pub(super) layout: Layout,
+    links: BTreeMap<Arc<str>, Link>,
+    /// Changes when this node may have lost data, which makes peers offer everything again.
+    pub(super) session: u64,
+    /// A checksum of the targets of which this node is a replica.
+    share: u64,
+    /// Those of them that peers may not have copied here yet.
+    pub(super) incoming: BTreeSet<u64>,
+    joined_at: Option<Time>,
+    progress_at: Time,
+    pub(super) is_ready: bool,
+}
+
+/// The exchange with one peer.
+#[derive(Debug, Default)]
+struct Link {
+    /// `Some(None)` for a release that has no sessions, offers or acknowledgements.
+    session: Option<Option<u64>>,
+    /// A checksum of the targets of which the peer is a replica.
+    share: u64,
+    /// Targets to offer, in file order so that neighbours share their blocks.
+    offers: BTreeSet<(Place, u64)>,
+    wanted: Vec<(u64, Ring)>,
+    /// Targets with new cells, and the earliest of those periods.
+    recent: BTreeMap<(Place, u64), u32>,
+    request: Option<Request>,
+    has_just_offered: bool,
+    /// The peer has confirmed that it has nothing left to copy here.
+    is_settled: bool,
+    has_gap: bool,
+    poll_at: Time,
+    /// The next name to request from an older release, which does not push.
+    pull_from: u64,
+}
+
+#[derive(Debug)]
+struct Request {
+    number: u64,
+    bytes: Vec<u8>,
+    offered: Vec<u64>,
+    is_poll: bool,
+    /// It carries older history, not only new cells.
+    is_copy: bool,
+    sent_at: Time,
+    retry_at: Time,
+}
+
+impl Link {
+    fn to_copy(&self) -> usize {
+        let is_copying = self.request.as_ref().is_some_and(|request| request.is_copy);
+        self.offers.len() + self.wanted.len() + usize::from(is_copying)
+    }
+
+    fn backlog(&self) -> usize {
+        let is_sending = self
+            .request
+            .as_ref()
+            .is_some_and(|request| !request.is_poll && !request.is_copy);
+        self.to_copy() + self.recent.len() + usize::from(is_sending)
+    }
+
+    fn deadline(&self) -> Option<Time> {
+        match &self.request {
+            Some(request) => Some(request.retry_at),
+            None if self.backlog() > 0 => Some(Time::ZERO),
+            None => (!self.is_settled).then_some(self.poll_at),
+        }
+    }
+
+    fn unsettle(&mut self) {
+        (self.is_settled, self.pull_from, self.poll_at) = (false, 0, Time::ZERO);
+    }
+}
+
+impl Replication {
+    pub(super) fn backlog(&self) -> usize {
+        self.links.values().map(Link::backlog).sum()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.links
+            .values()
+            .filter_map(Link::deadline)
+            .chain(self.ready_by())
+            .min()
+    }
+
+    pub(super) fn is_copying(&self) -> bool {
+        self.links.values().any(|link| link.to_copy() > 0)
+    }
+
+    fn ready_by(&self) -> Option<Time> {
+        let joined_at = self.joined_at.filter(|_| !self.is_ready)?;
+        Some((self.progress_at + STALLED).min(joined_at + READY_WITHIN))
+    }
+
+    fn for_replicas(&mut self, name: u64, mut change: impl FnMut(&Arc<str>, &mut Link)) {
+        for peer in self.layout.peers_of(name) {
+            change(
+                peer,
+                self.links.get_mut(peer).expect("every peer has a link"),
+            );
+        }
+    }
+
+    fn offer(&mut self, place: Place, name: u64, only: Option<&Arc<str>>) {
+        self.for_replicas(name, |peer, link| {
+            if only.is_none_or(|only| only == peer) {
+                link.offers.insert((place, name));
+            }
+        });
+    }
+}
+
+impl History {
+    pub(super) fn set_layout(&mut self, layout: Layout) {
+        let this = &mut self.replication;
+        if this.layout == layout {
+            return;
+        }
+        let old = std::mem::replace(&mut this.layout, layout);
+        this.links
+            .retain(|peer, _| this.layout.peers.binary_search(peer).is_ok());
+        self.clock.retain(|peer| this.links.contains_key(peer));
+        for peer in &this.layout.peers {
+            this.links.entry(Arc::clone(peer)).or_default().share = 0;
+        }
+        let mut has_gained = this.layout.is_joined && !old.is_joined;
+        this.share = 0;
+        this.incoming.retain(|name| this.layout.is_mine(*name));
+        for name in this.layout.names().collect::<Vec<u64>>() {
+            this.for_replicas(name, |_, link| link.share = link.share.wrapping_add(name));
+            if this.layout.is_mine(name) {
+                this.share = this.share.wrapping_add(name);
+                has_gained |= !old.is_mine(name) && this.incoming.insert(name);
+            }
+            if let Some(place) = self.shelf.find(name)
+                && !old.peers_of(name).eq(this.layout.peers_of(name))
+                && !Defect::NoCopy.is_in(self.defect)
+            {
+                this.offer(place, name, None);
+            }
+        }
+        if has_gained {
+            this.links.values_mut().for_each(Link::unsettle);
+        }
+        if this.layout.is_joined && this.joined_at.is_none() {
+            (this.joined_at, this.progress_at) = (Some(self.now), self.now);
+        }
+    }
+
+    /// Whether this node has received all that its peers hold of the target.
+    pub(super) fn has_copy(&self, name: u64) -> bool {
+        let this = &self.replication;
+        this.links.is_empty() || this.layout.is_mine(name) && !this.incoming.contains(&name)
+    }
+
+    /// Starts a new session, in which this node and its peers compare everything again.
+    pub(super) fn resync(&mut self) {
+        self.replication.session = self.next_number();
+        self.offer_all(None);
+    }
+
+    /// Restarts the exchange with one peer or with all.
+    pub(super) fn offer_all(&mut self, only: Option<&Arc<str>>) {
+        for (peer, link) in &mut self.replication.links {
+            if only.is_none_or(|only| only == peer) {
+                link.request = None;
+                link.unsettle();
+            }
+        }
+        if !Defect::NoCopy.is_in(self.defect) {
+            for (name, place) in &self.shelf.places {
+                self.replication.offer(*place, *name, only);
+            }
+        }
+    }
+
+    /// Queues a changed five-minute cell for the target's other replicas.
+    pub(super) fn replicate(&mut self, place: Place, name: u64, period: u32) {
+        self.replication.for_replicas(name, |_, link| {
+            let first = link.recent.entry((place, name)).or_insert(period);
+            *first = period.min(*first);
+            // The peer has been unreachable for so long that only the longer periods are left.
+            if period - *first >= Ring::Minutes.count() {
+                link.offers.insert((place, name));
+            }
+        });
+    }
+
+    /// Sends the requests that are due and updates readiness.
+    pub(super) fn push(&mut self) {
+        let now = self.now;
+        let due = self
+            .replication
+            .links
+            .iter()
+            .filter(|(_, link)| link.deadline().is_some_and(|due| due <= now));
+        // A few at a time, so that recording and reads get their turn.
+        for peer in due
+            .map(|(peer, _)| Arc::clone(peer))
+            .take(8)
+            .collect::<Vec<_>>()
+        {
+            let extension = self.extension(&peer);
+            let mut link = self.replication.links.remove(&peer).expect("it is due");
+            let mut request = link
+                .request
+                .take()
+                .unwrap_or_else(|| self.next_request(&peer, &mut link, extension));
+            request.retry_at = now + now.since(request.sent_at).clamp(RETRY, RETRY_MAX);
+            self.outputs
+                .push_back(Output::Send(Arc::clone(&peer), request.bytes.clone()));
+            link.request = Some(request);
+            self.replication.links.insert(peer, link);
+        }
+        let is_repair_pending = self.has_new_losses();
+        let this = &mut self.replication;
+        let is_settled = this.links.values().all(|link| link.is_settled);
+        if is_settled && !Defect::NeverComplete.is_in(self.defect) {
+            this.incoming.clear();
+            if !is_repair_pending
+                && this.layout.is_joined
+                && this.links.values().any(|link| !link.has_gap)
+            {
+                self.shelf.pager.header.gap = None;
+            }
+        }
+        let is_done = is_settled || Defect::ReadyAtOnce.is_in(self.defect);
+        this.is_ready |= this.ready_by().is_some_and(|limit| is_done || now >= limit);
+    }
+
+    fn next_request(
+        &mut self,
+        peer: &Arc<str>,
+        link: &mut Link,
+        mut extension: Extension,
+    ) -> Request {
+        let number = self.next_number();
+        let is_poll = link.backlog() == 0;
+        // Offers and new cells take turns. The first request finds out which release the peer runs.
+        let is_offer = link.session.is_none()
+            || link.wanted.is_empty()
+                && (link.recent.is_empty() || !link.offers.is_empty() && !link.has_just_offered);
+        link.has_just_offered = is_offer;
+        let is_copy = if is_offer {
+            !link.offers.is_empty()
+        } else {
+            !link.wanted.is_empty()
+        };
+        let mut message = Message::Ask(number, Vec::new(), Vec::new());
+        if is_offer {
+            let window = |ring: Ring| {
+                let last = ring.period_at(self.wall);
+                (ring, last.saturating_sub(ring.count() - 1), last)
+            };
+            let windows = Ring::ALL.map(window);
+            for (_, name) in std::iter::from_fn(|| link.offers.pop_first()).take(GROUP) {
+                extension
+                    .digests
+                    .push((name, windows.map(|slice| self.digest(name, slice))));
+            }
+            message = Message::Ask(number, windows.to_vec(), Vec::new());
+        } else if link.session == Some(None) {
+            // An older release does not acknowledge cells, so the empty read paces them.
+            let cells = Message::Told(UNNUMBERED, self.next_records(link));
+            self.outputs
+                .push_back(Output::Send(Arc::clone(peer), cells.encode()));
+        } else {
+            message = Message::Cells(self.next_records(link));
+        }
+        extension.number = number;
+        Request {
+            number,
+            bytes: message.encode_with(&extension),
+            offered: extension.digests.iter().map(|(name, _)| *name).collect(),
+            is_poll,
+            is_copy,
+            sent_at: self.now,
+            retry_at: self.now,
+        }
+    }
+
+    fn next_records(&mut self, link: &mut Link) -> Vec<Record> {
+        let mut records = Vec::new();
+        while records.len() < RECORDS_MAX / 2
+            && let Some(((_, name), first)) = link.recent.pop_first()
+        {
+            records.extend(self.stored(name, (Ring::Minutes, first, u32::MAX)));
+        }
+        while records.len() < RECORDS_MAX
+            && let Some((name, ring)) = link.wanted.pop()
+        {
+            // The whole ring, because either node's clock may be wrong about which periods matter.
+            records.extend(self.stored(name, (ring, 0, u32::MAX)));
+        }
+        records
+    }
+
+    fn stored(&mut self, name: u64, slice: Slice) -> impl Iterator<Item = Record> + use<> {
+        let cells = self
+            .shelf
+            .find(name)
+            .map(|place| self.shelf.cells(place, slice, None));
+        Record::all(name, slice.0, cells.unwrap_or_default())
+    }
+
+    /// Covers flags and durations. Response times may differ slightly between roll-ups.
+    fn digest(&mut self, name: u64, slice: Slice) -> u64 {
+        let mut bytes = Vec::new();
+        for record in self.stored(name, slice) {
+            bytes.extend(record.period.to_le_bytes());
+            bytes.extend(&record.cell.pack(record.ring)[..6]);
+        }
+        hash64(&bytes)
+    }
+
+    /// This node's state, as it is attached to messages for this peer.
+    pub(super) fn extension(&self, peer: &Arc<str>) -> Extension {
+        let link = self.replication.links.get(peer);
+        Extension {
+            session: self.replication.session,
+            wall: self.local_wall,
+            offset: self.clock.offset,
+            copied: link
+                .filter(|link| link.to_copy() == 0)
+                .map(|link| link.share),
+            has_gap: self.shelf.pager.header.gap.is_some(),
+            ..Extension::default()
+        }
+    }
+
+    pub(super) fn send(&mut self, peer: &Arc<str>, message: &Message, extension: &Extension) {
+        self.outputs.push_back(Output::Send(
+            Arc::clone(peer),
+            message.encode_with(extension),
+        ));
+    }
+
+    pub(super) fn receive(&mut self, peer: &Arc<str>, bytes: &[u8]) {
+        let Ok(Some((message, extension))) = Message::decode(bytes) else {
+            return;
+        };
+        if let Some(extension) = &extension {
+            self.set_session(peer, Some(extension.session));
+        }
+        match (message, extension) {
+            (Message::Cells(records), Some(extension)) => {
+                self.store(records);
+                self.send(
+                    peer,
+                    &Message::Told(extension.number, Vec::new()),
+                    &self.extension(peer),
+                );
+            }
+            (Message::Cells(records) | Message::Told(UNNUMBERED, records), _) => {
+                self.store(records)
+            }
+            (Message::Ask(_, windows, _), Some(offer)) => self.compare(peer, &windows, &offer),
+            (Message::Ask(number, slices, names), None) => {
+                self.serve(peer, number, &slices, &names)
+            }
+            (Message::Told(number, records), extension) => {
+                self.collect(peer, number, records, extension.as_ref());
+                self.acknowledged(peer, number, extension);
+            }
+            (Message::Lack(names), _) => {
+                if let Some(link) = self.replication.links.get_mut(peer) {
+                    link.offers.extend(
+                        names
+                            .into_iter()
+                            .filter_map(|(name, _)| Some((self.shelf.find(name)?, name))),
+                    );
+                }
+            }
+        }
+    }
+
+    fn set_session(&mut self, peer: &Arc<str>, session: Option<u64>) {
+        let link = self.replication.links.get_mut(peer);
+        if link
+            .and_then(|link| link.session.replace(session))
+            .is_some_and(|old| old != session)
+        {
+            self.offer_all(Some(peer));
+        }
+    }
+
+    fn store(&mut self, records: Vec<Record>) {
+        for records in records.chunk_by(|a, b| a.name == b.name) {
+            let name = records[0].name;
+            let Some(place) = self.shelf.place(name) else {
+                continue;
+            };
+            let mut is_changed = false;
+            for record in records {
+                is_changed |= self
+                    .shelf
+                    .put(place, record.ring, record.period, record.cell);
+            }
+            // The sender takes this node for a replica, so the real ones may not get these cells.
+            if is_changed && !self.replication.layout.is_mine(name) {
+                self.replication.offer(place, name, None);
+            }
+            if let Some(slot) = self.by_name.get(&name) {
+                self.trust(*slot);
+            }
+        }
+    }
+
+    /// Responds to an offer with the rings that differ.
+    fn compare(&mut self, peer: &Arc<str>, windows: &[Slice], offer: &Extension) {
+        let mut response = self.extension(peer);
+        for (name, digests) in offer.digests.iter().take(NAMES_MAX) {
+            self.replication.progress_at = self.now;
+            for (window, digest) in windows.iter().zip(digests) {
+                if offer.is_skewed(self.wall) || self.digest(*name, *window) != *digest {
+                    response.wanted.push((*name, window.0));
+                }
+            }
+        }
+        self.send(peer, &Message::Told(offer.number, Vec::new()), &response);
+    }
+
+    fn acknowledged(&mut self, peer: &Arc<str>, number: u64, response: Option<Extension>) {
+        let (now, this) = (self.now, &mut self.replication);
+        let Some(link) = this.links.get_mut(peer) else {
+            return;
+        };
+        let Some(request) = link.request.take_if(|request| request.number == number) else {
+            return;
+        };
+        let is_stalled = this.is_ready && now.since(this.progress_at) > STALLED;
+        link.poll_at = now + if is_stalled { POLL * 8 } else { POLL };
+        if let Some(response) = response {
+            link.wanted
+                .extend(response.wanted.into_iter().take(4 * GROUP).rev());
+            link.is_settled |= response.copied == Some(this.share);
+            link.has_gap = response.has_gap;
+            // A late response carries an old reading.
+            if now.since(request.sent_at) < RETRY_MAX
+                && !Defect::TrustsLocalClock.is_in(self.defect)
+            {
+                self.clock.sample(peer, now, response.wall);
+            }
+            return;
+        }
+        link.wanted.extend(
+            request
+                .offered
+                .iter()
+                .flat_map(|name| Ring::ALL.map(|ring| (*name, ring))),
+        );
+        let lacking: Vec<(u64, u32)> = this
+            .incoming
+            .range(link.pull_from..)
+            .take(GROUP)
+            .map(|name| (*name, 0))
+            .collect();
+        link.is_settled |= lacking.is_empty();
+        if let Some((last, _)) = lacking.last() {
+            (link.pull_from, this.progress_at) = (last.saturating_add(1), now);
+            self.outputs.push_back(Output::Send(
+                Arc::clone(peer),
+                Message::Lack(lacking).encode(),
+            ));
+        }
+        self.set_session(peer, None);
+    }
+}
