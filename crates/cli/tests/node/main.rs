@@ -22,6 +22,7 @@ mod reads;
 mod sections;
 mod server;
 mod signals;
+mod sinks;
 mod strangers;
 mod supervised;
 mod support;
