@@ -39,6 +39,16 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
         false => Ok(()),
     };
     let seeded = release(&["--package", "roundsman-sim"]);
+    // A seed of the labs costs a hundred times as much as one of the simulator.
+    let mut labs = cargo(&[
+        "test",
+        "--release",
+        "-p",
+        "roundsman-maelstrom",
+        "--test",
+        "labs",
+    ]);
+    let seeded = seeded.and(process::run(labs.env("ROUNDSMAN_SEEDS", "20")));
     let specs = specs::run(&specs::Options::long()).map(|_| ());
     let advisories = crate::check::deny(&["advisories"], false);
     seeded.and(ignored).and(faults).and(specs).and(advisories)

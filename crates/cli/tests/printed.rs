@@ -321,6 +321,7 @@ fn every_command_that_is_mentioned_is_understood() {
 
 /// The one promise that chance could break: more seeds than the printed one.
 #[test]
+#[ignore = "bulk seeds; part of the campaign"]
 fn the_printed_simulation_keeps_every_promise_with_ten_more_seeds() {
     let pages = pages();
     let lines = pages.iter().flat_map(|(_, text)| text.lines());

@@ -421,7 +421,17 @@ mod tests {
     /// Broken once: with a majority of one, and with votes for shorter logs, two nodes read different things.
     #[test]
     fn all_nodes_read_the_same_proposals_in_the_same_order() {
-        for seed in 0..200 {
+        assert_same_order(0..20);
+    }
+
+    #[test]
+    #[ignore = "bulk seeds; part of the campaign"]
+    fn the_order_is_the_same_for_many_more_seeds() {
+        assert_same_order(20..200);
+    }
+
+    fn assert_same_order(seeds: std::ops::Range<u64>) {
+        for seed in seeds {
             let mut rng = Rng::new(seed);
             let mut nodes = nodes(3 + 2 * (seed as usize % 2), seed);
             let mut under_way: Vec<(Time, Message)> = Vec::new();

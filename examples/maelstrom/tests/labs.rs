@@ -125,7 +125,7 @@ fn large(seed: u64) -> Plan {
 }
 
 fn keeps(tuning: Tuning, bars: Bars) {
-    for seed in 0..seeds(2) {
+    for seed in 0..seeds(1) {
         let (figures, mut checks) = run(&large(seed), tuning);
         checks.extend(bars.checks(&figures));
         let failed = failed(&checks);
@@ -161,7 +161,7 @@ fn broadcast_to_25_quick_takes_less_than_30_messages_and_600_ms() {
 
 #[test]
 fn broadcast_to_25_passes_under_partitions_in_both_tunings() {
-    for seed in 0..seeds(2) {
+    for seed in 0..seeds(1) {
         for tuning in [Tuning::Lean, Tuning::Quick] {
             let plan = Plan {
                 partition_every: Some(Duration::from_secs(5)),
