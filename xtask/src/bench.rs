@@ -11,6 +11,8 @@ use crate::tools;
 pub(crate) enum Name {
     /// Outcomes per second of the pure core, from 1,000 to 1,000,000 targets
     Core,
+    /// CPU of status, reload and a mass outage at 10,000 and 100,000 targets; bytes written per day
+    Cost,
     /// What a memory of months costs: time for each check, writes, bytes on disk
     History,
     /// Who owns what: moves, shares and times
@@ -44,6 +46,19 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
     let (binary, needs): (&str, &[&str]) = match name {
         Name::Fleet => return fleet(rest),
         Name::Core => ("core", &["--package", "roundsman-bench", "--bin", "core"]),
+        Name::Cost => (
+            "cost",
+            &[
+                "--package",
+                "roundsman-bench",
+                "--package",
+                "roundsman",
+                "--bin",
+                "cost",
+                "--bin",
+                "roundsman",
+            ],
+        ),
         Name::History => (
             "history",
             &["--package", "roundsman-bench", "--bin", "history"],
