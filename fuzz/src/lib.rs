@@ -8,6 +8,7 @@
 mod corpus;
 mod meeting;
 mod mutate;
+mod parsers;
 mod targets;
 
 pub use corpus::Piece;

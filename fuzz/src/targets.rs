@@ -6,7 +6,7 @@ use base::{NodeId, Origin, Time, Way};
 use health::{Config, Input, Key, Node, Record};
 
 use crate::corpus::{self, Piece};
-use crate::meeting;
+use crate::{meeting, parsers};
 
 /// One decoder.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +65,36 @@ pub const TARGETS: &[Target] = &[
         name: "cluster_sealed",
         run: cluster_sealed,
         corpus: corpus::cluster_sealed,
+    },
+    Target {
+        name: "http_response",
+        run: parsers::http_response,
+        corpus: parsers::http_responses,
+    },
+    Target {
+        name: "json_rule",
+        run: |bytes| _ = parsers::json_rule(bytes),
+        corpus: parsers::json_rules,
+    },
+    Target {
+        name: "config",
+        run: |bytes| _ = parsers::config(bytes),
+        corpus: parsers::configs,
+    },
+    Target {
+        name: "api_target",
+        run: |bytes| _ = parsers::api_target(bytes),
+        corpus: parsers::api_targets,
+    },
+    Target {
+        name: "discovery_list",
+        run: |bytes| _ = parsers::discovery_list(bytes),
+        corpus: parsers::discovery_lists,
+    },
+    Target {
+        name: "modules",
+        run: |bytes| _ = parsers::modules(bytes),
+        corpus: parsers::module_files,
     },
 ];
 

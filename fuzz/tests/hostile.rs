@@ -17,7 +17,11 @@ fn storm(target: &Target) {
         let at = rng.below(corpus.len() as u64);
         &corpus[usize::try_from(at).expect("below a length")]
     };
-    for seed in 0..INPUTS {
+    // Text parsers take much longer per input than the binary decoders.
+    let is_text = corpus[0]
+        .iter()
+        .all(|b| b.is_ascii_graphic() || b.is_ascii_whitespace());
+    for seed in 0..if is_text { INPUTS / 20 } else { INPUTS } {
         let mut rng = Rng::new(seed);
         let (one, other) = (any(&mut rng), any(&mut rng));
         let input = mutate(&mut rng, one, other);

@@ -48,8 +48,6 @@ pub(crate) use query::Query;
 pub(crate) use target::order;
 pub(crate) use targets::{Name, name_of};
 
-pub use target::masked;
-
 /// The description of the API, OpenAPI 3.1.
 pub const OPENAPI: &str = include_str!("api/openapi.json");
 

@@ -48,7 +48,7 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
 fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
     // What is printed, sent to a terminal or kept in a log must hold no password.
-    let shown = agent::api::masked(url);
+    let shown = health::redact::url(url);
     let refuse = |text: String| Err(Failure::Input(text));
     let probe = match scheme {
         "http" | "https" => Probe::Http(Box::new(Http::get(url))),

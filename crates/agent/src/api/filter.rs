@@ -4,7 +4,7 @@ use base::Time;
 use health::{Row, State, View};
 
 use super::failure::error_of;
-use super::{Problem, Query, masked};
+use super::{Problem, Query};
 use crate::front::Front;
 
 /// All that is given must hold; one that is empty holds for every target.
@@ -97,7 +97,7 @@ fn has_label(row: &Row, (key, value): &(String, String)) -> bool {
 fn mentions(front: &Front, row: &Row, text: &str) -> bool {
     let definition = row.definition();
     contains(&definition.name, text)
-        || contains(&masked(definition.probe.address()), text)
+        || contains(&definition.probe.safe_address(), text)
         || definition
             .group
             .as_deref()

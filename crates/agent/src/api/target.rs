@@ -137,5 +137,3 @@ impl<'a> Target<'a> {
         }
     }
 }
-
-pub use health::redact::url as masked;

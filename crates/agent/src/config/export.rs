@@ -336,7 +336,7 @@ mod tests {
     fn a_url_hides_user_and_password_wherever_they_are_written() {
         for (url, shown) in [
             ("http://a/b@c", "http://a/b@c"),
-            ("http://a?b@c", "http://a?b@c"),
+            ("http://a?b@c", "http://a?***"),
             ("http://bob:pw@a/b", "http://***:***@a/b"),
             ("http://b@b:p:w@a/b", "http://***:***@a/b"),
             ("http://token@a", "http://***@a"),

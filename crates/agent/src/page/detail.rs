@@ -19,7 +19,7 @@ use super::layout::Frame;
 use super::{answer, not_found, parts, trouble, words};
 use crate::api::{
     AppState, Change, Name, Query, TargetDetails, definition_to_json, encode_segment, failure,
-    masked, missing, name_of, order,
+    missing, name_of, order,
 };
 use crate::discover::found_by;
 use crate::front::Front;
@@ -115,7 +115,7 @@ fn head(front: &Front, details: &TargetDetails) -> Markup {
             }
             @if row.shadowed() { span.badge { "the API's definition is shadowed by the file's" } }
             p.where {
-                span { (masked(definition.probe.address())) }
+                span { (definition.probe.safe_address()) }
                 span { (definition.probe.kind()) " every " (words::exact(definition.interval))
                     ", timeout " (words::exact(definition.timeout)) }
                 @if let Some(group) = definition.group.as_deref() {

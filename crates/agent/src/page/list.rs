@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::overview::{Piles, Wish};
 use super::{beat, parts, words};
-use crate::api::{encode_segment, error_of, held_back, masked, quiet_in_a_word};
+use crate::api::{encode_segment, error_of, held_back, quiet_in_a_word};
 use crate::front::Front;
 use crate::history::Uptime;
 
@@ -104,7 +104,7 @@ fn line(front: &Front, row: &OpenRow, past: &Past, (now, wall): (Time, Wall)) ->
             }
             th scope="row" {
                 a href={ "/targets/" (encode_segment(name)) } data-row { (name) }
-                span.address { (masked(row.definition.probe.address())) }
+                span.address { (row.definition.probe.safe_address()) }
             }
             td.since { (parts::ago(row.status.since, wall)) }
             @let uptime = Uptime::of(past, BEATS, wall);

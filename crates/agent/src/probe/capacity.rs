@@ -106,7 +106,9 @@ impl Run<'_> {
         };
         let probe = std::ptr::from_ref(self.prepared).addr();
         overruns().retain(|(_, thread)| thread.strong_count() > 0);
-        if overruns().iter().any(|(known, _)| *known == probe) {
+        // A dialogue evaluates after every read, which could stop its clock indefinitely.
+        let is_spent = self.trace.untimed_total() > WAIT_MAX + EVALUATION_MAX;
+        if is_spent || overruns().iter().any(|(known, _)| *known == probe) {
             return Err(overrun());
         }
         let size = mebibytes(memory).clamp(THREAD_MIB, EVALUATIONS_MIB / 3 * 2);

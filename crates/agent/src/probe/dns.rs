@@ -47,7 +47,7 @@ pub(super) async fn ask(run: &Run<'_>, ask: &AskDns) -> Result<(), Fault> {
         Transport::Udp => in_turn(run, &servers(run).await?, ask).await?,
         Transport::Tcp | Transport::Tls => over_stream(run, ask).await?,
     };
-    ask.judge(&answer)
+    ask.judge(run, &answer).await
 }
 
 /// The addresses of the server that the target names.
@@ -119,7 +119,7 @@ async fn over_stream(run: &Run<'_>, ask: &AskDns) -> Result<Message, Fault> {
 }
 
 impl AskDns {
-    fn judge(&self, answer: &Message) -> Result<(), Fault> {
+    async fn judge(&self, run: &Run<'_>, answer: &Message) -> Result<(), Fault> {
         let (name, kind) = (self.question.name(), self.question.query_type());
         let code = answer.metadata.response_code;
         let wanted = |found: &RecordType| kind == RecordType::ANY || *found == kind;
@@ -155,8 +155,22 @@ impl AskDns {
             let detail = format!("{name} has no {kind} record");
             return Err(Fault::new(Reason::NameNotFound, detail));
         }
-        self.compare(&found)
-            .map_err(|fault| Fault::new(Reason::Unexpected, format!("{fault} {}", told(&found))))
+        let unexpected =
+            |fault| Fault::new(Reason::Unexpected, format!("{fault} {}", told(&found)));
+        self.compare(&found).map_err(unexpected)?;
+        for (patterns, is_wanted) in [(&self.matches, true), (&self.not_matches, false)] {
+            for pattern in patterns {
+                let mut is_found = false;
+                for record in &found {
+                    is_found = is_found || pattern.find(run, record.as_bytes()).await?.is_some();
+                }
+                if is_found != is_wanted {
+                    let count = if is_found { "a" } else { "no" };
+                    return Err(unexpected(format!("{count} match of {pattern} in")));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// What is wrong with the records, up to the words that name them.
@@ -171,22 +185,6 @@ impl AskDns {
         let is_known = |one: &String| self.records.iter().any(|other| is_same(one, other));
         if !self.records.is_empty() && !found.iter().all(is_known) {
             return Err(format!("expected only {}, found", told(&self.records)));
-        }
-        for pattern in &self.matches {
-            if !found
-                .iter()
-                .any(|record| pattern.is_match(record.as_bytes()))
-            {
-                return Err(format!("no match of {pattern} in"));
-            }
-        }
-        for pattern in &self.not_matches {
-            if found
-                .iter()
-                .any(|record| pattern.is_match(record.as_bytes()))
-            {
-                return Err(format!("a match of {pattern} in"));
-            }
         }
         Ok(())
     }

@@ -66,7 +66,8 @@ impl Pattern {
         run: &Run<'_>,
         bytes: &[u8],
     ) -> Result<Option<std::ops::Range<usize>>, Fault> {
-        if bytes.len().saturating_mul(self.cost()) <= INLINE_MAX {
+        // A task can read up to 128 times before it yields, and searches after every read.
+        if bytes.len().saturating_mul(self.cost()) <= INLINE_MAX / 16 {
             return Ok(self.regex.find(bytes).map(|found| found.range()));
         }
         let (regex, bytes) = (self.regex.clone(), bytes.to_vec());

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use health::{Phase, Reason};
 use tokio::net::UdpSocket;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 
 use super::Run;
 use super::connect::{Host, allowed};
@@ -95,7 +95,7 @@ async fn expect(
     (pattern, said): (&Pattern, &[&[u8]]),
 ) -> Result<(), Fault> {
     let fault = |error: io::Error| Fault::io(&error, Phase::Processing, None);
-    let mut other = None;
+    let (mut other, mut buffer) = (None, vec![0; 64 << 10]);
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
             for bytes in said {
@@ -103,10 +103,15 @@ async fn expect(
             }
         }
         // Just before the check's own timeout, which could not say what came instead.
-        let left = run.until.saturating_duration_since(Instant::now()) / 20 * 19;
-        let heard = hear(socket, pattern, &mut other);
-        if let Ok(heard) = timeout(left / (ATTEMPTS - attempt), heard).await {
-            return heard.map_err(fault);
+        let now = Instant::now() - run.trace.untimed_total();
+        let left = run.until.saturating_duration_since(now) / 20 * 19;
+        let deadline = || now + left / (ATTEMPTS - attempt) + run.trace.untimed_total();
+        while let Ok(length) = timeout_at(deadline().into(), socket.recv(&mut buffer)).await {
+            let datagram = &buffer[..length.map_err(fault)?];
+            if pattern.find(run, datagram).await?.is_some() {
+                return Ok(());
+            }
+            other = Some(datagram[..datagram.len().min(400)].to_vec());
         }
     }
     Err(match other {
@@ -117,19 +122,4 @@ async fn expect(
         }
         None => run.trace.timed_out(run.timeout),
     })
-}
-
-async fn hear(
-    socket: &UdpSocket,
-    pattern: &Pattern,
-    other: &mut Option<Vec<u8>>,
-) -> io::Result<()> {
-    let mut room = vec![0; 64 << 10];
-    loop {
-        let length = socket.recv(&mut room).await?;
-        if pattern.is_match(&room[..length]) {
-            return Ok(());
-        }
-        *other = Some(room[..length.min(400)].to_vec());
-    }
 }

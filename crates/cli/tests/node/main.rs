@@ -19,6 +19,7 @@ mod outside;
 mod push;
 mod quickstart;
 mod reads;
+mod secrets;
 mod sections;
 mod server;
 mod signals;

@@ -12,7 +12,10 @@ fn a_failed_job_reaches_a_repaired_sink_and_the_dead_mans_switch_resumes() {
     let (switch, (called, calls)) = (listener.local_addr().unwrap(), channel());
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let _ = BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let _ = BufReader::new(&stream)
+                .lines()
+                .map_while(Result::ok)
+                .find(String::is_empty);
             let _ = called.send(());
             let _ = stream.write_all(b"HTTP/1.1 204 OK\r\n\r\n");
         }
@@ -40,7 +43,12 @@ targets: [{{ name: backup, push: 1d, labels: {{ runbook: 'https://wiki.example/b
     std::fs::create_dir(directory).unwrap();
     let text = || std::fs::read_to_string(&file).unwrap_or_default();
     node.wait("the sink works", || !failing() && !text().is_empty());
-    for part in ["backup is down", "exit status 3", "disk full", "https://wiki.example/b"] {
+    for part in [
+        "backup is down",
+        "exit status 3",
+        "disk full",
+        "https://wiki.example/b",
+    ] {
         assert!(text().contains(part), "{}", text());
     }
     calls.try_iter().for_each(drop);

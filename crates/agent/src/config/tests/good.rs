@@ -177,7 +177,7 @@ fn what_a_target_shows_is_expanded_and_what_its_probe_needs_is_not() {
     assert_eq!(labels, [("8080", "true"), ("a", "$1"), ("z", "none")]);
     assert_eq!(shop.rule.fall, 7);
     assert_eq!(shop.probe.address(), "https://${HOST}/");
-    assert!(format!("{shop:?}").contains("${TOKEN}"));
+    assert!(target_to_json(&shop).to_string().contains("${TOKEN}"));
 }
 
 #[test]

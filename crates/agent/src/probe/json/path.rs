@@ -2,7 +2,7 @@
 //!
 //! The library has no limits: its parser recurses and backtracks, and a query cannot be cancelled.
 //! [`Path::parse`] therefore measures a path first, and rewrites each filter `?f` to
-//! `?in_time() && (f)`, so that all filters stop at a deadline. The work between two filter calls
+//! `?in_time(0) && (f)`, so that all filters stop at a deadline. The work between two filter calls
 //! is bounded by [`SELECTED_MAX`].
 
 use std::cell::{Cell, RefCell};
@@ -110,7 +110,7 @@ impl Path {
             }
             guarded.push(c);
             if c == '?' && quote.is_none() {
-                guarded.push_str("in_time() && (");
+                guarded.push_str("in_time(0) && (");
             }
             let calls = open.iter().filter(|open| open.is_call || open.in_filter);
             if open.len() > DEPTH_MAX || calls.count() > CALLS_MAX {
@@ -176,8 +176,9 @@ fn is_in_time() -> bool {
         .is_none_or(|deadline| Instant::now() < deadline)
 }
 
+// The parser rejects a call without arguments.
 #[serde_json_path_macros::function]
-fn in_time() -> LogicalType {
+fn in_time(_unused: ValueType) -> LogicalType {
     is_in_time().into()
 }
 

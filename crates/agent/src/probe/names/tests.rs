@@ -358,3 +358,16 @@ fn many_who_want_one_name_ask_once() {
     });
     assert_eq!(net.asked.load(Ordering::SeqCst), 1);
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_unreadable_hosts_file_is_not_taken_for_an_empty_one() {
+    let net = Net::new(1);
+    let hosts = net.files.path().join("hosts");
+    let _ = std::fs::remove_file(&hosts);
+    // Reading it at offset 0 fails with EIO.
+    std::os::unix::fs::symlink("/proc/self/mem", hosts).unwrap();
+    let (names, until) = (net.names(), Instant::now() + Duration::from_secs(10));
+    let fault = names.resolve("db", Family::Any, until).await.unwrap_err();
+    assert_eq!(fault.finding, Finding::Inconclusive(Doubt::NameServer));
+}

@@ -116,7 +116,18 @@ fn a_loop_that_stood_still_says_so_and_gives_the_time_back() {
     });
     let mut job = crew.job(1, get(slow));
     job.timeout = Duration::from_millis(400);
-    let finished = crew.run(vec![crew.job(0, get(answer(ok("hi")))), job]);
+    let mut strict = get(super::servers::route(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        ok("hi")
+    }));
+    strict.expect.latency = Some(Duration::from_millis(500));
+    let finished = crew.run(vec![
+        crew.job(0, get(answer(ok("hi")))),
+        job,
+        crew.job(2, strict),
+    ]);
+    let has_failed = |one: &Finished| matches!(one.outcome.finding, Finding::Failed(_));
+    assert!(!finished.iter().any(has_failed), "{finished:?}");
     let late = finished.iter().find(|f| f.check.slot == Slot(1)).unwrap();
     assert_eq!(late.outcome.finding, Finding::Passed, "{late:?}");
     assert!(late.late >= Duration::from_millis(400), "{late:?}");
