@@ -158,13 +158,17 @@ impl History {
             this.links.entry(Arc::clone(peer)).or_default().share = 0;
         }
         let mut has_gained = this.layout.is_joined && !old.is_joined;
+        // A starting node takes the targets of its own config before it has met those who hold their history.
+        let was_apart = old.peers.is_empty() || this.joined_at.is_none();
         this.share = 0;
         this.incoming.retain(|name| this.layout.is_mine(*name));
         for name in this.layout.names().collect::<Vec<u64>>() {
             this.for_replicas(name, |_, link| link.share = link.share.wrapping_add(name));
             if this.layout.is_mine(name) {
                 this.share = this.share.wrapping_add(name);
-                has_gained |= !old.is_mine(name) && this.incoming.insert(name);
+                if was_apart || !old.is_mine(name) {
+                    has_gained |= this.incoming.insert(name);
+                }
             }
             if let Some(place) = self.shelf.find(name)
                 && !old.peers_of(name).eq(this.layout.peers_of(name))

@@ -364,6 +364,7 @@ fn history_is_copied_to_and_from_a_release_without_offers() {
         period: Ring::Days.period_at(node.wall) - 3,
         cell: cell(5_000, 7_000),
     };
+    node.lay_out("a", &[], 0..2);
     node.lay_out("a", &["a", "old"], 0..2);
     for _ in 0..10 {
         while let Some(bytes) = node.sent() {
