@@ -109,7 +109,7 @@ pub(super) fn expands_to(written: &str, env: Env<'_>, check: Check) -> Result<us
     let text = expand(written, env).map_err(|error| error.to_string())?;
     match check {
         Check::Pattern => pattern(&text),
-        Check::JsonPath => check.run(&text).map(|()| text.len() << 10),
+        Check::JsonPath => JsonPath::parse(&text).map(|path| path.cost << 11),
         _ => check.run(&text).map(|()| 0),
     }
 }

@@ -23,7 +23,7 @@ pub(super) const EVALUATION_MAX: Duration = Duration::from_secs(10);
 pub(super) const INLINE_MAX: usize = 4 << 20;
 /// A body needs a reservation to grow beyond this many bytes.
 const UNRESERVED_MAX: usize = 1 << 20;
-const BODIES_MIB: u32 = 128;
+const BODIES_MIB: u32 = 64;
 const EVALUATIONS_MIB: u32 = 192;
 /// The minimum charge for an evaluation, which limits the number of threads.
 const THREAD_MIB: u32 = 16;
@@ -86,7 +86,7 @@ impl Run<'_> {
                 size,
                 "memory for response bodies",
             );
-            response.reservation = Some(Box::pin(permit).await?);
+            response.reserve(Box::pin(permit).await?);
         }
         Ok(())
     }

@@ -163,6 +163,13 @@ impl Response {
         &self.body
     }
 
+    /// Allocates one MiB per permit at once. Growing by doubling would take up to three times that.
+    pub(super) fn reserve(&mut self, permit: tokio::sync::OwnedSemaphorePermit) {
+        self.body
+            .reserve_exact((permit.num_permits() << 20).saturating_sub(self.body.len()));
+        self.reservation = Some(permit);
+    }
+
     pub(super) const fn max_body(&self) -> u32 {
         self.wanted.max_body
     }

@@ -45,6 +45,8 @@ pub(crate) struct Path {
     /// The product of the sizes of all selector lists, such as `[0,1]`.
     unions: usize,
     has_filter: bool,
+    /// The work of parsing it: a character counts double for each enclosing filter or call.
+    pub(crate) cost: usize,
 }
 
 /// An open bracket or parenthesis.
@@ -112,8 +114,12 @@ impl Path {
             if c == '?' && quote.is_none() {
                 guarded.push_str("in_time(0) && (");
             }
-            let calls = open.iter().filter(|open| open.is_call || open.in_filter);
-            if open.len() > DEPTH_MAX || calls.count() > CALLS_MAX {
+            let calls = open
+                .iter()
+                .filter(|open| open.is_call || open.in_filter)
+                .count();
+            self.cost += 1 << calls;
+            if open.len() > DEPTH_MAX || calls > CALLS_MAX {
                 return Err(format!(
                     "the JSONPath is nested too deeply (limit: {DEPTH_MAX} levels, {CALLS_MAX} of them filters or functions); simplify it"
                 ));
