@@ -55,6 +55,19 @@ pub(crate) fn phase(name: &str, interval: Duration) -> u64 {
     hash64(name.as_bytes()) % micros(interval)
 }
 
+fn by_interval(
+    targets: impl IntoIterator<Item = (Slot, Duration, u64)>,
+) -> BTreeMap<u64, Vec<Beat>> {
+    let mut rings: BTreeMap<u64, Vec<Beat>> = BTreeMap::new();
+    for (slot, interval, phase) in targets {
+        rings
+            .entry(micros(interval))
+            .or_default()
+            .push(Beat { phase, slot });
+    }
+    rings
+}
+
 impl Schedule {
     /// Adds targets; O(n log n) in the targets of the touched intervals.
     pub(crate) fn add(
@@ -62,33 +75,20 @@ impl Schedule {
         now: NodeTime,
         targets: impl IntoIterator<Item = (Slot, Duration, u64)>,
     ) {
-        let mut touched: BTreeMap<u64, Vec<Beat>> = BTreeMap::new();
-        for (slot, interval, phase) in targets {
-            touched
-                .entry(micros(interval))
-                .or_default()
-                .push(Beat { phase, slot });
-        }
-        for (interval, beats) in touched {
+        for (interval, beats) in by_interval(targets) {
             self.change(interval, now, |ring| ring.add(now, beats));
         }
     }
 
-    /// Takes a target out. O(n) in the targets of its interval.
-    pub(crate) fn remove(&mut self, now: NodeTime, slot: Slot, interval: Duration, phase: u64) {
-        self.change(micros(interval), now, |ring| {
-            ring.remove(Beat { phase, slot })
-        });
-    }
-
-    /// Takes many targets out. O(n) in all targets.
-    pub(crate) fn remove_all(&mut self, gone: impl Fn(Slot) -> bool) {
-        for ring in self.rings.values_mut() {
-            ring.beats.retain(|beat| !gone(beat.slot));
-            ring.find_cursor();
+    /// Removes targets, moving the rest of each affected ring at most once.
+    pub(crate) fn remove(
+        &mut self,
+        now: NodeTime,
+        targets: impl IntoIterator<Item = (Slot, Duration, u64)>,
+    ) {
+        for (interval, beats) in by_interval(targets) {
+            self.change(interval, now, |ring| ring.remove(&beats));
         }
-        self.rings.retain(|_, ring| !ring.beats.is_empty());
-        self.sort();
     }
 
     /// Changes one ring, which may come or go by it, and keeps `order` true.
@@ -184,11 +184,19 @@ impl Ring {
         self.find_cursor();
     }
 
-    fn remove(&mut self, beat: Beat) {
-        if let Ok(at) = self.beats.binary_search(&beat) {
-            self.beats.remove(at);
-            self.find_cursor();
+    fn remove(&mut self, beats: &[Beat]) {
+        let found = beats
+            .iter()
+            .filter_map(|beat| self.beats.binary_search(beat).ok());
+        let mut gaps: Vec<usize> = found.collect();
+        gaps.sort_unstable();
+        gaps.dedup();
+        for (earlier, &gap) in gaps.iter().enumerate() {
+            let end = gaps.get(earlier + 1).copied().unwrap_or(self.beats.len());
+            self.beats.copy_within(gap + 1..end, gap - earlier);
         }
+        self.beats.truncate(self.beats.len() - gaps.len());
+        self.find_cursor();
     }
 
     /// Stands at the first beat after `done`.
@@ -327,17 +335,38 @@ mod tests {
         let mut schedule = three();
         assert_eq!(drain(&mut schedule, at(5_200)).0, [1]);
         schedule.add(at(5_200), [(Slot(9), SECOND, 50_000)]);
-        schedule.remove(at(5_200), Slot(3), 2 * SECOND, 300_000);
+        schedule.remove(at(5_200), [(Slot(3), 2 * SECOND, 300_000)]);
         assert_eq!(drain(&mut schedule, at(5_550)).0, [2]);
         assert_eq!(drain(&mut schedule, at(6_110)).0, [9, 1]);
-        schedule.remove_all(|slot| slot == Slot(9));
+        schedule.remove(at(6_110), [(Slot(9), SECOND, 50_000)]);
         assert_eq!(
             drain(&mut schedule, at(7_000)).1,
             1,
             "slot 2 at 6.5 s was missed"
         );
-        schedule.remove_all(|_| true);
+        schedule.remove(
+            at(7_000),
+            [(Slot(2), SECOND, 500_000), (Slot(1), SECOND, 100_000)],
+        );
         assert_eq!(schedule.deadline(), None);
+    }
+
+    #[test]
+    fn batches_keep_a_ring_sorted_and_complete() {
+        let beat = |n: u32| Beat {
+            phase: u64::from(n * 37 % 50),
+            slot: Slot(n),
+        };
+        let (mut ring, mut model) = (Ring::new(100, at(0)), BTreeSet::new());
+        for round in 0..20 {
+            let added: Vec<Beat> = (round * 10..round * 10 + 10).map(beat).collect();
+            let removed = [round * 7, round, round * 7, round * 3, 999].map(beat);
+            model.extend(added.iter().copied());
+            model.retain(|beat| !removed.contains(beat));
+            ring.add(at(0), added);
+            ring.remove(&removed);
+            assert!(ring.beats.iter().eq(&model), "round {round}");
+        }
     }
 
     #[test]

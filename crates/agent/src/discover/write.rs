@@ -13,6 +13,8 @@ use crate::front::{Front, Unanswered};
 
 /// Writes under way at once; the disk takes many with one flush.
 const AT_ONCE: usize = 256;
+/// The same for long lists; a quarter of the driver's queue.
+const AT_ONCE_MAX: usize = crate::driver::QUEUE / 4;
 
 enum Change {
     Define(Box<Definition>),
@@ -99,10 +101,12 @@ fn is_changed(row: &Row, new: &Definition) -> bool {
 }
 
 async fn carry_out(front: &Arc<Front>, changes: Vec<Change>) -> bool {
+    // Every flush publishes a view at a cost that grows with the targets, so batches grow too.
+    let at_once = (changes.len() / 40).clamp(AT_ONCE, AT_ONCE_MAX);
     let mut under_way = JoinSet::new();
     let mut is_written = true;
     for change in changes {
-        if under_way.len() >= AT_ONCE {
+        if under_way.len() >= at_once {
             is_written &= matches!(under_way.join_next().await, Some(Ok(true)));
         }
         under_way.spawn(one(Arc::clone(front), change));

@@ -21,8 +21,6 @@ use crate::verdict::Counters;
 
 /// Targets whose first beat would be further away than this get a first check before it.
 const FIRST_CHECK_AFTER: base::Duration = base::Duration::from_secs(1);
-/// Above this many removals, one sweep of the schedule replaces a search for each.
-const SWEEP: usize = 64;
 
 /// What a change of one definition did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,14 +167,8 @@ impl Node {
             off.get(next).is_none_or(|&(of, _)| of != beat)
         });
         let now = self.clock.node(self.now);
-        if off.len() > SWEEP {
-            self.schedule
-                .remove_all(|slot| off.binary_search_by_key(&slot, |(beat, _)| beat.0).is_ok());
-        } else {
-            off.into_iter().for_each(|((slot, interval, phase), _)| {
-                self.schedule.remove(now, slot, interval, phase)
-            });
-        }
+        self.schedule
+            .remove(now, off.into_iter().map(|(beat, _)| beat));
         let on: Vec<Beat> = on.into_iter().map(|(beat, _)| beat).collect();
         for &(slot, interval, _) in &on {
             let active = &mut self.active[slot.index()];
