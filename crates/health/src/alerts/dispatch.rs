@@ -77,9 +77,13 @@ impl Alerts {
             .map(|a| (a.told.group, a.act == Act::Ends))
             .collect();
         loop {
-            let at = delivery.queue.iter().position(|batch| {
+            let mut allowed = delivery.queue.iter().enumerate().filter(|(_, batch)| {
                 delivery.attempts.len() < in_flight_max(batch) && delivery.retries.allow(batch, now)
-            })?;
+            });
+            let preferred = allowed
+                .clone()
+                .find(|(_, batch)| !delivery.retries.yields(batch));
+            let (at, _) = preferred.or_else(|| allowed.next())?;
             let mut batch = delivery.queue.remove(at)?;
             batch.alerts.retain(|alert| {
                 !delivery.outdated.contains(&alert.id)

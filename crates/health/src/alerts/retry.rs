@@ -94,6 +94,12 @@ impl Retries {
         batch.failures.is_none() || now >= self.not_before || is_extra
     }
 
+    /// Whether an outage has failed so often that other messages take turns with it. Otherwise it
+    /// would use up the one request that a throttling sink allows after each pause.
+    pub(super) fn yields(&self, batch: &Batch) -> bool {
+        self.has_extra_turn && batch.priority == Priority::Outage && batch.failures >= Some(STUCK)
+    }
+
     pub(super) fn started(&mut self, batch: &Batch) {
         self.has_extra_turn &= batch.failures.is_none();
     }

@@ -95,40 +95,51 @@ fn hazards_lose_no_alert_recovery_or_silence() {
 
 #[test]
 fn hazards_expose_planted_defects() {
+    // Each search starts at a seed that is known to expose the defect.
     let defects = [
         (
             Defect::FailedBatchesStayWhole,
+            38,
             Kind::Still,
             Told::NoAlertIsBlocked,
         ),
         (
             Defect::GroupsShareAMessage,
+            0,
             Kind::Still,
             Told::EveryKeyRecovers,
         ),
         (
             Defect::UnnotifiedCauseSuppresses,
+            7,
             Kind::Still,
             Told::CauseIsNotified,
         ),
-        (Defect::CyclesSuppress, Kind::Still, Told::CauseIsNotified),
+        (
+            Defect::CyclesSuppress,
+            39,
+            Kind::Still,
+            Told::CauseIsNotified,
+        ),
         (
             Defect::WallClockDeletesSilences,
+            10,
             Kind::Still,
             Told::SilencesSurvive,
         ),
         (
             Defect::FailureNeverClears,
+            2,
             Kind::Crashes,
             Told::FailuresClear,
         ),
     ];
-    for (defect, kind, invariant) in defects {
-        let is_caught = (0..100).any(|seed| {
+    for (defect, first, kind, invariant) in defects {
+        let caught = (first..first + 200).find(|&seed| {
             let scenario = Telling::draw_with_hazards(kind, seed);
             let violation = scenario.clone().with(defect).run();
             violation.is_some_and(|(violated, _)| violated == invariant) && scenario.run().is_none()
         });
-        assert!(is_caught, "{defect:?} survived");
+        assert!(caught.is_some(), "{defect:?} survived");
     }
 }
