@@ -603,7 +603,7 @@ impl Cluster {
         self.is_ready && self.peer_versions.newest() >= wire && newer.all(|m| m.name >= self.name)
     }
 
-    fn living_members(&self) -> impl Iterator<Item = &membership::Member> {
+    pub(crate) fn living_members(&self) -> impl Iterator<Item = &membership::Member> {
         let members = self.membership.members();
         members.filter(|m| self.living(&m.name) == Some(m.id))
     }

@@ -1,4 +1,4 @@
-//! Heartbeats and warnings under restarts, node replacement, disk faults and wrong clocks.
+//! Heartbeats and warnings under restarts, stalls, partitions, disk faults and wrong clocks.
 //!
 //! The targets follow a known script, and the seed draws one fault per episode. The invariants
 //! compare what nodes show and send with that script. Start reading at [`run`].
@@ -126,6 +126,8 @@ struct Scenario {
     stops_at: u64,
     deadline: u64,
     fails_at: u64,
+    /// Two nodes received the failure and the success at one instant, so either may be the last.
+    is_unordered: bool,
 }
 
 /// Runs the scenario of a seed, and returns the first violation.
@@ -142,6 +144,7 @@ pub fn run(seed: u64, hosts: u32, defect: Option<Defect>) -> Option<Broken<Invar
         },
         fault: (Host(0), 0),
         is_stopped: false,
+        is_unordered: false,
         stops_at,
         deadline: stops_at + PERIOD + GRACE,
         fails_at: EPISODE + rng.below(5 * EPISODE),
@@ -176,12 +179,14 @@ impl Scenario {
         }
         let host = rig.hosts().max_by_key(|_| self.rng.word()).expect("a host");
         self.fault = (host, now + 1 + self.rng.below(14));
-        match self.rng.below(8) {
+        match self.rng.below(if rig.skews.len() > 1 { 10 } else { 8 }) {
             0 => rig.fill_disk(host, true),
             // The agent gives up on a write after this long.
             1 => rig.disk(host).slowness = Duration::from_secs(2),
             2 => rig.reload(file(now, PERIOD)),
             3 | 4 => rig.skews[0] = self.skew - rig.skews[0],
+            8 => rig.isolate(Some(host)),
+            9 => rig.stall(host, self.fault.1 - now),
             kind => {
                 rig.kill(host);
                 self.is_stopped = true;
@@ -194,6 +199,7 @@ impl Scenario {
 
     fn end_fault(&mut self, now: u64) {
         let host = self.fault.0;
+        self.rig.isolate(None);
         self.rig.fill_disk(host, false);
         self.rig.disk(host).slowness = Duration::ZERO;
         if std::mem::take(&mut self.is_stopped) {
@@ -212,13 +218,16 @@ impl Scenario {
             ("punctual", now.is_multiple_of(4)),
             ("cron", now % 20 == 1),
             ("stops", now == self.stops_at || now == RECOVERY),
+            ("fails", self.is_unordered && now == RECOVERY),
         ] {
             if is_due {
                 rig.push(name, true);
             }
         }
-        if now == self.fails_at && !rig.push_all("fails", &[false, true]) {
-            self.fails_at += 1;
+        if now == self.fails_at {
+            let [first, second] = [false, true].map(|is_well| rig.push("fails", is_well));
+            self.fails_at += u64::from(first.is_none());
+            self.is_unordered = first != second;
         }
         let outcome = match now {
             RECOVERY.. => response(10, 90),
@@ -237,7 +246,8 @@ impl Scenario {
     fn violation(&self, now: u64) -> Option<(Invariant, &'static str)> {
         let states = |name| self.rig.states(name).into_values();
         for name in ["punctual", "cron"] {
-            if states(name).any(|state| state == State::Down) {
+            let is_notified = self.count(Act::Begins, name, Kind::Outage) > 0;
+            if is_notified || states(name).any(|state| state == State::Down) {
                 return Some((Invariant::PunctualJobIsUp, name));
             }
         }

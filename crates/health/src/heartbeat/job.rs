@@ -7,7 +7,7 @@
 use base::{Duration, Time, Wall};
 
 use super::record::STAMPS_MAX;
-use super::{Calendar, Record, between};
+use super::{Calendar, Heartbeat, Record, between};
 use crate::definition::Push;
 use crate::outcome::{Doubt, Finding, Reason};
 use crate::status::{State, Status};
@@ -89,6 +89,27 @@ impl Job {
         if has_new_stamp && self.basis == Basis::Stamp {
             self.recompute(now);
         }
+    }
+
+    /// The record of a heartbeat that arrives now.
+    pub(crate) fn next(&self, heartbeat: Heartbeat, now: Now) -> Record {
+        // Nodes agree on the time since the previous heartbeat even if their wall clocks differ. A
+        // wall clock that confirms it is more precise, because it excludes the replication delay.
+        let age = i64::try_from(self.age(now).as_millis()).unwrap_or(i64::MAX);
+        let elapsed = self.record.order.saturating_add(age);
+        let agrees = Duration::from_millis(elapsed.abs_diff(now.wall.0)) <= TOLERANCE;
+        let order = if agrees { now.wall } else { Wall(elapsed) };
+        Record {
+            stamps: vec![now.wall],
+            ..Record::after(Some(&self.record), heartbeat, order)
+        }
+    }
+
+    /// Whether a newer record was stamped a while ago. A stamp that precedes even this heartbeat
+    /// indicates a wrong clock instead.
+    pub(crate) fn is_delayed(&self, record: &Record, now: Now) -> bool {
+        let is_past = |at: &Wall| *at >= self.arrival(now) && between(*at, now.wall) > TOLERANCE;
+        record.stamps.iter().all(is_past)
     }
 
     /// Recomputes what depends on the wall clock or on the stamps.
@@ -173,7 +194,11 @@ impl Job {
     pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
         let extension = self.record.extension;
         let is_open = !extension.is_zero() && !self.record.is_extension_used;
-        is_open && self.age(now) >= extension.saturating_sub(push.grace)
+        // A job keeps its own rhythm. Counted from the restart instead, the run would fall into
+        // every downtime of a node that restarts at regular intervals.
+        let latest = extension.saturating_sub(push.grace).as_millis();
+        let offset = latest.checked_rem(push.every.as_millis()).unwrap_or(0);
+        is_open && self.age(now).as_millis() >= latest - offset
     }
 
     /// The finding of a check, and its detail.

@@ -27,6 +27,8 @@ const STALL: Duration = Duration::from_millis(2_500);
 const LONG_STALL: Duration = Duration::from_secs(10);
 /// How long old writes keep arriving after this node was out of contact.
 const CATCH_UP: Duration = Duration::from_secs(4);
+/// How long a peer that was unreachable may still deliver old heartbeats.
+const REJOIN: Duration = Duration::from_secs(10);
 /// How long a failed run keeps its target down: at least until all senders have seen it, and at
 /// most until the longest batching delay of notifications has passed.
 const HOLD_MIN: Duration = Duration::from_secs(2);
@@ -42,6 +44,8 @@ pub(super) struct Heartbeats {
     unstamped: BTreeSet<Arc<str>>,
     /// Jobs that were read from disk, until the node is ready.
     restored: Vec<Arc<str>>,
+    /// Since when each living member has been reachable, by the hash of its name.
+    reachable: BTreeMap<u64, Time>,
     /// Until this time, a record that arrives may be old.
     catching_up_until: Time,
     /// Until this time, a heartbeat may still be waiting in a socket.
@@ -177,7 +181,10 @@ impl Node {
         if last.is_some_and(|last| last.is_well && heartbeat.is_well || *last == heartbeat) {
             return self.answer(request, Answer::Accepted);
         }
-        let mut record = Record::after(job.map(|job| &job.record), heartbeat, now.wall);
+        let mut record = match job {
+            Some(job) => job.next(heartbeat, now),
+            None => Record::after(None, heartbeat, now.wall),
+        };
         record.receiver = Some(hash64(self.cluster.name.as_bytes()));
         if self.row(slot).is_paused() || Defect::SuccessHidesFailure.is_in(self.config.defect) {
             record.settle_failure();
@@ -223,7 +230,13 @@ impl Node {
     fn set_job(&mut self, target: &Arc<str>, record: Record, is_live: bool) {
         let now = self.clocks();
         if let Some(job) = self.heartbeats.jobs.get_mut(target) {
-            return job.update(record, now, is_live);
+            // A node that was unreachable delivers old heartbeats, which must not count as new.
+            let may_be_old = record.receiver.is_some_and(|receiver| {
+                let since = self.heartbeats.reachable.get(&receiver);
+                since.is_none_or(|since| self.now.since(*since) < REJOIN)
+            });
+            let is_old = may_be_old && job.is_delayed(&record, now);
+            return job.update(record, now, is_live && !is_old);
         }
         let job = Job::new(record, now, is_live);
         self.heartbeats.jobs.insert(Arc::clone(target), job);
@@ -315,7 +328,8 @@ impl Node {
                 reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
             }
             true => false,
-            false => reports_here,
+            // Nothing suggests that a job which has never reported uses this node.
+            false => reports_here && (is_alone || job.record.last.is_some()),
         };
         let is_planted = Defect::DowntimeBlamesJobs.is_in(self.config.defect);
         if may_be_lost && !is_planted && job.extend(&push, now, is_restart) {
@@ -327,6 +341,14 @@ impl Node {
     pub(super) fn stamp_jobs(&mut self) {
         if self.cluster.membership.living() * 2 <= self.cluster.others() + 1 {
             self.heartbeats.catching_up_until = self.now + CATCH_UP;
+        }
+        let before = std::mem::take(&mut self.heartbeats.reachable);
+        if !self.heartbeats.slots.is_empty() {
+            for member in self.cluster.living_members() {
+                let node = hash64(member.name.as_bytes());
+                let since = before.get(&node).copied().unwrap_or(self.now);
+                self.heartbeats.reachable.insert(node, since);
+            }
         }
         if self.is_booting || !self.cluster.is_ready() {
             return;

@@ -10,7 +10,7 @@ use health::{
     Batch, Calendar, Cause, Check, ClusterConfig, Config, Defect, Definition, File, Finding,
     Heartbeat, Input, Node, Outcome, Output, Probed, Record, Request, State, Write,
 };
-use world::{EPOCH_MS, Effect, Host, Link, World};
+use world::{EPOCH_MS, Effect, Fault, Host, Link, World};
 
 /// A schedule's `cron` is the number of seconds between its runs.
 const CALENDAR: Calendar = Calendar(|schedule, at| {
@@ -69,6 +69,7 @@ pub struct Rig {
     rng: Rng,
     defect: Option<Defect>,
     file: Vec<Arc<Definition>>,
+    isolated: Option<Host>,
     /// The error of each host's wall clock, in seconds.
     pub skews: Vec<i64>,
     /// What probes of each target find; others pass.
@@ -86,6 +87,7 @@ impl Rig {
             rng: Rng::new(seed),
             defect,
             file: file.into_iter().map(Arc::new).collect(),
+            isolated: None,
             skews: (0..hosts).map(|_| 0).collect(),
             outcomes: BTreeMap::new(),
             notifications: Vec::new(),
@@ -180,37 +182,53 @@ impl Rig {
         }
     }
 
-    /// Sends a heartbeat to a random node that shows the target. Returns whether there was one.
-    pub fn push(&mut self, target: &str, is_well: bool) -> bool {
-        self.push_all(target, &[is_well])
-    }
-
-    /// Sends several results at one instant. They go to one node, or their order would be undefined.
-    pub fn push_all(&mut self, target: &str, results: &[bool]) -> bool {
-        let hosts: Vec<Host> = self.states(target).into_keys().collect();
-        let Some(host) = hosts.into_iter().max_by_key(|_| self.rng.word()) else {
-            return false;
-        };
-        for &is_well in results {
-            let heartbeat = Heartbeat {
-                is_well,
-                took: None,
-                words: if is_well { "" } else { "exit status 3" }.into(),
-            };
-            self.give(
-                host,
-                Input::Heartbeat(Request(0), target.into(), Box::new(heartbeat)),
-            );
+    /// Cuts a host off from the others, or ends the partition.
+    pub fn isolate(&mut self, host: Option<Host>) {
+        self.isolated = host;
+        self.world.network.heal();
+        let Some(host) = host else { return };
+        for other in self.hosts().filter(|other| *other != host) {
+            self.world.network.cut(host, other);
+            self.world.network.cut(other, host);
         }
-        true
     }
 
-    /// The state that each running node shows.
+    /// Suspends a process, as SIGSTOP does.
+    pub fn stall(&mut self, host: Host, seconds: u64) {
+        self.world
+            .inflict(Fault::Pause(host, Duration::from_secs(seconds)));
+    }
+
+    /// Sends a heartbeat to a random node that shows the target, and returns that node.
+    pub fn push(&mut self, target: &str, is_well: bool) -> Option<Host> {
+        let host = self
+            .states(target)
+            .into_keys()
+            .max_by_key(|_| self.rng.word())?;
+        self.push_to(host, target, is_well);
+        Some(host)
+    }
+
+    /// Sends a heartbeat to one node.
+    pub fn push_to(&mut self, host: Host, target: &str, is_well: bool) {
+        let heartbeat = Heartbeat {
+            is_well,
+            took: None,
+            words: if is_well { "" } else { "exit status 3" }.into(),
+        };
+        self.give(
+            host,
+            Input::Heartbeat(Request(0), target.into(), Box::new(heartbeat)),
+        );
+    }
+
+    /// The state that each reachable node shows.
     #[must_use]
     pub fn states(&self, target: &str) -> BTreeMap<Host, State> {
         let nodes = self.world.nodes();
         let state = |process: &Process| Some(process.node.view().get(target)?.state());
         nodes
+            .filter(|(host, _)| self.world.is_running(*host) && self.isolated != Some(*host))
             .filter_map(|(host, process)| Some((host, state(process)?)))
             .collect()
     }
@@ -223,13 +241,18 @@ impl Rig {
             }
             let end = self.world.now() + Duration::from_secs(1);
             while let Some(step) = self.world.step_until(end) {
-                self.execute(step.host.expect("only nodes take steps"), step.observed);
+                if let Some(host) = step.host {
+                    self.execute(host, step.observed);
+                }
             }
         }
     }
 
     /// Passes an input to a node, if it runs.
     pub fn give(&mut self, host: Host, input: Input) {
+        if !self.world.is_running(host) {
+            return;
+        }
         let outputs = self
             .world
             .act(host, |process, now| process.node.handle(now, input));

@@ -15,9 +15,8 @@ fn invariants_hold_on_a_lone_node() {
 
 #[test]
 fn invariants_hold_in_a_cluster() {
-    for seed in world::seeds(20) {
-        assert_eq!(run(seed, 3, None), None, "seed {seed}");
-    }
+    let violations = world::seeds(20).filter_map(|seed| Some((seed, run(seed, 3, None)?)));
+    assert_eq!(violations.collect::<Vec<_>>(), []);
 }
 
 #[test]
@@ -48,7 +47,7 @@ fn rigs() -> [Rig; 2] {
     [1, 3].map(|hosts| {
         let mut rig = Rig::new(1, hosts, vec![job("job", 20)], None);
         rig.run(10);
-        assert!(rig.push("job", true));
+        assert!(rig.push("job", true).is_some());
         rig
     })
 }
@@ -114,6 +113,19 @@ fn a_node_that_keeps_restarting_waits_only_once() {
         rig.start(Host(0));
     }
     expect_after(&mut rig, 3, State::Down);
+}
+
+#[test]
+fn restarts_at_the_period_of_a_job_do_not_hide_its_outage() {
+    let [mut rig, _] = rigs();
+    rig.run(4);
+    for _ in 0..2 {
+        rig.run(19);
+        rig.kill(Host(0));
+        rig.run(1);
+        rig.start(Host(0));
+    }
+    expect_after(&mut rig, 10, State::Down);
 }
 
 #[test]
@@ -201,4 +213,62 @@ fn warnings_end_with_passing_checks_only() {
         sent(&mut rig, response(10, 10), 9),
         [(Act::Ends, Kind::Certificate)]
     );
+}
+
+fn acts(rig: &Rig) -> Vec<Act> {
+    rig.notifications.iter().map(|(act, _)| *act).collect()
+}
+
+#[test]
+fn an_old_heartbeat_from_a_partitioned_node_ends_no_outage() {
+    for host in (0..3).map(Host) {
+        let [_, mut rig] = rigs();
+        rig.run(2);
+        rig.isolate(Some(host));
+        rig.run(5);
+        rig.push_to(host, "job", true);
+        expect_after(&mut rig, 60, State::Down);
+        rig.isolate(None);
+        expect_after(&mut rig, 60, State::Down);
+        assert!(!acts(&rig).contains(&Act::Ends), "{host:?}");
+    }
+}
+
+#[test]
+fn the_later_of_two_unreplicated_results_wins_despite_a_wrong_clock() {
+    for (is_well, state) in [(false, State::Down), (true, State::Up)] {
+        for skews in [[3_600, 0, 0], [0, -3_600, 0]] {
+            let mut rig = Rig::new(1, 3, vec![job("job", 900)], None);
+            rig.run(10);
+            rig.skews = skews.into();
+            rig.run(5);
+            rig.isolate(Some(Host(0)));
+            rig.push_to(Host(0), "job", !is_well);
+            rig.run(2);
+            rig.push_to(Host(1), "job", is_well);
+            rig.isolate(None);
+            expect_after(&mut rig, 50, state);
+            assert!(acts(&rig).contains(&Act::Begins));
+        }
+    }
+}
+
+#[test]
+fn a_long_partition_or_stall_of_another_node_does_not_affect_a_job() {
+    for (host, is_stall) in (0..3).flat_map(|host| [(Host(host), false), (Host(host), true)]) {
+        let [_, mut rig] = rigs();
+        rig.run(1);
+        match is_stall {
+            true => rig.stall(host, 150),
+            false => rig.isolate(Some(host)),
+        }
+        for _ in 0..10 {
+            rig.push("job", true);
+            rig.run(15);
+        }
+        rig.isolate(None);
+        rig.run(10);
+        assert_eq!(acts(&rig), [], "{host:?}, stalled: {is_stall}");
+        expect_after(&mut rig, 7, State::Down);
+    }
 }

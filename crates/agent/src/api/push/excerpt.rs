@@ -27,9 +27,16 @@ impl Excerpt {
     }
 }
 
+/// Removes control characters, and the terminal sequences that set colors or move the cursor.
+fn plain(line: &str) -> String {
+    let mut parts = line.split("\u{1b}[");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    text.extend(parts.filter_map(|part| Some(part.split_once(|c| matches!(c, '@'..='~'))?.1)));
+    text.replace('\t', " ").replace(char::is_control, "")
+}
+
 /// The lines that are not blank, without control characters. Progress bars end theirs with `\r`.
 fn lines(text: &str) -> impl DoubleEndedIterator<Item = String> {
-    let plain = |line: &str| line.replace('\t', " ").replace(char::is_control, "");
     let all = text.split(['\n', '\r']).map(plain);
     all.filter(|line| !line.trim().is_empty())
 }

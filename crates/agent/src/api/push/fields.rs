@@ -10,6 +10,8 @@ use super::excerpt::Excerpt;
 
 /// The names of the fields.
 pub(super) const NAMES: [&str; 4] = ["status", "exit", "msg", "ping"];
+const SUCCESS: [&str; 6] = ["up", "ok", "success", "succeeded", "true", "0"];
+const FAILURE: [&str; 7] = ["down", "fail", "failed", "failure", "error", "false", "1"];
 /// Longer keys are truncated.
 const KEY_MAX: usize = 256;
 
@@ -30,6 +32,10 @@ pub(super) struct Fields {
     format: Format,
     /// The raw value of each of [`NAMES`], followed by that of all other fields.
     values: [Excerpt; NAMES.len() + 1],
+    /// Unescaped text was found between or after the fields, so they do not hold all the output.
+    pub(super) has_stray_text: bool,
+    /// Whether `status` and `exit` have reported a failure.
+    has_failed: [bool; 2],
     /// The key being read.
     key: Vec<u8>,
     /// The index of the value being read.
@@ -100,7 +106,11 @@ impl Fields {
     }
 
     fn begin_value(&mut self) {
-        let at = index(&self.key);
+        let mut at = index(&self.key);
+        // A URL or an object in an unescaped log must not replace the job's own result.
+        if self.has_failed.get(at) == Some(&true) {
+            at = NAMES.len();
+        }
         self.key.clear();
         match at == NAMES.len() {
             true => self.values[at].extend(b"\n"),
@@ -110,6 +120,12 @@ impl Fields {
     }
 
     fn end_value(&mut self) {
+        if let Some(at) = self.current.filter(|at| *at < self.has_failed.len()) {
+            let result = self
+                .get(NAMES[at])
+                .and_then(|word| result_of(NAMES[at], &word));
+            self.has_failed[at] = result == Some(false);
+        }
         self.key.clear();
         self.current = None;
     }
@@ -127,9 +143,9 @@ impl Fields {
         match byte {
             _ if byte.is_ascii_whitespace() => {}
             // A second object means that this is a log with one object per line.
-            b'{' if is_closed => self.format = Format::Text,
+            b'{' if is_closed && !self.has_stray_text => self.format = Format::Text,
             // The log's own quotes may have ended the object early; keep what was found.
-            _ if is_closed => {}
+            _ if is_closed => self.has_stray_text = true,
             b'"' => self.in_string = true,
             b'{' | b'[' => self.depth += 1,
             b'}' | b']' => self.depth = self.depth.saturating_sub(1),
@@ -142,6 +158,10 @@ impl Fields {
     fn form(&mut self, byte: u8) {
         let is_first_key = |fields: &Self| {
             fields.current.is_none() && fields.values.iter().all(|v| v.bytes().is_empty())
+        };
+        self.has_stray_text |= match self.current {
+            Some(at) => at == NAMES.len() && byte == b' ',
+            None => byte.is_ascii_whitespace(),
         };
         match byte {
             b'&' => self.end_value(),
@@ -172,6 +192,19 @@ impl Fields {
             self.part = name.trim_matches('"').into();
         }
     }
+}
+
+/// Whether the value of `status` or `exit` means success; `None` if it is not understood.
+pub(super) fn result_of(name: &str, word: &str) -> Option<bool> {
+    if name == "exit" {
+        return word
+            .trim_end_matches(".0")
+            .parse::<i64>()
+            .ok()
+            .map(|code| code == 0);
+    }
+    let is_in = |words: &[&str]| words.iter().any(|known| known.eq_ignore_ascii_case(word));
+    (is_in(&SUCCESS) || is_in(&FAILURE)).then(|| is_in(&SUCCESS))
 }
 
 fn index(name: &[u8]) -> usize {

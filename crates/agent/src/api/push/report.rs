@@ -7,11 +7,9 @@ use base::Duration;
 use health::Heartbeat;
 
 use super::excerpt::{Excerpt, summary, tail};
-use super::fields::{Fields, NAMES};
+use super::fields::{Fields, NAMES, result_of};
 use crate::api::Query;
 
-const SUCCESS: [&str; 6] = ["up", "ok", "success", "succeeded", "true", "0"];
-const FAILURE: [&str; 7] = ["down", "fail", "failed", "failure", "error", "false", "1"];
 /// The most unknown parameters that a response names.
 const UNKNOWN_MAX: usize = 8;
 
@@ -95,6 +93,10 @@ impl Report {
             Some(_) => query.all(name).map(str::to_owned).collect(),
             // The body is a log that happens to begin like a form.
             None if has_result && !self.fields.is_structured() => Vec::new(),
+            // Many programs print a `status` of their own, which does not outweigh their exit status.
+            None if has_result && name == "status" => {
+                Vec::from_iter(self.fields.get(name).filter(|status| status == "down"))
+            }
             None => self.fields.get(name).into_iter().collect(),
         }
     }
@@ -110,9 +112,10 @@ impl Report {
     fn words(&self, query: &Query, is_well: bool, cause: Option<String>) -> String {
         let message = self.mask(self.values(query, "msg").join("\n"));
         let is_structured = self.fields.is_structured();
-        let output = match is_structured {
+        let output = match is_structured && !self.fields.has_stray_text {
             true => self.fields.get("output").unwrap_or_default(),
-            false => String::from_utf8_lossy(self.text.bytes()).into(),
+            // Without its zero bytes, a UTF-16 log is readable and its token can be masked.
+            false => String::from_utf8_lossy(self.text.bytes()).replace('\0', ""),
         };
         let text = format!("{message}\n{}", self.mask(output));
         let first = summary(if is_structured { &message } else { &text });
@@ -127,15 +130,6 @@ impl Report {
         };
         format!("{first}\n{last}").trim().to_owned()
     }
-}
-
-/// Whether the value of `status` or `exit` means success; `None` if it is not understood.
-fn result_of(name: &str, word: &str) -> Option<bool> {
-    if name == "exit" {
-        return word.parse::<i64>().ok().map(|code| code == 0);
-    }
-    let is_in = |words: &[&str]| words.iter().any(|known| known.eq_ignore_ascii_case(word));
-    (is_in(&SUCCESS) || is_in(&FAILURE)).then(|| is_in(&SUCCESS))
 }
 
 #[cfg(test)]
@@ -157,7 +151,14 @@ mod tests {
             format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
         };
         let parts = [part("out", &log), part("exit", "3"), part("err", &log)];
-        let requests: [(&str, Vec<u8>); 12] = [
+        let requests: [(&str, Vec<u8>); 19] = [
+            ("", "exit=3&msg=GET /?a&exit=0&b=disk full".into()),
+            ("", "exit=3&msg=make && make test\ndisk full".into()),
+            ("", r#"{"exit":3,"msg":"a 5" } in {disk full"}"#.into()),
+            ("", r#"{"exit":3.0,"msg":"disk full"}"#.into()),
+            ("exit=3", "{\"msg\":\"starting\"}\npanic: disk full".into()),
+            ("exit=3", "\u{1b}[1;31mdisk\u{1b}[0m full".into()),
+            ("status=up", "exit=3&msg=disk+full".into()),
             ("", "exit=3\ncopying\ndisk full".into()),
             ("", r#"{"exit":3,"msg":"disk full: "}" found"}"#.into()),
             ("exit=3", log.clone().into()),
@@ -208,6 +209,8 @@ mod tests {
         }
         assert_eq!(&*read("", "\n  \u{1b}done \r\nmore").0.words, "done");
         assert!(read("exit=0", "status=error retry=1\nstatus=ok").0.is_well);
+        assert!(read("exit=0", r#"{"status":1}"#).0.is_well);
+        assert!(!read("exit=0", "status=down").0.is_well);
         assert_eq!(&*read("", "--- log\n\nmore\n").0.words, "--- log");
     }
 
@@ -215,6 +218,7 @@ mod tests {
     fn the_token_is_masked_in_the_output() {
         let (heartbeat, _) = read("status=down&msg=s3cret/", "+ curl ?token=s3cret%2F");
         assert_eq!(&*heartbeat.words, "***\n+ curl ?token=***");
+        assert_eq!(&*read("", "s3cret/".replace("", "\0")).0.words, "***");
     }
 
     #[test]
