@@ -122,8 +122,9 @@ struct Scenario {
     /// The host with the current fault, and the end of that fault.
     fault: (Host, u64),
     is_stopped: bool,
-    /// When `stops` reports for the last time, and when it must be down.
+    /// When `stops` reports for the last time, when its awaited run is due, and when it must be down.
     stops_at: u64,
+    due: u64,
     deadline: u64,
     fails_at: u64,
     /// Two nodes received the failure and the success at one instant, so either may be the last.
@@ -146,6 +147,7 @@ pub fn run(seed: u64, hosts: u32, defect: Option<Defect>) -> Option<Broken<Invar
         is_stopped: false,
         is_unordered: false,
         stops_at,
+        due: stops_at + PERIOD,
         deadline: stops_at + PERIOD + GRACE,
         fails_at: EPISODE + rng.below(5 * EPISODE),
         rng,
@@ -204,10 +206,11 @@ impl Scenario {
         self.rig.disk(host).slowness = Duration::ZERO;
         if std::mem::take(&mut self.is_stopped) {
             self.rig.start(host);
-            let (due, stopped) = (self.deadline - GRACE, now - now % EPISODE);
+            let (due, stopped) = (self.due, now - now % EPISODE);
             if stopped <= due + GRACE && now + 3 >= due {
                 // The heartbeat may have been sent to the stopped node, so one more run is awaited.
                 self.deadline = now + PERIOD + GRACE;
+                self.due += PERIOD;
             }
         }
     }

@@ -37,6 +37,7 @@ pub(super) struct Flushes {
 
 impl Node {
     pub(super) fn received(&mut self, from: SocketAddr, way: Way, bytes: &[u8]) {
+        self.heartbeats.last_packet = self.now;
         self.cluster.received(self.now, from, way, bytes);
     }
 

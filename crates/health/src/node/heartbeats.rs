@@ -29,6 +29,9 @@ const LONG_STALL: Duration = Duration::from_secs(10);
 const CATCH_UP: Duration = Duration::from_secs(4);
 /// How long a peer that was unreachable may still deliver old heartbeats.
 const REJOIN: Duration = Duration::from_secs(10);
+/// How long a node that hears no peer assumes a partition, in which they receive the heartbeats.
+/// The limit is short because the node may be the only survivor.
+const ISOLATION_MAX: Duration = Duration::from_secs(20);
 /// How long a failed run keeps its target down: at least until all senders have seen it, and at
 /// most until the longest batching delay of notifications has passed.
 const HOLD_MIN: Duration = Duration::from_secs(2);
@@ -48,8 +51,10 @@ pub(super) struct Heartbeats {
     reachable: BTreeMap<u64, Time>,
     /// Until this time, a record that arrives may be old.
     catching_up_until: Time,
-    /// Until this time, a heartbeat may still be waiting in a socket.
+    /// Until this time, a heartbeat may still be waiting in a socket or on a peer.
     draining_until: Time,
+    /// When anything last arrived from a peer.
+    pub(super) last_packet: Time,
 }
 
 impl Heartbeats {
@@ -337,8 +342,12 @@ impl Node {
         }
     }
 
-    /// Records this node's clock where it disagrees with a heartbeat's stamps. Runs once a second.
-    pub(super) fn stamp_jobs(&mut self) {
+    /// Tracks which peers can deliver heartbeats promptly.
+    fn track_contact(&mut self) {
+        let silence = self.now.since(self.heartbeats.last_packet);
+        if self.cluster.others() > 1 && (STALL..ISOLATION_MAX).contains(&silence) {
+            self.heartbeats.draining_until = self.now + STALL;
+        }
         if self.cluster.membership.living() * 2 <= self.cluster.others() + 1 {
             self.heartbeats.catching_up_until = self.now + CATCH_UP;
         }
@@ -350,6 +359,11 @@ impl Node {
                 self.heartbeats.reachable.insert(node, since);
             }
         }
+    }
+
+    /// Records this node's clock where it disagrees with a heartbeat's stamps. Runs once a second.
+    pub(super) fn stamp_jobs(&mut self) {
+        self.track_contact();
         if self.is_booting || !self.cluster.is_ready() {
             return;
         }

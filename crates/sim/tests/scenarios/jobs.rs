@@ -216,7 +216,10 @@ fn warnings_end_with_passing_checks_only() {
 }
 
 fn acts(rig: &Rig) -> Vec<Act> {
-    rig.notifications.iter().map(|(act, _)| *act).collect()
+    let all = rig.notifications.iter();
+    all.filter(|(_, item)| &*item.subject.name == "job")
+        .map(|(act, _)| *act)
+        .collect()
 }
 
 #[test]
@@ -254,7 +257,7 @@ fn the_later_of_two_unreplicated_results_wins_despite_a_wrong_clock() {
 }
 
 #[test]
-fn a_long_partition_or_stall_of_another_node_does_not_affect_a_job() {
+fn a_long_partition_or_stall_of_another_node_does_not_move_a_deadline() {
     for (host, is_stall) in (0..3).flat_map(|host| [(Host(host), false), (Host(host), true)]) {
         let [_, mut rig] = rigs();
         rig.run(1);
@@ -264,11 +267,27 @@ fn a_long_partition_or_stall_of_another_node_does_not_affect_a_job() {
         }
         for _ in 0..10 {
             rig.push("job", true);
-            rig.run(15);
+            expect_after(&mut rig, 15, State::Up);
         }
         rig.isolate(None);
-        rig.run(10);
-        assert_eq!(acts(&rig), [], "{host:?}, stalled: {is_stall}");
+        expect_after(&mut rig, 10, State::Up);
+        // An isolated node cannot rule out that it is the last survivor, which must alert.
+        let expected: &[Act] = if is_stall {
+            &[]
+        } else {
+            &[Act::Begins, Act::Ends]
+        };
+        assert_eq!(acts(&rig), expected, "{host:?}");
         expect_after(&mut rig, 7, State::Down);
     }
+}
+
+#[test]
+fn the_last_survivor_reports_a_silent_job() {
+    let [_, mut rig] = rigs();
+    rig.run(1);
+    rig.kill(Host(0));
+    rig.kill(Host(1));
+    rig.run(40);
+    assert_eq!(acts(&rig), [Act::Begins]);
 }
