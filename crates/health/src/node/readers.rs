@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{Duration, Time};
+use base::{Duration, NodeId, Time};
 
 use super::sections::Sections;
 use super::{Defect, Node};
@@ -23,7 +23,7 @@ pub(super) struct Readers {
     /// The earliest time for the next snapshot.
     due: Time,
     seats: Arc<[Seat]>,
-    watermarks: BTreeMap<(u16, Duration), AcceptedWatermark>,
+    watermarks: BTreeMap<(u16, Duration), (NodeId, AcceptedWatermark)>,
     /// The store's change counter when it was last polled.
     growths: u64,
     /// The cached version vector, with the change counter that it was built at.
@@ -86,10 +86,12 @@ impl Readers {
                 epoch: held.epoch,
                 except: held.except,
             };
-            // Two node ids may share a name; the newer watermark wins.
+            // Two node ids may share a name; the newer watermark wins. Those of one id are already
+            // in order, although jitter can make an update within a round look older.
             let known = self.watermarks.get(&(place, interval));
-            if known.is_none_or(|known| known.at <= watermark.at) {
-                self.watermarks.insert((place, interval), watermark);
+            if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
+                self.watermarks
+                    .insert((place, interval), (owner, watermark));
             }
         }
     }
@@ -115,7 +117,7 @@ impl Node {
             is_ready: self.cluster.is_ready(),
             accusations: self.cluster.accusations.iter().cloned().collect(),
             names: Arc::clone(self.cluster.assignments.names()),
-            watermarks: accepted.map(|(of, p)| (*of, p.clone())).collect(),
+            watermarks: accepted.map(|(of, (_, p))| (*of, p.clone())).collect(),
             spacing: self.cluster.spacing(),
             seen: readers.seen(&self.cluster.store, Defect::of(self.config.defect)),
             version: self.cluster.store.version().unwrap_or_default(),

@@ -160,3 +160,24 @@ fn failures_of_one_target_do_not_make_the_others_stale() {
         }
     }
 }
+
+#[test]
+fn a_watermark_covers_a_new_target_after_its_first_check_although_delays_vary() {
+    let mut scene = Scene::new(3, 12);
+    scene.run(15);
+    for n in 0..12 {
+        // With a shorter delay, an update within a round looks older than the previous watermark.
+        for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
+            let link = world::Link::distant(40 - 3 * n);
+            scene.world.network.set(host(from), host(to), Some(link));
+        }
+        let name = format!("new{n}");
+        scene.give(0, Input::Put(Request(n), every(3_600, &name)));
+        scene.run(5);
+        for at in 0..3 {
+            let view = scene.node(at).view();
+            let freshness = view.freshness(view.get(&name).unwrap(), scene.now());
+            assert!(!freshness.unwrap().is_stale, "{name} on n{at}");
+        }
+    }
+}
