@@ -56,7 +56,10 @@ pub(crate) fn status(node: &Client, status: &Status) -> Result<ExitCode, Failure
         targets
     };
     let is_filtered = status.group.is_some() || !status.label.is_empty();
-    if targets.is_empty() && is_filtered && status.state.is_empty() {
+    if targets.is_empty()
+        && is_filtered
+        && (status.state.is_empty() || selects_nothing(node, status)?)
+    {
         out::complain("no target is in this group or has these labels: look at their spelling");
         if !status.fail_on.is_empty() {
             return Ok(ExitCode::from(2));
@@ -102,13 +105,27 @@ fn print_table(targets: &mut [Target]) {
     out::say(totals(targets));
 }
 
+/// The query parameters for the group and the labels.
+fn selectors(status: &Status) -> Vec<(&str, &str)> {
+    let group = status.group.as_deref().map(|group| ("group", group));
+    let labels = status.label.iter().map(|label| ("label", label.as_str()));
+    group.into_iter().chain(labels).collect()
+}
+
+/// Whether the group and the labels match no target in any state.
+fn selects_nothing(node: &Client, status: &Status) -> Result<bool, Failure> {
+    let mut pairs = selectors(status);
+    pairs.push(("limit", "1"));
+    let page: Listing<IgnoredAny> = node.get_as(&format!("/v1/targets{}", query(&pairs)))?;
+    Ok(page.items.is_empty())
+}
+
 fn fetch<T: DeserializeOwned>(node: &Client, status: &Status) -> Result<Listing<T>, Failure> {
     let states: Vec<&str> = status.state.iter().map(|state| state.name()).collect();
     let states = states.join(",");
     let mut pairs = vec![("limit", PAGE)];
     pairs.extend((!states.is_empty()).then_some(("state", states.as_str())));
-    pairs.extend(status.group.as_deref().map(|group| ("group", group)));
-    pairs.extend(status.label.iter().map(|label| ("label", label.as_str())));
+    pairs.extend(selectors(status));
     let get = |cursor: Option<&str>| {
         let mut pairs = pairs.clone();
         pairs.extend(cursor.map(|cursor| ("cursor", cursor)));

@@ -241,6 +241,25 @@ fn status_as_json_is_one_document_with_all_pages() {
 }
 
 #[test]
+fn a_state_filter_does_not_hide_a_misspelled_group_from_fail_on() {
+    let node = Node::start(|asked| {
+        let matches = asked.line.contains("group=shop") && !asked.line.contains("state=");
+        json(json!({ "items": Vec::from_iter(matches.then(|| target("a", "up", None))) }))
+    });
+    for (group, code) in [("--group=shop", 0), ("--group=shpo", 2)] {
+        let ended = roundsman(&[
+            "status",
+            "--state=down",
+            "--fail-on=down",
+            group,
+            "--api",
+            &node.url,
+        ]);
+        assert_eq!(ended.code, code, "{ended:?}");
+    }
+}
+
+#[test]
 fn fail_on_exits_3_only_when_a_listed_target_is_in_such_a_state() {
     let node = Node::start(five_targets);
     let code = |states| roundsman(&["status", "--fail-on", states, "--api", &node.url]).code;
