@@ -41,6 +41,13 @@ pub(super) static QUIET: LazyLock<Asset> = LazyLock::new(|| {
         include_str!("quiet.js"),
     )
 });
+pub(super) static PUBLIC: LazyLock<Asset> = LazyLock::new(|| {
+    Asset::new(
+        "js",
+        "text/javascript; charset=utf-8",
+        include_str!("public.js"),
+    )
+});
 pub(super) static ICON: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("icon.svg")));
 
@@ -62,13 +69,13 @@ impl Asset {
 
 /// Whether something is served at a path: style, scripts and the icon, which are no secrets.
 pub(crate) fn is_asset(path: &str) -> bool {
-    let all = [&*STYLE, &*SCRIPT, &*CLOCK, &*QUIET, &*ICON];
+    let all = [&*STYLE, &*SCRIPT, &*CLOCK, &*QUIET, &*PUBLIC, &*ICON];
     all.into_iter().any(|asset| asset.place() == path)
 }
 
 /// `GET /static/{file}`.
 pub(super) async fn serve(State(app): State<Arc<AppState>>, Path(file): Path<String>) -> Response {
-    let all = [&*STYLE, &*SCRIPT, &*CLOCK, &*QUIET, &*ICON];
+    let all = [&*STYLE, &*SCRIPT, &*CLOCK, &*QUIET, &*PUBLIC, &*ICON];
     let Some(asset) = all.into_iter().find(|asset| asset.file == file) else {
         return not_found(&app, "There is no such file in this version.");
     };

@@ -82,11 +82,12 @@ fn page(services: &Services<'_>, months: &Months, now: Wall) -> Markup {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
-                meta http-equiv="refresh" content="60";
+                noscript { meta http-equiv="refresh" content="60"; }
                 title { "Status" }
                 link rel="icon" href=(assets::ICON.place());
                 link rel="stylesheet" href=(assets::STYLE.place());
                 script defer src=(assets::CLOCK.place()) {}
+                script defer src=(assets::PUBLIC.place()) {}
             }
             body.public {
                 (parts::shapes())

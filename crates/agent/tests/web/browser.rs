@@ -92,6 +92,28 @@ fn the_page_lives_in_a_browser() {
 }
 
 #[test]
+fn an_open_public_page_shows_nothing_as_up_while_it_cannot_be_updated() {
+    let Some(mut browser) = browser() else { return };
+    let front = fake::populated(12);
+    fake::label(&front, "shop-eu-0000", "status_page", "Web shop");
+    browser.open(&format!("http://{}/status", serve(front, 0)));
+    let is_green = "!!document.querySelector('.why.up, .state.up')";
+    browser.until(&format!("{is_green} && window.refresh"));
+    browser.eval("window.realFetch = fetch; null");
+    for failure in [
+        "Promise.reject(new TypeError())",
+        "new Response('Bad Gateway', { status: 502 })",
+        "new Response('<main>Sign in</main>')",
+    ] {
+        browser.eval(&format!("fetch = async () => {failure}; refresh()"));
+        browser.until(&format!("!{is_green}"));
+        browser.eval("fetch = realFetch; refresh()");
+        browser.until(is_green);
+    }
+    assert_eq!(browser.complaints(), [""; 0]);
+}
+
+#[test]
 fn nothing_scrolls_sideways_on_a_narrow_screen() {
     let Some(mut browser) = browser() else { return };
     let front = fake::populated(300);

@@ -41,7 +41,8 @@ async fn text(front: &Arc<Front>) -> String {
 
 #[tokio::test]
 async fn no_spelling_of_false_is_published() {
-    let spellings = "false|False|FALSE| No |n|OFF|0|0.0|| |null|Null|~|None|\"false\"|<no value>";
+    let spellings = "false|False|FALSE| No |n|OFF|0|0.0|| |null|Null|~|None|\"false\"|<no value>|\
+        false,|$false|N/A|0x0";
     let page = text(&front(spellings.split('|').map(|label| (label, State::Up)))).await;
     assert!(page.contains("Nothing is shown"), "{page}");
     let page = text(&front([("True", State::Up), ("Office", State::Up)])).await;

@@ -11,9 +11,10 @@ use crate::front::Front;
 const LABEL: &str = "status_page";
 /// How people, YAML and template languages spell false or unset. Labels are text, so any other
 /// value is a public name.
-const FALSE: [&str; 20] = [
+const FALSE: [&str; 23] = [
     "",
     "false",
+    "$false",
     "f",
     "no",
     "n",
@@ -21,6 +22,8 @@ const FALSE: [&str; 20] = [
     "null",
     "nil",
     "none",
+    "n/a",
+    "0x0",
     "~",
     "-",
     "undefined",
@@ -38,7 +41,7 @@ const TRUE: [&str; 8] = ["true", "t", "yes", "y", "on", "1", "enable", "enabled"
 /// The public name of a target; `None` if it is not public.
 pub(crate) fn public_name(row: &Row) -> Option<&str> {
     let (_, value) = row.labels().find(|(key, _)| *key == LABEL)?;
-    let bare = value.trim_matches(|c: char| c.is_whitespace() || c == '"' || c == '\'');
+    let bare = value.trim_matches(|c: char| c.is_whitespace() || "\"',;".contains(c));
     let is_among = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(bare));
     if is_among(&FALSE) || bare.parse() == Ok(0.0_f64) {
         None

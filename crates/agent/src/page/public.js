@@ -1,0 +1,38 @@
+// Keeps an open public page current, and withdraws its states while the node does not respond.
+// A reload would keep the old states while it hangs, and would not recover from an error page.
+"use strict";
+
+const REFRESH = 20000; // ms between requests
+const TIMEOUT = 10000; // ms
+
+let latest = 0;
+
+async function load() {
+  const response = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT), cache: "no-store" });
+  const page = new DOMParser().parseFromString(await response.text(), "text/html");
+  return response.ok ? page.querySelector("body.public main") : null;
+}
+
+function withdraw() {
+  const [headline, ...others] = document.querySelectorAll(".why");
+  for (const other of others) other.remove();
+  headline.className = "why unknown";
+  headline.textContent = "This page cannot be updated. The current status is unknown.";
+  for (const state of document.querySelectorAll(".state")) {
+    state.className = "state stale";
+    state.textContent = "no recent result";
+  }
+}
+
+async function refresh() {
+  if (document.hidden) return;
+  const request = ++latest;
+  const main = await load().catch(() => null);
+  if (request !== latest) return;
+  if (!main) return withdraw();
+  document.querySelector("main").replaceWith(main);
+  localize();
+}
+
+setInterval(refresh, REFRESH);
+document.addEventListener("visibilitychange", refresh);
