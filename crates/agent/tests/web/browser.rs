@@ -171,7 +171,8 @@ fn months_are_shown_in_the_readers_own_time() {
     assert_ne!(said[0], said[1]);
     browser.open(&format!("http://{place}/"));
     browser.until("document.querySelectorAll('.beat .seen').length === 12");
-    browser.until("document.querySelectorAll('.beat .down').length === 1");
+    // One outage is in history, and two more are known only from their targets' statuses.
+    browser.until("document.querySelectorAll('.beat .down').length === 3");
     browser.open(&format!("http://{place}/status"));
     browser.until("document.querySelectorAll('.services li').length === 1");
     assert_eq!(browser.complaints(), [""; 0]);
