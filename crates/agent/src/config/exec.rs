@@ -56,6 +56,14 @@ fn command(reading: &mut Reading<'_>, node: Node<'_>) -> Option<Box<[Box<str>]>>
         reading.fault(at, "'command' names no program");
         return None;
     }
+    let arguments = texts[0].split_once(' ').map(|(_, arguments)| arguments);
+    if arguments == Some(HIDDEN) || texts.iter().any(|part| **part == *HIDDEN) {
+        reading.fault(
+            at,
+            "'***' is the placeholder for hidden arguments; write their values or ${NAME}",
+        );
+        return None;
+    }
     Some(texts)
 }
 

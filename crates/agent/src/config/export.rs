@@ -242,7 +242,8 @@ fn header_rules(rules: &[HeaderRule]) -> Object {
 
 /// Whether a header's value is what stands in place of a secret.
 pub(super) fn is_stand_in(name: &str, value: &str) -> bool {
-    (is_sensitive(name) && value.contains(HIDDEN)) || (!is_public(name) && value == HIDDEN)
+    value.contains(HIDDEN)
+        && (is_sensitive(name) || !is_public(name) && shown_header(name, value) == value)
 }
 
 /// Hides a body or a dialogue line, unless it is too short for a credential, such as `PING`.

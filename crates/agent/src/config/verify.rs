@@ -262,7 +262,13 @@ fn proxy(text: &str) -> Result<(), String> {
     let rest = known.iter().find_map(|scheme| text.strip_prefix(scheme));
     let rest = rest.ok_or(example)?;
     let rest = rest.strip_suffix('/').unwrap_or(rest);
-    let place = rest.rsplit_once('@').map_or(rest, |(_, place)| place);
+    let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
+    if login.split(':').any(|part| part == HIDDEN) {
+        return Err(
+            "'***' is the placeholder for a hidden user or password; write the value or ${NAME}"
+                .to_owned(),
+        );
+    }
     check_address(place).map_err(|_| example.to_owned())
 }
 

@@ -385,6 +385,20 @@ fn json_never_shows_a_secret_and_its_stand_in_is_refused() {
 }
 
 #[test]
+fn placeholders_in_headers_proxies_and_commands_are_refused() {
+    for item in [
+        "  http: { url: 'http://a', headers: { X-Acme: Bearer hunter2 } }",
+        "  http: { url: 'http://a', proxy: 'socks5://bob:hunter2@b:1080' }",
+        "  exec: check -w 5",
+        "  exec: [check, -w, '5']",
+    ] {
+        let json = target_to_json(&target(item)).to_string();
+        let faults = parse_target("t", &json, &env).unwrap_err();
+        assert!(faults[0].message.contains("***"), "{item}: {faults:?}");
+    }
+}
+
+#[test]
 fn a_put_body_is_an_item_of_targets() {
     for body in [
         r#"{"http":{"url":"http://a/"}}"#,
