@@ -80,15 +80,21 @@ impl Run<'_> {
     /// checks that each held a part could deadlock.
     pub(super) async fn reserve(&self, response: &mut Response) -> Result<(), Fault> {
         if response.raw_body().len() > UNRESERVED_MAX && response.reservation.is_none() {
-            let size = mebibytes(response.expected_size()).min(BODIES_MIB / 2);
-            let permit = self.acquire(
-                &self.shared.capacity.bodies,
-                size,
-                "memory for response bodies",
-            );
-            response.reserve(Box::pin(permit).await?);
+            let permit = match self.trace.reservation.take() {
+                Some(permit) => permit,
+                None => Box::pin(self.body_memory(response.expected_size())).await?,
+            };
+            response.reserve(permit);
         }
         Ok(())
+    }
+
+    /// Waits until there is memory for a body of `bytes`.
+    pub(super) async fn body_memory(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Fault> {
+        let size = mebibytes(bytes).min(BODIES_MIB / 2);
+        let bodies = &self.shared.capacity.bodies;
+        self.acquire(bodies, size, "memory for response bodies")
+            .await
     }
 
     /// Runs `work`, which needs about `memory` bytes and receives its deadline, on its own thread.

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use health::{BodyRule, Expect, HeaderCondition, HeaderRule, Reason};
@@ -123,6 +124,8 @@ pub(super) struct Conditions {
     body: Box<[BodyCheck]>,
     /// The worst-case work of all rules per byte of a response.
     cost: usize,
+    /// Whether the next check reserves memory for the body before it connects.
+    pub(super) reserves_first: AtomicBool,
 }
 
 struct HeaderCheck {
@@ -174,6 +177,7 @@ impl Conditions {
             headers,
             body,
             cost: 0,
+            reserves_first: AtomicBool::new(false),
         };
         let costs = all
             .headers

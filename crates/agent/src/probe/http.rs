@@ -5,6 +5,7 @@
 //! which connection was kept (`keep.rs`).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use health::{Doubt, Phase, Reason};
@@ -28,8 +29,42 @@ const LONG: usize = 1_400;
 /// leaves before it a client that gave up.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// Asks, follows redirects if they are to be followed, and judges the last answer.
+/// Runs an HTTP check.
+///
+/// A server may drop a client that stops reading, as this one does while it waits for memory. Such
+/// a check is inconclusive. The next one waits before it connects, so a real outage still counts.
 pub(super) async fn ask(run: &Run<'_>, ask: &AskHttp) -> Result<(), Fault> {
+    let flag = ask.conditions.as_ref().map(|all| &all.reserves_first);
+    let reserves_first = flag.is_some_and(|flag| flag.load(Relaxed));
+    if reserves_first {
+        let permit = Box::pin(run.body_memory(ask.max_body as usize)).await?;
+        run.trace.reservation.set(Some(permit));
+    }
+    let waited = run.trace.untimed_total();
+    let run = &Run {
+        until: run.until + waited,
+        ..*run
+    };
+    let result = request(run, ask).await;
+    let is_dropped = matches!(
+        result.as_ref().err().and_then(Fault::reason),
+        Some(Reason::Reset | Reason::ClosedEarly | Reason::Unexpected)
+    );
+    let has_paused = run.trace.untimed_total() > waited + PATIENCE;
+    if let Some(flag) = flag {
+        flag.store(is_dropped && (reserves_first || has_paused), Relaxed);
+    }
+    if is_dropped && has_paused && !reserves_first {
+        return Err(Fault::local(
+            Doubt::Late,
+            "the connection closed while this node waited for memory",
+        ));
+    }
+    result
+}
+
+/// Sends the request, follows redirects if configured, and evaluates the final response.
+async fn request(run: &Run<'_>, ask: &AskHttp) -> Result<(), Fault> {
     let response = match keep::reuse(run, ask).await {
         Some(result) => result?,
         None => fresh(run, ask).await?,
@@ -42,21 +77,6 @@ pub(super) async fn ask(run: &Run<'_>, ask: &AskHttp) -> Result<(), Fault> {
     match &ask.conditions {
         Some(conditions) => Box::pin(conditions.check(run, &Arc::new(response))).await,
         None => Ok(()),
-    }
-}
-
-/// A server may drop a client that stops reading, as this one does while it waits for memory.
-pub(super) fn excuse_wait(run: &Run<'_>, fault: Fault) -> Fault {
-    let is_dropped = matches!(
-        fault.reason(),
-        Some(Reason::Reset | Reason::ClosedEarly | Reason::Unexpected)
-    );
-    match is_dropped && run.trace.untimed_total() > PATIENCE {
-        true => Fault::local(
-            Doubt::Late,
-            "the connection closed while this node waited for memory",
-        ),
-        false => fault,
     }
 }
 

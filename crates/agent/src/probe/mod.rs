@@ -135,9 +135,7 @@ impl Run<'_> {
     async fn finish(&self) -> Result<(), Fault> {
         match &self.prepared.ask {
             Ask::Http(ask) => {
-                http::ask(self, ask)
-                    .await
-                    .map_err(|fault| http::excuse_wait(self, fault))?;
+                http::ask(self, ask).await?;
                 self.is_certified()?;
                 self.trace.took_at_most(ask.slowest)
             }

@@ -2,7 +2,7 @@
 
 use regex::bytes::{Regex, RegexBuilder};
 
-const LENGTH_MAX: usize = 16 << 10;
+pub(super) const LENGTH_MAX: usize = 16 << 10;
 /// Program sizes that are tried in turn, since the library does not report the actual size.
 const SIZES: [usize; 3] = [32 << 10, 512 << 10, 4 << 20];
 /// The total estimated size of one target's patterns.

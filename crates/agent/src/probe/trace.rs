@@ -156,6 +156,8 @@ pub(super) struct Trace {
     /// Whether the check is waiting for this node rather than for the target.
     is_untimed: Cell<bool>,
     untimed: Cell<Duration>,
+    /// Memory for the body that was reserved before connecting.
+    pub(super) reservation: Cell<Option<tokio::sync::OwnedSemaphorePermit>>,
     /// How far a good response exceeded `expect.latency`.
     pub(super) excess: Cell<Option<Duration>>,
 }
@@ -174,6 +176,7 @@ impl Trace {
             heard: RefCell::default(),
             is_untimed: Cell::new(false),
             untimed: Cell::default(),
+            reservation: Cell::new(None),
             excess: Cell::new(None),
         }
     }

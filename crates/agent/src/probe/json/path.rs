@@ -209,9 +209,10 @@ fn is_match(text: &ValueType<'_>, pattern: &ValueType<'_>, (start, end): (&str, 
     REGEXES.with_borrow_mut(|cache| {
         let at = cache.iter().position(|(known, _)| *known == pattern);
         let at = at.unwrap_or_else(|| {
-            let regex = regexes::compile(&pattern, false).ok();
+            // The library limits the compiled size to 10 MiB.
+            let regex = (pattern.len() <= regexes::LENGTH_MAX).then(|| Regex::new(&pattern));
             cache.truncate(CACHED_REGEXES - 1);
-            cache.push((pattern, regex.map(|(regex, _)| regex)));
+            cache.push((pattern, regex.and_then(Result::ok)));
             cache.len() - 1
         });
         cache[at]
@@ -250,6 +251,7 @@ mod tests {
             (r"$.a.b[?@.s == '?],\'']", 1),
             ("$.a.b[?count(@.l[?@ > 2]) == 1]", 1),
             ("$..[?match(@.s, 'u')]", 0),
+            (r"$..[?match(@.s, '\\w{1,100}')]", 1),
             ("$..[?match(@.s, 'u.') && search(@.s, 'p')]", 1),
         ] {
             let expected = JsonPath::parse(path).unwrap().query(&whole).all();

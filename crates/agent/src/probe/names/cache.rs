@@ -59,6 +59,22 @@ impl Entry {
         self.known.as_ref().filter(|_| is_fresh)
     }
 
+    /// Records a failed lookup, and returns whether the name rather than the resolver is at fault.
+    fn record_failure(
+        &mut self,
+        name: &str,
+        is_answered: bool,
+        standing: &Standing,
+        now: Instant,
+    ) -> bool {
+        let since = *self.troubled.get_or_insert(now);
+        match is_answered {
+            true => standing.is_own(name, since, now),
+            // A resolver may wait longer for a dead domain's servers than a check does.
+            false => now - since >= LAST_KNOWN && standing.has_resolved_within(LAST_KNOWN / 2, now),
+        }
+    }
+
     fn is_recent(&self) -> bool {
         self.learned.is_some_and(|at| at.elapsed() < LAST_KNOWN)
     }
@@ -111,8 +127,7 @@ impl Cache {
                 Ok(known)
             }
             Err(mut trouble) => {
-                let since = *entry.troubled.get_or_insert(now);
-                trouble.is_own = trouble.is_answered && standing.is_own(name, since, now);
+                trouble.is_own = entry.record_failure(name, trouble.is_answered, standing, now);
                 match &entry.known {
                     Some(Known::Addresses(list, _)) if !trouble.is_own && entry.is_recent() => {
                         let note = format!("its last known address: {}", trouble.words);
@@ -161,5 +176,23 @@ impl Cache {
 
     fn names(&self) -> MutexGuard<'_, HashMap<Box<str>, Entry>> {
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_keeps_timing_out_fails_only_while_others_resolve() {
+        let (mut entry, standing, start) = (Entry::default(), Standing::default(), Instant::now());
+        let at = |minutes| start + Duration::from_mins(minutes);
+        let mut fails = |minutes| entry.record_failure("shop", false, &standing, at(minutes));
+        assert!(!fails(0));
+        standing.told(at(1));
+        assert!(!fails(2), "a short loss of packets");
+        assert!(!fails(10), "the resolver itself is silent");
+        standing.told(at(11));
+        assert!(fails(12));
     }
 }

@@ -41,6 +41,13 @@ impl Standing {
         is_alone || lately.told.is_some_and(|told| told > since)
     }
 
+    /// Whether any lookup succeeded in the `period` before `now`.
+    pub(super) fn has_resolved_within(&self, period: Duration, now: Instant) -> bool {
+        self.lock()
+            .told
+            .is_some_and(|at| now.duration_since(at) < period)
+    }
+
     fn lock(&self) -> MutexGuard<'_, Lately> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

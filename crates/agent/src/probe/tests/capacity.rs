@@ -1,11 +1,13 @@
 //! Waiting for this node's own resources never counts against a target.
 
+use std::collections::BTreeSet;
+use std::io::Write;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use health::{BodyRule, Doubt, Exec, Finding, Phase, Probe, Reason};
 
-use super::servers::{answer, get, nobody, ok, prepared};
+use super::servers::{answer, get, hear, nobody, ok, prepared, serve};
 use super::worker::Crew;
 use crate::probe::trace::Trace;
 use crate::probe::{Job, Run, Shared};
@@ -75,6 +77,30 @@ fn large_bodies_take_turns_for_memory_and_all_pass() {
     for one in crew.run((0..6).map(|slot| crew.job(slot, http.clone())).collect()) {
         assert_eq!(one.outcome.finding, Finding::Passed, "{one:?}");
     }
+}
+
+#[test]
+fn a_truncated_body_is_a_failure_even_if_every_check_waits_for_memory() {
+    let crew = Crew::of(1);
+    let mut http = get(serve(|mut stream| {
+        hear(&mut stream);
+        let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 40000000\r\n\r\n");
+        let _ = stream.write_all(&vec![b'x'; 2 << 20]);
+        std::thread::sleep(Duration::from_millis(300));
+    }));
+    http.max_body = 1 << 30;
+    http.expect.body = [BodyRule::Matches("ready".into())].into();
+    let jobs: Vec<Job> = (0..6).map(|slot| crew.job(slot, http.clone())).collect();
+    let again = |job: &Job| Job {
+        prepared: Arc::clone(&job.prepared),
+        ..*job
+    };
+    let failed: BTreeSet<_> = (0..2)
+        .flat_map(|_| crew.run(jobs.iter().map(again).collect()))
+        .filter(|one| matches!(one.outcome.finding, Finding::Failed(_)))
+        .map(|one| one.check.slot)
+        .collect();
+    assert_eq!(failed.len(), jobs.len());
 }
 
 #[tokio::test]
