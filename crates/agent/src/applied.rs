@@ -9,11 +9,13 @@ use arc_swap::ArcSwap;
 
 use crate::config::Discovery;
 
+/// A section, and the name of an item in it.
+type ItemKey = (Arc<str>, Arc<str>);
+
 /// The state that the driver shares with discovery and the API.
 #[derive(Debug, Default)]
 pub(crate) struct Applied {
-    /// By section and name.
-    pub(crate) items: ArcSwap<BTreeMap<(Arc<str>, Arc<str>), Availability>>,
+    pub(crate) items: ArcSwap<BTreeMap<ItemKey, Availability>>,
     pub(crate) lists: ArcSwap<Lists>,
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
 }

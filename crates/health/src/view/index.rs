@@ -10,9 +10,12 @@ use base::hash64;
 use super::View;
 use crate::row::Row;
 
-/// Sorted pairs of a term and a position in the list by name: 8 bytes per label or group.
+/// A term, and a position in the list by name.
+type Posting = (u32, u32);
+
+/// Sorted postings: 8 bytes per label or group.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Index(Arc<OnceLock<Box<[(u32, u32)]>>>);
+pub(super) struct Index(Arc<OnceLock<Box<[Posting]>>>);
 
 /// The index is derived from the rows, so it does not affect the equality of views.
 impl PartialEq for Index {
