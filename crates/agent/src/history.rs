@@ -3,6 +3,7 @@
 //! The driver hands over check results without waiting, so a stalled disk delays no check. Readers,
 //! backups, readiness and shutdown go through [`Memory`].
 
+mod export;
 mod inbox;
 mod keeper;
 mod sheet;
@@ -15,12 +16,9 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
-use health::history::{
-    Export, Note, Past, Question, Ring, STALLED, Slice, Tally, mark_partial, reconcile,
-};
+use health::history::{Note, Past, Question, Ring, STALLED, Slice, Tally, mark_partial, reconcile};
 use health::{Row, View};
 
-use crate::backup::Piece;
 use crate::clock::Clock;
 use inbox::{Command, Inbox};
 use keeper::Keeper;
@@ -144,23 +142,6 @@ impl Memory {
         if let Some(inbox) = self.inbox.get() {
             inbox.command(command);
         }
-    }
-
-    /// A copy of the history file for a backup, including the period in progress. Blocks.
-    pub(crate) fn export(&self) -> impl Iterator<Item = io::Result<Piece>> {
-        self.command(Command::Checkpoint);
-        let mut next = self.inbox.get().map(|_| Export::START);
-        std::iter::from_fn(move || {
-            let (reply, response) = sync_channel(1);
-            self.command(Command::Export(next.take()?, reply));
-            let Ok((export, piece)) = response.recv_timeout(STALLED) else {
-                return Some(Err(io::Error::other(
-                    "reading the history file timed out; check the disk",
-                )));
-            };
-            next = Some(export);
-            piece.map(Ok)
-        })
     }
 
     /// The history of these targets from this node (`me`) and their replicas, checked against the

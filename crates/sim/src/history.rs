@@ -33,10 +33,13 @@ pub enum Fault {
     Damage,
     /// All nodes are off for up to a month.
     Shutdown,
+    /// Two of five or more nodes are killed and stay away for this long while recording continues.
+    /// Each may return with an empty disk.
+    Absence(Duration),
 }
 
 impl Fault {
-    /// Every kind.
+    /// Every kind that is quick to simulate.
     pub const ALL: [Self; 8] = [
         Self::ReplaceNodes,
         Self::ReplaceDisks,
@@ -144,6 +147,7 @@ impl Run {
                     .for_each(|node| self.cluster.stop(node));
             }
             Fault::Crash => self.crash(owner)?,
+            Fault::Absence(span) => self.absence(span)?,
             Fault::WrongClock => self.wrong_clock(owner),
             Fault::FullDisks => self.fill_disks(&nodes)?,
             Fault::Damage => {
@@ -189,6 +193,24 @@ impl Run {
                 format!("{shown} ms of a 5 s outage are left"),
             )),
         }
+    }
+
+    fn absence(&mut self, span: Duration) -> Result<(), Violation> {
+        let target = self.cluster.rng.below(TARGETS as u64) as usize;
+        let absent = &self.cluster.replicas(target)[..2];
+        let now = self.cluster.now();
+        self.excused.push((Wall(now.0 - 65_000), now));
+        absent.iter().for_each(|node| self.cluster.kill(*node));
+        self.cluster.work(span);
+        self.judge()?;
+        for node in absent {
+            if self.cluster.rng.chance(20) {
+                self.cluster.files[*node] = File::default();
+            }
+            self.cluster.start(*node);
+            self.await_ready(*node)?;
+        }
+        Ok(())
     }
 
     fn wrong_clock(&mut self, node: usize) {

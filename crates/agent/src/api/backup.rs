@@ -34,8 +34,10 @@ pub(super) async fn backup(
     let (sender, receiver) = mpsc::channel(AHEAD);
     tokio::task::spawn_blocking(move || {
         let out = BufWriter::with_capacity(PIECE, Pieces(sender));
+        let view = app.front.view.load_full();
+        let history = app.front.memory.export(&app.front.identity.name, &view);
         // Without its end the client takes it for what it is: broken off.
-        match snapshot.write(app.front.memory.export(), out) {
+        match snapshot.write(history, out) {
             Ok(records) => tracing::info!(records, "a backup was taken"),
             Err(error) => tracing::warn!(%error, "a backup broke off"),
         }

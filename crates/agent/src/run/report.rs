@@ -11,11 +11,17 @@ use crate::pulse::Life;
 const WHILE_LOADING: Duration = Duration::from_millis(100);
 /// How much longer a start may take, from each time on that it is said to go on.
 const MORE_TIME: Duration = Duration::from_secs(30);
+/// How long the start waits to meet peers that may hold history.
+const MEET_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the start waits for their history.
+const COPY_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Tells the supervisor how the node is, from its start on and for as long as it is asked to.
 ///
-/// A node is ready once its loop turns, not once it has met others: a cluster's first node would
-/// never be, and none while the network is away. A long start asks for more time. Signs of life
+/// A node is ready once it checks and has the history of the peers that it has met. It needs no
+/// peer, or a cluster's first node would never start.
+///
+/// A long start asks for more time. Signs of life
 /// are those of the loop that checks, so that a node which checks nothing any more is restarted.
 pub(super) async fn watch(front: Arc<Front>) {
     let supervisor = &front.supervisor;
@@ -23,8 +29,16 @@ pub(super) async fn watch(front: Arc<Front>) {
         return;
     }
     let (mut is_ready, mut said) = (false, String::new());
+    let mut running_since = None;
     loop {
-        let life = front.life();
+        let mut life = front.life();
+        if !is_ready && life == Life::Running && !front.memory.is_ready() {
+            let (now, view) = (front.clock.now(), front.view.load());
+            let has_peers = view.fleet().map(|fleet| fleet.seen_of_known().0 > 1);
+            if now.since(*running_since.get_or_insert(now)) < history_timeout(has_peers) {
+                life = Life::Loading(0, None);
+            }
+        }
         let status = status(&front, life);
         let mut message = sign(life, is_ready);
         if status != said {
@@ -39,6 +53,16 @@ pub(super) async fn watch(front: Arc<Front>) {
             false => WHILE_LOADING,
         };
         tokio::time::sleep(pause).await;
+    }
+}
+
+/// How long `READY=1` waits for the history, so that a rolling replacement does not outrun the copy.
+/// `has_peers` is `None` without a cluster.
+const fn history_timeout(has_peers: Option<bool>) -> Duration {
+    match has_peers {
+        None => Duration::ZERO,
+        Some(false) => MEET_TIMEOUT,
+        Some(true) => COPY_TIMEOUT,
     }
 }
 

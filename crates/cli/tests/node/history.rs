@@ -218,3 +218,25 @@ fn an_outage_in_a_maintenance_window_costs_no_uptime() {
     assert_eq!(millis(&kept, "down_ms"), 0, "{kept}");
     assert!(kept["uptime_percent"].is_null(), "{kept}");
 }
+
+#[test]
+fn a_backup_of_one_node_has_the_history_of_targets_that_only_its_peers_hold() {
+    let targets = Targets::start();
+    let fleet = Fleet::start(2, &config(&targets, 1));
+    fleet.wait_until("all agree", |fleet| fleet.agrees());
+    // A drained node is a replica of nothing.
+    let node = &fleet.nodes[0];
+    assert!(node.ask(&["drain"]).status.success());
+    let down = outage(&targets, &fleet.nodes[1]);
+    let backup = node.directory.path().join("backup").display().to_string();
+    assert!(node.ask(&["backup", &backup]).status.success());
+
+    let mut restored = Node::start(&config(&targets, 1));
+    restored.kill();
+    let data = restored.data().display().to_string();
+    let output = restored.ask(&["restore", &backup, "--data-dir", &data, "--force"]);
+    assert!(output.status.success(), "{output:?}");
+    restored.spawn();
+    restored.wait_ready();
+    assert_kept(&restored, down);
+}

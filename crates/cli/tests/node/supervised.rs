@@ -84,3 +84,25 @@ fn a_node_among_others_is_ready_before_it_has_met_them() {
     assert!(ready.contains("1 of 1 nodes"), "{ready}");
     drop(node);
 }
+
+#[test]
+fn a_joining_node_reports_ready_only_once_it_has_the_history() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("notify");
+    let socket = UnixDatagram::bind(&path).expect("a socket");
+    let [own, other] = [0; 2].map(|_| crate::support::free_address());
+    let first = Node::start_with(
+        &["--node", "first", "--cluster-listen", &other.to_string()],
+        CONFIG,
+    );
+    first.wait_ready();
+    let cluster = format!("cluster: {{ listen: \"{own}\", join: [\"{other}\"] }}\n");
+    let began = std::time::Instant::now();
+    let node = start(&socket, path.to_str().expect("text"), &(cluster + CONFIG));
+    if hear(&socket, "READY=1").contains("2 of 2 nodes") {
+        assert_eq!(node.try_get("/readyz").expect("a response").0, 200);
+    } else {
+        // On an overloaded machine, the wait for a peer may time out.
+        assert!(began.elapsed() >= Duration::from_secs(2));
+    }
+}

@@ -9,7 +9,7 @@ use super::cell::BYTES;
 use super::ring::Ring;
 
 pub(super) const MAGIC: &[u8; 16] = b"roundsman hist 2";
-pub(super) const HEADER: usize = 56;
+pub(super) const HEADER: usize = 64;
 pub(super) const BLOCK: usize = 1_024;
 /// Targets that share a block.
 pub(super) const GROUP: usize = 83;
@@ -74,27 +74,37 @@ pub(super) struct Header {
     pub(super) gap: Option<(Wall, Wall)>,
     /// Since when some blocks exist only in memory, because the disk is full.
     pub(super) unsaved_since: Option<Wall>,
+    /// The file has been compared with peers at least once, so it holds what they held then.
+    pub(super) is_replica: bool,
 }
 
 impl Header {
     pub(super) fn encode(self) -> [u8; HEADER] {
         let (from, until) = self.gap.unwrap_or_default();
         let unsaved = self.unsaved_since.unwrap_or_default();
-        let numbers = [self.blocks.into(), from.0, until.0, unsaved.0];
+        let numbers = [
+            self.blocks.into(),
+            from.0,
+            until.0,
+            unsaved.0,
+            self.is_replica.into(),
+        ];
         let mut bytes = [0; HEADER];
         bytes[..16].copy_from_slice(MAGIC);
-        bytes[16..48].copy_from_slice(numbers.map(i64::to_le_bytes).as_flattened());
+        bytes[16..56].copy_from_slice(numbers.map(i64::to_le_bytes).as_flattened());
         seal(&mut bytes);
         bytes
     }
 
     pub(super) fn decode(bytes: &[u8; HEADER]) -> Option<Self> {
         let numbers = unseal(bytes)?.strip_prefix(MAGIC)?.as_chunks().0;
-        let [blocks, from, until, unsaved] = [0, 1, 2, 3].map(|at| i64::from_le_bytes(numbers[at]));
+        let [blocks, from, until, unsaved, replica] =
+            [0, 1, 2, 3, 4].map(|at| i64::from_le_bytes(numbers[at]));
         Some(Self {
             blocks: blocks.try_into().ok()?,
             gap: (until != 0).then_some((Wall(from), Wall(until))),
             unsaved_since: (unsaved != 0).then_some(Wall(unsaved)),
+            is_replica: replica != 0,
         })
     }
 }

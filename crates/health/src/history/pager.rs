@@ -8,8 +8,8 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use base::Wall;
 
-use super::Defect;
-use super::block::{self, BLOCK, EMPTY, Entries, HEADER, Header, Key, offset};
+use super::block::{self, BLOCK, EMPTY, Entries, GROUP, HEADER, Header, Key, offset};
+use super::{Defect, Past};
 
 /// Bytes that outlive the process. Bytes that were never written read as zeros.
 pub trait Pages: std::fmt::Debug + Send {
@@ -166,7 +166,7 @@ impl Pager {
         }
     }
 
-    fn widen_gap(&mut self, from: Wall, until: Wall) {
+    pub(super) fn widen_gap(&mut self, from: Wall, until: Wall) {
         let (first, last) = self.header.gap.unwrap_or((from, until));
         self.header.gap = Some((first.min(from), last.max(until)));
     }
@@ -329,12 +329,15 @@ impl Pager {
             let header = Header {
                 blocks: export.blocks,
                 gap: self.header.gap,
-                unsaved_since: None,
+                ..Header::default()
             };
             return Some((0, header.encode().to_vec()));
         }
         let (at, mut bytes) = (offset(export.blocks), Vec::new());
         for key in keys {
+            if let Key::Names(group, _) | Key::Cells(group, ..) = key {
+                export.groups = export.groups.max(group.saturating_add(1));
+            }
             // Opening the copy adds the second copy of the names, at a safe distance.
             if let Some(entries) = self.get(key).filter(|_| !matches!(key, Key::Names(_, 1))) {
                 bytes.extend(block::encode(key, entries));
@@ -350,6 +353,7 @@ impl Pager {
 pub struct Export {
     after: Option<Key>,
     blocks: u32,
+    groups: u32,
 }
 
 impl Export {
@@ -357,5 +361,30 @@ impl Export {
     pub const START: Self = Self {
         after: Some(Key::Free),
         blocks: 0,
+        groups: 0,
     };
+
+    /// How many targets fill the blocks of one call of [`Self::append`].
+    pub const TARGETS: usize = GROUP;
+
+    /// A piece that adds targets to a finished copy, with its offset. It supersedes what the copy
+    /// holds under the same names.
+    pub fn append(&mut self, targets: impl Iterator<Item = (u64, Past)>) -> (u64, Vec<u8>) {
+        let (first, mut blocks) = (self.groups, BTreeMap::new());
+        for (index, (name, past)) in targets.enumerate() {
+            let group = first.saturating_add((index / GROUP) as u32);
+            self.groups = group.saturating_add(1);
+            let mut set = |key, entry| blocks.entry(key).or_insert(EMPTY)[index % GROUP] = entry;
+            set(Key::Names(group, 0), block::entry_of(name));
+            for ((ring, period), cell) in past {
+                set(Key::Cells(group, ring, period), cell.pack(ring));
+            }
+        }
+        let at = offset(self.blocks);
+        self.blocks += blocks.len() as u32;
+        let bytes = blocks
+            .iter()
+            .flat_map(|(key, entries)| block::encode(*key, entries));
+        (at, bytes.collect())
+    }
 }

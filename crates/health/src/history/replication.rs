@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{Duration, Time, hash64};
+use base::{Duration, Time, Wall, hash64};
 
 use super::block::GROUP;
 use super::shelf::Place;
@@ -59,7 +59,8 @@ struct Link {
     has_just_offered: bool,
     /// The peer has confirmed that it has nothing left to copy here.
     is_settled: bool,
-    has_gap: bool,
+    gap: Option<(Wall, Wall)>,
+    can_repair: bool,
     poll_at: Time,
     /// The next name to request from an older release, which does not push.
     pull_from: u64,
@@ -255,11 +256,17 @@ impl History {
         let is_settled = this.links.values().all(|link| link.is_settled);
         if is_settled && !Defect::NeverComplete.is_in(self.defect) {
             this.incoming.clear();
-            if !is_repair_pending
-                && this.layout.is_joined
-                && this.links.values().any(|link| !link.has_gap)
-            {
-                self.shelf.pager.header.gap = None;
+            if !is_repair_pending && this.layout.is_joined && !this.links.is_empty() {
+                let pager = &mut self.shelf.pager;
+                if this.links.values().any(|link| link.can_repair) {
+                    pager.header.gap = None;
+                } else if !pager.header.is_replica {
+                    // A first copy lacks whatever its sources lack.
+                    for (from, until) in this.links.values().filter_map(|link| link.gap) {
+                        pager.widen_gap(from, until);
+                    }
+                }
+                pager.header.is_replica = true;
             }
         }
         let is_done = is_settled || Defect::ReadyAtOnce.is_in(self.defect);
@@ -354,6 +361,7 @@ impl History {
     /// This node's state, as it is attached to messages for this peer.
     pub(super) fn extension(&self, peer: &Arc<str>) -> Extension {
         let link = self.replication.links.get(peer);
+        let header = self.shelf.pager.header;
         Extension {
             session: self.replication.session,
             wall: self.local_wall,
@@ -361,7 +369,8 @@ impl History {
             copied: link
                 .filter(|link| link.to_copy() == 0)
                 .map(|link| link.share),
-            has_gap: self.shelf.pager.header.gap.is_some(),
+            gap: header.gap,
+            can_repair: header.is_replica && header.gap.is_none(),
             ..Extension::default()
         }
     }
@@ -472,7 +481,7 @@ impl History {
             link.wanted
                 .extend(response.wanted.into_iter().take(4 * GROUP).rev());
             link.is_settled |= response.copied == Some(this.share);
-            link.has_gap = response.has_gap;
+            (link.gap, link.can_repair) = (response.gap, response.can_repair);
             // A late response carries an old reading.
             if now.since(request.sent_at) < RETRY_MAX
                 && !Defect::TrustsLocalClock.is_in(self.defect)

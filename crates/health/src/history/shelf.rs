@@ -56,6 +56,7 @@ impl Shelf {
         });
         let mut shelf = Self {
             pager,
+            // A restored backup may hold a name twice; the later place has the newer copy.
             places: names.iter().map(|(place, name)| (*name, *place)).collect(),
             free: BTreeSet::new(),
             groups: used.keys().last().map_or(0, |last| last.saturating_add(1)),

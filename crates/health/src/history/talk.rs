@@ -65,7 +65,10 @@ pub(super) struct Extension {
     pub(super) offset: i64,
     /// The sender has copied all it holds of the receiver's targets, which have this checksum.
     pub(super) copied: Option<u64>,
-    pub(super) has_gap: bool,
+    /// The span in which the sender has lost data.
+    pub(super) gap: Option<(Wall, Wall)>,
+    /// The sender has been a replica and has lost nothing, so its copy replaces lost data.
+    pub(super) can_repair: bool,
     /// In an offer: names with a digest for each ring.
     pub(super) digests: Vec<(u64, [u64; 4])>,
     /// In the response to an offer: the rings that differ.
@@ -85,7 +88,13 @@ impl Extension {
         w.number(self.session);
         w.signed(self.wall.0);
         w.signed(self.offset);
-        w.number(self.has_gap.into());
+        w.number(self.can_repair.into());
+        if let Some((from, until)) = self.gap {
+            w.field(6, |w| {
+                w.signed(from.0);
+                w.signed(until.0);
+            });
+        }
         self.copied
             .iter()
             .for_each(|share| w.field_number(1, *share));
@@ -117,7 +126,7 @@ impl Extension {
             session: r.number()?,
             wall: Wall(r.signed()?.clamp(0, WALL_MAX)),
             offset: r.signed()?,
-            has_gap: r.number()? != 0,
+            can_repair: r.number()? != 0,
             ..Self::default()
         };
         while let Some((tag, mut field)) = r.field()? {
@@ -134,6 +143,7 @@ impl Extension {
                         record.cell = record.cell.with_flags(*flags);
                     }
                 }
+                6 => this.gap = Some((Wall(r.signed()?), Wall(r.signed()?))),
                 _ => {}
             }
         }
@@ -303,7 +313,8 @@ mod tests {
             wall: Wall(3),
             offset: -4,
             copied: Some(0),
-            has_gap: true,
+            gap: Some((Wall(12), Wall(13))),
+            can_repair: true,
             digests: vec![(5, [6, 7, 8, 9])],
             wanted: vec![(10, Ring::Days)],
             incomplete: vec![11],

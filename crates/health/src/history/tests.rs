@@ -533,3 +533,38 @@ fn an_outage_in_the_status_is_never_shown_as_100_percent_unless_it_was_excluded(
         assert_eq!((sum.down_ms, sum.is_partial), expected, "{stored:?}");
     }
 }
+
+#[test]
+fn a_new_peer_inherits_a_gap_instead_of_clearing_it() {
+    let mut a = Node::after_a_year();
+    a.file.content().bytes.truncate(100_000);
+    let mut b = Node::new();
+    b.check(0..1, State::Up, 1);
+    for _ in 0..2 {
+        (a, b) = (a.restarted(0), b.restarted(0));
+        exchange(&mut a, &mut b, 1);
+        assert!(a.sum(0, Ring::Weeks).2 && b.sum(0, Ring::Weeks).2);
+    }
+}
+
+#[test]
+fn targets_appended_to_an_export_are_restored_and_supersede_stale_copies() {
+    let year = Node::after_a_year().past(0, &Ring::ALL);
+    let mut node = Node::new();
+    node.check(0..2, State::Down, 7);
+    node.give(Input::Checkpoint);
+    let (mut export, mut copy) = (Export::START, File::default());
+    while let Some((at, bytes)) = node.history.export(&mut export) {
+        copy.write(at, &bytes).unwrap();
+    }
+    for names in [1..90, 90..92] {
+        let (at, bytes) = export.append(names.map(|name| (name, year.clone())));
+        copy.write(at, &bytes).unwrap();
+    }
+    let mut restored = Node::open(copy, node.wall);
+    assert_eq!(restored.sum(0, Ring::Days), (0, 7, false));
+    restored = restored.restarted(0);
+    for name in [1, 89, 91] {
+        assert_eq!(restored.past(name, &Ring::ALL), year);
+    }
+}

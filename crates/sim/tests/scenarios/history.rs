@@ -1,5 +1,6 @@
 //! The invariants of the uptime history, and a planted defect for each.
 
+use base::Duration;
 use health::history::Defect;
 use sim::history::{Fault, Invariant, run};
 
@@ -94,4 +95,26 @@ fn the_same_seed_gives_the_same_run() {
         run(7, 3, &Fault::ALL, 5, None),
         run(7, 3, &Fault::ALL, 5, None)
     );
+}
+
+#[test]
+fn two_replicas_catch_up_after_missing_more_than_the_shortest_ring() {
+    for seed in world::seeds(3).take(200) {
+        run(seed, 5, &[Fault::Absence(Duration::from_hours(3))], 3, None).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "a year of recording is for the campaign"]
+fn every_ring_is_right_after_a_continuous_year_of_takeovers() {
+    for seed in world::seeds(1).take(3) {
+        run(
+            seed,
+            5,
+            &[Fault::Absence(Duration::from_hours(72))],
+            125,
+            None,
+        )
+        .unwrap();
+    }
 }

@@ -75,6 +75,8 @@ pub(super) struct Agent {
     /// What it told sinks, which hear everything.
     pub(super) alerts: Vec<crate::alerts::Message>,
     pub(super) has_left: bool,
+    /// How far its wall clock is ahead.
+    pub(super) skew_ms: i64,
     /// It knows no address until it is given [`Input::Join`].
     pub(super) joins_by_name: bool,
     /// The newest wire version that it speaks.
@@ -183,7 +185,8 @@ impl Scene {
                 false => NodeId(at as u64 + 101),
             },
             wire: self.hosts[at].wire,
-            wall_ms: 1_700_000_000_000 + self.now().0 / MS,
+            wall_ms: (1_700_000_000_000 + self.now().0 / MS)
+                .saturating_add_signed(self.hosts[at].skew_ms),
         };
         let config = Config {
             cluster,
@@ -215,7 +218,7 @@ impl Scene {
 
     fn tell_clock(&mut self, at: usize) {
         let wall = Wall(1_700_000_000_000 + i64::try_from(self.now().0 / MS).unwrap());
-        self.give(at, Input::WallClock(wall));
+        self.give(at, Input::WallClock(Wall(wall.0 + self.hosts[at].skew_ms)));
         self.reply(1_000 * MS, at, Reply::WallClock);
     }
 

@@ -114,3 +114,30 @@ fn a_target_that_is_deleted_or_renamed_while_it_is_down_closes_its_outage_on_eve
         assert_eq!(closed.count(), 2, "n{at}");
     }
 }
+
+#[test]
+fn a_wrong_clock_on_one_node_deletes_no_event() {
+    for (nodes, days) in [(1, 3_650), (1, -400), (3, 3_650), (3, -400)] {
+        let mut scene = Scene::new(nodes, 3);
+        scene.run(10);
+        for (skew_ms, finding) in [(days * 86_400_000, REFUSED), (0, Finding::Passed)] {
+            scene.hosts[0].skew_ms = skew_ms;
+            scene.run(5);
+            scene.kill(0);
+            scene.boot(0);
+            scene.everybody_sees("t1", finding);
+            scene.run(20);
+        }
+        for at in 0..nodes {
+            scene.kill(at);
+            scene.boot(at);
+            let events = in_words(past(&scene, at).1, "t1");
+            let states: Vec<&str> = events.iter().map(|(_, state)| &**state).collect();
+            assert_eq!(
+                states,
+                ["1 up", "2 down", "3 up"],
+                "node {at} of {nodes}, {days} days"
+            );
+        }
+    }
+}
