@@ -37,6 +37,8 @@ pub struct Section {
     pub items: Vec<Item>,
     /// The live nodes that apply this section, each with the ids of the items that it cannot use.
     pub nodes: BTreeMap<Arc<str>, BTreeSet<u64>>,
+    /// The names of the items that come from neither this node's file nor a later version of it.
+    pub unrelated: BTreeSet<Arc<str>>,
     /// A revision has replaced what this node's file specifies.
     pub is_file_replaced: bool,
     /// Every member's file is known, so an item that is not listed has been removed.

@@ -8,7 +8,7 @@ mod literals;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use super::take::{Env, Reading};
 use super::yaml::{Key, Kind, Node};
 use super::{Discovery, alerts, discover};
 use crate::alerts::{Way, Window};
-use crate::expand::{escape, expand};
+use crate::expand::{Piece, Pieces, escape, expand};
 
 pub(crate) const ALERTS: &str = "alerts";
 pub(crate) const DISCOVER: &str = "discover";
@@ -80,6 +80,32 @@ impl Tree {
             Kind::Refused => Self::Plain(String::new()),
         }
     }
+}
+
+/// The variables and files that an item refers to.
+fn references(item: &Item) -> BTreeSet<String> {
+    let fields: BTreeMap<String, Tree> = serde_json::from_slice(&item.content).unwrap_or_default();
+    let (mut pending, mut found) = (Vec::from_iter(&fields), BTreeSet::new());
+    while let Some((key, tree)) = pending.pop() {
+        match tree {
+            // These select neither a receiver nor a list.
+            _ if matches!(
+                &**key,
+                "defaults" | "probe" | "probes" | "relabel_configs" | "tls"
+            ) => {}
+            Tree::Map(fields) => pending.extend(fields),
+            Tree::List(items) => pending.extend(items.iter().map(|item| (key, item))),
+            Tree::Text(path) if key == "files" || key.ends_with("file") => {
+                found.insert(path.clone());
+            }
+            Tree::Text(text) => found.extend(Pieces(text).filter_map(|piece| match piece {
+                Ok(Piece::Variable { name, .. }) => Some(format!("${{{name}}}")),
+                _ => None,
+            })),
+            Tree::Plain(_) | Tree::Withheld(_) => {}
+        }
+    }
+    found
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -148,6 +174,25 @@ impl SharedSections {
     /// This file's items of a section.
     pub(crate) fn items(&self, section: &str) -> &[Item] {
         self.sections.get(section).map_or(&[], Vec::as_slice)
+    }
+
+    /// Refuses an item of an unrelated file that refers to a variable or file which this file uses
+    /// for another item. Its value here probably belongs to another receiver or list.
+    pub(crate) fn check_references(&self, section: &str, item: &Item) -> Result<(), String> {
+        let (own, wanted) = (self.items(section), references(item));
+        if section == MAINTENANCE
+            || wanted.is_empty()
+            || own.iter().any(|own| own.name == item.name)
+        {
+            return Ok(());
+        }
+        match own.iter().find(|own| !references(own).is_disjoint(&wanted)) {
+            Some(own) => Err(format!(
+                "it refers to a variable or file that this node uses for '{}'; add it to this node's file if the value suits both",
+                own.name
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Resolves a replicated item on this node, which may read files. `exec` is `node.exec`.

@@ -151,13 +151,22 @@ impl Sections {
             .all()
             .filter(|(.., item)| !local.resolved.contains_key(&item.id()));
         let foreign: Vec<_> = foreign
-            .map(|(name, _, item)| (Arc::clone(name), item.clone()))
+            .map(|(name, section, item)| {
+                (
+                    Arc::clone(name),
+                    item.clone(),
+                    section.unrelated.contains(&item.name),
+                )
+            })
             .collect();
         if foreign.is_empty() {
             return self.foreign.clear();
         }
-        let resolve = move |(section, item): (Arc<str>, Item)| {
+        let resolve = move |(section, item, is_unrelated): (Arc<str>, Item, bool)| {
             let env = |name: &str| std::env::var(name).ok();
+            if is_unrelated && let Err(error) = local.shared.check_references(&section, &item) {
+                return (item.id(), Err(error));
+            }
             (
                 item.id(),
                 local.shared.resolve(&section, &item, local.exec, &env),

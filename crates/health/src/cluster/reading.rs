@@ -49,13 +49,17 @@ pub(crate) struct Reading {
     pub(crate) parts: BTreeMap<Arc<str>, Said>,
     /// The node's release publishes and applies sections other than the targets.
     pub(crate) shares_sections: bool,
-    /// Per section, the sum that it had before it was last edited.
-    pub(crate) previous: BTreeMap<Arc<str>, u64>,
+    /// Per section, the sums that it had before its last edits, newest first.
+    pub(crate) previous: BTreeMap<Arc<str>, Vec<u64>>,
     /// The ids of the section items that the node cannot use.
     pub(crate) unusable: BTreeSet<u64>,
 }
 
 impl Reading {
+    pub(crate) fn previous(&self, part: &str) -> &[u64] {
+        self.previous.get(part).map_or(&[], Vec::as_slice)
+    }
+
     pub(crate) fn sum(&self, part: &str) -> Option<u64> {
         self.parts.get(part).map(|said| said.sum)
     }
@@ -76,7 +80,7 @@ impl Reading {
                 w.raw(&said.written.to_le_bytes());
                 w.raw(&said.sum.to_le_bytes());
                 w.number(said.since);
-                if let Some(previous) = self.previous.get(name) {
+                for previous in self.previous(name) {
                     w.number(*previous);
                 }
             });
@@ -106,8 +110,9 @@ impl Reading {
                 sum,
                 since,
             };
-            if !field.is_empty() {
-                reading.previous.insert(Arc::clone(&name), field.number()?);
+            while !field.is_empty() {
+                let previous = reading.previous.entry(Arc::clone(&name)).or_default();
+                previous.push(field.number()?);
             }
             reading.parts.insert(name, said);
         }
@@ -130,7 +135,7 @@ mod tests {
         let mut reading = Reading::default();
         reading.parts.insert("targets".into(), said(1));
         reading.parts.insert("alerts".into(), said(2));
-        reading.previous.insert("alerts".into(), 7);
+        reading.previous.insert("alerts".into(), vec![7, 6]);
         (reading.shares_sections, reading.unusable) = (true, [8, u64::MAX].into());
         let bytes = [reading.encode(), vec![9, 1, 7]].concat();
         assert_eq!(Reading::decode(&bytes), Ok(reading));

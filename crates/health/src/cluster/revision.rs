@@ -38,9 +38,9 @@ pub(crate) struct Manifest {
     pub(crate) written: u64,
     /// Which cluster made it.
     pub(crate) root: Root,
-    /// For a section: the sums of the contents that this revision and its predecessors replace,
-    /// newest last.
-    pub(crate) replaced: Vec<u64>,
+    /// For a section: the sum of each replaced content and of its latest version, newest last.
+    /// Files that differ per node each have their own latest version.
+    pub(crate) replaced: Vec<(u64, u64)>,
 }
 
 /// A cluster's identity.
@@ -81,8 +81,11 @@ impl Manifest {
         w.field_number(7, self.root.id);
         w.field_number(8, self.root.since);
         w.field_number(9, self.root.size);
-        for sum in &self.replaced {
-            w.field_number(11, *sum);
+        for (old, latest) in &self.replaced {
+            w.field(11, |w| {
+                w.number(*old);
+                w.number(*latest);
+            });
         }
         w.finish()
     }
@@ -110,7 +113,7 @@ impl Manifest {
                 8 => manifest.root.since = field.number()?,
                 9 => manifest.root.size = field.number()?,
                 11 if manifest.replaced.len() < REPLACED_MAX => {
-                    manifest.replaced.push(field.number()?)
+                    manifest.replaced.push((field.number()?, field.number()?));
                 }
                 _ => {}
             }
@@ -152,25 +155,36 @@ impl Manifest {
             }
         }
         for other in all {
+            let edited = other.replaced.iter().filter(|(_, by)| *by == other.sum);
+            let mut edited: Vec<u64> = edited.map(|(old, _)| *old).collect();
             // Of two edits of the same file, the later one replaces the earlier.
-            if other
-                .replaced
+            let later = edited
                 .iter()
-                .any(|sum| counts.replaced.contains(sum))
-            {
-                counts.replace(other.replaced.into_iter().chain([other.sum]).collect());
-            }
+                .map(|old| counts.latest(*old))
+                .find(|latest| *latest == counts.sum || !edited.contains(latest));
+            edited.extend(later.map(|_| other.sum));
+            counts.replace(&edited, later.unwrap_or(other.sum));
         }
         Some(counts)
     }
 
-    /// Records that this revision replaces the contents with these sums.
-    pub(crate) fn replace(&mut self, sums: Vec<u64>) {
-        for sum in sums {
-            self.replaced.retain(|known| *known != sum);
-            self.replaced.push(sum);
+    /// The latest version of a section's content: `sum` itself unless it was replaced.
+    pub(crate) fn latest(&self, sum: u64) -> u64 {
+        let entry = self.replaced.iter().find(|(old, _)| *old == sum);
+        entry.map_or(sum, |(_, latest)| *latest)
+    }
+
+    /// Records that the content `by` replaces all versions of the contents with these sums.
+    pub(crate) fn replace(&mut self, sums: &[u64], by: u64) {
+        let outdated: BTreeSet<u64> = sums.iter().map(|sum| self.latest(*sum)).collect();
+        for (_, latest) in &mut self.replaced {
+            if outdated.contains(latest) {
+                *latest = by;
+            }
         }
-        self.replaced.retain(|sum| *sum != self.sum && *sum != 0);
+        self.replaced.extend(outdated.iter().map(|old| (*old, by)));
+        self.replaced
+            .retain(|(old, _)| ![0, by, self.sum].contains(old));
         self.replaced
             .drain(..self.replaced.len().saturating_sub(REPLACED_MAX));
     }

@@ -29,6 +29,9 @@ const WANT_AGAIN: Duration = Duration::from_secs(5);
 const SETTLED: Duration = Duration::from_secs(60);
 /// The shorter wait for collapsing sibling manifests or assigning a cluster id.
 const COLLAPSE: Duration = Duration::from_secs(3);
+/// How many earlier versions of a section are published. An edit that is applied by a restart
+/// writes no revision, so only these link the file to the revision in effect.
+const EDITS_KEPT: usize = 16;
 
 /// This node's config file.
 #[derive(Debug, Default)]
@@ -154,11 +157,12 @@ impl Node {
                 sum,
                 since: wall.max(self.manifest(part).revision.saturating_add(1)),
             };
-            let edited = old.sum(part).filter(|last| *last != sum);
-            let previous = edited.or_else(|| old.previous.get(part).copied());
+            let mut previous = Vec::from_iter(old.sum(part).filter(|last| *last != sum));
+            previous.extend(old.previous(part));
             // A section that an older release did not publish is no successor of another node's.
-            let previous = previous.or(is_upgrade.then_some(sum));
-            if let Some(previous) = previous.filter(|_| **part != *TARGETS) {
+            previous.extend(is_upgrade.then_some(sum));
+            previous.truncate(EDITS_KEPT);
+            if !previous.is_empty() && **part != *TARGETS {
                 reading.previous.insert(Arc::clone(part), previous);
             }
             let last = old.parts.get(part);

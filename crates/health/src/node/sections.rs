@@ -106,21 +106,29 @@ impl Node {
         let last = self.sections.manifest(part);
         let readings = self.cluster.readings.values();
         let files: BTreeSet<u64> = readings.filter_map(|file| file.sum(part)).collect();
-        let previous = self.own_file.reading.previous.get(part).copied();
-        // An edit of a file that has always differed must not remove the items of other files.
-        let succeeds_last = match previous {
-            Some(previous) => previous == last.sum || last.replaced.contains(&previous),
-            None => reload.is_some() || self.cluster.holders(part, &last).is_empty(),
-        };
-        let mut replaced = Vec::from_iter(previous);
+        // An edit replaces only versions of the same file: other nodes' files may differ on purpose.
+        let mut replaced = self.own_file.reading.previous(part).to_vec();
         if reload == Some(Cause::Forced) {
             replaced.extend(files.iter().chain([&last.sum]));
-        } else if succeeds_last {
+        } else if replaced.is_empty()
+            && (reload.is_some() || self.cluster.holders(part, &last).is_empty())
+        {
             replaced.push(last.sum);
         }
         // Contents that a node still has move to the end, so that they are forgotten last.
-        replaced.extend(last.replaced.iter().filter(|sum| files.contains(sum)));
-        next.replace(replaced);
+        next.replaced.sort_by_key(|(old, _)| files.contains(old));
+        next.replace(&replaced, sum);
+        if reload.is_some() {
+            // No revision lists the edits that other nodes have only restarted with.
+            let is_edit = |file: &&Reading| {
+                file.previous(part)
+                    .iter()
+                    .any(|old| next.latest(*old) == sum)
+            };
+            let edits = self.cluster.readings.values().filter(is_edit);
+            let edits: Vec<u64> = edits.filter_map(|file| file.sum(part)).collect();
+            next.replace(&edits, sum);
+        }
         if !self.is_stored(sum) {
             self.write_chunks(sum);
         }
@@ -286,8 +294,8 @@ impl Node {
         }
         // If the revision's content was lost, outdated files are better than no sinks at all.
         if self.has_content(revision.sum) {
-            files.retain(|sum| *sum != revision.sum && !revision.replaced.contains(sum));
-            section.is_file_replaced = own.is_some_and(|own| revision.replaced.contains(&own));
+            files.retain(|sum| *sum != revision.sum && revision.latest(*sum) == *sum);
+            section.is_file_replaced = own.is_some_and(|own| revision.latest(own) != own);
         }
         let mut names = BTreeSet::new();
         for sum in [revision.sum].into_iter().chain(files) {
@@ -295,6 +303,11 @@ impl Node {
             section.is_complete &= self.has_content(sum);
             let items = self.sections.contents.get(&sum).into_iter().flatten();
             let new = items.clone().filter(|item| !names.contains(&item.name));
+            if own.is_some_and(|own| revision.latest(own) != sum) {
+                section
+                    .unrelated
+                    .extend(new.clone().map(|item| Arc::clone(&item.name)));
+            }
             section.items.extend(new.cloned());
             names.extend(items.map(|item| Arc::clone(&item.name)));
         }

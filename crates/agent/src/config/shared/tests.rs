@@ -80,6 +80,26 @@ fn variables_are_resolved_by_each_node() {
 }
 
 #[test]
+fn a_variable_or_file_of_one_item_is_not_used_for_an_unrelated_item() {
+    for (section, settings) in [
+        (ALERTS, "webhook: 'http://h/${ONE:-}'"),
+        (DISCOVER, "probe: tcp, file_sd: { files: [ONE.json] }"),
+    ] {
+        let shared = |name: &str, reference: &str| {
+            let settings = settings.replace("ONE", reference);
+            file(&format!("{section}: [{{ name: {name}, {settings} }}]")).shared
+        };
+        let item = shared("a", "ONE").items(section)[0].clone();
+        let accepts = |name, reference| {
+            shared(name, reference)
+                .check_references(section, &item)
+                .is_ok()
+        };
+        assert!(!accepts("b", "ONE") && accepts("b", "TWO") && accepts("a", "ONE"));
+    }
+}
+
+#[test]
 fn a_program_runs_only_where_the_local_file_allows_it() {
     let author = sink("exec: [/bin/notify], after: 1m");
     let runs = |reader: Config| resolve(&author, &reader, &env).is_ok();

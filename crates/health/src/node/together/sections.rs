@@ -108,6 +108,36 @@ fn files_that_always_differed_keep_their_items_until_a_forced_reload() {
 }
 
 #[test]
+fn a_rollout_to_two_groups_of_nodes_keeps_the_items_of_both() {
+    let mut scene = cluster(["a=1", "a=1", "b=1"]);
+    for (at, file) in [(0, "a=2"), (2, "b=2"), (1, "a=2")] {
+        reload(&mut scene, at, file);
+    }
+    assert_applies(&scene, "a=2 b=2");
+    for (at, file) in [(0, "c=1"), (2, "b=3"), (1, "d=1")] {
+        reload(&mut scene, at, file);
+    }
+    assert_applies(&scene, "b=3 d=1");
+    assert_eq!(section(&scene, 0).unwrap().unrelated, ["b".into()].into());
+    (1..3).for_each(|other| scene.sever(0, other));
+    reload(&mut scene, 0, "e=1");
+    reload(&mut scene, 2, "b=4");
+    scene.heal();
+    scene.run(30);
+    assert_applies(&scene, "b=4 e=1");
+}
+
+#[test]
+fn a_reload_removes_items_after_a_node_restarted_with_an_edited_file() {
+    for reloaded in 0..2 {
+        let mut scene = cluster(["a=1 b=1"; 3]);
+        restart(&mut scene, 0, "a=1 b=1 c=1");
+        reload(&mut scene, reloaded, "a=1 c=1");
+        assert_applies(&scene, "a=1 c=1");
+    }
+}
+
+#[test]
 fn a_section_applies_until_it_is_deleted_from_the_last_file() {
     let mut scene = cluster(["a=1"; 3]);
     (0..2).for_each(|at| reload(&mut scene, at, "-"));
