@@ -17,6 +17,8 @@ use super::told::Told;
 pub(super) struct Delivery {
     /// The sink's config; `None` if this node cannot send to it.
     pub(super) sink: Option<Arc<Sink>>,
+    /// Since when this node has been able to send to it.
+    pub(super) usable_since: Option<Time>,
     /// The sink is configured, but only other nodes can send to it.
     pub(super) is_elsewhere: bool,
     /// Set while no live node can send to it.

@@ -22,6 +22,9 @@ const SAFE_AFTER: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(5);
 /// A message that has been in flight this long may be overtaken.
 const SLOW: Duration = Duration::from_secs(2);
+/// Nodes learn of a new sink at almost the same time, and each at first takes itself for the only
+/// sender. They wait this long to agree on one.
+const NEW_SINK_DELAY: Duration = Duration::from_secs(2);
 /// How many timed-out attempts are kept for their late response.
 const LATE_MAX: usize = 16;
 
@@ -57,12 +60,17 @@ impl Alerts {
 
     /// Takes the most urgent message that may be sent now.
     fn next_batch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
+        let usable_since = *delivery.usable_since.get_or_insert(now);
         if delivery.queue.is_empty() || now < self.hold_until || !self.is_sender(delivery) {
             return None;
         }
         let overtakes = delivery.attempts.last().map(|last| last.started + SLOW);
         let resumes = delivery.postponed.as_ref().map(|(until, _)| *until);
-        if let Some(at) = overtakes.max(resumes).filter(|at| *at > now) {
+        let agreed = self
+            .members
+            .is_some()
+            .then(|| usable_since + NEW_SINK_DELAY);
+        if let Some(at) = overtakes.max(resumes).max(agreed).filter(|at| *at > now) {
             self.dispatch_at(at);
             return None;
         }

@@ -57,6 +57,20 @@ fn a_node_without_the_sink_leaves_it_to_those_that_know_it() {
 }
 
 #[test]
+fn a_sink_that_all_nodes_learn_of_during_an_outage_is_notified_once() {
+    let mut scene = scene(3, 6, &[]);
+    scene.everybody_sees("t1", REFUSED);
+    scene.run(20);
+    // The nodes hear of each other's new sink late.
+    (0..3).for_each(|at| scene.sever(at, (at + 1) % 3));
+    (0..3).for_each(|at| learn(&mut scene, at));
+    scene.run_ms(600);
+    scene.heal();
+    scene.run(10);
+    assert_eq!(heard(&mut scene), [told(Act::Begins, "t1")]);
+}
+
+#[test]
 fn pain_9_a_switch_dies_with_forty_targets_of_five_nodes_and_returns_in_two_messages() {
     let mut scene = scene(5, 60, &[0, 1, 2, 3, 4]);
     for i in 0..40 {
