@@ -291,7 +291,11 @@ impl Shelf {
         let Some(finer) = ring.finer() else {
             return running.map_or(stored, |(_, cell)| stored.or(cell));
         };
-        if running.is_none() && !self.stale.contains(&(ring, period, place.0)) {
+        // Roll-ups are rounded, and all windows must agree on the last hour.
+        let now = self.pager.now;
+        let hour_ago = Wall(now.0.saturating_sub(Ring::Hours.period_ms()));
+        let is_recent = (ring.period_at(hour_ago)..=ring.period_at(now)).contains(&period);
+        if running.is_none() && !is_recent && !self.stale.contains(&(ring, period, place.0)) {
             return stored;
         }
         let parts = ring.parts(period);

@@ -568,3 +568,14 @@ fn targets_appended_to_an_export_are_restored_and_supersede_stale_copies() {
         assert_eq!(restored.past(name, &Ring::ALL), year);
     }
 }
+
+#[test]
+fn all_rings_agree_to_the_millisecond_after_a_week_has_ended() {
+    let end = Ring::Weeks.start(Ring::Weeks.period_at(Wall(BEGIN)));
+    let mut node = Node::open(File::default(), Wall(end.0 - 61_237));
+    node.check(0..1, State::Up, 3_000);
+    for ring in Ring::ALL {
+        let sum = Sum::of(node.past(0, &[ring]).into_values());
+        assert_eq!(sum.up_ms, 3_000_000, "{ring:?}");
+    }
+}
