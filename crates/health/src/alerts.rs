@@ -288,6 +288,7 @@ impl Alerts {
             let postponed = delivery.postponed.as_ref().map(|(_, failure)| failure);
             let postponed = postponed.filter(|failure| !failure.is_partial);
             let failure = postponed
+                .or(failures.get(sender::THROTTLED))
                 .or(failures.of_all(order))
                 .or(delivery.unserved.as_ref());
             Standing {
@@ -494,7 +495,7 @@ impl Alerts {
             (self.looked, self.is_news, self.wake) = (now, false, None);
             self.calm_down(now, wall);
             self.forget_old_silences(now, wall);
-            self.silences.refresh(&self.quiet, wall);
+            self.refresh_silences(now, wall);
             self.each_sink(|this, sink, delivery| {
                 this.evaluate(sink, delivery, (now, wall), fails)
             });

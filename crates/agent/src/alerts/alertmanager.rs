@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-use health::alerting::{Answer, Item, Message, alert_name, label_name};
+use health::alerting::{Act, Answer, Item, Message, alert_name, label_name};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -18,9 +18,11 @@ use crate::text::rfc3339;
 const EXPIRY: i64 = 4 * 60_000;
 /// How long the other instances have once one has accepted the alerts.
 const STRAGGLERS: Duration = Duration::from_secs(10);
+/// How long a recovery waits for them before they count as having missed it.
+const RECOVERY_WAIT: Duration = Duration::from_millis(500);
 
-/// Posts to all instances at once, because they do not share alerts. One success is enough: an
-/// instance that missed an alert gets the next repeat, and one that missed a recovery expires it.
+/// Posts to all instances at once, because they do not share alerts. An instance that missed an
+/// alert gets the next repeat. Recoveries are not repeated, so they are tracked per instance.
 pub(super) async fn send(
     hooks: &[Hook],
     message: &Message,
@@ -30,7 +32,10 @@ pub(super) async fn send(
     let alerts = message.items.iter().map(|item| alert(item, origin));
     let alerts: Value = alerts.collect();
     let mut requests = JoinSet::new();
-    for (hook, instance) in hooks.iter().zip(1..) {
+    for (hook, instance) in hooks.iter().zip(1_u64..) {
+        if message.reached.contains(&instance) {
+            continue;
+        }
         let (post, secrets) = (hook.json(&alerts), hook.secrets());
         let (postman, sink) = (Arc::clone(postman), Arc::clone(&message.sink));
         requests.spawn(async move {
@@ -44,17 +49,35 @@ pub(super) async fn send(
                     "an Alertmanager did not accept the alerts"
                 );
             }
-            answer
+            (instance, answer)
         });
     }
-    let mut failures = Vec::new();
-    while let Some(answer) = requests.join_next().await {
-        let answer = answer.unwrap_or_else(|_| Answer::Lost("internal error".into()));
-        if answer == Answer::Heard {
-            tokio::spawn(tokio::time::timeout(STRAGGLERS, requests.join_all()));
-            return answer;
+    let (mut reached, mut failures) = (message.reached.clone(), Vec::new());
+    let mut wait = Duration::MAX;
+    while let Ok(Some(result)) = tokio::time::timeout(wait, requests.join_next()).await {
+        match result {
+            Ok((instance, Answer::Heard)) => {
+                reached.push(instance);
+                wait = RECOVERY_WAIT;
+                if message.act != Act::Ends {
+                    break;
+                }
+            }
+            Ok((_, answer)) => failures.push(answer),
+            Err(_) => failures.push(Answer::Lost("internal error".into())),
         }
-        failures.push(answer);
+    }
+    let missed = failures.len() + requests.len();
+    tokio::spawn(tokio::time::timeout(STRAGGLERS, requests.join_all()));
+    if !reached.is_empty() {
+        if missed == 0 || message.act != Act::Ends {
+            return Answer::Heard;
+        }
+        let why = format!(
+            "{missed} of {} Alertmanagers missed the recovery",
+            hooks.len()
+        );
+        return Answer::Partial(reached, why.into());
     }
     // A possible delivery counts most, and a failure is permanent only if it is so everywhere.
     let failure = failures.into_iter().min_by_key(|answer| match answer {

@@ -3,7 +3,7 @@
 //! The server accepts or refuses each recipient separately (RFC 5321, 3.3).
 
 use base::{Duration, hash64};
-use health::alerting::{Answer, Message};
+use health::alerting::{Act, Answer, Message};
 use lettre::message::{
     Mailbox,
     header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0},
@@ -17,7 +17,6 @@ use lettre::transport::smtp::{Error, commands};
 
 use super::layout::{shortened, text};
 use super::redact::Redactor;
-use super::samples::is_test;
 use super::words::{Origin, link, title};
 use crate::probe::read_pem;
 use crate::secret::Secret;
@@ -169,7 +168,8 @@ impl Mail {
         Ok(match reached.is_empty() {
             true if retries => Answer::Later(RETRY_AFTER, why.into()),
             true => Answer::Refused(why.into()),
-            false if retries || is_test(message) && !failures.is_empty() => {
+            // A permanently refused recipient is reported and retried while the problem lasts.
+            false if retries || message.act != Act::Ends && !failures.is_empty() => {
                 Answer::Partial(reached, format!("{why}; the others got it").into())
             }
             false => Answer::Heard,
@@ -361,6 +361,21 @@ mod tests {
         let heard = server.join().unwrap();
         let counts = ["TO:<full@", "TO:<boss@", "\nDATA\n"].map(|line| heard.matches(line).count());
         assert_eq!(counts, [2, 1, 1], "{heard}");
+    }
+
+    #[test]
+    fn a_refused_recipient_is_reported_until_the_recovery() {
+        let mail = mail(
+            serve(false, 2).0,
+            &["bad@shop.example", "boss@shop.example"],
+        );
+        let mut message = Message {
+            id: 1,
+            ..sample("s", Wall(0))
+        };
+        assert!(matches!(send(mail.clone(), &message), Answer::Partial(..)));
+        message.act = Act::Ends;
+        assert_eq!(send(mail, &message), Answer::Heard);
     }
 
     #[test]

@@ -27,11 +27,6 @@ pub(crate) fn over(test: &Message) -> Message {
     over
 }
 
-/// Whether somebody wants to know if all of it works, and no target is in trouble.
-pub(super) const fn is_test(message: &Message) -> bool {
-    message.id == 0
-}
-
 /// One message for every state and kind, alone and in company, with what is mostly missing and with
 /// what breaks careless templates.
 pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {

@@ -14,8 +14,8 @@ use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::{Due, Sight};
 use super::message::Act;
 use super::plan::Sink;
-use super::retry::{Retries, Retry};
-use super::sender::REJECTED;
+use super::retry::Retries;
+use super::sender::{REJECTED, THROTTLED};
 use super::subject::{Kind, after};
 use crate::defect::Defect;
 
@@ -105,12 +105,12 @@ impl Alerts {
             // The requested pause still applies to the next message.
             failure.is_partial = true;
         }
-        for node in [Arc::clone(&self.me), REJECTED.into()] {
+        for node in [Arc::clone(&self.me), REJECTED.into(), THROTTLED.into()] {
             self.set_failure(sink, delivery, now, node, None);
         }
     }
 
-    /// Drops recoveries that the sink does not want, has no use for, or has rejected for a day.
+    /// Drops recoveries that the sink does not want, has no use for, or keeps rejecting.
     fn drop_needless_recoveries(
         &mut self,
         sink: &Sink,
@@ -126,7 +126,7 @@ impl Alerts {
             let is_needless = *act == Act::Ends
                 && (!sink.hears.up
                     || delivery.unseen.contains(&told.group) && !in_flight.contains(&told.group)
-                    || delivery.retries.get(alert).is_some_and(Retry::is_exhausted)
+                    || delivery.retries.is_exhausted(sink, alert)
                     || !told.is_heard && Defect::OnlyTheHeardHearTheEnd.is_in(self.defect));
             if is_needless {
                 delivery.take(id, told);

@@ -8,7 +8,7 @@ use super::delivery::{Alert, Batch, Delivery};
 use super::message::{Act, Answer};
 use super::plan::Sink;
 use super::retry::Diagnosis;
-use super::sender::{Failure, REJECTED};
+use super::sender::{Failure, REJECTED, THROTTLED};
 use super::told::Told;
 use super::{Alerts, Key, Output};
 use crate::defect::Defect;
@@ -48,11 +48,14 @@ impl Alerts {
             // The retries are about to be regrouped.
             delivery.queue.retain(|batch| batch.failures.is_none());
         }
+        delivery.postponed.take_if(|(until, _)| *until <= now);
+        if delivery.postponed.is_none() && !matches!(answer, Answer::Later(..)) {
+            self.set_failure(sink, delivery, now, THROTTLED.into(), None);
+        }
         let me = Arc::clone(&self.me);
         let why = match answer {
             Answer::Heard => {
                 delivery.retries.succeeded(&batch.alerts);
-                delivery.postponed.take_if(|(until, _)| *until <= now);
                 return self.set_failure(sink, delivery, now, me, None);
             }
             Answer::Partial(reached, why) => {
@@ -87,10 +90,10 @@ impl Alerts {
         if let Answer::Later(wait, _) = answer {
             // Another node would be throttled too, so this node remains the sender.
             delivery.retries.not_before = now;
-            delivery.postponed = Some((now + *wait, failure));
-            return;
+            delivery.postponed = Some((now + *wait, failure.clone()));
+            // Another node may be calling the dead man's switch.
+            return self.set_failure(sink, delivery, now, THROTTLED.into(), Some(failure));
         }
-        delivery.postponed.take_if(|(until, _)| *until <= now);
         if diagnosis == Diagnosis::Message {
             let name = batch.alerts[0].id.trim_start_matches(char::is_control);
             let rejected = Failure {

@@ -1,4 +1,4 @@
-//! Deletes old silences.
+//! Ends and deletes old silences.
 //!
 //! A deletion reaches all nodes and cannot be undone, so this node's wall clock is not enough
 //! evidence that a silence is old.
@@ -18,6 +18,26 @@ const KEPT: Duration = Duration::from_hours(5 * 24);
 const WITNESSES: usize = 100;
 
 impl Alerts {
+    /// Updates the active silences. A silence also ends when its duration has passed on the
+    /// monotonic clock, so a wall clock that is behind cannot suppress a later outage.
+    pub(super) fn refresh_silences(&mut self, now: Time, wall: Wall) {
+        let remaining = |silence: &Silence| {
+            let known_for = now.since(*self.silences_received.get(&silence.id)?);
+            Some(
+                silence
+                    .until
+                    .0
+                    .saturating_sub(after(silence.updated, known_for).0),
+            )
+        };
+        let has_elapsed = |silence: &Silence| remaining(silence).is_some_and(|millis| millis <= 0);
+        self.silences.refresh(&self.quiet, wall, has_elapsed);
+        let active = self.quiet.silences.values().filter(|s| s.is_active(wall));
+        if let Some(millis) = active.filter_map(|s| remaining(s)).filter(|n| *n > 0).min() {
+            self.wake_at(now, wall, Wall(wall.0.saturating_add(millis)));
+        }
+    }
+
     pub(super) fn forget_old_silences(&mut self, now: Time, wall: Wall) {
         let all = self.quiet.silences.values();
         let expiry = |silence: &Silence| after(silence.until, KEPT);

@@ -13,6 +13,7 @@ use base::{Duration, Time};
 
 use super::delivery::{Alert, AlertKey, Batch, Priority};
 use super::message::{Act, Answer};
+use super::plan::Sink;
 
 /// The first and the longest delay after temporary errors, and after permanent ones.
 const TEMPORARY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
@@ -23,6 +24,8 @@ const BURST: u32 = 16;
 const STUCK: u32 = 3;
 /// A recovery is abandoned after this many rejections, which takes about a day.
 const REJECTIONS_MAX: u32 = 300;
+/// The same for a receiver that expires alerts by itself after about four minutes.
+const REJECTIONS_UNTIL_EXPIRY: u32 = 5;
 
 /// The retry state of one alert.
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,10 +45,6 @@ pub(super) struct Retry {
 impl Retry {
     pub(super) const fn is_stuck(&self) -> bool {
         self.failures >= STUCK || self.rejections > 0
-    }
-
-    pub(super) const fn is_exhausted(&self) -> bool {
-        self.rejections >= REJECTIONS_MAX
     }
 }
 
@@ -76,6 +75,15 @@ pub(super) struct Retries {
 impl Retries {
     pub(super) fn get(&self, alert: &Alert) -> Option<&Retry> {
         self.alerts.get(&alert.key())
+    }
+
+    /// Whether a recovery has been rejected too often to try again.
+    pub(super) fn is_exhausted(&self, sink: &Sink, alert: &Alert) -> bool {
+        let limit = sink
+            .repeat
+            .map_or(REJECTIONS_MAX, |_| REJECTIONS_UNTIL_EXPIRY);
+        self.get(alert)
+            .is_some_and(|retry| retry.rejections >= limit)
     }
 
     pub(super) fn blame_sink(&self) -> bool {

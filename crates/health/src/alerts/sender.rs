@@ -16,6 +16,8 @@ const STANDS_BACK: Duration = Duration::from_mins(10);
 
 /// Stands in for the node in the key of a sink's latest undeliverable message.
 pub(super) const REJECTED: &str = "";
+/// The same for a pause that the sink has requested, which does not change the sender.
+pub(super) const THROTTLED: &str = " ";
 
 /// That a node could not reach a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]

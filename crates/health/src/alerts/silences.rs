@@ -67,7 +67,12 @@ impl Silences {
     }
 
     /// Starts an evaluation: updates the rules and renews the budget.
-    pub(super) fn refresh(&mut self, quiet: &Quiet, wall: Wall) {
+    pub(super) fn refresh(
+        &mut self,
+        quiet: &Quiet,
+        wall: Wall,
+        has_elapsed: impl Fn(&Silence) -> bool,
+    ) {
         self.spent = 0;
         self.backlog.clear();
         let before = std::mem::take(&mut self.rules);
@@ -79,7 +84,8 @@ impl Silences {
             if wall < silence.from || after(silence.until, Silence::AFFECTS_FLAPPING) < wall {
                 continue;
             }
-            let rule = (Arc::clone(silence), silence.is_active(wall));
+            let is_active = silence.is_active(wall) && !has_elapsed(silence);
+            let rule = (Arc::clone(silence), is_active);
             let number = numbers
                 .get(&(&silence.id, silence.from))
                 .filter(|n| before[n] == rule);

@@ -280,3 +280,23 @@ fn sinks_that_see_a_key_get_one_key_per_message() {
         );
     }
 }
+
+#[test]
+fn a_recovery_is_retried_for_the_alertmanager_that_missed_it() {
+    let (works, seen) = server(FINE);
+    let deliver = |other, message: &Message| {
+        let urls = format!("['http://{other}', 'http://{works}']");
+        deliver(
+            &ways(&format!("alerts: [{{ name: s, alertmanager: {urls} }}]"))[0],
+            message,
+        )
+    };
+    let mut recovery = over(&sample("s", Wall(0)));
+    let Answer::Partial(reached, _) = deliver(responding("503", ""), &recovery) else {
+        panic!("one instance missed the recovery")
+    };
+    recovery.reached = reached;
+    let (repaired, retried) = server(FINE);
+    assert_eq!(deliver(repaired, &recovery), Answer::Heard);
+    assert_eq!([seen, retried].map(|all| all.lock().unwrap().len()), [1, 1]);
+}

@@ -309,3 +309,40 @@ fn a_sink_that_no_node_can_serve_is_failing() {
     office.seconds(1);
     assert_eq!(office.standing(), (false, false));
 }
+
+#[test]
+fn other_nodes_see_that_a_sink_is_throttled() {
+    let fails_elsewhere = |sender: &Office| {
+        let mut peer = Office::new();
+        peer.entries = sender.entries.clone();
+        peer.boot();
+        let sender = (Member::new("b"), Able::new(0, ["oncall"].into_iter()));
+        peer.give(Input::Members(vec![sender]));
+        peer.seconds(1);
+        peer.standing().0
+    };
+    let mut office = Office::new();
+    office.answer = Answer::Later(Duration::from_secs(30), "429".into());
+    office.is("web", State::Down);
+    office.pass(30);
+    assert!(fails_elsewhere(&office));
+    office.answer = Answer::Heard;
+    office.pass(1);
+    assert!(!fails_elsewhere(&office));
+}
+
+#[test]
+fn a_recovery_is_not_retried_after_the_receiver_has_expired_the_alert() {
+    let mut office = Office::with(Sink {
+        repeat: Some(Duration::from_mins(1)),
+        ..Sink::new("alertmanager")
+    });
+    office.is("web", State::Down);
+    office.seconds(10);
+    office.answer = Answer::Partial(vec![7], "503".into());
+    office.is("web", State::Up);
+    office.pass(3);
+    assert_eq!(office.standing(), (false, true));
+    office.pass(2);
+    assert!(office.entries.is_empty());
+}

@@ -240,3 +240,21 @@ fn silence_matching_is_indexed_cached_and_bounded_per_turn() {
     assert_eq!(total, 200 * 1_000);
     assert!(busiest <= silences::BUDGET + 1_000);
 }
+
+#[test]
+fn a_clock_that_is_behind_does_not_prolong_a_silence() {
+    let mut office = Office::new();
+    office.silence("web", 60, Quieting::Silence);
+    office.is("web", State::Down);
+    // A node whose clock is 58 minutes later edits the silence.
+    let mut silence = Silence::clone(&office.core.quiet.silences["s1"]);
+    silence.updated.0 += 58 * MINUTE;
+    office.give(Input::Stored(
+        Key::Silence("s1".into()),
+        vec![silence.encode()],
+    ));
+    office.seconds(119);
+    assert!(office.heard().is_empty());
+    office.seconds(2);
+    assert_eq!(office.heard(), ["Begins 0 web"]);
+}
