@@ -520,6 +520,8 @@ impl Alerts {
         for delivery in deliveries.values_mut() {
             if let Some(sink) = delivery.sink.clone() {
                 visit(self, &sink, delivery);
+            } else {
+                delivery.usable_since = None;
             }
         }
         self.deliveries = deliveries;
