@@ -144,6 +144,7 @@ impl<'a> Building<'a> {
                 .shared
                 .add(&mut self.reading, shared::DISCOVER, &node, written);
             let defaults = self.defaults.unwrap_or_else(Defaults::built_in);
+            self.inherited.get_or_insert(defaults);
             let mut all = self
                 .config
                 .discover
@@ -234,7 +235,7 @@ impl<'a> Building<'a> {
                 .inherited
                 .is_some_and(|early| Some(early) != self.defaults)
         {
-            let message = "'defaults' needs what stands in 'targets'; put it before them";
+            let message = "'defaults' cannot apply to the 'targets' or 'discover' already read; put it before them";
             self.reading.fault(key.at, message);
         }
         Ok(())
@@ -286,7 +287,7 @@ impl<'a> Building<'a> {
             Some(defaults) => defaults,
             None => sections::defaults_ahead(self.text, self.reading.env()),
         };
-        self.inherited = Some(defaults);
+        self.inherited.get_or_insert(defaults);
         let (begin, at) = reader.begin(&mut self.reading.faults)?;
         if !matches!(begin, Begin::List) {
             let message = "'targets' must be a list; begin each with '- name: …'";

@@ -97,6 +97,15 @@ mod tests {
     }
 
     #[test]
+    fn defaults_that_come_too_late_for_a_source_are_an_error() {
+        let source = "discover: [{ name: web, file_sd: { files: [a.json] }, probe: tcp }]";
+        let load = |defaults| folder(&[("a.yaml", source), ("b.yaml", defaults)]);
+        load("defaults: { interval: 7s }").unwrap();
+        let faults = load(r#"{ "defaults": { "interval": "7s" } }"#).unwrap_err();
+        assert!(faults[0].message.contains("put it before"), "{faults:?}");
+    }
+
+    #[test]
     fn mistakes_are_told_with_their_file() {
         let faults = folder(&[
             ("a.yaml", "targets: [{ name: shop, tcp: \"a:1\" }]\napi: {}"),
