@@ -2,7 +2,7 @@
 //!
 //! A counting allocator under whole nodes in the simulator: the same fleet with twice as many
 //! targets, and the difference is theirs. The counts are exact, and the same on every machine of
-//! one word size. `cargo test -p roundsman-sim --test memory -- --nocapture` prints them.
+//! one word size. `ROUNDSMAN_SEEDS=3 cargo test -p roundsman-sim --test memory -- --nocapture` prints them.
 
 use std::alloc::System;
 use std::time::Duration;
@@ -86,7 +86,9 @@ fn beside(targets: u32, is_rich: bool) -> f64 {
 #[test]
 fn a_target_that_a_node_only_shows_takes_at_most_400_bytes_beside_its_definition() {
     // One test, because the allocator counts for all threads. Tables double at some of these sizes.
-    for (targets, is_rich) in [(1_000, false), (1_600, false), (1_000, true)] {
+    // CI runs the first size, and the campaign all of them.
+    let sizes = [(1_000, true), (1_000, false), (1_600, false)];
+    for ((targets, is_rich), _) in sizes.into_iter().zip(world::seeds(1)) {
         let beside = beside(targets, is_rich);
         assert!(beside <= GOAL, "{targets} targets: {beside:.0} bytes");
     }

@@ -159,6 +159,10 @@ mod tests {
 
     #[test]
     fn a_name_for_all_nodes_yields_the_other_nodes() {
+        // The result depends on which addresses this machine has.
+        if !testkit::enter_network() {
+            return;
+        }
         let listener = std::net::TcpListener::bind("127.0.0.2:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let at = |ip: &str| SocketAddr::new(ip.parse().unwrap(), port);

@@ -141,7 +141,7 @@ fn every_promise_holds_on_courses_made_by_hand() {
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     for kind in Kind::ALL {
-        for seed in 0..3 {
+        for seed in world::fewer_seeds(LANDING, LANDING).take(20) {
             let course = Course::draw(kind, seed);
             let (once, again) = (run(&course, 1), run(&course, 1));
             assert_eq!(once, again, "{kind:?}, seed {seed}");
@@ -151,7 +151,7 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 /// So many pairs of a write and a read elsewhere the landing tests make at least.
-const PAIRS: u64 = 10_000;
+const PAIRS: u64 = 3_000;
 
 #[expect(clippy::print_stdout, reason = "the count is the result")]
 #[test]

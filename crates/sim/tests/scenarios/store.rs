@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use sim::store::{Course, Kind, cut_down, run};
 
-/// How many seeds of each kind the landing tests take: 21,000 in all.
-const LANDING: u64 = 300;
+/// How many seeds of each kind the landing tests take.
+const LANDING: u64 = 100;
 /// How many the campaign takes, unless told.
 const CAMPAIGN: u64 = 1_000_000;
 

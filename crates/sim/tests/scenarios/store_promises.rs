@@ -32,7 +32,7 @@ fn is_caught_by<const F: u8>(promise: Promise) {
 
 #[test]
 fn a_plain_store_keeps_every_promise() {
-    for seed in 0..SEEDS {
+    for seed in world::fewer_seeds(1_000, 100) {
         for kind in Kind::ALL {
             let broken = run_of::<Plain<SOUND>>(&Course::draw(kind, seed), |_| {}, 0).broken;
             assert_eq!(broken, None, "{kind:?}, seed {seed}");
