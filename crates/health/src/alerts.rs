@@ -62,7 +62,7 @@ use crate::status::State;
 const CATCH_UP: Duration = Duration::from_secs(4);
 /// The least time between two evaluations; it grows with the number of subjects.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-const LOOK_PER_SUBJECT: Duration = Duration::from_micros(20);
+const LOOK_PER_SUBJECT: Duration = Duration::from_micros(40);
 /// The pause between two turns of silence matching, which leaves time for checks.
 const MATCH_EVERY: Duration = Duration::from_millis(10);
 

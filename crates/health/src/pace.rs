@@ -17,6 +17,9 @@ pub(crate) const ON_TIME: Duration = Duration::from_millis(10);
 /// A release that is this late means that the process was stalled.
 const STOOD_STILL: Duration = Duration::from_secs(1);
 
+/// A longer queue of due checks drains at the catch-up rate, to empty before they are due again.
+const LONG_QUEUE: usize = 1_000;
+
 /// One check, in the bucket's unit.
 const ONE: i64 = 1_000_000;
 /// What the bucket gains each second, and holds at most, even for very few targets.
@@ -155,7 +158,7 @@ impl Pace {
     /// where two nodes were and one is left, half of its new rate for 5 of 8 seconds. With more
     /// nodes it is less.
     fn gain(&self) -> u64 {
-        let more = if self.missed.is_empty() {
+        let more = if self.missed.is_empty() && self.due.len() <= LONG_QUEUE {
             0
         } else {
             self.steady / 4

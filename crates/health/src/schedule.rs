@@ -14,6 +14,9 @@ use crate::clock::{NodeTime, micros};
 
 /// A beat that comes later than this is skipped: the checker was away, not just busy.
 pub(crate) const TOO_LATE: Duration = Duration::from_millis(100);
+/// A pass over all targets, as in a reload or a mass outage, keeps a large node busy for longer than
+/// that. Its checks may therefore be this many microseconds late for each target.
+const LATE_PER_TARGET: u64 = 20;
 
 /// All beats of a node.
 #[derive(Debug, Default)]
@@ -21,6 +24,8 @@ pub(crate) struct Schedule {
     rings: BTreeMap<u64, Ring>,
     /// When each ring is next due, and which: finding the first stays cheap with many intervals.
     order: BTreeSet<(NodeTime, u64)>,
+    /// The number of targets in all rings.
+    targets: usize,
 }
 
 /// The targets of one interval.
@@ -98,7 +103,9 @@ impl Schedule {
             .entry(interval)
             .or_insert_with(|| Ring::new(interval, now));
         let before = ring.due();
+        self.targets -= ring.beats.len();
         change(ring);
+        self.targets += ring.beats.len();
         let after = ring.due();
         if before != after {
             before.map(|due| self.order.remove(&(due, interval)));
@@ -124,7 +131,8 @@ impl Schedule {
             .rings
             .get_mut(&interval)
             .expect("`order` holds only rings that are there");
-        let next = ring.next(now);
+        let tolerance = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
+        let next = ring.next(now, tolerance.max(micros(TOO_LATE)));
         let after = ring.due().expect("a ring in `order` has beats");
         if after != due {
             self.order.pop_first();
@@ -218,13 +226,13 @@ impl Ring {
         Some(NodeTime(self.lap + self.beats.get(self.cursor)?.phase))
     }
 
-    fn next(&mut self, now: NodeTime) -> Option<Next> {
+    fn next(&mut self, now: NodeTime, tolerance: u64) -> Option<Next> {
         let due = self.due()?;
         if due > now {
             return None;
         }
-        if now.0 - due.0 > micros(TOO_LATE) {
-            return Some(Next::Missed(self.skip_to(now.0 - micros(TOO_LATE))));
+        if now.0 - due.0 > tolerance {
+            return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
         }
         let slot = self.beats[self.cursor].slot;
         self.done = due.0;
@@ -277,6 +285,18 @@ mod tests {
             ],
         );
         schedule
+    }
+
+    #[test]
+    fn a_large_node_skips_no_check_while_it_is_briefly_busy() {
+        let targets = |from| (from..100_000).map(|n| (Slot(n), 25 * SECOND, u64::from(n) * 250));
+        let mut schedule = Schedule::default();
+        schedule.add(at(0), targets(0));
+        let (due, missed) = drain(&mut schedule, at(900));
+        assert_eq!((due.len(), missed), (3_600, 0));
+        assert!(drain(&mut schedule, at(25_000)).1 > 0, "a long stall");
+        schedule.remove(at(25_000), targets(4_000));
+        assert!(drain(&mut schedule, at(25_900)).1 > 0, "a small node");
     }
 
     #[test]
