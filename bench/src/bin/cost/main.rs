@@ -154,10 +154,9 @@ fn outage(arguments: &Arguments, size: u32) -> Result<Cost> {
     })?;
     let defaults = format!("interval: {}s, fall: 1", arguments.interval);
     let alerts = format!("alerts: [{{ name: hook, webhook: \"http://{sink}/\" }}]\n");
-    let node = Node::start(
-        &arguments.binary,
-        &(alerts + &config(&defaults, size, server, 0)),
-    )?;
+    // The targets come last, because creating a silence counts the targets that it matches.
+    let config = |size| alerts.clone() + &config(&defaults, size, server, 0);
+    let node = Node::start(&arguments.binary, &config(1))?;
     // No silence matches, so each has to be ruled out for every target.
     for n in 0..arguments.silences {
         let silence = json!({
@@ -167,6 +166,8 @@ fn outage(arguments: &Arguments, size: u32) -> Result<Cost> {
         });
         node.post("/api/v2/silences", Some(&silence))?;
     }
+    node.reload(&config(size))?;
+    sleep(Duration::from_secs(arguments.interval.into()));
     wait("all targets to be up", || node.has_none_in("unknown,down"))?;
     let (skipped, before, began) = (node.checks("skipped")?, node.cpu_seconds(), Instant::now());
     status.store(503, Relaxed);

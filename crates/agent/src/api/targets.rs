@@ -90,7 +90,10 @@ pub(super) async fn list(
         items: rows.iter().map(|row| Target::of(front, row, now)).collect(),
         next,
     };
-    Ok(Json(list).into_response())
+    // `Json` makes a call for each token, which is a fifth of the cost of a long list.
+    let mut body = Vec::with_capacity(512 * (rows.len() + 1));
+    serde_json::to_writer(&mut body, &list).expect("all keys are strings");
+    Ok(([("content-type", "application/json")], body).into_response())
 }
 
 /// Waits until this node has seen the write that 'min_version' names: for as long as 'within'
