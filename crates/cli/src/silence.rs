@@ -156,7 +156,7 @@ pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<ExitCode, Failure> {
 pub(crate) fn alert(node: &Client, verb: &AlertVerb) -> Result<ExitCode, Failure> {
     let AlertVerb::Test { sink } = verb;
     node.post_patiently(&format!("/v1/alerts/{}/test", segment(sink)))?;
-    out::say(format!("{} accepted the test notification", plain(sink)));
+    out::say(format!("{} heard the test", plain(sink)));
     Ok(ExitCode::SUCCESS)
 }
 
