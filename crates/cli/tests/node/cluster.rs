@@ -268,6 +268,9 @@ fn every_node_tells_the_history_and_the_story_of_every_target_as_its_owner_does(
     fleet.wait_until("t4 is down on all", |fleet| fleet.nodes.iter().all(down));
     for i in 0..9 {
         let of = |what: &str| format!("/v1/targets/t{i}/{what}");
+        fleet.wait_until("the owner has five outcomes", |fleet| {
+            !fleet.nodes[0].get(&of("history"))["outcomes"][4].is_null()
+        });
         let owner = fleet.nodes[0].get(&of("explain"))["owner"].clone();
         let ask = |what: &str| fleet.nodes.iter().map(|n| n.get(&of(what))).collect();
         let (histories, all_details): (Vec<Value>, Vec<Value>) = (ask("history"), ask("explain"));
