@@ -87,6 +87,13 @@ pub trait Registry: Send + Sync + 'static {
     fn identity(&self) -> Answer<'_, Identity> {
         Box::pin(identity::stored(self))
     }
+
+    /// Problems that an operator should fix before they stop work, such as an etcd that is never compacted.
+    ///
+    /// Each is one sentence that names the remedy. Members call this about once a minute.
+    fn warnings(&self) -> Answer<'_, Vec<String>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
 }
 
 impl<R: Registry + ?Sized> Registry for Arc<R> {
@@ -104,5 +111,9 @@ impl<R: Registry + ?Sized> Registry for Arc<R> {
 
     fn identity(&self) -> Answer<'_, Identity> {
         (**self).identity()
+    }
+
+    fn warnings(&self) -> Answer<'_, Vec<String>> {
+        (**self).warnings()
     }
 }
