@@ -3,7 +3,6 @@
 //! Keys and revisions are etcd's own, so `etcdctl get --prefix rebalanser/` shows what groups keep there.
 
 mod line;
-pub(crate) mod trust;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -31,7 +31,21 @@ mod identity;
 #[cfg(feature = "log")]
 pub mod log;
 mod memory;
+#[cfg(any(feature = "etcd", feature = "log", feature = "zookeeper"))]
+#[expect(
+    clippy::allow_attributes,
+    reason = "which items are unused depends on the features"
+)]
+#[allow(dead_code, reason = "each backend uses a part")]
+mod net;
 mod op;
+#[cfg(any(feature = "etcd", feature = "log", feature = "zookeeper"))]
+#[expect(
+    clippy::allow_attributes,
+    reason = "which items are unused depends on the features"
+)]
+#[allow(dead_code, reason = "each backend uses a part")]
+mod pinning;
 mod replica;
 mod state;
 mod tls;

@@ -1,5 +1,8 @@
 //! The files that an encrypted connection takes.
 
+#[cfg(any(feature = "etcd", feature = "log"))]
+pub(crate) mod trust;
+
 use std::path::PathBuf;
 
 /// With what a registry's servers and this client show each other who they are; the names are `etcdctl`'s.

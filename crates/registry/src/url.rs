@@ -157,7 +157,7 @@ fn log(_: Parts) -> Result<Arc<dyn Registry>, UrlError> {
 fn etcd(parts: Parts, tls: Option<&Tls>) -> Result<Arc<dyn Registry>, UrlError> {
     if let Some(tls) = tls {
         // Said now, not after the first request: a wrong path stays wrong.
-        crate::etcd::trust::config(tls).map_err(UrlError::Tls)?;
+        crate::tls::trust::config(tls).map_err(UrlError::Tls)?;
     }
     Ok(Arc::new(crate::Etcd::with_tls(
         parts.servers,

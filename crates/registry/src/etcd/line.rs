@@ -9,7 +9,6 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -17,8 +16,8 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use super::trust;
 use crate::Tls;
+use crate::tls::trust;
 
 /// A server that is there takes a connection within this time,
 const REACH: Duration = Duration::from_secs(1);
@@ -120,16 +119,15 @@ impl Line {
             return Ok(Box::pin(stream));
         };
         *is_handshake = true;
-        let connector = TlsConnector::from(Arc::new(trust::config(tls)?));
-        let host = self.server.rsplit_once(':').map_or("", |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| format!("{host:?} is no name that a certificate can have"))?;
+        let mut config = trust::config(tls)?;
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        let connector = TlsConnector::from(Arc::new(config));
+        let name = trust::server_name(&self.server)?;
         let agreed = timeout(AGREE, connector.connect(name, stream)).await;
         let agreed = agreed.map_err(|_| format!("it did not agree on a key within {AGREE:?}"))?;
         match agreed {
             Ok(stream) => Ok(Box::pin(stream)),
-            Err(error) => Err(trust::explain(&error, tls).unwrap_or_else(|| {
+            Err(error) => Err(trust::explain(&error, tls, "etcd:// or http://").unwrap_or_else(|| {
                 format!("it broke off before a key was agreed on, as servers without TLS do ({error}); write etcd:// or http:// for those")
             })),
         }
@@ -155,7 +153,7 @@ impl Connection {
         match (read, &self.line.tls) {
             (Ok(1..), _) => self.has_heard = true,
             (Err(error), Some(tls)) => {
-                if let Some(why) = trust::explain(error, tls) {
+                if let Some(why) = trust::explain(error, tls, "etcd:// or http://") {
                     self.line.say(&why, true);
                 }
             }

@@ -1,6 +1,6 @@
-//! Who is trusted, and what is wrong with who is not, in words that name the way out.
+//! Loads TLS files, verifies servers, and explains handshake failures with their remedy.
 //!
-//! Start reading at [`config`]. Does not know sockets or etcd.
+//! Start reading at [`config`]. Does not know about sockets or any registry protocol.
 
 use std::fmt;
 use std::path::Path;
@@ -34,7 +34,7 @@ pub(crate) fn config(tls: &Tls) -> Result<ClientConfig, String> {
         .map_err(|error| error.to_string())?
         .dangerous()
         .with_custom_certificate_verifier(verifier);
-    let mut config = match (&tls.cert, &tls.key) {
+    let config = match (&tls.cert, &tls.key) {
         (None, None) => builder.with_no_client_auth(),
         (Some(cert), Some(key)) => {
             let chain = certificates(cert)?;
@@ -61,11 +61,11 @@ pub(crate) fn config(tls: &Tls) -> Result<ClientConfig, String> {
             ));
         }
     };
-    config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(config)
 }
 
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+/// Reads all certificates of a PEM file; at least one.
+pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let read = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
     let found: Vec<CertificateDer<'static>> = read.map_err(|error| unread(file, &error))?;
     if found.is_empty() {
@@ -77,7 +77,8 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     Ok(found)
 }
 
-fn private(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
+/// Reads the private key of a PEM file.
+pub(crate) fn private(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
     PrivateKeyDer::from_pem_file(file).map_err(|error| match error {
         pem::Error::NoItemsFound => format!(
             "{0} holds no key that can be used; `openssl pkey -in {0}` writes one as PEM and without a password",
@@ -277,14 +278,24 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// Why there is no encrypted connection; nothing if it isn't TLS that failed.
-pub(super) fn explain(error: &std::io::Error, tls: &Tls) -> Option<String> {
+/// The name that the certificate of `HOST:PORT` must contain.
+pub(crate) fn server_name(server: &str) -> Result<ServerName<'static>, String> {
+    let host = server.rsplit_once(':').map_or("", |(host, _)| host);
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    ServerName::try_from(host.to_owned())
+        .map_err(|_| format!("{host:?} is not a valid name for a certificate"))
+}
+
+/// Why the handshake failed, or `None` if the error is not a TLS error.
+///
+/// `plain` is the scheme to suggest for a server without TLS, such as `etcd://`.
+pub(crate) fn explain(error: &std::io::Error, tls: &Tls, plain: &str) -> Option<String> {
     let error = error.get_ref()?.downcast_ref::<Error>()?;
     Some(match error {
         Error::InvalidCertificate(CertificateError::Other(OtherError(fault))) => fault.to_string(),
         Error::AlertReceived(alert) => refused(*alert, tls),
         Error::InvalidMessage(_) => {
-            "it does not speak TLS; write etcd:// or http:// if it shall not".to_owned()
+            format!("it does not speak TLS; write {plain} to connect without TLS")
         }
         other => other.to_string(),
     })
