@@ -85,6 +85,20 @@ impl Place {
     }
 }
 
+/// The monitoring endpoints.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct Http {
+    /// Serve /healthz, /readyz and Prometheus /metrics on this address [default: off]
+    #[arg(
+        id = "http",
+        long = "http",
+        visible_alias = "metrics-listen",
+        value_name = "HOST:PORT",
+        env = "REBALANSER_HTTP"
+    )]
+    pub(crate) address: Option<String>,
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Join a group, and run a command for each resource that comes here
@@ -239,11 +253,15 @@ pub(crate) struct Run {
     /// With --serve: the registry's folder; give the same one when you start it again
     #[arg(
         long,
+        alias = "data-dir",
         value_name = "FOLDER",
         default_value = "rebalanser-data",
         requires = "serve"
     )]
     pub(crate) data: PathBuf,
+
+    #[command(flatten)]
+    pub(crate) http: Http,
 
     /// The command for one resource, and its arguments. {resource} stands for the resource's name
     ///
@@ -266,8 +284,16 @@ pub(crate) struct Serve {
     pub(crate) join: Vec<String>,
 
     /// Its folder; give the same one when you start it again
-    #[arg(long, value_name = "FOLDER", default_value = "rebalanser-data")]
+    #[arg(
+        long,
+        alias = "data-dir",
+        value_name = "FOLDER",
+        default_value = "rebalanser-data"
+    )]
     pub(crate) data: PathBuf,
+
+    #[command(flatten)]
+    pub(crate) http: Http,
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]

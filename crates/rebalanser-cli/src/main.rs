@@ -8,6 +8,12 @@ mod arguments;
 mod child;
 mod deadline;
 mod guard;
+#[allow(
+    dead_code,
+    clippy::allow_attributes,
+    reason = "`run` and `serve` add their sources next"
+)]
+mod monitor;
 mod names;
 mod operate;
 mod out;

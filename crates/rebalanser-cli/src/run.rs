@@ -12,11 +12,13 @@ use tracing::{info, warn};
 
 use crate::arguments::{Run, Serve};
 use crate::child::{Recipe, attend};
+use crate::monitor::Monitor;
 use crate::{Failure, group, predecessor, serve};
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     let group = group(&run.place)?;
     find(&run.command[0])?;
+    let _monitor = Monitor::start(run.http.address.as_deref())?;
     let Some(served) = served(run)? else {
         return take_part(run, &group).await;
     };
@@ -107,6 +109,7 @@ fn served(run: &Run) -> Result<Option<Serve>, Failure> {
             .map(str::to_owned)
             .collect(),
         data: run.data.clone(),
+        http: run.http.clone(),
     }))
 }
 
