@@ -6,12 +6,17 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+
+use crate::network::Host;
+
+/// Three servers on the loopback interface of this process.
+pub const LOOPBACK: [Host; 3] = [Host::LOOPBACK; 3];
 
 /// Where Debian puts ZooKeeper.
 const JAR: &str = "/usr/share/java/zookeeper.jar";
@@ -30,6 +35,7 @@ pub struct Ensemble {
 /// One server, and how it is started.
 #[derive(Debug)]
 struct Server {
+    host: Host,
     program: PathBuf,
     arguments: Vec<String>,
     address: String,
@@ -49,9 +55,10 @@ enum Leads {
 
 impl Ensemble {
     /// Three `rebalanser serve`, as `program` has it.
-    pub fn log(program: &Path) -> Result<Self> {
+    pub fn log(program: &Path, hosts: [Host; 3]) -> Result<Self> {
         let folder = TempDir::new()?;
-        let addresses = places().map(|[port]| format!("127.0.0.1:{port}"));
+        let ports: [[u16; 1]; 3] = places();
+        let addresses = [0, 1, 2].map(|at| format!("{}:{}", hosts[at].ip, ports[at][0]));
         let flags = |at: usize| {
             let data = folder.path().join(at.to_string()).display().to_string();
             let join = addresses.join(",");
@@ -68,17 +75,26 @@ impl Ensemble {
         };
         let servers = [0, 1, 2].map(|at| {
             let log = folder.path().join(format!("{at}.log"));
-            Server::new(program, &flags(at), &addresses[at], log, Leads::Log)
+            Server::new(
+                hosts[at],
+                program,
+                &flags(at),
+                ports[at][0],
+                log,
+                Leads::Log,
+            )
         });
         Self::start_all("log", servers, folder)
     }
 
     /// Three servers of Debian's etcd.
-    pub fn etcd() -> Result<Self> {
+    pub fn etcd(hosts: [Host; 3]) -> Result<Self> {
+        let installed = Host::LOOPBACK.command("etcd").arg("--version").output();
+        installed.context("cannot run etcd; install the package etcd-server")?;
         let folder = TempDir::new()?;
         let ports: [[u16; 2]; 3] = places();
-        let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let peers = (0..3).map(|at| format!("n{at}={}", url(ports[at][1])));
+        let url = |at: usize, port: u16| format!("http://{}:{port}", hosts[at].ip);
+        let peers = (0..3).map(|at| format!("n{at}={}", url(at, ports[at][1])));
         let peers = peers.collect::<Vec<_>>().join(",");
         let servers = [0, 1, 2].map(|at| {
             let [clients, others] = ports[at];
@@ -88,24 +104,30 @@ impl Ensemble {
                     "--data-dir={}",
                     folder.path().join(at.to_string()).display()
                 ),
-                format!("--listen-client-urls={}", url(clients)),
-                format!("--advertise-client-urls={}", url(clients)),
-                format!("--listen-peer-urls={}", url(others)),
-                format!("--initial-advertise-peer-urls={}", url(others)),
+                format!("--listen-client-urls={}", url(at, clients)),
+                format!("--advertise-client-urls={}", url(at, clients)),
+                format!("--listen-peer-urls={}", url(at, others)),
+                format!("--initial-advertise-peer-urls={}", url(at, others)),
                 format!("--initial-cluster={peers}"),
                 "--logger=zap".to_owned(),
                 "--log-level=error".to_owned(),
             ];
             let log = folder.path().join(format!("{at}.log"));
-            let address = format!("127.0.0.1:{clients}");
-            Server::new(Path::new("etcd"), &flags, &address, log, Leads::Etcd)
+            Server::new(
+                hosts[at],
+                Path::new("etcd"),
+                &flags,
+                clients,
+                log,
+                Leads::Etcd,
+            )
         });
-        Self::start_all("etcd", servers, folder).context("Debian's package is etcd-server")
+        Self::start_all("etcd", servers, folder)
     }
 
     /// Three servers of Debian's ZooKeeper, with its settings but for the length of a tick: after five of them a silent
     /// leader is replaced.
-    pub fn zookeeper(tick: Duration) -> Result<Self> {
+    pub fn zookeeper(tick: Duration, hosts: [Host; 3]) -> Result<Self> {
         ensure!(
             Path::new(JAR).exists(),
             "{JAR} is not there; install the package zookeeper"
@@ -113,8 +135,9 @@ impl Ensemble {
         let folder = TempDir::new()?;
         let ports: [[u16; 3]; 3] = places();
         let lines = ports.iter().enumerate();
-        let lines = lines
-            .map(|(at, [_, data, votes])| format!("server.{}=127.0.0.1:{data}:{votes}\n", at + 1));
+        let lines = lines.map(|(at, [_, data, votes])| {
+            format!("server.{}={}:{data}:{votes}\n", at + 1, hosts[at].ip)
+        });
         let others: String = lines.collect();
         let mut servers = Vec::new();
         for (at, [clients, ..]) in ports.iter().enumerate() {
@@ -122,9 +145,10 @@ impl Ensemble {
             fs::create_dir(&data)?;
             fs::write(data.join("myid"), (at + 1).to_string())?;
             let settings = format!(
-                "tickTime={}\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={clients}\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n{others}",
+                "tickTime={}\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={clients}\nclientPortAddress={}\nmaxClientCnxns=0\nadmin.enableServer=false\n{others}",
                 tick.as_millis(),
-                data.display()
+                data.display(),
+                hosts[at].ip
             );
             let file = data.join("zoo.cfg");
             fs::write(&file, settings)?;
@@ -138,9 +162,15 @@ impl Ensemble {
             ];
             let flags = flags.map(str::to_owned);
             let log = folder.path().join(format!("{at}.log"));
-            let address = format!("127.0.0.1:{clients}");
             let java = Path::new("java");
-            servers.push(Server::new(java, &flags, &address, log, Leads::ZooKeeper));
+            servers.push(Server::new(
+                hosts[at],
+                java,
+                &flags,
+                *clients,
+                log,
+                Leads::ZooKeeper,
+            ));
         }
         Self::start_all("zookeeper", servers, folder)
     }
@@ -170,7 +200,9 @@ impl Ensemble {
             .create(true)
             .append(true)
             .open(&server.log)?;
-        let child = Command::new(&server.program)
+        let child = server
+            .host
+            .command(&server.program)
             .args(&server.arguments)
             .env("NO_COLOR", "1")
             .stdin(Stdio::null())
@@ -180,6 +212,13 @@ impl Ensemble {
         let why = || format!("can't start {}", server.program.display());
         server.running = Some(child.with_context(why)?);
         Ok(())
+    }
+
+    /// Stops a server and starts `program` in its place, with the same data directory.
+    pub fn replace(&mut self, at: usize, program: &Path) -> Result<()> {
+        self.end(at, Signal::TERM);
+        program.clone_into(&mut self.servers[at].program);
+        self.start(at)
     }
 
     /// Ends a server with a signal, and returns once it has ended.
@@ -238,16 +277,18 @@ impl Ensemble {
 
 impl Server {
     fn new(
+        host: Host,
         program: &Path,
         arguments: &[String],
-        address: &str,
+        port: u16,
         log: PathBuf,
         leads: Leads,
     ) -> Self {
         Self {
+            host,
             program: program.to_owned(),
             arguments: arguments.to_vec(),
-            address: address.to_owned(),
+            address: format!("{}:{port}", host.ip),
             log,
             leads,
             running: None,

@@ -8,6 +8,7 @@ pub mod checkers;
 pub mod cluster;
 pub mod copies;
 pub mod ensemble;
+pub mod network;
 pub mod ours;
 pub mod remote;
 pub mod serf;

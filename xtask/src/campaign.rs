@@ -1,11 +1,11 @@
 //! The long runs, for nights and before a release.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::process;
 use crate::process::cargo;
 use crate::specs;
-use crate::tools::{self, REGISTRIES, TOOLS};
+use crate::tools::{self, CAMPAIGN_TOOLS, REGISTRIES, TOOLS};
 
 /// Runs the ignored tests of every room in release, then all of the simulator's with many
 /// seeds, then the specs with their larger constants.
@@ -35,9 +35,12 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
             "--",
             "--ignored",
             "--nocapture",
+            // These tests mostly wait.
+            "--test-threads=3",
         ]),
         false => Ok(()),
     };
+    let rabbitmq = rabbitmq();
     let seeded = release(&["--package", "roundsman-sim"]);
     // A seed of the labs costs a hundred times as much as one of the simulator.
     let mut labs = cargo(&[
@@ -51,5 +54,21 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
     let seeded = seeded.and(process::run(labs.env("ROUNDSMAN_SEEDS", "20")));
     let specs = specs::run(&specs::Options::long()).map(|_| ());
     let advisories = crate::check::deny(&["advisories"], false);
-    seeded.and(ignored).and(faults).and(specs).and(advisories)
+    let tests = seeded.and(ignored).and(faults).and(rabbitmq);
+    tests.and(specs).and(advisories)
+}
+
+/// Lints and tests the RabbitMQ example, which no other command builds.
+fn rabbitmq() -> Result<()> {
+    tools::install(&CAMPAIGN_TOOLS);
+    let is_installed = CAMPAIGN_TOOLS.iter().all(|tool| tool.path().is_some());
+    ensure!(
+        is_installed,
+        "the campaign needs the package rabbitmq-server"
+    );
+    let example = ["--package", "rebalanser-rabbitmq", "--features", "amqp"];
+    let lints = ["--all-targets", "--", "-D", "warnings"];
+    let linted = process::run(cargo(&["clippy"]).args(example).args(lints));
+    let all = ["--", "--include-ignored", "--nocapture"];
+    linted.and(process::run(cargo(&["test"]).args(example).args(all)))
 }

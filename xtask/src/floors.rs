@@ -16,7 +16,7 @@ const WORLD: &str = "roundsman-world";
 const TESTKIT: &str = "roundsman-testkit";
 
 /// Each package of ours, and which of ours it may import.
-const ARROWS: [(&str, &[&str]); 18] = [
+const ARROWS: [(&str, &[&str]); 19] = [
     (TESTKIT, &[]),
     ("roundsman-base", &[]),
     (WORLD, &["roundsman-base"]),
@@ -100,6 +100,10 @@ const ARROWS: [(&str, &[&str]); 18] = [
     ("rebalanser-registry", &[]),
     ("rebalanser", &["rebalanser-registry"]),
     ("rebalanser-cli", &["rebalanser", "rebalanser-registry"]),
+    (
+        "rebalanser-rabbitmq",
+        &["rebalanser", "rebalanser-registry"],
+    ),
     ("xtask", &[]),
 ];
 

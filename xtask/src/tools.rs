@@ -114,6 +114,14 @@ pub(crate) const BENCH_TOOLS: [Tool; 1] = [Tool {
     variable: "ROUNDSMAN_BENCH_SERF",
 }];
 
+/// What only the campaign needs.
+pub(crate) const CAMPAIGN_TOOLS: [Tool; 1] = [Tool {
+    name: "rabbitmq",
+    programs: &["/usr/lib/rabbitmq/bin/rabbitmq-server"],
+    package: "rabbitmq-server",
+    variable: "ROUNDSMAN_TEST_RABBITMQ",
+}];
+
 impl Tool {
     /// Where the program lies, if it is there.
     pub(crate) fn path(&self) -> Option<PathBuf> {

@@ -10,26 +10,41 @@
 )]
 
 use std::collections::BTreeMap;
-use std::process::ExitCode;
+use std::path::PathBuf;
+use std::process::{Command, ExitCode};
+use std::str::FromStr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Parser, ValueEnum};
 use rebalanser::{Group, Member, Work};
 use registry::{Answer, Change, Key, Memory, Op, Registry, Reply, Revision, Watch};
-use roundsman_bench::ensemble::Ensemble;
+use roundsman_bench::ensemble::{Ensemble, LOOPBACK};
+use roundsman_bench::network::Network;
 use roundsman_bench::remote::beside;
 use tokio::runtime::{Builder, Runtime};
 
 /// Times of hand-overs in a group, on each registry.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Which registries; etcd and ZooKeeper are Debian's, with three servers each
-    #[arg(long, value_delimiter = ',', default_values_t = [Kind::Memory, Kind::Log, Kind::Etcd, Kind::Zookeeper])]
-    registries: Vec<Kind>,
+    /// The rows to measure: memory, log, etcd or zookeeper, with three servers each. NAME@MS adds a
+    /// round-trip time in milliseconds between the servers, and between members and servers
+    #[arg(
+        long,
+        alias = "rows",
+        value_delimiter = ',',
+        default_value = "memory,log,etcd,zookeeper,log@50,etcd@50"
+    )]
+    registries: Vec<Row>,
+    /// The program that serves the log [default: the `rebalanser` of this build]
+    #[arg(long, value_name = "FILE")]
+    program: Option<PathBuf>,
+    /// Measures only the row at this index, in a network namespace that the parent has created
+    #[arg(long, hide = true)]
+    inside: Option<usize>,
     /// How many resources are shared
     #[arg(long, default_value_t = 1_000)]
     resources: usize,
@@ -49,13 +64,29 @@ enum Kind {
     Zookeeper,
 }
 
-impl std::fmt::Display for Kind {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.pad(match self {
-            Self::Memory => "memory",
-            Self::Log => "log",
-            Self::Etcd => "etcd",
-            Self::Zookeeper => "zookeeper",
+/// One line of the table.
+#[derive(Clone, Debug)]
+struct Row {
+    label: String,
+    kind: Kind,
+    round_trip: Duration,
+}
+
+impl FromStr for Row {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, millis) = text.split_once('@').unwrap_or((text, "0"));
+        let kind = <Kind as ValueEnum>::from_str(name, false)?;
+        let millis = millis.parse();
+        let millis = millis.map_err(|_| "expected milliseconds after @, as in log@50")?;
+        if kind == Kind::Memory && millis > 0 {
+            return Err("memory has no network, so it cannot have a round-trip time".to_owned());
+        }
+        Ok(Self {
+            label: text.to_owned(),
+            kind,
+            round_trip: Duration::from_millis(millis),
         })
     }
 }
@@ -70,8 +101,12 @@ impl Kind {
     }
 }
 
-fn main() -> ExitCode {
+fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
+    if let Some(index) = arguments.inside {
+        measure(&arguments.registries[index], &arguments)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     println!(
         "{} resources, {} members; a newcomer is waited for {:?} before anything is planned",
         arguments.resources, arguments.members, DEBOUNCE
@@ -79,26 +114,58 @@ fn main() -> ExitCode {
     println!(
         "registry   | one joins: even after (worst)  stopped (fewest)  writes per move  gap p50 / p99 | one leaves: even after (worst)  gap p50 / p99 | one crashes: served after (ttl) | at once | a lone write"
     );
-    for &kind in &arguments.registries {
-        if let Err(error) = measure(kind, &arguments) {
-            eprintln!("{kind}: {error:#}");
-            return ExitCode::FAILURE;
+    let mut code = ExitCode::SUCCESS;
+    for (index, row) in arguments.registries.iter().enumerate() {
+        let measured = match row.round_trip.is_zero() {
+            true => measure(row, &arguments),
+            false => measure_in_namespace(index),
+        };
+        if let Err(error) = measured {
+            eprintln!("{}: {error:#}", row.label);
+            code = ExitCode::FAILURE;
         }
     }
-    ExitCode::SUCCESS
+    Ok(code)
+}
+
+/// Runs this program again for one row, because latency needs a network of its own.
+fn measure_in_namespace(index: usize) -> Result<()> {
+    let status = Command::new("unshare")
+        .args(["--map-root-user", "--net"])
+        .arg(std::env::current_exe()?)
+        .args(std::env::args_os().skip(1))
+        .arg(format!("--inside={index}"))
+        .status()
+        .context("cannot start unshare; install the package util-linux")?;
+    ensure!(status.success(), "the measurement ended with {status}");
+    Ok(())
+}
+
+/// Starts the servers of a row, on hosts of their own if the row has latency.
+fn start_servers(row: &Row, arguments: &Arguments) -> Result<(Option<Ensemble>, Option<Network>)> {
+    let (mut hosts, mut network) = (LOOPBACK, None);
+    if !row.round_trip.is_zero() {
+        let network = network.insert(Network::new(3)?);
+        network.set_latency(row.round_trip)?;
+        hosts.copy_from_slice(&network.hosts);
+    }
+    let ensemble = match (row.kind, &arguments.program) {
+        (Kind::Memory, _) => None,
+        (Kind::Log, Some(program)) => Some(Ensemble::log(program, hosts)?),
+        (Kind::Log, None) => Some(Ensemble::log(&beside("rebalanser")?, hosts)?),
+        (Kind::Etcd, _) => Some(Ensemble::etcd(hosts)?),
+        (Kind::Zookeeper, _) => Some(Ensemble::zookeeper(Duration::from_secs(2), hosts)?),
+    };
+    Ok((ensemble, network))
 }
 
 /// What a coordinator waits for more newcomers.
 const DEBOUNCE: Duration = Duration::from_millis(200);
 
-fn measure(kind: Kind, arguments: &Arguments) -> Result<()> {
+fn measure(row: &Row, arguments: &Arguments) -> Result<()> {
     let runtime = Builder::new_multi_thread().enable_all().build()?;
-    let ensemble = match kind {
-        Kind::Memory => None,
-        Kind::Log => Some(Ensemble::log(&beside("rebalanser")?)?),
-        Kind::Etcd => Some(Ensemble::etcd()?),
-        Kind::Zookeeper => Some(Ensemble::zookeeper(Duration::from_secs(2))?),
-    };
+    let (kind, label) = (row.kind, &row.label);
+    let (ensemble, _network) = start_servers(row, arguments)?;
     let ground = Ground {
         kind,
         url: ensemble.as_ref().map(|ensemble| ensemble.url.clone()),
@@ -156,7 +223,7 @@ fn measure(kind: Kind, arguments: &Arguments) -> Result<()> {
     let crashed = crashing.ends(arguments.members)?;
 
     println!(
-        "{kind:<10} | {:>29} {:>8} ({:>6}) {:>16.1} {:>14} | {:>30} {:>14} | {:>24} ({:>3} s) | {:>7} | {:>12.1?}",
+        "{label:<10} | {:>29} {:>8} ({:>6}) {:>16.1} {:>14} | {:>30} {:>14} | {:>24} ({:>3} s) | {:>7} | {:>12.1?}",
         times(&joins, DEBOUNCE),
         joined.gaps.len().div_ceil(joins.len()),
         arguments.resources / (arguments.members + 1),

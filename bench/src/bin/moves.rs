@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 use rebalanser::{Group, Member};
-use roundsman_bench::ensemble::Ensemble;
+use roundsman_bench::ensemble::{Ensemble, LOOPBACK};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
@@ -85,7 +85,7 @@ fn main() -> ExitCode {
 }
 
 fn compare(arguments: &Arguments) -> Result<()> {
-    let ensemble = Ensemble::zookeeper(Duration::from_secs(2))?;
+    let ensemble = Ensemble::zookeeper(Duration::from_secs(2), LOOPBACK)?;
     let has_kazoo = Command::new(&arguments.python)
         .args(["-c", "import kazoo"])
         .output()

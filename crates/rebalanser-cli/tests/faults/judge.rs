@@ -10,9 +10,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::network::OBSERVER;
+
 /// What works on a resource: it uses it until it is killed or refused.
 pub(crate) const COMMAND: &str = r#"
-exec 3<>"/dev/tcp/127.0.0.1/$1"
+exec 3<>"/dev/tcp/$1/$2"
 while echo "$$ $REBALANSER_TOKEN $REBALANSER_MEMBER $REBALANSER_RESOURCE" >&3 && read -r said <&3 && [ "$said" = yes ]; do :; done
 exit 1
 "#;
@@ -61,7 +63,7 @@ pub(crate) struct Judge {
 impl Judge {
     /// Listens until the test ends.
     pub(crate) fn start(log: fs::File) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let listener = TcpListener::bind((OBSERVER, 0)).expect("a port");
         let judge = Self {
             ledger: Arc::default(),
             log: Arc::new(log),
@@ -155,12 +157,11 @@ impl Ledger {
         true
     }
 
-    /// How many of `resources` somebody uses now.
-    pub(crate) fn served(&self) -> usize {
-        let mut all = self.latest.values();
-        all.by_ref()
-            .filter(|last| last.at.elapsed() < STALE)
-            .count()
+    /// The resources that are in use now.
+    pub(crate) fn served(&self) -> BTreeSet<String> {
+        let all = self.latest.iter();
+        let fresh = all.filter(|(_, last)| last.at.elapsed() < STALE);
+        fresh.map(|(resource, _)| resource.clone()).collect()
     }
 
     /// How many resources each of these members uses now.

@@ -1,0 +1,113 @@
+//! A rolling upgrade from the released program, on the same data directories.
+//!
+//! After every replaced process, both versions remove and add resources. The names are reused, so
+//! the judge also compares the tokens from before a removal with those after it.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Instant;
+
+use anyhow::{Result, ensure};
+use rustix::process::Signal;
+
+use crate::cluster::{Cluster, Kind, PROGRAM};
+use crate::fault::Fault;
+
+/// The release that must be able to upgrade to this version.
+const RELEASE: &str = "bc4e453";
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Server(usize),
+    /// Replaces the oldest member with one of the same name.
+    Member,
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn a_rolling_upgrade_of_servers_first_keeps_exclusion_and_service() {
+    let servers = [0, 1, 2].map(Step::Server);
+    upgrade(&[servers, [Step::Member; 3]].concat()).unwrap();
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn a_rolling_upgrade_of_members_first_keeps_exclusion_and_service() {
+    let servers = [2, 1, 0].map(Step::Server);
+    upgrade(&[[Step::Member; 3], servers].concat()).unwrap();
+}
+
+#[expect(clippy::print_stderr, reason = "the summary of a manual run")]
+fn upgrade(steps: &[Step]) -> Result<()> {
+    // The build may need the network, so it comes first.
+    let (old, new) = (released_program()?, Path::new(PROGRAM));
+    ensure!(fs::read(&old)? != fs::read(new)?, "both programs are equal");
+    if !Kind::Log.is_installed() || !testkit::enter_network() {
+        return Ok(());
+    }
+    let mut cluster = Cluster::start(Kind::Log, 7, &old)?;
+    new.clone_into(&mut cluster.program);
+    for (round, &step) in steps.iter().enumerate() {
+        cluster.note(&format!("upgrade: {step:?}"));
+        match step {
+            Step::Server(at) => cluster.ensemble.replace(at, new)?,
+            Step::Member => {
+                let name = cluster.stop_member(0);
+                cluster.start_member_as(&name);
+            }
+        }
+        cluster.recover(&format!("the upgrade of {step:?}"), Instant::now());
+        churn(&mut cluster, round, [&old, new]);
+        // The two remaining servers must form a majority, whichever versions they run.
+        cluster.inject(Fault::KillLeader)?;
+        churn(&mut cluster, round + steps.len(), [new, &old]);
+    }
+    // Only the data directories can preserve the resources and the tokens through this.
+    for at in 0..3 {
+        cluster.ensemble.end(at, Signal::KILL);
+    }
+    for at in 0..3 {
+        cluster.ensemble.start(at)?;
+    }
+    churn(&mut cluster, 2 * steps.len(), [new, new]);
+    eprintln!("{}", cluster.finish());
+    Ok(())
+}
+
+/// Removes two resources with one program, and adds them and a new one with the other.
+fn churn(cluster: &mut Cluster, round: usize, [remover, adder]: [&Path; 2]) {
+    let mut names = vec![format!("r {}", round % 3), format!("r {}", 3 + round % 4)];
+    cluster.remove(remover, &names);
+    cluster.wait_until_balanced();
+    names.push(format!("added {round}"));
+    cluster.add(adder, &names);
+    cluster.wait_until_balanced();
+}
+
+/// Returns `ROUNDSMAN_TEST_RELEASED_REBALANSER`, or builds the release from the Git history.
+fn released_program() -> Result<PathBuf> {
+    if let Some(program) = std::env::var_os("ROUNDSMAN_TEST_RELEASED_REBALANSER") {
+        return Ok(program.into());
+    }
+    let sources = Path::new(env!("CARGO_TARGET_TMPDIR")).join(RELEASE);
+    fs::create_dir_all(&sources)?;
+    let lock = File::create(sources.with_extension("lock"))?;
+    lock.lock()?;
+    let program = sources.join("target/debug/rebalanser");
+    if !program.exists() {
+        let script = r#"git -C "$1/../.." archive "$2" | tar -x
+            "$3" build --locked --package rebalanser-cli --target-dir target"#;
+        let status = Command::new("bash")
+            .args(["-eo", "pipefail", "-c", script, "build"])
+            .args([env!("CARGO_MANIFEST_DIR"), RELEASE, env!("CARGO")])
+            .current_dir(&sources)
+            .status()?;
+        ensure!(
+            status.success(),
+            "cannot build commit {RELEASE}; fetch the full Git history, or set \
+             ROUNDSMAN_TEST_RELEASED_REBALANSER to that version's program"
+        );
+    }
+    Ok(program)
+}
