@@ -6,6 +6,7 @@
 
 mod container;
 mod debian;
+mod product;
 mod trial;
 
 use std::fs;
@@ -18,17 +19,20 @@ use clap::Args;
 
 use crate::process::{cargo, read, root, run};
 use crate::tools;
+use product::{Product, REBALANSER, ROUNDSMAN};
 
 /// What is packed.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Pack this roundsman instead of building one
+    /// Build nothing, and pack this statically linked roundsman
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
+    /// Build nothing, and pack this statically linked rebalanser
+    #[arg(long, value_name = "FILE")]
+    rebalanser: Option<PathBuf>,
 }
 
-/// Names of the programs, and the packages that they are built from.
-const PROGRAMS: [(&str, &str); 2] = [("roundsman", "roundsman"), ("rebalanser", "rebalanser-cli")];
+const PRODUCTS: [Product; 2] = [ROUNDSMAN, REBALANSER];
 
 /// Off by default, because etcd's client needs `protoc`; the released program has every registry.
 const FEATURES: &str = "rebalanser-cli/etcd,rebalanser-cli/zookeeper";
@@ -45,17 +49,26 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     let dist = root().join("target/dist");
     remove(&dist)?;
     fs::create_dir_all(&dist)?;
-    match &options.program {
-        Some(program) => put(program, &dist.join("roundsman"), 0o755)?,
-        None => build(&dist)?,
+    let given = [&options.program, &options.rebalanser];
+    if given.iter().all(|program| program.is_none()) {
+        build(&dist)?;
     }
-    let program = dist.join("roundsman");
-    let tried = trial::run(&program)?;
     let version = Version::of_this()?;
-    debian::pack(&program, &root().join("packaging"), &version, &dist)?;
-    container::pack(&program, &root().join("packaging/container"), &dist)?;
+    let trials = [trial::roundsman, trial::rebalanser];
+    let mut results = Vec::new();
+    for ((product, given), trial) in PRODUCTS.iter().zip(given).zip(trials) {
+        let program = dist.join(product.name);
+        if let Some(given) = given {
+            put(given, &program, 0o755)?;
+        }
+        if program.exists() {
+            results.push(trial(&program)?);
+            debian::pack(product, &program, &version, &dist)?;
+            container::pack(product, &program, &dist)?;
+        }
+    }
     sum_up(&dist)?;
-    println!("{tried}");
+    println!("{}", results.join("\n"));
     println!("packed into {}:", dist.display());
     for file in files(&dist)? {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
@@ -120,15 +133,15 @@ fn build(dist: &Path) -> Result<()> {
         "--features",
         FEATURES,
     ]);
-    for (_, package) in PROGRAMS {
+    for Product { package, .. } in PRODUCTS {
         build.args(["--package", package]);
     }
     run(&mut build)?;
     let built = target_directory()?.join(host).join("release");
-    for (name, _) in PROGRAMS {
+    for Product { name, .. } in PRODUCTS {
         put(&built.join(name), &dist.join(name), 0o755)?;
     }
-    trial::has_every_registry(&dist.join("rebalanser"))
+    Ok(())
 }
 
 fn target_directory() -> Result<PathBuf> {
@@ -160,6 +173,16 @@ fn put(from: &Path, to: &Path, mode: u32) -> Result<()> {
     let copied = fs::copy(from, make_way(to)?);
     copied.with_context(|| format!("can't copy {} to {}", from.display(), to.display()))?;
     Ok(fs::set_permissions(to, fs::Permissions::from_mode(mode))?)
+}
+
+/// Copies packaging files into their directories below `tree`.
+fn put_all(product: &Product, files: &[(&str, &str)], tree: &Path) -> Result<()> {
+    for (file, folder) in files {
+        let from = product.source(file);
+        let name = from.file_name().context("a file name")?;
+        put(&from, &tree.join(folder).join(name), 0o644)?;
+    }
+    Ok(())
 }
 
 /// Writes a file that everybody may read to where folders may be missing.

@@ -7,21 +7,20 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use super::{put, remove, write};
+use super::{Product, put, put_all, remove, write};
 use crate::process::{read, run};
 
 /// Who the node is in there; `nobody` on every machine.
 const NOBODY: &str = "65534:65534";
 
-/// Lays out `dist/container` and packs the same as `dist/roundsman-container.tar`, which
-/// `docker load` and `podman load` read.
-pub(super) fn pack(program: &Path, packaging: &Path, dist: &Path) -> Result<()> {
-    let place = dist.join("container");
-    put(program, &place.join("root/roundsman"), 0o755)?;
-    let config = place.join("root/etc/roundsman/roundsman.yaml");
-    put(&packaging.join("roundsman.yaml"), &config, 0o644)?;
+/// Lays out the build context, and packs the same image as an archive for `docker load` and
+/// `podman load`.
+pub(super) fn pack(product: &Product, program: &Path, dist: &Path) -> Result<()> {
+    let (name, place) = (product.name, dist.join(product.image_context));
+    put(program, &place.join("root").join(name), 0o755)?;
+    put_all(product, product.image_files, &place.join("root"))?;
     fs::create_dir_all(place.join("data"))?;
-    let recipe = fs::read_to_string(packaging.join("Containerfile"))?;
+    let recipe = fs::read_to_string(product.source("container/Containerfile"))?;
     write(&place.join("Containerfile"), &recipe)?;
 
     let image = dist.join("image");
@@ -32,10 +31,10 @@ pub(super) fn pack(program: &Path, packaging: &Path, dist: &Path) -> Result<()> 
     let config = configure(&recipe, &sum(&layer)?)?;
     write(&image.join("config.json"), config.to_string())?;
     let manifest = json!([{
-        "Config": "config.json", "Layers": ["layer.tar"], "RepoTags": ["roundsman:latest"],
+        "Config": "config.json", "Layers": ["layer.tar"], "RepoTags": [format!("{name}:latest")],
     }]);
     write(&image.join("manifest.json"), manifest.to_string())?;
-    let whole = dist.join("roundsman-container.tar");
+    let whole = dist.join(format!("{name}-container.tar"));
     archive(&whole, &image, ".", "0:0", "--create")?;
     remove(&image)
 }
@@ -65,9 +64,6 @@ fn configure(recipe: &str, layer: &str) -> Result<Value> {
         line.with_context(|| format!("{word} in the Containerfile"))
     };
     let list = |text: &str| serde_json::from_str::<Vec<String>>(text);
-    let health = said("HEALTHCHECK")?;
-    let health = health.strip_prefix("CMD ").context("a command")?;
-    let health = [vec!["CMD".to_owned()], list(health)?].concat();
     let ports = said("EXPOSE")?.split(' ').map(|port| (port, json!({})));
     let ports: std::collections::BTreeMap<&str, Value> = ports.collect();
     let architecture = match std::env::consts::ARCH {
@@ -75,7 +71,7 @@ fn configure(recipe: &str, layer: &str) -> Result<Value> {
         "aarch64" => "arm64",
         other => other,
     };
-    Ok(json!({
+    let mut image = json!({
         "architecture": architecture,
         "os": "linux",
         "config": {
@@ -83,13 +79,18 @@ fn configure(recipe: &str, layer: &str) -> Result<Value> {
             "ExposedPorts": ports,
             "Volumes": { said("VOLUME")?: {} },
             "StopSignal": said("STOPSIGNAL")?,
-            "Healthcheck": { "Test": health },
             "Entrypoint": list(said("ENTRYPOINT")?)?,
             "Cmd": list(said("CMD")?)?,
             "WorkingDir": "/",
         },
         "rootfs": { "type": "layers", "diff_ids": [layer] },
-    }))
+    });
+    if let Ok(health) = said("HEALTHCHECK") {
+        let command = list(health.strip_prefix("CMD ").context("a command")?)?;
+        let test = [vec!["CMD".to_owned()], command].concat();
+        image["config"]["Healthcheck"] = json!({ "Test": test });
+    }
+    Ok(image)
 }
 
 #[cfg(test)]
@@ -107,5 +108,18 @@ mod tests {
         assert_eq!(config["Cmd"][0], "run");
         assert_eq!(config["Volumes"], json!({ "/data": {} }));
         assert_eq!(config["ExposedPorts"]["7718/udp"], json!({}));
+        assert_eq!(config["Healthcheck"]["Test"][2], "members");
+    }
+
+    #[test]
+    fn the_image_of_rebalanser_runs_a_log_server_on_its_volume() {
+        let recipe = crate::dist::REBALANSER.source("container/Containerfile");
+        let image = configure(&fs::read_to_string(recipe).unwrap(), "sha256:0").unwrap();
+        let config = &image["config"];
+        assert_eq!(config["User"], NOBODY);
+        assert_eq!(config["Entrypoint"], json!(["/rebalanser"]));
+        assert_eq!(config["Cmd"][0], "serve");
+        assert!(config["Cmd"].to_string().contains(r#""--data","/data""#));
+        assert_eq!(config["Volumes"], json!({ "/data": {} }));
     }
 }

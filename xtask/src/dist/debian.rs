@@ -6,38 +6,25 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::{Version, files, put, remove, write};
+use super::{Product, Version, files, put, put_all, remove, write};
 use crate::process::{read, run, works};
 
-/// What the program writes of itself, and where it goes.
-const WRITTEN: [(&[&str], &str); 4] = [
-    (&["man"], "usr/share/man/man1/roundsman.1"),
-    (
-        &["completions", "bash"],
-        "usr/share/bash-completion/completions/roundsman",
-    ),
-    (
-        &["completions", "zsh"],
-        "usr/share/zsh/vendor-completions/_roundsman",
-    ),
-    (
-        &["completions", "fish"],
-        "usr/share/fish/vendor_completions.d/roundsman.fish",
-    ),
-];
-const DOC: &str = "usr/share/doc/roundsman";
-
-/// Packs `program` with what lies in `packaging` into `dist`.
-pub(super) fn pack(program: &Path, packaging: &Path, version: &Version, dist: &Path) -> Result<()> {
+/// Packs `program` with its packaging files into `dist`.
+pub(super) fn pack(
+    product: &Product,
+    program: &Path,
+    version: &Version,
+    dist: &Path,
+) -> Result<()> {
     if !works(Command::new("dpkg-deb").arg("--version")) {
         println!("no Debian package: there is no dpkg-deb (apt-get install dpkg)");
         return Ok(());
     }
     let tree = dist.join("debian");
-    fill(&tree, program, packaging, version)?;
-    describe(&tree, packaging, version)?;
+    fill(&tree, product, program, version)?;
+    describe(&tree, product, version)?;
     let architecture = architecture()?;
-    let name = format!("roundsman_{}_{architecture}.deb", number(version));
+    let name = format!("{}_{}_{architecture}.deb", product.name, number(version));
     let mut build = Command::new("dpkg-deb");
     build.args(["--root-owner-group", "-Zxz", "--build"]);
     // The same commit gives the same package.
@@ -56,43 +43,35 @@ fn architecture() -> Result<String> {
     Ok(said.trim().to_owned())
 }
 
-fn fill(tree: &Path, program: &Path, packaging: &Path, version: &Version) -> Result<()> {
-    put(program, &tree.join("usr/bin/roundsman"), 0o755)?;
-    for (arguments, path) in WRITTEN {
-        write(
-            &tree.join(path),
-            read(Command::new(program).args(arguments))?,
-        )?;
+fn fill(tree: &Path, product: &Product, program: &Path, version: &Version) -> Result<()> {
+    put(program, &tree.join("usr/bin").join(product.name), 0o755)?;
+    put_all(product, product.files, tree)?;
+    let compress = |file: &Path| run(Command::new("gzip").arg("-9n").arg(file));
+    for &(arguments, path) in product.generated {
+        let text = read(Command::new(program).args(arguments))?;
+        write(&tree.join(path), text)?;
+        if path.starts_with("usr/share/man/") {
+            compress(&tree.join(path))?;
+        }
     }
-    let config = tree.join("etc/roundsman/roundsman.yaml");
-    put(&packaging.join("roundsman.yaml"), &config, 0o644)?;
-    let unit = tree.join("lib/systemd/system/roundsman.service");
-    put(&packaging.join("roundsman.service"), &unit, 0o644)?;
-    let copyright = tree.join(DOC).join("copyright");
-    put(&packaging.join("debian/copyright"), &copyright, 0o644)?;
-    let changes = changes(version)?;
-    write(&tree.join(DOC).join("changelog"), changes)?;
-    for page in [&tree.join(WRITTEN[0].1), &tree.join(DOC).join("changelog")] {
-        run(Command::new("gzip").arg("-9n").arg(page))?;
-    }
-    Ok(())
+    let changelog = tree.join(format!("usr/share/doc/{}/changelog", product.name));
+    write(&changelog, changes(product, version)?)?;
+    compress(&changelog)
 }
 
 /// One entry: what changed stands in the project's own changelog.
-fn changes(version: &Version) -> Result<String> {
+fn changes(product: &Product, version: &Version) -> Result<String> {
     let at = format!("@{}", version.committed);
     let date = read(Command::new("date").args(["-R", "-u", "-d", &at]))?;
-    let number = number(version);
+    let (name, maintainer, number) = (product.name, product.maintainer, number(version));
     Ok(format!(
-        "roundsman ({number}) unstable; urgency=medium\n\n  * See CHANGELOG.md in the sources.\n\n -- {MAINTAINER}  {}\n",
+        "{name} ({number}) unstable; urgency=medium\n\n  * See CHANGELOG.md in the sources.\n\n -- {maintainer}  {}\n",
         date.trim()
     ))
 }
 
-const MAINTAINER: &str = "The roundsman project <roundsman@users.noreply.github.com>";
-
 /// What dpkg reads.
-fn describe(tree: &Path, packaging: &Path, version: &Version) -> Result<()> {
+fn describe(tree: &Path, product: &Product, version: &Version) -> Result<()> {
     let control = tree.join("DEBIAN");
     let size = read(
         Command::new("du")
@@ -100,23 +79,22 @@ fn describe(tree: &Path, packaging: &Path, version: &Version) -> Result<()> {
             .arg(tree),
     )?;
     let size = size.split_whitespace().next().context("a size")?;
-    let template = fs::read_to_string(packaging.join("debian/control"))?;
+    let template = fs::read_to_string(product.source("debian/control"))?;
     let text = template
         .replace("@VERSION@", &number(version))
         .replace("@ARCHITECTURE@", &architecture()?)
-        .replace("@MAINTAINER@", MAINTAINER)
+        .replace("@MAINTAINER@", product.maintainer)
         .replace("@SIZE@", size);
     let sums = "find . -type f ! -path './DEBIAN/*' -printf '%P\\0' | sort -z | xargs -0 md5sum";
     let sums = read(Command::new("sh").args(["-c", sums]).current_dir(tree))?;
     write(&control.join("control"), text)?;
     write(&control.join("md5sums"), sums)?;
-    // What stands here is an operator's: kept on an upgrade and a removal.
-    write(
-        &control.join("conffiles"),
-        "/etc/roundsman/roundsman.yaml\n",
-    )?;
+    // dpkg keeps the operator's changes to these files through an upgrade and a removal.
+    let conffiles = "find etc -type f -printf '/%p\\n' | sort";
+    let conffiles = read(Command::new("sh").args(["-c", conffiles]).current_dir(tree))?;
+    write(&control.join("conffiles"), conffiles)?;
     for script in ["postinst", "prerm", "postrm"] {
-        let from = packaging.join("debian").join(script);
+        let from = product.source("debian").join(script);
         put(&from, &control.join(script), 0o755)?;
     }
     debug_assert!(!files(&control)?.is_empty());
@@ -126,7 +104,7 @@ fn describe(tree: &Path, packaging: &Path, version: &Version) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::process::root;
+    use crate::dist::{REBALANSER, ROUNDSMAN};
 
     /// dpkg with a folder as its machine; scripts are told so by `DPKG_ROOT`.
     fn dpkg(machine: &Path, arguments: &[&str]) {
@@ -140,7 +118,7 @@ mod tests {
     }
 
     /// The package of a program that answers every verb, committed at `committed`.
-    fn package(place: &Path, committed: u64) -> String {
+    fn package(product: &Product, place: &Path, committed: u64) -> String {
         let program = place.join("program");
         write(&program, "#!/bin/sh\necho \"$@\"\n").unwrap();
         put(&program, &place.join("roundsman"), 0o755).unwrap();
@@ -148,13 +126,54 @@ mod tests {
             number: "1.2.3".to_owned(),
             committed,
         };
-        let packaging = root().join("packaging");
-        pack(&place.join("roundsman"), &packaging, &version, place).unwrap();
-        let name = format!(
-            "roundsman_1.2.3+git{committed}_{}.deb",
-            architecture().unwrap()
-        );
+        pack(product, &place.join("roundsman"), &version, place).unwrap();
+        let (name, architecture) = (product.name, architecture().unwrap());
+        let name = format!("{name}_1.2.3+git{committed}_{architecture}.deb");
         place.join(name).display().to_string()
+    }
+
+    fn empty_machine(place: &Path) -> std::path::PathBuf {
+        let machine = place.join("machine");
+        write(&machine.join("var/lib/dpkg/status"), "").unwrap();
+        fs::create_dir_all(machine.join("var/lib/dpkg/info")).unwrap();
+        fs::create_dir_all(machine.join("var/lib/dpkg/updates")).unwrap();
+        machine
+    }
+
+    #[test]
+    fn the_rebalanser_package_protects_passwords_and_keeps_the_log_until_a_purge() {
+        use std::os::unix::fs::PermissionsExt;
+        if !works(Command::new("dpkg-deb").arg("--version")) {
+            return testkit::skip("needs dpkg-deb");
+        }
+        let place = tempfile::tempdir().unwrap();
+        let machine = empty_machine(place.path());
+        let install = |at| {
+            dpkg(
+                &machine,
+                &["--install", &package(&REBALANSER, place.path(), at)],
+            )
+        };
+        install(1_000);
+        for unit in ["rebalanser-log.service", "rebalanser@.service"] {
+            assert!(machine.join("lib/systemd/system").join(unit).is_file());
+        }
+        let groups = machine.join("etc/rebalanser/groups");
+        assert_eq!(groups.metadata().unwrap().permissions().mode() & 0o077, 0);
+        let config = machine.join("etc/rebalanser/log.env");
+        let data = machine.join("var/lib/rebalanser-log/data");
+        let group = groups.join("orders.env");
+        for file in [&config, &data, &group] {
+            write(file, "edited").unwrap();
+        }
+        install(2_000);
+        dpkg(&machine, &["--remove", "rebalanser"]);
+        assert!(!machine.join("usr/bin/rebalanser").exists());
+        for file in [&config, &data, &group] {
+            assert_eq!(fs::read(file).unwrap(), b"edited");
+        }
+        dpkg(&machine, &["--purge", "rebalanser"]);
+        assert!(!config.exists() && !data.exists() && group.exists());
     }
 
     /// As Debian's users expect it. Broken by: the config is no conffile; a removal takes the state.
@@ -164,11 +183,11 @@ mod tests {
             return;
         }
         let place = tempfile::tempdir().unwrap();
-        let machine = place.path().join("machine");
-        write(&machine.join("var/lib/dpkg/status"), "").unwrap();
-        fs::create_dir_all(machine.join("var/lib/dpkg/info")).unwrap();
-        fs::create_dir_all(machine.join("var/lib/dpkg/updates")).unwrap();
-        dpkg(&machine, &["--install", &package(place.path(), 1_000)]);
+        let machine = empty_machine(place.path());
+        dpkg(
+            &machine,
+            &["--install", &package(&ROUNDSMAN, place.path(), 1_000)],
+        );
         let config = machine.join("etc/roundsman/roundsman.yaml");
         let token = machine.join("etc/roundsman/token");
         let state = machine.join("var/lib/roundsman/store.redb");
@@ -176,7 +195,10 @@ mod tests {
         assert!(secret.len() > 30);
         write(&config, "targets: []\n").unwrap();
         write(&state, "statuses").unwrap();
-        dpkg(&machine, &["--install", &package(place.path(), 2_000)]);
+        dpkg(
+            &machine,
+            &["--install", &package(&ROUNDSMAN, place.path(), 2_000)],
+        );
         dpkg(&machine, &["--remove", "roundsman"]);
         assert!(!machine.join("usr/bin/roundsman").exists());
         assert_eq!(fs::read(&config).unwrap(), b"targets: []\n");

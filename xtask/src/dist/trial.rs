@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -20,7 +20,7 @@ const GRACE: Duration = Duration::from_secs(10);
 const START: Duration = Duration::from_secs(20);
 
 /// Runs a node as the first process of an empty root, as nobody, and stops it; what was seen.
-pub(super) fn run(program: &Path) -> Result<String> {
+pub(super) fn roundsman(program: &Path) -> Result<String> {
     let version = read(Command::new(program).arg("--version"))?;
     let version = version.trim();
     if !works(&mut alone(Path::new("/"), "/bin/true")) {
@@ -30,29 +30,56 @@ pub(super) fn run(program: &Path) -> Result<String> {
     }
     let place = empty_root(program)?;
     let [address, cluster] = [free_address()?, free_address()?];
-    let mut node = alone(place.path(), "/roundsman")
-        .args(["run", "--data-dir", "/data", "--log", "warn"])
+    let mut node = alone(place.path(), "/roundsman");
+    node.args(["run", "--data-dir", "/data", "--log", "warn"])
         .args(["--listen", &address.to_string()])
         // Among others it also needs random bytes, for keys and names.
-        .args(["--cluster-listen", &cluster.to_string()])
-        .stdin(Stdio::null())
-        .spawn()?;
-    let seen = answers(address).and_then(|()| stop(&mut node));
-    if seen.is_err() {
-        drop(signal(&node, "KILL"));
-        drop(node.kill());
-        drop(node.wait());
-    }
-    let (took, status) = seen?;
-    ensure!(status.success(), "the node ended with {status}");
-    let took = took.as_millis();
+        .args(["--cluster-listen", &cluster.to_string()]);
+    let mut node = Container(node.spawn()?);
+    answers(address)?;
+    let took = node.stop()?.as_millis();
     Ok(format!(
         "{version}: as nobody and process 1 of an empty root it answers, and stops within {took} ms"
     ))
 }
 
+/// Runs a log server and a member, each as process 1 of an empty root, and stops them.
+pub(super) fn rebalanser(program: &Path) -> Result<String> {
+    has_every_registry(program)?;
+    let version = read(Command::new(program).arg("--version"))?;
+    let version = version.trim();
+    if !works(&mut alone(Path::new("/"), "/bin/true")) {
+        return Ok(format!(
+            "{version} runs; it was not tested in an empty root, which needs root and unshare (util-linux)"
+        ));
+    }
+    let place = empty_root(program)?;
+    let start = |arguments: String| -> Result<Container> {
+        let mut command = alone(place.path(), "/rebalanser");
+        command.args(["--log", "warn"]).args(arguments.split(' '));
+        Ok(Container(command.spawn()?))
+    };
+    let [log, log_http] = [free_address()?, free_address()?];
+    let mut server = start(format!(
+        "serve --listen {log} --data /data/log --http {log_http}"
+    ))?;
+    answers(log_http)?;
+    let group = format!("--group trial --registry log://{log}");
+    read(Command::new(program).args(format!("add {group} one").split(' ')))?;
+    // The root contains no other program, so the member's command is another server.
+    let [inner, inner_http] = [free_address()?, free_address()?];
+    let command =
+        format!("/rebalanser serve --listen {inner} --data /data/one --http {inner_http}");
+    let mut member = start(format!("run {group} -- {command} --log warn"))?;
+    answers(inner_http)?;
+    let took = (member.stop()? + server.stop()?).as_millis();
+    Ok(format!(
+        "{version}: as nobody and process 1 of an empty root, it serves a log, runs a command, and stops within {took} ms"
+    ))
+}
+
 /// Fails unless this `rebalanser` was built with etcd and ZooKeeper.
-pub(super) fn has_every_registry(program: &Path) -> Result<()> {
+fn has_every_registry(program: &Path) -> Result<()> {
     for scheme in ["etcd", "zookeeper"] {
         // The address is checked before the command, and both before anything is connected.
         let refused = Command::new(program)
@@ -70,7 +97,9 @@ pub(super) fn has_every_registry(program: &Path) -> Result<()> {
 fn empty_root(program: &Path) -> Result<TempDir> {
     let place = tempfile::tempdir()?;
     let data = place.path().join("data");
-    put(program, &place.path().join("roundsman"), 0o755)?;
+    let name = program.file_name().context("a file name")?;
+    put(program, &place.path().join(name), 0o755)?;
+    fs::create_dir(place.path().join("proc"))?;
     fs::create_dir(&data)?;
     // The folder is this user's alone, and the node is nobody.
     for path in [place.path(), &data] {
@@ -87,8 +116,10 @@ fn free_address() -> Result<SocketAddr> {
 fn alone(place: &Path, program: &str) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--pid", "--fork", "--setuid=65534", "--setgid=65534"]);
+    // Every container runtime provides /proc.
+    command.arg("--mount-proc");
     command.arg("--root").arg(place).arg(program);
-    command.env_clear();
+    command.env_clear().stdin(Stdio::null());
     command
 }
 
@@ -112,17 +143,33 @@ fn is_well(address: SocketAddr) -> Result<bool> {
     Ok(answer.starts_with("HTTP/1.1 200 "))
 }
 
-/// Stops the node as `docker stop` does; how long that took, and how it ended.
-fn stop(node: &mut Child) -> Result<(Duration, ExitStatus)> {
-    let began = Instant::now();
-    signal(node, "TERM")?;
-    while began.elapsed() < GRACE {
-        if let Some(status) = node.try_wait()? {
-            return Ok((began.elapsed(), status));
+/// A program started by [`alone`]. It is killed if a trial fails.
+struct Container(Child);
+
+impl Container {
+    /// Stops the program as `docker stop` does, and returns how long it took to exit successfully.
+    fn stop(&mut self) -> Result<Duration> {
+        let began = Instant::now();
+        signal(&self.0, "TERM")?;
+        while began.elapsed() < GRACE {
+            if let Some(status) = self.0.try_wait()? {
+                ensure!(status.success(), "the program ended with {status}");
+                return Ok(began.elapsed());
+            }
+            std::thread::sleep(Duration::from_millis(5));
         }
-        std::thread::sleep(Duration::from_millis(5));
+        bail!("the program has not stopped {GRACE:?} after SIGTERM")
     }
-    bail!("the node has not stopped {GRACE:?} after SIGTERM")
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        if matches!(self.0.try_wait(), Ok(None)) {
+            drop(signal(&self.0, "KILL"));
+            drop(self.0.kill());
+            drop(self.0.wait());
+        }
+    }
 }
 
 /// Sends a signal to the node itself, not to `unshare`, which waits for it.

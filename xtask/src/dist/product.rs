@@ -1,0 +1,84 @@
+//! What distinguishes the packages of the two programs.
+
+use std::path::PathBuf;
+
+use crate::process::root;
+
+/// A program, and the files that are packed with it.
+#[derive(Debug)]
+pub(super) struct Product {
+    /// The name of the program, of its Debian package and of its image.
+    pub(super) name: &'static str,
+    /// The Cargo package that builds it.
+    pub(super) package: &'static str,
+    /// The directory of its units and configuration, with `debian/` and `container/` in it.
+    packaging: &'static str,
+    pub(super) maintainer: &'static str,
+    /// Files of the Debian package: the source in `packaging`, and the directory it is installed in.
+    pub(super) files: &'static [(&'static str, &'static str)],
+    /// Files of the Debian package that the program prints: its arguments, and the installed path.
+    pub(super) generated: &'static [(&'static [&'static str], &'static str)],
+    /// Files of the image besides the program, like `files`.
+    pub(super) image_files: &'static [(&'static str, &'static str)],
+    /// The directory in `dist` from which the image can be built.
+    pub(super) image_context: &'static str,
+}
+
+impl Product {
+    /// The path of one of its packaging files.
+    pub(super) fn source(&self, file: &str) -> PathBuf {
+        root().join(self.packaging).join(file)
+    }
+}
+
+const UNITS: &str = "lib/systemd/system";
+
+pub(super) const ROUNDSMAN: Product = Product {
+    name: "roundsman",
+    package: "roundsman",
+    packaging: "packaging",
+    maintainer: "The roundsman project <roundsman@users.noreply.github.com>",
+    files: &[
+        ("roundsman.yaml", "etc/roundsman"),
+        ("roundsman.service", UNITS),
+        ("debian/copyright", "usr/share/doc/roundsman"),
+    ],
+    generated: &[
+        (&["man"], "usr/share/man/man1/roundsman.1"),
+        (
+            &["completions", "bash"],
+            "usr/share/bash-completion/completions/roundsman",
+        ),
+        (
+            &["completions", "zsh"],
+            "usr/share/zsh/vendor-completions/_roundsman",
+        ),
+        (
+            &["completions", "fish"],
+            "usr/share/fish/vendor_completions.d/roundsman.fish",
+        ),
+    ],
+    image_files: &[("container/roundsman.yaml", "etc/roundsman")],
+    image_context: "container",
+};
+
+const REBALANSER_DOCS: &str = "usr/share/doc/rebalanser";
+
+pub(super) const REBALANSER: Product = Product {
+    name: "rebalanser",
+    package: "rebalanser-cli",
+    packaging: "packaging/rebalanser",
+    // Debian requires an address, and the project has none.
+    maintainer: "The roundsman authors <root@localhost>",
+    files: &[
+        ("log.env", "etc/rebalanser"),
+        ("group.env.example", "etc/rebalanser"),
+        ("rebalanser-log.service", UNITS),
+        ("rebalanser@.service", UNITS),
+        ("debian/copyright", REBALANSER_DOCS),
+        ("../../docs/rebalanser-install.md", REBALANSER_DOCS),
+    ],
+    generated: &[],
+    image_files: &[],
+    image_context: "rebalanser-container",
+};
