@@ -10,22 +10,31 @@ use crate::{floors, names, reasons, tools};
 
 const CLIPPY: [&str; 3] = ["clippy", "--workspace", "--all-targets"];
 
-/// Runs every static check. With `strict`, a check that cannot run is a failure.
-pub(crate) fn check(strict: bool) -> Result<()> {
+/// Runs every static check. With `strict`, a check that cannot run is a failure. `quick`
+/// leaves out the [`lints`].
+pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
     let mut steps = Steps::default();
     steps.run("format", || run(&mut cargo(&["fmt", "--all", "--check"])));
     steps.run("floors", floors::run);
     steps.run("reasons", reasons::run);
     steps.run("names", names::run);
-    steps.run("clippy", || {
-        run(cargo(&CLIPPY).args(["--", "-D", "warnings"]))
-    });
-    steps.run("docs", || {
-        run(cargo(&["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-Dwarnings"))
-    });
+    if !quick {
+        for (name, mut lint) in lints() {
+            steps.run(name, || run(&mut lint));
+        }
+    }
     // Advisories need the internet and change without a commit, so the campaign checks them.
     steps.run("deny", || deny(&["licenses", "bans", "sources"], strict));
     steps.finish()
+}
+
+/// The checks that compile the workspace, and so take minutes.
+pub(crate) fn lints() -> [(&'static str, Command); 2] {
+    let mut clippy = cargo(&CLIPPY);
+    clippy.args(["--", "-D", "warnings"]);
+    let mut docs = cargo(&["doc", "--workspace", "--no-deps"]);
+    docs.env("RUSTDOCFLAGS", "-Dwarnings");
+    [("clippy", clippy), ("docs", docs)]
 }
 
 /// Runs these checks of cargo-deny.

@@ -44,6 +44,9 @@ enum Command {
         /// Fail if a check is skipped because a tool is missing
         #[arg(long)]
         strict: bool,
+        /// Leave out clippy and the docs, which `test --lints` runs
+        #[arg(long)]
+        quick: bool,
     },
     /// Edits what `check` would complain about and a program can mend
     Fix,
@@ -57,6 +60,9 @@ enum Command {
         /// Fail if a test is skipped because a tool or a permission is missing
         #[arg(long, conflicts_with = "quick")]
         strict: bool,
+        /// Also run clippy and build the docs, with the CPU time that the tests leave idle
+        #[arg(long, conflicts_with = "quick")]
+        lints: bool,
     },
     /// The long runs: ignored tests, in release, many seeds
     Campaign {
@@ -101,11 +107,11 @@ fn main() -> ExitCode {
 
 fn perform(command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Check { strict } => check::check(strict),
+        Command::Check { strict, quick } => check::check(strict, quick),
         Command::Fix => check::fix(),
         Command::Floors => floors::run(),
         Command::Test { quick: true, .. } => test::run_quick(),
-        Command::Test { strict, .. } => test::run_all(strict),
+        Command::Test { strict, lints, .. } => test::run_all(strict, lints),
         Command::Campaign { seeds } => campaign::run(seeds),
         Command::Fuzz { seconds, targets } => fuzz::run_all(seconds, &targets),
         Command::Specs(options) => {

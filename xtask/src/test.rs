@@ -13,9 +13,9 @@ use std::thread;
 use anyhow::{Context, Result, bail};
 
 use crate::process::{cargo, root, run, run_and_read, works};
-use crate::specs;
 use crate::steps::Steps;
 use crate::tools::{self, TOOLS, on_workspace};
+use crate::{check, specs};
 
 /// What needs neither another program nor a process of its own: unit tests, transcripts, and the
 /// simulator's promises. Left to the full run: the labs, and slow tests of the simulator's own workings.
@@ -35,7 +35,8 @@ pub(crate) fn run_quick() -> Result<()> {
 }
 
 /// Installs the tools if permitted, then builds and runs all tests. With `strict`, a skip is a failure.
-pub(crate) fn run_all(strict: bool) -> Result<()> {
+/// With `lints`, clippy and rustdoc run too.
+pub(crate) fn run_all(strict: bool, lints: bool) -> Result<()> {
     let skips = root().join("target").join("test-skips");
     fs::create_dir_all(root().join("target")).context("target/")?;
     fs::write(&skips, "").with_context(|| skips.display().to_string())?;
@@ -55,9 +56,13 @@ pub(crate) fn run_all(strict: bool) -> Result<()> {
     if !steps.run("build", || run(&mut command(&["test", "--no-run"]))) {
         return steps.finish();
     }
+    let lints: Vec<_> = check::lints().into_iter().filter(|_| lints).collect();
     if works(&mut cargo(&["nextest", "--version"])) {
-        steps.run("tests", || run_nextest(&mut tally, command));
+        steps.run("tests", || run_nextest(&mut tally, command, lints));
     } else {
+        for (name, mut lint) in lints {
+            steps.run(name, || run(&mut lint));
+        }
         steps.run("tests", || {
             tally.count(command(&["test", "--tests", "--no-fail-fast"]))
         });
@@ -82,18 +87,29 @@ pub(crate) fn run_all(strict: bool) -> Result<()> {
 }
 
 /// Runs the two profiles of `.config/nextest.toml` at the same time. Real-time tests mostly wait,
-/// and the simulations use the idle CPU at the lowest priority.
-fn run_nextest(tally: &mut Tally, command: impl Fn(&[&str]) -> Command) -> Result<()> {
+/// so the simulations and then the `lints` use the idle CPU at the lowest priority.
+fn run_nextest(
+    tally: &mut Tally,
+    command: impl Fn(&[&str]) -> Command,
+    lints: Vec<(&'static str, Command)>,
+) -> Result<()> {
     let [simulated, real] = ["simulated", "real-time"]
         .map(|profile| command(&["nextest", "run", "--profile", profile]));
     let background = thread::spawn(move || {
-        let mut tally = Tally::default();
-        (tally.count(at_lowest_priority(&simulated)), tally)
+        let (mut steps, mut tally) = (Steps::default(), Tally::default());
+        steps.run("simulated tests", || {
+            tally.count(at_lowest_priority(&simulated))
+        });
+        // These lock the build directory, so they must not start before nextest has listed its tests.
+        for (name, lint) in lints {
+            steps.run(name, || run(&mut at_lowest_priority(&lint)));
+        }
+        (steps, tally)
     });
     let real = tally.count(real);
-    let (simulated, more) = background.join().expect("counting does not panic");
+    let (steps, more) = background.join().expect("counting does not panic");
     tally.add(&more);
-    real.and(simulated)
+    real.and(steps.finish())
 }
 
 fn at_lowest_priority(command: &Command) -> Command {
