@@ -1,4 +1,4 @@
-//! What can be asked for, and its help.
+//! The command line and its help texts.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -9,22 +9,22 @@ use rebalanser::{Silence, Strategy};
 use registry::Tls;
 use tracing_subscriber::filter::Targets;
 
-/// Runs one process per resource, each resource in one place: queues, shards or jobs that a group of machines shares.
+/// Distributes queues, shards or jobs among a group of machines, and runs your command for each on one machine at a time.
 #[derive(Debug, Parser)]
 #[command(name = "rebalanser", version, max_term_width = 100)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) verb: Verb,
 
-    /// What is logged on standard error: a level, or TARGET=LEVEL,…
+    /// The filter for logs on standard error: a level, or TARGET=LEVEL,…
     #[arg(long, global = true, value_name = "FILTER", env = "REBALANSER_LOG")]
     pub(crate) log: Option<Targets>,
 
-    /// Answer with one JSON document.
+    /// Print the result as one JSON document.
     #[arg(long, global = true)]
     pub(crate) json: bool,
 
-    /// How log lines look.
+    /// The format of log lines.
     #[arg(long, global = true, value_enum, default_value_t)]
     pub(crate) log_format: LogFormat,
 }
@@ -36,10 +36,10 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// Which group, and where.
+/// A group and its registry.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Place {
-    /// Where the group meets: log://HOST:PORT,… (`rebalanser serve`), etcd://…, etcds://… (with TLS) or zookeeper://…
+    /// The group's registry: log://HOST:PORT,… (`rebalanser serve`), etcd://…, etcds://… (with TLS) or zookeeper://…
     #[arg(
         long,
         value_name = "URL",
@@ -101,32 +101,40 @@ pub(crate) struct Http {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Join a group, and run a command for each resource that comes here
+    /// Join a group and run a command for each resource that is assigned to this member
     Run(Box<Run>),
     /// Keep the group's registry: one of one, three or five such processes
     Serve(Serve),
-    /// Show members and resources: who has what
+    /// Show the members, the resources and their owners
     Status {
         #[command(flatten)]
         place: Place,
     },
-    /// Show what would move if the group were balanced now; nothing is changed
+    /// Show what a rebalance would move, without changing anything
     Plan {
         #[command(flatten)]
         place: Place,
     },
+    /// Move all resources off a member, and assign it none until `drain --undo`
+    ///
+    /// Exits with 1 if the drain cannot finish, for example because no other member has capacity. The member then stays
+    /// marked as drained and keeps working on the resources that cannot move.
+    Drain(Drain),
     #[command(flatten)]
     Operate(Operate),
-    /// Runs a command for `run`, and ends it in time.
+    /// Runs a command for `run` and enforces its deadline.
     #[command(hide = true)]
     Guard {
-        /// How many files the command may open
+        /// The command's limit of open files
         #[arg(long)]
         files: Option<u64>,
+        /// Connect the command's standard input and output to the socket on standard output
+        #[arg(long)]
+        piped: bool,
         #[arg(trailing_var_arg = true, required = true)]
         command: Vec<OsString>,
     },
-    /// Becomes a command that ends with its guard.
+    /// Executes a command that is killed if its guard dies.
     #[command(hide = true)]
     Become {
         #[arg(trailing_var_arg = true, required = true)]
@@ -134,123 +142,144 @@ pub(crate) enum Verb {
     },
 }
 
-/// Verbs that change a group.
+/// Subcommands that change a group.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Operate {
-    /// Share more resources
+    /// Add resources to the group
     Add {
         #[command(flatten)]
         place: Place,
-        /// Their names; - reads them from standard input, one a line
+        /// Resource names; - reads them from standard input, one per line
         #[arg(required = true)]
         resources: Vec<String>,
-        /// How much load each is, beside others; also changes that of resources that are there
+        /// The relative load of each resource; also applies to resources that already exist
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
         weight: Option<u32>,
     },
-    /// Share resources no longer; their processes end
+    /// Remove resources from the group and stop their commands
     Remove {
         #[command(flatten)]
         place: Place,
-        /// Their names; - reads them from standard input, one a line
+        /// Resource names; - reads them from standard input, one per line
         #[arg(required = true)]
         resources: Vec<String>,
     },
-    /// Move everything away from a member, until `drain --undo`
-    Drain {
-        #[command(flatten)]
-        place: Place,
-        /// Its name
-        member: String,
-        /// Let it have resources again
-        #[arg(long)]
-        undo: bool,
-    },
-    /// Move nothing but resources that have lost their member
+    /// Stop rebalancing; resources still move when their member fails, leaves or is drained
     Pause {
         #[command(flatten)]
         place: Place,
     },
-    /// End a pause
+    /// Resume rebalancing
     Resume {
         #[command(flatten)]
         place: Place,
     },
-    /// Balance now
+    /// Rebalance now
     Rebalance {
         #[command(flatten)]
         place: Place,
     },
-    /// Declare a silent member gone, so that others take its resources over
+    /// Remove a silent member, so that other members take over its resources
     ///
-    /// You vouch that nothing of it runs any more. Only members of `--silence wait` need it.
+    /// First make sure that none of its commands is running. Only members with `--silence wait` need this.
     Forget {
         #[command(flatten)]
         place: Place,
-        /// Its name
+        /// The member's name
         member: String,
-        /// Do not listen for a sign of life first
+        /// Do not check for heartbeats first
         #[arg(long)]
         force: bool,
     },
-    /// Change how resources change hands, while the group has no members
+    /// Change the strategy of a group that has no members
     Strategy {
         #[command(flatten)]
         place: Place,
-        /// What members are started with from now on
+        /// The strategy that members must use from now on
         #[arg(value_enum)]
         strategy: Way,
     },
 }
 
-/// How one member behaves.
+/// The arguments of `drain`.
+#[derive(Debug, Args)]
+pub(crate) struct Drain {
+    #[command(flatten)]
+    pub(crate) place: Place,
+
+    /// The member's name
+    pub(crate) member: String,
+
+    /// Let the member get resources again
+    #[arg(long)]
+    pub(crate) undo: bool,
+
+    /// Wait until the member holds no resources, and exit with 1 if that takes longer than TIME [default TIME: 5m]
+    #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "5m")]
+    #[arg(value_parser = humantime::parse_duration, conflicts_with = "undo")]
+    pub(crate) wait: Option<Duration>,
+}
+
+/// The arguments of `run`.
 #[derive(Debug, Args)]
 pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) place: Place,
 
-    /// This member's name, unique in the group; a random one if you give none
+    /// This member's name, unique in the group [default: random]
     #[arg(long)]
     pub(crate) name: Option<String>,
 
-    /// How long a member may be silent before its resources go to others; longer than the registry takes to replace
-    /// a failed server [default: 10s, with ZooKeeper 20s]
+    /// How long a member may send no heartbeat before its resources move. It must outlast a failover of the registry
+    /// [default: 10s, with ZooKeeper 20s]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) ttl: Option<Duration>,
 
-    /// What of that is kept for commands to end in when the registry is silent [default: a fifth]
+    /// The part of the TTL in which commands stop when the registry is unreachable [default: a fifth]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) stop_budget: Option<Duration>,
 
-    /// How long a command may take to end when its resource moves; SIGKILL comes then [default: the ttl]
+    /// How long a command may take to stop when its resource moves, before it is killed [default: the TTL]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) stop_timeout: Option<Duration>,
 
-    /// What happens to the resources of a member that falls silent
+    /// What happens to this member's resources if its heartbeats stop
     #[arg(long, value_enum, default_value_t)]
     pub(crate) silence: OnSilence,
 
-    /// How resources change hands; the same for all members
+    /// How resources are handed over; must be the same for all members
     #[arg(long, value_enum, default_value_t)]
     pub(crate) strategy: Way,
 
-    /// Its share of the load, beside other members'
+    /// This member's share of the load, relative to other members
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) share: u32,
 
-    /// It never has more resources than this
-    #[arg(long, value_name = "COUNT")]
-    pub(crate) most: Option<u32>,
+    /// The maximum number of resources for this member
+    #[arg(long, visible_alias = "most", value_name = "COUNT")]
+    pub(crate) max_resources: Option<u32>,
 
-    /// How long its resources wait for it when it goes, so that a restart moves nothing; needs --name
+    /// Run one process for all resources, which reads `start` and `stop` as JSON lines and responds with `stopped`
+    ///
+    /// Standard input: {"type":"start","resource":"q1","token":7} and
+    /// {"type":"stop","resource":"q1","token":7,"timeout_ms":8000}. Standard output:
+    /// {"type":"stopped","resource":"q1","token":7}. The process is killed if it misses a deadline.
+    #[arg(long)]
+    pub(crate) multiplex: bool,
+
+    /// Give the command the registry's URL with its user and password, in REBALANSER_REGISTRY
+    #[arg(long)]
+    pub(crate) pass_registry_login: bool,
+
+    /// How long this member's resources stay reserved after it exits, so that a restart moves nothing; needs --name
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
     pub(crate) grace: Duration,
 
-    /// Also keep the registry, listening here, together with the others that --registry log://… names
+    /// Also run one of the log servers in --registry log://…, on this address
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) serve: Option<String>,
 
-    /// With --serve: the registry's folder; give the same one when you start it again
+    /// With --serve: the log server's data directory; keep it across restarts
     #[arg(
         long,
         alias = "data-dir",
@@ -263,11 +292,12 @@ pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) http: Http,
 
-    /// The command for one resource, and its arguments. {resource} stands for the resource's name
+    /// The command to run for each resource, and its arguments. {resource} is replaced by the resource's name
     ///
-    /// In a text for a shell write "$REBALANSER_RESOURCE" instead: there a name could be taken for commands.
-    /// It also finds REBALANSER_RESOURCE, REBALANSER_TOKEN, REBALANSER_GROUP and REBALANSER_MEMBER in its environment.
-    /// It gets SIGTERM when it must end, and SIGKILL if it does not in time; when it ends by itself, it is started again.
+    /// In a shell script, use "$REBALANSER_RESOURCE" instead, because the shell would interpret a substituted name.
+    /// The environment contains REBALANSER_RESOURCE, REBALANSER_TOKEN, REBALANSER_GROUP and REBALANSER_MEMBER.
+    /// The command gets SIGTERM when it must stop, and SIGKILL if it misses its deadline. If it exits, it is restarted;
+    /// if it keeps exiting, the resource moves to another member.
     #[arg(trailing_var_arg = true, required = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }
@@ -298,24 +328,24 @@ pub(crate) struct Serve {
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 pub(crate) enum OnSilence {
-    /// Others take over after the ttl; tokens protect the resource from a process that wakes up later
+    /// Other members take over after the TTL; tokens protect a resource from a process that resumes later
     #[default]
     Fence,
-    /// They wait until it is back, or until `rebalanser forget`
+    /// No member takes over until this one returns, or until `rebalanser forget`
     Wait,
-    /// As fence, and this program ends rather than work past its time
+    /// Like fence, and this program exits if work continues past its deadline
     Exit,
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 pub(crate) enum Way {
-    /// Only what moves stops
+    /// Only the resources that move are stopped
     #[default]
     Handover,
-    /// Every change stops all; each member starts again once all that it shall have is free
+    /// Every change stops all work; a member resumes once all its new resources are free
     #[value(alias = "resource_barrier")]
     ResourceBarrier,
-    /// Every change stops all; nobody starts again before everybody has stopped
+    /// Every change stops all work; no member resumes until all have stopped
     #[value(alias = "global_barrier")]
     GlobalBarrier,
 }

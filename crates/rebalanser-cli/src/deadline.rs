@@ -1,24 +1,28 @@
-//! A moment that another process understands, and that neither slewed nor suspended clocks put off.
+//! A point in time that another process can read, and that neither a slewed clock nor a suspension delays.
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Clocks since the machine's start: one that time services don't slew, and one that goes on while it is suspended.
+/// Clocks since boot: one that time services do not slew, and one that advances while the machine is suspended.
 #[cfg(target_os = "linux")]
 const CLOCKS: [ClockId; 2] = [ClockId::MonotonicRaw, ClockId::Boottime];
 #[cfg(not(target_os = "linux"))]
 const CLOCKS: [ClockId; 2] = [ClockId::Monotonic; 2];
 
-/// It has come as soon as one of two clocks says so.
+/// It has come as soon as either clock reaches it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Deadline([Duration; 2]);
 
 impl Deadline {
-    pub(crate) fn after(left: Duration) -> Self {
-        Self(now().map(|now| now + left))
+    /// The time `margin` before `instant`.
+    pub(crate) fn at(instant: Instant, margin: Duration) -> Self {
+        // In this order, a pause between the two readings makes the deadline earlier instead of later.
+        let clocks = now();
+        let left = instant.saturating_duration_since(Instant::now() + margin);
+        Self(clocks.map(|now| now + left))
     }
 
     pub(crate) fn left(&self) -> Duration {
@@ -63,11 +67,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deadline_is_the_same_for_who_reads_it() {
-        let deadline = Deadline::after(Duration::from_secs(60));
+    fn a_deadline_survives_formatting_and_parsing() {
+        let deadline = Deadline::at(Instant::now() + Duration::from_secs(60), Duration::ZERO);
         let read: Deadline = deadline.to_string().parse().unwrap();
         assert!(!read.has_come() && read.left() <= Duration::from_secs(60));
-        assert!(Deadline::after(Duration::ZERO).has_come());
+        assert!(Deadline::at(Instant::now(), Duration::ZERO).has_come());
         assert!("soon".parse::<Deadline>().is_err());
     }
 }

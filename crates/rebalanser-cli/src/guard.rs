@@ -1,15 +1,17 @@
-//! The process between `run` and a command: whatever happens to `run`, the command ends in time.
+//! The process between `run` and a command. It ends the command in time, whatever happens to `run`.
 //!
-//! `run` writes to its standard input until when the command may work, again and again, and when it must stop. A closed
-//! input means that `run` is gone. The guard adopts whatever the command leaves behind, and ends only when all of it has
-//! ended, so its own end says that nothing touches the resource any more.
+//! `run` writes deadlines and the request to stop to the guard's standard input; the end of that input means that `run`
+//! is gone. The guard adopts the command's orphans and exits only after all of them, so its exit proves that nothing
+//! uses the resource any more. The side of `run` is in [`crate::guarded`].
 
 use std::ffi::OsString;
-use std::io::{BufRead, BufReader, Write, stdin};
+use std::io::{BufRead, BufReader, Read, Write, stdin, stdout};
+use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode, Stdio};
+use std::panic::AssertUnwindSafe;
+use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
@@ -20,59 +22,79 @@ use rustix::process::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::child::own_program;
 use crate::deadline::Deadline;
+use crate::guarded::{KILLED, own_program};
+use crate::processes::{MARK_VARIABLE, Mark};
 use crate::run::ignores_hangup;
 use crate::{Failure, out};
 
-/// A machine that was suspended is noticed within this time.
-const LOOK: Duration = Duration::from_millis(250);
-const AGAIN: Duration = Duration::from_millis(10);
+/// A suspension of the machine is noticed within this time.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often the command's remaining processes are signaled.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The exit code of what SIGKILL has ended.
-const KILLED: u8 = 137;
-
-/// What a guard hears.
-enum Word {
-    /// The command may work until then.
+/// What the guard's threads send to its main loop.
+enum Message {
+    /// The command may run until then.
     Until(Deadline),
-    /// It must end, as soon as it can.
+    /// The command must stop.
     Stop,
-    /// One of the guard's children has ended, with what a shell would call its exit code.
-    Ended(Pid, u8),
-    /// The last of them has.
-    Alone,
+    /// A child has exited, with the exit code that a shell would report.
+    Exited(Pid, u8),
+    /// No child is left.
+    NoChildren,
 }
 
-pub(crate) fn guard(files: Option<u64>, command: &[OsString]) -> Result<ExitCode, Failure> {
+/// With `piped`, the guard's standard output is a socket that carries the command's input and output.
+pub(crate) fn guard(
+    files: Option<u64>,
+    piped: bool,
+    command: &[OsString],
+) -> Result<ExitCode, Failure> {
     if let Some(files) = files {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let current = Some(files);
         let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
     }
+    if let Ok(Ok(mark)) = std::env::var(MARK_VARIABLE).map(|mark| mark.parse()) {
+        Mark(mark).apply();
+    }
     ignore_signals()?;
     adopt_orphans();
-    let own = stdin().as_fd().try_clone_to_owned();
-    let mut line = UnixStream::from(own.map_err(Failure::other)?);
-    let (to_self, words) = channel();
-    listen(&line, to_self.clone())?;
-    let Ok(Word::Until(until)) = words.recv() else {
-        return Err(Failure::input("guards are started by `rebalanser run`"));
+    let mut control = socket(stdin())?;
+    let streams = piped.then(|| Ok([socket(stdout())?, socket(stdout())?]));
+    let streams = streams.transpose()?;
+    let (sender, messages) = channel();
+    listen(socket(stdin())?, sender.clone());
+    // `run` has died or was paused since it started this guard.
+    let until = match messages.recv() {
+        Ok(Message::Until(until)) if !until.has_come() => until,
+        _ => return Ok(ExitCode::from(KILLED)),
     };
-    let child = Command::new(own_program().map_err(Failure::other)?)
-        .args(["become", "--"])
-        .args(command)
-        .stdin(Stdio::null())
-        .process_group(0)
-        .spawn();
-    let child = Pid::from_child(&child.map_err(Failure::other)?);
-    // Who started the guard may have gone already.
-    let _ = writeln!(line, "{}", child.as_raw_nonzero());
-    thread::spawn(move || reap(&to_self));
-    Ok(ExitCode::from(watch(child, until, &words)))
+    let mut child = Command::new(own_program().map_err(Failure::other)?);
+    child.args(["become", "--"]).args(command);
+    child.stdin(Stdio::null()).process_group(0);
+    if piped {
+        child.stdin(Stdio::piped()).stdout(Stdio::piped());
+    }
+    let mut child = child.spawn().map_err(Failure::other)?;
+    let pid = Pid::from_child(&child);
+    // `run` may be gone already.
+    let _ = writeln!(control, "{}", pid.as_raw_nonzero());
+    let code = std::panic::catch_unwind(AssertUnwindSafe(|| {
+        if let Some(streams) = streams {
+            relay(&mut child, streams);
+        }
+        thread::spawn(move || reap(&sender));
+        watch(pid, until, &messages)
+    }));
+    // Starting a thread panics at the limit of processes. An exit code would report that the command is gone.
+    Ok(ExitCode::from(
+        code.unwrap_or_else(|_| std::process::abort()),
+    ))
 }
 
-/// Becomes the command, which from then on is killed if its guard is.
+/// Replaces this process with the command, which the kernel kills if its guard dies.
 pub(crate) fn exec(command: &[OsString]) -> Result<ExitCode, Failure> {
     let Some((program, arguments)) = command.split_first() else {
         return Err(Failure::input("no command was given"));
@@ -81,49 +103,81 @@ pub(crate) fn exec(command: &[OsString]) -> Result<ExitCode, Failure> {
     let _ = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
     let error = Command::new(program).args(arguments).exec();
     let program = program.to_string_lossy();
-    out::complain(format!("rebalanser: can't start {program}: {error}"));
+    out::complain(format!("rebalanser: cannot start {program}: {error}"));
     Ok(ExitCode::from(127))
 }
 
-/// Until nothing of the command is left; says what the command itself ended with.
-fn watch(child: Pid, until: Deadline, words: &Receiver<Word>) -> u8 {
-    let mut until = until;
-    let (mut ended, mut killed, mut stopped) = (None, false, false);
-    let mut asked = vec![child];
+fn socket(stream: impl AsFd) -> Result<UnixStream, Failure> {
+    let copy = stream.as_fd().try_clone_to_owned();
+    copy.map(UnixStream::from).map_err(Failure::other)
+}
+
+/// Connects the command's pipes to `run`, so that each side notices when the other closes one direction.
+fn relay(child: &mut Child, [mut from_run, mut to_run]: [UnixStream; 2]) {
+    if let Some(input) = child.stdin.take() {
+        thread::spawn(move || {
+            copy(&mut from_run, input);
+            from_run.shutdown(Shutdown::Read)
+        });
+    }
+    if let Some(output) = child.stdout.take() {
+        thread::spawn(move || {
+            copy(output, &mut to_run);
+            to_run.shutdown(Shutdown::Write)
+        });
+    }
+}
+
+/// Not `io::copy`, whose `splice` locks the pipe against the command while it waits for the socket.
+fn copy(mut from: impl Read, mut to: impl Write) {
+    let mut buffer = [0; 8192];
     loop {
-        let patience = if killed || ended.is_some() {
-            AGAIN
-        } else {
-            until.left().min(LOOK)
-        };
-        let word = words.recv_timeout(patience);
-        let quiet = word.is_err();
-        match word {
-            // What is over stays over: a process that was asleep may say so too late.
-            Ok(Word::Until(later)) if !until.has_come() => until = later,
-            Ok(Word::Stop) if !stopped && ended.is_none() => {
-                stopped = true;
-                let _ = kill_process_group(child, Signal::TERM);
-            }
-            Ok(Word::Ended(who, code)) if who == child => ended = Some(code),
-            Ok(Word::Alone) if killed && stopped => return KILLED,
-            Ok(Word::Alone) => return ended.unwrap_or(1),
-            _ => {}
-        }
-        if until.has_come() || (quiet && ended.is_some() && !stopped) {
-            killed = true;
-            kill_all(child, ended.is_none());
-        } else if stopped && ended.is_some() {
-            // A wrapper script dies of SIGTERM at once, while what it started may still be saving its work.
-            ask_orphans(&mut asked);
+        match from.read(&mut buffer) {
+            Ok(count @ 1..) if to.write_all(&buffer[..count]).is_ok() => {}
+            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+            _ => return,
         }
     }
 }
 
-/// Ends the command's group, and whatever has left that group. Their own children then become the guard's: call it
-/// again until nobody is left.
-fn kill_all(child: Pid, lives: bool) {
-    if lives {
+/// Returns the command's exit code once none of its processes is left.
+fn watch(child: Pid, mut until: Deadline, messages: &Receiver<Message>) -> u8 {
+    let (mut code, mut killed, mut stopping) = (None, false, false);
+    let mut terminated = vec![child];
+    loop {
+        let timeout = if killed || code.is_some() {
+            SWEEP_INTERVAL
+        } else {
+            until.left().min(POLL_INTERVAL)
+        };
+        let message = messages.recv_timeout(timeout);
+        let is_idle = message.is_err();
+        match message {
+            // A deadline that has passed is final: a `run` that was paused may renew it too late.
+            Ok(Message::Until(next)) if !until.has_come() => until = next,
+            Ok(Message::Stop) if !stopping && code.is_none() => {
+                stopping = true;
+                let _ = kill_process_group(child, Signal::TERM);
+            }
+            Ok(Message::Exited(pid, status)) if pid == child => code = Some(status),
+            Ok(Message::NoChildren) if killed && stopping => return KILLED,
+            Ok(Message::NoChildren) => return code.unwrap_or(1),
+            _ => {}
+        }
+        if until.has_come() || (is_idle && code.is_some() && !stopping) {
+            killed = true;
+            kill_all(child, code.is_none());
+        } else if stopping && code.is_some() {
+            // A wrapper script dies of SIGTERM at once, while its children may still be saving their work.
+            terminate_orphans(&mut terminated);
+        }
+    }
+}
+
+/// Kills the command's process group and the guard's other children. The guard then adopts their children, so call
+/// this until none is left.
+fn kill_all(child: Pid, is_alive: bool) {
+    if is_alive {
         let _ = kill_process_group(child, Signal::KILL);
     }
     for child in children() {
@@ -132,19 +186,23 @@ fn kill_all(child: Pid, lives: bool) {
 }
 
 /// Sends SIGTERM once to each process group that has split off the command's, as under `timeout` or `setsid`.
-fn ask_orphans(asked: &mut Vec<Pid>) {
+fn terminate_orphans(terminated: &mut Vec<Pid>) {
     for child in children() {
         if let Ok(group) = rustix::process::getpgid(Some(child))
-            && !asked.contains(&group)
+            && !terminated.contains(&group)
         {
-            asked.push(group);
+            terminated.push(group);
             let _ = kill_process_group(group, Signal::TERM);
         }
     }
 }
 
-/// The command, and the orphans that the guard has adopted.
+/// The command and the orphans that the guard has adopted.
 fn children() -> Vec<Pid> {
+    // The ids in the `/proc` of another PID namespace would name other processes here.
+    if !crate::processes::are_visible() {
+        return Vec::new();
+    }
     let tasks = std::fs::read_dir("/proc/self/task")
         .into_iter()
         .flatten()
@@ -156,14 +214,14 @@ fn children() -> Vec<Pid> {
         .collect()
 }
 
-/// Service managers tell every process to stop. A guard does so when its command has.
+/// Service managers signal every process of a service. A guard exits only after its command.
 fn ignore_signals() -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_io()
         .build()
         .map_err(Failure::other)?;
     let _entered = runtime.enter();
-    // What is ignored already stays so, for the command as well.
+    // An ignored SIGHUP stays ignored, for the command as well.
     let hangup = (!ignores_hangup()).then(SignalKind::hangup);
     let others = [
         SignalKind::terminate(),
@@ -173,7 +231,7 @@ fn ignore_signals() -> Result<(), Failure> {
         SignalKind::user_defined2(),
     ];
     for kind in others.into_iter().chain(hangup) {
-        // What was once listened to has lost its default effect for good.
+        // Tokio never restores the default action of a signal.
         drop(signal(kind).map_err(Failure::other)?);
     }
     Ok(())
@@ -184,36 +242,31 @@ fn adopt_orphans() {
     let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
 }
 
-fn listen(line: &UnixStream, words: Sender<Word>) -> Result<(), Failure> {
-    let line = BufReader::new(line.try_clone().map_err(Failure::other)?);
+fn listen(control: UnixStream, messages: Sender<Message>) {
     thread::spawn(move || {
-        for said in line.lines().map_while(Result::ok) {
-            let word = match said.parse() {
-                Ok(until) => Word::Until(until),
-                Err(_) => Word::Stop,
-            };
-            if words.send(word).is_err() {
+        for line in BufReader::new(control).lines().map_while(Result::ok) {
+            let message = line.parse().map_or(Message::Stop, Message::Until);
+            if messages.send(message).is_err() {
                 return;
             }
         }
-        let _ = words.send(Word::Stop);
+        let _ = messages.send(Message::Stop);
     });
-    Ok(())
 }
 
-fn reap(words: &Sender<Word>) {
+fn reap(messages: &Sender<Message>) {
     loop {
-        let word = match wait(WaitOptions::empty()) {
-            Ok(Some((who, status))) => {
+        let message = match wait(WaitOptions::empty()) {
+            Ok(Some((pid, status))) => {
                 let signal = status.terminating_signal().map(|signal| 128 + signal);
                 let code = status.exit_status().or(signal).unwrap_or(1);
-                Word::Ended(who, u8::try_from(code).unwrap_or(1))
+                Message::Exited(pid, u8::try_from(code).unwrap_or(1))
             }
             Ok(None) | Err(Errno::INTR) => continue,
-            Err(_) => Word::Alone,
+            Err(_) => Message::NoChildren,
         };
-        let last = matches!(word, Word::Alone);
-        if words.send(word).is_err() || last {
+        let is_last = matches!(message, Message::NoChildren);
+        if messages.send(message).is_err() || is_last {
             return;
         }
     }

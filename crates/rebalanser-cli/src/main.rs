@@ -1,23 +1,31 @@
 //! The program `rebalanser`: a group of machines runs one process per resource, each resource in one place.
 //!
-//! Start reading at [`perform`]: each verb is one arm. [`child`] runs a command for a resource, and [`guard`] is
-//! the small process that stands between, so that the command ends in time whatever happens to this program.
-//! Who gets what is decided in the library.
+//! Start reading at [`perform`], which has one arm for each subcommand. [`child`] runs one process for each resource, and
+//! [`multiplex`] one for all. A [`guard`] process ends each of them in time, whatever happens to this program. The library
+//! decides which member gets which resource.
 
 mod arguments;
 mod child;
 mod deadline;
+mod drain;
+mod environment;
 mod guard;
+mod guarded;
+mod member;
 #[allow(
     dead_code,
     clippy::allow_attributes,
     reason = "`run` and `serve` add their sources next"
 )]
 mod monitor;
+mod multiplex;
 mod names;
+mod observe;
 mod operate;
 mod out;
 mod predecessor;
+mod processes;
+mod reaper;
 mod run;
 mod serve;
 mod spool;
@@ -31,7 +39,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use arguments::{Arguments, Place, Verb};
 
-/// What went wrong, for people, and the exit code that says whose fault it was.
+/// An error message and the exit code for it.
 #[derive(Debug)]
 pub(crate) struct Failure {
     text: String,
@@ -39,7 +47,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// What the user gave is wrong.
+    /// The arguments or the input are invalid.
     pub(crate) fn input(text: impl ToString) -> Self {
         Self {
             text: text.to_string(),
@@ -47,7 +55,7 @@ impl Failure {
         }
     }
 
-    /// Something else.
+    /// Any other error.
     pub(crate) fn other(text: impl ToString) -> Self {
         Self {
             text: text.to_string(),
@@ -80,24 +88,33 @@ fn perform(arguments: &Arguments) -> Result<ExitCode, Failure> {
         }
         Verb::Plan { place } => runtime()?.block_on(status::plan(&group(place)?, arguments.json)),
         Verb::Operate(verb) => runtime()?.block_on(operate::operate(verb, arguments.json)),
-        Verb::Guard { files, command } => guard::guard(*files, command),
+        Verb::Drain(drain) => runtime()?.block_on(drain::drain(drain, arguments.json)),
+        Verb::Guard {
+            files,
+            piped,
+            command,
+        } => guard::guard(*files, *piped, command),
         Verb::Become { command } => guard::exec(command),
     }
 }
 
 fn runtime() -> Result<Runtime, Failure> {
-    Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::other(format!("can't start: {error}")))
+    let failure = |error| Failure::other(format!("cannot start: {error}"));
+    let mut runtime = Builder::new_multi_thread();
+    let runtime = runtime.worker_threads(2).enable_all().build();
+    let runtime = runtime.map_err(failure)?;
+    // Any subcommand may be a container's PID 1.
+    runtime
+        .block_on(async { reaper::start() })
+        .map_err(failure)?;
+    Ok(runtime)
 }
 
 /// The group that the arguments name. Nothing is connected yet.
 pub(crate) fn group(place: &Place) -> Result<Group, Failure> {
     if place.group.is_empty() {
         return Err(Failure::input(
-            "the group's name is empty; give --group NAME, or set REBALANSER_GROUP",
+            "the group name is empty; pass --group NAME or set REBALANSER_GROUP",
         ));
     }
     let registry = registry::open_with(&place.registry, &place.tls()).map_err(Failure::input)?;

@@ -22,7 +22,7 @@ pub(crate) fn read(given: &[String]) -> Result<Vec<String>, Failure> {
         let mut bytes = Vec::new();
         std::io::stdin()
             .read_to_end(&mut bytes)
-            .map_err(|error| Failure::other(format!("can't read standard input: {error}")))?;
+            .map_err(|error| Failure::other(format!("cannot read standard input: {error}")))?;
         names.extend(list(&bytes)?);
     }
     let long = names
@@ -30,7 +30,7 @@ pub(crate) fn read(given: &[String]) -> Result<Vec<String>, Failure> {
         .find(|name| name.len() > 1024 || name.is_empty());
     match long {
         Some(bad) => Err(Failure::input(format!(
-            "a resource's name has {} bytes; it takes 1 to 1024",
+            "a resource name has {} bytes; the limits are 1 and 1024",
             bad.len()
         ))),
         None => Ok(names),
@@ -48,7 +48,7 @@ fn list(bytes: &[u8]) -> Result<Vec<String>, Failure> {
     };
     // No command could be given a name with a NUL in it.
     let Some(text) = text.filter(|text| !text.contains('\0')) else {
-        let why = "the list on standard input is no UTF-8 or UTF-16 text; save it as UTF-8, one name a line";
+        let why = "the list on standard input is not UTF-8 or UTF-16 text; save it as UTF-8, with one name per line";
         return Err(Failure::input(why));
     };
     let lines = text.split(['\n', '\r', BOM]).map(str::trim);

@@ -1,4 +1,4 @@
-//! Verbs that change a group.
+//! Subcommands that change a group.
 
 use std::process::ExitCode;
 
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::arguments::{Operate, Place};
 use crate::{Failure, group, names, out};
 
-/// What was done: for people, and for programs.
+/// The result as text and as JSON.
 type Done = (String, Value);
 
 pub(crate) async fn operate(verb: &Operate, json: bool) -> Result<ExitCode, Failure> {
@@ -20,23 +20,18 @@ pub(crate) async fn operate(verb: &Operate, json: bool) -> Result<ExitCode, Fail
             weight,
         } => add(place, resources, *weight).await?,
         Operate::Remove { place, resources } => remove(place, resources).await?,
-        Operate::Drain {
-            place,
-            member,
-            undo,
-        } => drain(place, member, *undo).await?,
         Operate::Pause { place } => {
             there(place, group(place)?.pause(true).await)?;
-            let text = "paused: only resources that lose their member move";
+            let text = "paused: resources move only when their member fails, leaves or is drained";
             (text.to_owned(), json!({ "paused": true }))
         }
         Operate::Resume { place } => {
             there(place, group(place)?.pause(false).await)?;
-            ("goes on".to_owned(), json!({ "paused": false }))
+            ("resumed".to_owned(), json!({ "paused": false }))
         }
         Operate::Rebalance { place } => {
             there(place, group(place)?.rebalance().await)?;
-            let text = "asked for a new plan; `status` shows what comes of it";
+            let text = "requested a new plan; `status` shows the result";
             (text.to_owned(), json!({ "asked": true }))
         }
         Operate::Forget {
@@ -46,11 +41,7 @@ pub(crate) async fn operate(verb: &Operate, json: bool) -> Result<ExitCode, Fail
         } => forget(place, member, *force).await?,
         Operate::Strategy { place, strategy } => set_strategy(place, (*strategy).into()).await?,
     };
-    if json {
-        out::json(&document);
-    } else {
-        out::say(text);
-    }
+    out::result(json, &text, &document);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -60,7 +51,7 @@ async fn add(place: &Place, resources: &[String], weight: Option<u32>) -> Result
     let Some(weight) = weight else {
         let added = group.add(&names).await.map_err(explain)?;
         let there = if added < given {
-            "; the others were there"
+            "; the others already exist"
         } else {
             ""
         };
@@ -70,7 +61,10 @@ async fn add(place: &Place, resources: &[String], weight: Option<u32>) -> Result
     let set = group.set(names.iter().map(|name| (name, weight))).await;
     let set = set.map_err(explain)?;
     let document = json!({ "set": set, "given": given, "weight": weight });
-    Ok((format!("{set} of weight {weight}"), document))
+    Ok((
+        format!("set the weight of {set} resources to {weight}"),
+        document,
+    ))
 }
 
 async fn remove(place: &Place, resources: &[String]) -> Result<Done, Failure> {
@@ -85,34 +79,17 @@ async fn remove(place: &Place, resources: &[String]) -> Result<Done, Failure> {
     Ok((text, json!({ "removed": removed, "given": given })))
 }
 
-async fn drain(place: &Place, member: &str, undo: bool) -> Result<Done, Failure> {
-    let group = group(place)?;
-    let view = group.view().await.map_err(explain)?;
-    // A name stays drained while its member is down for maintenance.
-    if !view.cards.contains_key(member) && !view.drained.contains(member) {
-        return Err(no_member(place, member));
-    }
-    let text = if undo {
-        group.undrain(member).await.map_err(explain)?;
-        format!("{member} gets resources again")
-    } else {
-        group.drain(member).await.map_err(explain)?;
-        format!("{member} gives its resources to others and gets none until `drain --undo`")
-    };
-    Ok((text, json!({ "member": member, "drained": !undo })))
-}
-
 async fn forget(place: &Place, member: &str, force: bool) -> Result<Done, Failure> {
     let group = group(place)?;
     if !force && group.is_beating(member).await.map_err(explain)? {
         return Err(Failure::other(format!(
-            "{member} is alive, and others would start what it still works on; stop it, or use `rebalanser drain`"
+            "{member} is alive, so other members would start resources that it still uses; stop it, or use `rebalanser drain`"
         )));
     }
     if !group.declare_gone(member).await.map_err(explain)? {
         return Err(no_member(place, member));
     }
-    let text = format!("{member} is gone; others take over");
+    let text = format!("{member} was removed; other members take over its resources");
     Ok((text, json!({ "member": member, "gone": true })))
 }
 
@@ -133,26 +110,26 @@ fn there(place: &Place, done: Result<bool, Error>) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::other(format!(
-        "nobody ever joined the group {} on {}",
+        "no member has ever joined the group {} on {}",
         place.group,
         registry::without_login(&place.registry)
     )))
 }
 
-fn no_member(place: &Place, member: &str) -> Failure {
+pub(crate) fn no_member(place: &Place, member: &str) -> Failure {
     Failure::other(format!(
         "the group {} has no member {member}; `rebalanser status` lists them",
         place.group
     ))
 }
 
-/// A registry's error with the way out.
+/// A registry error with its remedy.
 pub(crate) fn explain(error: Error) -> Failure {
     let hint = match &error {
         Error::Refused(Refusal::Unreachable(_)) => {
-            "; does it run? `rebalanser serve` starts one, --registry names another"
+            "; check --registry, or start a registry with `rebalanser serve`"
         }
-        Error::Unknown(_) => "; look with `rebalanser status`, and try again",
+        Error::Unknown(_) => "; check the result with `rebalanser status`, then try again",
         Error::Refused(_) => "",
     };
     Failure::other(format!("{error}{hint}"))

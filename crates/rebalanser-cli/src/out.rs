@@ -1,4 +1,4 @@
-//! The one place that prints: answers on standard output, everything else on standard error.
+//! The only module that prints: results on standard output, everything else on standard error.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::process;
@@ -46,7 +46,9 @@ pub(crate) fn say(line: impl AsRef<str>) {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => process::exit(0),
         Err(error) => {
-            complain(format!("rebalanser: can't write the answer: {error}"));
+            complain(format!(
+                "rebalanser: cannot write to standard output: {error}"
+            ));
             process::exit(1);
         }
     }
@@ -55,6 +57,27 @@ pub(crate) fn say(line: impl AsRef<str>) {
 /// One JSON document, on a line of its own.
 pub(crate) fn json(document: &impl serde::Serialize) {
     say(serde_json::to_string(document).expect("answers have text keys and finite numbers"));
+}
+
+/// A result in the format that `--json` selects.
+pub(crate) fn result(is_json: bool, text: &str, document: &impl serde::Serialize) {
+    if is_json {
+        json(document);
+    } else {
+        say(plain(text));
+    }
+}
+
+/// The first few names, for a message.
+pub(crate) fn list(names: impl IntoIterator<Item: AsRef<str>>) -> String {
+    const SHOWN: usize = 10;
+    let mut names = names.into_iter();
+    let shown = names.by_ref().take(SHOWN);
+    let shown: Vec<String> = shown.map(|name| name.as_ref().to_owned()).collect();
+    match names.count() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
 }
 
 /// One line on standard error.

@@ -1,99 +1,235 @@
-//! The process that had this member's name before, on this machine: once it and all that it ran are certainly gone, this
-//! one takes its place at once, and nothing moves.
+//! Proves that the previous process with this member's name is gone, so that this one can replace it at once.
 //!
-//! A member says in the registry which process it is. Whatever can't be proven counts as alive: then the name is free after
-//! the time to live, as for a process on another machine.
+//! A member stores its [`Identity`] in the registry. The proof requires the same boot of the same machine, the same PID
+//! and time namespaces and the same user, that the process has exited, and that none of its descendants is alive.
+//! Without a proof the name is free after the TTL, or with `--silence wait` after `rebalanser forget`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
 use rebalanser::Group;
 use rebalanser::protocol::Life;
 use rustix::io::Errno;
-use rustix::process::{Pid, getuid, test_kill_process};
-use tokio::time::{Instant, sleep};
+use rustix::process::{Pid, Signal, getpid, getuid, kill_process, test_kill_process};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
 
-use crate::child::marked;
+use crate::processes::{self, Mark, Process, RUN_ID};
 
-const AGAIN: Duration = Duration::from_millis(50);
+/// How often the registry is read while the name is taken.
+const READ_INTERVAL: Duration = Duration::from_secs(3);
+/// How often the local processes are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a proof may delay the first attempt to join.
+const FIRST_ATTEMPT: Duration = Duration::from_secs(1);
 
-/// This process among all that this machine ever runs: since which start of it, seen from where, by whom, its number and
-/// its own start. None where there is no `/proc`.
+/// One process among all that any machine ever runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Identity {
+    /// The boot id, the PID namespace and the user id. A process id means nothing outside them.
+    scope: String,
+    /// The time namespace, which shifts the start times that `/proc` shows, and the [`RUN_ID`]. Version 0.1.0 stores neither.
+    extension: Option<(String, u32)>,
+    pid: Pid,
+    start_time: u64,
+}
+
+/// This process's identity, for the registry. `None` without a usable `/proc`.
 pub(crate) fn own() -> Option<String> {
+    if !processes::are_visible() {
+        return None;
+    }
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    // Numbers of processes mean nothing in another container.
-    let space = fs::read_link("/proc/self/ns/pid").ok()?;
-    let pid = rustix::process::getpid();
-    let user = getuid().as_raw();
-    let place = format!("{} {} {user}", boot.trim(), space.display());
-    Some(format!("{place} {} {}", pid.as_raw_nonzero(), began(pid)?))
+    let pids = fs::read_link("/proc/self/ns/pid").ok()?;
+    // Kernels before 5.6 have no time namespaces.
+    let time = fs::read_link("/proc/self/ns/time").unwrap_or_else(|_| "-".into());
+    let scope = format!("{} {} {}", boot.trim(), pids.display(), getuid().as_raw());
+    let (pid, start_time) = (getpid().as_raw_pid(), Process::read(getpid())?.start_time);
+    let extension = format!("{} {}", time.display(), *RUN_ID);
+    Some(format!("{scope} {extension} {pid} {start_time}"))
 }
 
-/// When a process began, in the kernel's ticks.
-fn began(pid: Pid) -> Option<u64> {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
-    // The program's name may hold anything, also brackets.
-    let (_, rest) = stat.rsplit_once(") ")?;
-    rest.split(' ').nth(19)?.parse().ok()
+impl Identity {
+    fn parse(text: &str) -> Option<Self> {
+        let fields: Vec<&str> = text.split(' ').collect();
+        let (extension, pid, start_time) = match fields[..] {
+            [_, _, _, pid, start] => (None, pid, start),
+            [_, _, _, time, id, pid, start] => {
+                (Some((time.to_owned(), id.parse().ok()?)), pid, start)
+            }
+            _ => return None,
+        };
+        Some(Self {
+            scope: fields[..3].join(" "),
+            extension,
+            pid: Pid::from_raw(pid.parse().ok().filter(|pid| *pid > 0)?)?,
+            start_time: start_time.parse().ok()?,
+        })
+    }
+
+    /// The identity in `text`, if this process can observe that one.
+    fn local(text: &str) -> Option<Self> {
+        let (theirs, ours) = (Self::parse(text)?, Self::parse(&own()?)?);
+        let same_clock = match (&theirs.extension, &ours.extension) {
+            (Some((theirs, _)), Some((ours, _))) => theirs == ours,
+            _ => true,
+        };
+        (theirs.scope == ours.scope && same_clock).then_some(theirs)
+    }
+
+    fn has_exited(&self) -> bool {
+        if test_kill_process(self.pid) == Err(Errno::SRCH) {
+            return true;
+        }
+        // A different start time means that another process has the id now.
+        Process::read(self.pid)
+            .is_some_and(|process| process.is_zombie || process.start_time != self.start_time)
+    }
+
+    /// Whether no descendant is alive. Those that have a guard get their time to stop; the others are killed.
+    fn clean_up(&self, group: &str, name: &str) -> bool {
+        let Some((_, run_id)) = self.extension else {
+            let is_command = |process: &Process| {
+                let has = |variable, value| process.variable(variable).as_deref() == Some(value);
+                has("REBALANSER_GROUP", group) && has("REBALANSER_MEMBER", name)
+            };
+            return processes::find(is_command).is_empty();
+        };
+        let mark = |process: &Process| process.marks().find(|mark| mark.run_id() == run_id);
+        let alive = processes::find(|process| mark(process).is_some());
+        let guards = alive.iter().filter(|process| process.is_guard());
+        let guarded: BTreeSet<Mark> = guards.filter_map(mark).collect();
+        for process in &alive {
+            if mark(process).is_some_and(|mark| !guarded.contains(&mark))
+                && kill_process(process.pid, Signal::KILL).is_ok()
+            {
+                let pid = process.pid.as_raw_pid();
+                warn!(pid, "killed a process that the previous run left behind");
+            }
+        }
+        alive.is_empty()
+    }
 }
 
-/// Whether a process that called itself so is certainly gone.
-fn is_over(process: &str) -> Option<bool> {
-    let mine = own()?;
-    let place = |whole: &str| whole.rsplitn(3, ' ').nth(2).map(str::to_owned);
-    if place(process)? != place(&mine)? {
-        return None;
-    }
-    let mut numbers = process.rsplitn(3, ' ');
-    let start: u64 = numbers.next()?.parse().ok()?;
-    let pid = Pid::from_raw(numbers.next()?.parse().ok()?)?;
-    match test_kill_process(pid) {
-        Err(Errno::SRCH) => Some(true),
-        // Another process has its number by now.
-        _ => Some(began(pid)? != start),
-    }
+/// The name of a member, and where it is registered.
+#[derive(Clone, Debug)]
+pub(crate) struct Predecessor {
+    pub(crate) group: Group,
+    pub(crate) group_name: String,
+    pub(crate) name: String,
 }
 
-/// The life of this name whose process is gone. Waits for what it ran, which its guards end.
-pub(crate) async fn find(group: &Group, name: &str, label: &str, within: Duration) -> Option<Life> {
-    let view = group.view().await.ok()?;
-    let card = &view.cards.get(name)?.value;
-    let life = card.life?;
-    if !is_over(card.process.as_deref()?)? {
-        return None;
+impl Predecessor {
+    /// As [`Self::gone`], but returns `None` unless the proof takes only a moment, as it does after a crash.
+    pub(crate) async fn gone_now(&self) -> Option<Life> {
+        let proof = async {
+            let (life, identity) = self.holder().await?;
+            self.await_exit(identity?).await;
+            Some(life)
+        };
+        timeout(FIRST_ATTEMPT, proof).await.ok()?
     }
-    let mark = [
-        format!("REBALANSER_GROUP={label}"),
-        format!("REBALANSER_MEMBER={name}"),
-    ];
-    let end = Instant::now() + within;
-    while !marked(&mark).is_empty() {
-        if Instant::now() > end {
+
+    /// Returns the session that holds the name, other than `known`, once its process and all descendants are provably
+    /// gone. Keeps trying while the registry is unreachable.
+    pub(crate) async fn gone(&self, known: Option<Life>) -> Life {
+        let mut reported = None;
+        loop {
+            let holder = self.holder().await.filter(|(life, _)| Some(*life) != known);
+            let Some((life, identity)) = holder else {
+                sleep(READ_INTERVAL).await;
+                continue;
+            };
+            if reported.replace(life) != Some(life) {
+                report(&self.name, identity.as_ref());
+            }
+            let Some(identity) = identity else {
+                sleep(READ_INTERVAL).await;
+                continue;
+            };
+            if timeout(READ_INTERVAL, self.await_exit(identity))
+                .await
+                .is_ok()
+            {
+                return life;
+            }
+        }
+    }
+
+    /// The other session that holds the name, and its process if that is a local one.
+    async fn holder(&self) -> Option<(Life, Option<Identity>)> {
+        let view = self.group.view().await.ok()?;
+        let card = &view.cards.get(self.name.as_str())?.value;
+        let process = card.process.as_deref();
+        if process.is_some() && process == own().as_deref() {
             return None;
         }
-        sleep(AGAIN).await;
+        Some((card.life?, process.and_then(Identity::local)))
     }
-    Some(life)
+
+    async fn await_exit(&self, identity: Identity) {
+        loop {
+            let (identity, this) = (identity.clone(), self.clone());
+            let check =
+                move || identity.has_exited() && identity.clean_up(&this.group_name, &this.name);
+            if spawn_blocking(check).await.unwrap_or(false) {
+                return;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn report(member: &str, identity: Option<&Identity>) {
+    match identity {
+        Some(identity) => info!(
+            member,
+            pid = identity.pid.as_raw_pid(),
+            "waiting for the local process with this name, and its commands, to exit"
+        ),
+        None => warn!(
+            member,
+            "this name belongs to a process on another machine, in another container, of another user or from before a reboot. \
+            If that process is gone, the name is free after its TTL, or with --silence wait after `rebalanser forget`"
+        ),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// This process's identity with some fields replaced.
+    fn identity(changes: &[(usize, &str)]) -> Option<Identity> {
+        let own = own().unwrap();
+        let mut fields: Vec<&str> = own.split(' ').collect();
+        for (at, value) in changes {
+            fields[*at] = value;
+        }
+        fields.retain(|field| !field.is_empty());
+        Identity::local(&fields.join(" "))
+    }
+
     #[test]
-    fn only_a_process_of_this_machine_that_is_gone_is_over() {
-        let mine = own().unwrap();
-        assert_eq!(is_over(&mine), Some(false));
-        let (place, start) = mine.rsplit_once(' ').unwrap();
-        let start: u64 = start.parse().unwrap();
-        // The same number, and another process.
-        assert_eq!(is_over(&format!("{place} {}", start + 1)), Some(true));
+    fn only_a_process_in_the_same_boot_namespaces_and_user_is_local() {
+        assert!(identity(&[]).is_some());
+        assert!(identity(&[(3, ""), (4, "")]).is_some(), "version 0.1.0");
+        for field in 0..4 {
+            assert_eq!(identity(&[(field, "other")]), None, "field {field}");
+        }
+        assert_eq!(identity(&[(5, "-1")]), None);
+        assert_eq!(Identity::local("nonsense"), None);
+    }
+
+    #[test]
+    fn a_process_has_exited_if_its_id_is_free_or_reused() {
+        assert!(!identity(&[]).unwrap().has_exited());
+        assert!(identity(&[(6, "1")]).unwrap().has_exited());
         let mut child = std::process::Command::new("true").spawn().unwrap();
-        let (place, _) = place.rsplit_once(' ').unwrap();
-        let gone = format!("{place} {} 1", child.id());
         child.wait().unwrap();
-        assert_eq!(is_over(&gone), Some(true));
-        assert_eq!(is_over(&format!("elsewhere {gone}")), None);
-        assert_eq!(is_over("nonsense"), None);
+        let pid = child.id().to_string();
+        assert!(identity(&[(5, &pid)]).unwrap().has_exited());
     }
 }

@@ -1,32 +1,32 @@
-//! A member of a group that runs a command for each of its resources.
+//! `rebalanser run`: checks the arguments and sets up the process. The member itself is in [`crate::member`].
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::{Arc, OnceLock};
 
-use rebalanser::{ConfigError, Ending, Group};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::arguments::{Run, Serve};
-use crate::child::{Recipe, attend};
 use crate::monitor::Monitor;
-use crate::{Failure, group, predecessor, serve};
+use crate::observe::Observer;
+use crate::{Failure, environment, group, member, processes, serve};
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     let group = group(&run.place)?;
-    find(&run.command[0])?;
-    let _monitor = Monitor::start(run.http.address.as_deref())?;
+    prepare(run)?;
+    let monitor = Monitor::start(run.http.address.as_deref())?;
+    let observer = Observer::default();
+    monitor.add(observer.clone());
     let Some(served) = served(run)? else {
-        return take_part(run, &group).await;
+        return member::run(run, &group, &observer).await;
     };
     let keeper = serve::start(&served).await.map_err(Failure::other)?;
     // The registry is kept until the member has left, because leaving takes writes.
     let (left, has_left) = tokio::sync::oneshot::channel();
     let member = async {
-        let ended = take_part(run, &group).await;
+        let ended = member::run(run, &group, &observer).await;
         let _ = left.send(());
         ended
     };
@@ -34,61 +34,26 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     tokio::join!(member, kept).0
 }
 
-/// Is a member until a signal, or until the group refuses it.
-async fn take_part(run: &Run, group: &Group) -> Result<ExitCode, Failure> {
-    let ttl = run.ttl.unwrap_or(group.config().ttl);
-    let mut config = group.config().with_ttl(ttl);
-    config.name = run.name.as_deref().map(Into::into);
-    config.stop_budget = run.stop_budget.unwrap_or(config.stop_budget);
-    config.stop_timeout = run.stop_timeout;
-    config.silence = run.silence.into();
-    config.strategy = run.strategy.into();
-    config.share = run.share;
-    config.most = run.most;
-    config.grace = run.grace;
-    let recipe = Arc::new(Recipe {
-        command: run.command.clone(),
-        group: run.place.group.clone(),
-        member: OnceLock::new(),
-        files: raise_files(),
-    });
-    let mut signals = Signals::new()?;
-    config.process = predecessor::own().map(Into::into);
-    if let Some(name) = &run.name {
-        config.replaces = tokio::select! {
-            life = predecessor::find(group, name, &run.place.group, ttl) => life,
-            () = signals.next() => return Ok(ExitCode::SUCCESS),
-        };
+/// Rejects a command that cannot work before any resource depends on it, and protects the registry's login.
+fn prepare(run: &Run) -> Result<(), Failure> {
+    let mut arguments = run.command.iter().map(|part| part.to_string_lossy());
+    if run.multiplex && arguments.any(|part| part.contains("{resource}")) {
+        return Err(Failure::input(
+            "with --multiplex, one process handles all resources and reads their names from standard input; remove {resource} from the command",
+        ));
     }
-    let recipes = recipe.clone();
-    let member = group
-        .join_with(config, move |work| attend(recipes.clone(), work))
-        .map_err(|error| explain(error, group))?;
-    // Nothing is started before the registry has answered, and that takes longer than this.
-    let _ = recipe.member.set(member.name().to_owned());
-    info!(
-        member = member.name(),
-        group = run.place.group,
-        registry = registry::without_login(&run.place.registry),
-        "joins"
-    );
-    let ended = tokio::select! {
-        ended = member.ended() => ended,
-        () = signals.next() => {
-            info!("hands everything over; a second signal ends this at once");
-            tokio::select! {
-                ended = member.leave() => ended,
-                () = signals.next() => {
-                    warn!("ends now; others take over after {ttl:?}");
-                    return Ok(ExitCode::from(1));
-                }
-            }
-        }
-    };
-    match ended {
-        Ending::Left => Ok(ExitCode::SUCCESS),
-        other => Err(Failure::other(other)),
+    find(&run.command[0])?;
+    if cfg!(target_os = "linux") && !processes::are_visible() {
+        warn!(
+            "/proc is not mounted for this PID namespace, so processes that a command leaves behind cannot be found and killed"
+        );
     }
+    if registry::without_login(&run.place.registry) != run.place.registry
+        && !run.pass_registry_login
+    {
+        environment::hide_own();
+    }
+    Ok(())
 }
 
 /// The part of the registry that this member keeps, if it is to.
@@ -98,7 +63,7 @@ fn served(run: &Run) -> Result<Option<Serve>, Failure> {
     };
     let Some(all) = run.place.registry.strip_prefix("log://") else {
         return Err(Failure::input(
-            "--serve keeps a log; name all who keep it with --registry log://HOST:PORT,…",
+            "--serve runs a log server; list all log servers with --registry log://HOST:PORT,…",
         ));
     };
     let all = all.split(',').map(|one| one.trim().trim_end_matches('/'));
@@ -113,21 +78,6 @@ fn served(run: &Run) -> Result<Option<Serve>, Failure> {
     }))
 }
 
-/// What is wrong with the settings, in the words of the command line.
-fn explain(error: ConfigError, group: &Group) -> Failure {
-    Failure::input(match error {
-        ConfigError::GraceWithoutName | ConfigError::WaitWithoutName => {
-            "--grace and --silence wait need a --name that is the same after a restart".to_owned()
-        }
-        ConfigError::WithinFailover { ttl, failover } => format!(
-            "--ttl {ttl:?} is too short: this registry may take {failover:?} to replace a failed server, and every member would stop its work; take {:?}",
-            group.config().ttl
-        ),
-        other => other.to_string(),
-    })
-}
-
-/// A command that isn't there is said before anything depends on it.
 fn find(program: &std::ffi::OsStr) -> Result<(), Failure> {
     let named = program.to_string_lossy();
     if named.contains("{resource}") {
@@ -147,12 +97,12 @@ fn find(program: &std::ffi::OsStr) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::input(format!(
-        "{named} is no program that can be run here"
+        "cannot run {named}: no such executable file"
     )))
 }
 
-/// Each command, and each member that a registry serves, takes descriptors, so all that are allowed are used. Commands get the limit of before, which is
-/// returned: some count on it.
+/// Raises the limit of open files, because each command and each client of a log server takes a descriptor. Returns the
+/// previous limit, which commands keep because some programs depend on it.
 pub(crate) fn raise_files() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -163,10 +113,10 @@ pub(crate) fn raise_files() -> Option<u64> {
     limit.current
 }
 
-/// Requests to end.
+/// The signals that request a shutdown.
 pub(crate) struct Signals {
     ends: [Signal; 3],
-    /// None if whoever started this wants it to outlive the terminal, as `nohup` does.
+    /// `None` if SIGHUP was ignored at the start, as under `nohup`.
     hangup: Option<Signal>,
 }
 
@@ -174,7 +124,7 @@ impl Signals {
     pub(crate) fn new() -> Result<Self, Failure> {
         let on = |kind| signal(kind).map_err(Failure::other);
         for kind in [SignalKind::user_defined1(), SignalKind::user_defined2()] {
-            // Meant for a command whose name stands among our arguments, too: it must not end this.
+            // `pkill -USR1 -f COMMAND` also matches this process, which must survive it.
             drop(on(kind)?);
         }
         Ok(Self {
@@ -206,7 +156,7 @@ impl Signals {
     }
 }
 
-/// Whether SIGHUP was ignored when this program began.
+/// Whether SIGHUP was ignored when this program started.
 pub(crate) fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mut lines = status.lines();

@@ -36,7 +36,10 @@ impl Spool {
                 if this.waiting.fetch_sub(1, SeqCst) == 1
                     && let lines @ 1.. = this.dropped.swap(0, SeqCst)
                 {
-                    tracing::warn!(lines, "log lines were dropped: nobody read standard error");
+                    tracing::warn!(
+                        lines,
+                        "log lines were dropped: standard error was not being read"
+                    );
                 }
             }
         });

@@ -1,4 +1,4 @@
-//! Who has what, and who would get it.
+//! `rebalanser status` and `rebalanser plan`.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -8,6 +8,7 @@ use rebalanser::protocol::{Name, View};
 use rebalanser::{Group, Silence};
 use serde::Serialize;
 
+use crate::drain::{Progress, Silent};
 use crate::operate::explain;
 use crate::{Failure, out};
 
@@ -15,8 +16,10 @@ use crate::{Failure, out};
 struct Status {
     coordinator: Option<Name>,
     paused: bool,
-    /// A group that is new on its registry takes nothing for a time to live.
+    /// A group that is new on its registry starts no work for one TTL.
     opening: bool,
+    /// Everything that needs an operator's attention.
+    warnings: Vec<String>,
     members: Vec<Member>,
     resources: Vec<Resource>,
 }
@@ -24,25 +27,29 @@ struct Status {
 #[derive(Debug, Serialize)]
 struct Member {
     name: Name,
-    /// What the group thinks of it.
     state: &'static str,
     /// How many resources it holds.
     holds: usize,
     share: u32,
     most: Option<u32>,
+    /// Present while the member is marked as drained.
+    drain: Option<Progress>,
 }
 
 #[derive(Debug, Serialize)]
 struct Resource {
     name: Name,
     weight: u32,
-    /// Whose it is.
     member: Option<Name>,
     token: Option<u64>,
-    /// How often in a row its command had ended by itself before it was started last.
+    /// How many times in a row its command had exited by itself before the last start.
     restarts: u32,
-    /// Who gets it next, if that is somebody else.
+    /// The next owner, while it is moving.
     next: Option<Name>,
+    /// A live member holds it, and its command does not keep failing there.
+    served: bool,
+    /// The members on which its command keeps failing.
+    failing_on: Vec<Name>,
 }
 
 #[derive(Debug, Serialize)]
@@ -59,53 +66,28 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
         out::json(&status);
         return Ok(ExitCode::SUCCESS);
     }
-    let served = |r: &&Resource| r.member.as_ref().is_some_and(|m| !silent.contains_key(m));
-    let served = status.resources.iter().filter(served).count();
+    let served = status.resources.iter().filter(|r| r.served).count();
     let paused = if status.paused { ", paused" } else { "" };
     out::say(format!(
         "{} members, {} resources, {served} of them served{paused}",
         status.members.len(),
         status.resources.len()
     ));
-    for line in status.warnings(&silent) {
-        out::say(out::plain(&line));
+    for line in &status.warnings {
+        out::say(out::plain(line));
     }
     if !status.members.is_empty() {
         out::say("");
-        let row = |m: &Member| {
-            let most = m.most.map(|most| most.to_string()).unwrap_or_default();
-            [
-                m.name.to_string(),
-                m.state.to_owned(),
-                m.holds.to_string(),
-                m.share.to_string(),
-                most,
-            ]
-        };
-        let rows: Vec<_> = status.members.iter().map(row).collect();
+        let rows: Vec<_> = status.members.iter().map(Member::row).collect();
         out::table(["MEMBER", "STATE", "HOLDS", "SHARE", "MOST"], &rows);
     }
     if !status.resources.is_empty() {
         out::say("");
-        let row = |r: &Resource| {
-            let token = r.token.map(|token| token.to_string()).unwrap_or_default();
-            [
-                r.name.to_string(),
-                or_nobody(&r.member),
-                name(&r.next),
-                r.weight.to_string(),
-                token,
-                r.started().map(ago).unwrap_or_default(),
-                r.restarts.to_string(),
-            ]
-        };
-        let rows: Vec<_> = status.resources.iter().map(row).collect();
-        out::table(
-            [
-                "RESOURCE", "MEMBER", "NEXT", "WEIGHT", "TOKEN", "STARTED", "RESTARTS",
-            ],
-            &rows,
-        );
+        let rows: Vec<_> = status.resources.iter().map(Resource::row).collect();
+        let headings = [
+            "RESOURCE", "MEMBER", "NEXT", "WEIGHT", "TOKEN", "STARTED", "RESTARTS", "STATE",
+        ];
+        out::table(headings, &rows);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -135,30 +117,15 @@ pub(crate) async fn plan(group: &Group, json: bool) -> Result<ExitCode, Failure>
 }
 
 impl Status {
-    fn of(view: &View, silent: &BTreeMap<Name, Silence>) -> Self {
-        let lead = view
-            .lead
-            .as_ref()
-            .and_then(|lead| view.name_of(lead.value.life));
-        let mut holds: BTreeMap<Name, usize> = BTreeMap::new();
-        let resource = |name: &Name| {
-            let lock = view.locks.get(name).map(|lock| &lock.value);
-            let holder = lock.and_then(|lock| lock.holder);
-            let member = holder.and_then(|life| view.name_of(life)).cloned();
-            if let Some(member) = &member {
-                *holds.entry(member.clone()).or_default() += 1;
-            }
-            let next = view.targets.get(name).map(|target| target.value.to.clone());
-            Resource {
-                name: name.clone(),
-                weight: view.resources.get(name).map_or(1, |seen| seen.value.weight),
-                token: lock.filter(|_| member.is_some()).map(|lock| lock.token),
-                restarts: lock.map_or(0, |lock| lock.restarts),
-                next: next.filter(|next| Some(next) != member.as_ref()),
-                member,
-            }
-        };
+    fn of(view: &View, silent: &Silent) -> Self {
+        let lead = view.lead.as_ref();
+        let lead = lead.and_then(|lead| view.name_of(lead.value.life));
+        let resource = |name| Resource::of(view, silent, name);
         let resources: Vec<Resource> = view.resources.keys().map(resource).collect();
+        let mut holds: BTreeMap<&Name, usize> = BTreeMap::new();
+        for member in resources.iter().filter_map(|r| r.member.as_ref()) {
+            *holds.entry(member).or_default() += 1;
+        }
         let members = view.cards.iter().map(|(name, card)| Member {
             name: name.clone(),
             state: match &card.value {
@@ -172,82 +139,136 @@ impl Status {
             holds: holds.get(name).copied().unwrap_or(0),
             share: card.value.share,
             most: card.value.most,
+            drain: view
+                .drained
+                .contains(name)
+                .then(|| Progress::of(view, silent, name)),
         });
-        Self {
+        let charter = view.charter.as_ref().map(|charter| &charter.value);
+        let mut status = Self {
             coordinator: lead.cloned(),
-            paused: view
-                .charter
-                .as_ref()
-                .is_some_and(|charter| charter.value.paused),
-            opening: view
-                .charter
-                .as_ref()
-                .is_some_and(|charter| !charter.value.open),
+            paused: charter.is_some_and(|charter| charter.paused),
+            opening: charter.is_some_and(|charter| !charter.open),
+            warnings: Vec::new(),
             members: members.collect(),
             resources,
-        }
+        };
+        status.warnings = status.group_warnings(silent);
+        status
+            .warnings
+            .extend(status.members.iter().filter_map(Member::warning));
+        let failing = status.resources.iter().filter_map(Resource::warning);
+        status.warnings.extend(failing);
+        status
     }
-}
 
-impl Status {
-    /// What needs somebody's hand.
-    fn warnings(&self, silent: &BTreeMap<Name, Silence>) -> Vec<String> {
+    fn group_warnings(&self, silent: &Silent) -> Vec<String> {
         let mut lines = Vec::new();
         if self.opening {
-            lines.push("the group is new on this registry; work begins one ttl after its first member joined".to_owned());
+            lines.push("the group is new on this registry; work begins one TTL after its first member joined".to_owned());
         }
-        let takers = self
-            .members
-            .iter()
-            .filter(|member| member.state != "drained");
-        let room: Option<usize> = takers.map(|member| Some(member.most? as usize)).sum();
-        if let Some(room) =
-            room.filter(|room| *room < self.resources.len() && !self.members.is_empty())
+        let takers = self.members.iter().filter(|member| member.drain.is_none());
+        let capacity: Option<usize> = takers.map(|member| Some(member.most? as usize)).sum();
+        let needed = self.resources.len();
+        if let Some(capacity) =
+            capacity.filter(|capacity| *capacity < needed && !self.members.is_empty())
         {
             lines.push(format!(
-                "members that are not drained have room for {room} of {} resources; start more, or raise their --most",
-                self.resources.len()
+                "members that are not drained have room for {capacity} of {needed} resources; start more members, or raise --max-resources"
             ));
         }
-        let waits = |name: &&Name| silent[*name] == Silence::Wait;
-        for name in silent.keys().filter(waits) {
+        for (name, _) in silent
+            .iter()
+            .filter(|(_, silence)| **silence == Silence::Wait)
+        {
             lines.push(format!(
-                "{name} is silent, and its resources wait for it; `rebalanser forget` gives them to others"
+                "{name} is silent, and its resources wait for it; `rebalanser forget` gives them to other members"
             ));
         }
         if !silent.is_empty() && silent.len() == self.members.len() {
-            lines.push("no member gives a sign of life".to_owned());
-        }
-        let fails = |r: &&Resource| {
-            let fresh = r.started().is_some_and(|started| started < RECENTLY);
-            r.restarts >= OFTEN && fresh
-        };
-        for resource in self.resources.iter().filter(fails) {
-            lines.push(format!(
-                "the command of {} ends as soon as it is started, {} times in a row; see the log of {}",
-                resource.name,
-                resource.restarts,
-                or_nobody(&resource.member)
-            ));
+            lines.push("no member sends heartbeats".to_owned());
         }
         lines
     }
 }
 
-/// A command that has ended so often in a row is no accident,
-const OFTEN: u32 = 3;
-/// unless it has run for so long since. Pauses between starts are shorter.
-const RECENTLY: Duration = Duration::from_secs(30);
+impl Member {
+    fn row(&self) -> [String; 5] {
+        [
+            self.name.to_string(),
+            self.state.to_owned(),
+            self.holds.to_string(),
+            self.share.to_string(),
+            self.most.map(|most| most.to_string()).unwrap_or_default(),
+        ]
+    }
+
+    fn warning(&self) -> Option<String> {
+        match self.drain.as_ref()? {
+            Progress::Done => None,
+            Progress::Waiting(why) => {
+                Some(format!("the drain of {} is not finished: {why}", self.name))
+            }
+            Progress::Blocked(why) => Some(format!("the drain of {} is stuck: {why}", self.name)),
+        }
+    }
+}
 
 impl Resource {
-    /// How long ago its command was started, as tokens are the starting member's clock in microseconds.
+    fn of(view: &View, silent: &Silent, name: &Name) -> Self {
+        let lock = view.locks.get(name).map(|lock| &lock.value);
+        let member = lock.and_then(|lock| view.name_of(lock.holder?)).cloned();
+        let next = view.targets.get(name).map(|target| target.value.to.clone());
+        let is_live = member
+            .as_ref()
+            .is_some_and(|name| !silent.contains_key(name));
+        let is_failing = lock.is_some_and(|lock| lock.restarts >= 3);
+        Self {
+            name: name.clone(),
+            weight: view.resources.get(name).map_or(1, |seen| seen.value.weight),
+            token: lock.filter(|_| member.is_some()).map(|lock| lock.token),
+            restarts: lock.map_or(0, |lock| lock.restarts),
+            next: next.filter(|next| Some(next) != member.as_ref()),
+            served: is_live && !is_failing,
+            failing_on: member.iter().filter(|_| is_failing).cloned().collect(),
+            member,
+        }
+    }
+
+    fn row(&self) -> [String; 8] {
+        let state = match (self.served, self.failing_on.is_empty()) {
+            (true, _) => "served",
+            (false, true) => "unserved",
+            (false, false) => "failing",
+        };
+        [
+            self.name.to_string(),
+            or_nobody(&self.member),
+            self.next.as_deref().unwrap_or_default().to_owned(),
+            self.weight.to_string(),
+            self.token
+                .map(|token| token.to_string())
+                .unwrap_or_default(),
+            self.started().map(ago).unwrap_or_default(),
+            self.restarts.to_string(),
+            state.to_owned(),
+        ]
+    }
+
+    fn warning(&self) -> Option<String> {
+        let (name, members) = (&self.name, out::list(&self.failing_on));
+        (!self.failing_on.is_empty()).then(|| {
+            format!("the command of {name} ends as soon as it is started on {members}; see the log there")
+        })
+    }
+
+    /// How long ago its command was started. A token is the starting member's clock in microseconds.
     fn started(&self) -> Option<Duration> {
         let at = UNIX_EPOCH + Duration::from_micros(self.token?);
         Some(SystemTime::now().duration_since(at).unwrap_or_default())
     }
 }
 
-/// In one unit, as people say it.
 fn ago(span: Duration) -> String {
     let seconds = span.as_secs();
     match seconds {
@@ -256,10 +277,6 @@ fn ago(span: Duration) -> String {
         7_200..172_800 => format!("{}h ago", seconds / 3_600),
         _ => format!("{}d ago", seconds / 86_400),
     }
-}
-
-fn name(name: &Option<Name>) -> String {
-    name.as_deref().unwrap_or_default().to_owned()
 }
 
 fn or_nobody(name: &Option<Name>) -> String {

@@ -1,6 +1,12 @@
 //! The program as an operator uses it: a registry of its own, members that come, go and crash, and a command that
 //! tells when two of it work on one resource.
 
+#[path = "program/drain.rs"]
+mod drain;
+#[path = "program/isolation.rs"]
+mod isolation;
+#[path = "program/multiplex.rs"]
+mod multiplex;
 mod process;
 
 use std::fs;
@@ -29,8 +35,30 @@ struct Place {
     serve: Process,
 }
 
+/// Whether a process exists and is not a zombie.
+fn is_alive(pid: Pid) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_pid()));
+    stat.is_ok_and(|stat| !stat.contains(") Z "))
+}
+
 impl Place {
+    /// A group that is open already, so that its first member does not wait for a TTL.
     fn new() -> Self {
+        let place = Self::unopened();
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        runtime.block_on(async {
+            let registry = registry::open(&place.registry).expect("a registry");
+            let group = rebalanser::Group::new(registry, "orders");
+            let mut config = group.config();
+            config.wary = false;
+            let member = group.join_with(config, |_| async {}).expect("a member");
+            member.joined().await.expect("a group");
+            member.leave().await;
+        });
+        place
+    }
+
+    fn unopened() -> Self {
         let address = testkit::free_address().to_string();
         let folder = TempDir::new().expect("a folder");
         let serve = program()
@@ -71,12 +99,37 @@ impl Place {
         self.member(name, &[], &["sh", "-c", COMMAND, "worker", "{resource}"])
     }
 
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = program();
+        command.args(arguments);
+        command.args(["--registry", &self.registry, "--group", "orders"]);
+        command
+    }
+
     fn ask(&self, arguments: &[&str]) -> Output {
-        let asked = program()
-            .args(arguments)
-            .args(["--registry", &self.registry, "--group", "orders"])
-            .output();
-        asked.expect("the program")
+        self.command(arguments).output().expect("the program")
+    }
+
+    /// The error of a subcommand that must exit with 1.
+    fn fails(&self, arguments: &[&str]) -> String {
+        let output = self.ask(arguments);
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {output:?}");
+        String::from_utf8(output.stderr).expect("text")
+    }
+
+    fn wait_for_members(&self, count: usize) {
+        let members = || self.status()["members"].as_array().map(Vec::len);
+        self.wait("the members have joined", || members() == Some(count));
+    }
+
+    /// The process id on the last line of a file.
+    fn last_pid(&self, file: &str) -> Pid {
+        let pid = self
+            .read(file)
+            .lines()
+            .last()
+            .and_then(|line| line.parse().ok());
+        pid.and_then(Pid::from_raw).expect("a process id")
     }
 
     fn says(&self, arguments: &[&str]) -> String {
@@ -135,7 +188,7 @@ impl Place {
 
 #[test]
 fn resources_move_from_who_crashes_and_from_who_leaves_and_never_work_twice() {
-    let place = Place::new();
+    let place = Place::unopened();
     assert_eq!(
         place.says(&["add", "a", "b", "c", "d", "e", "f"]),
         "added 6 of 6\n"
@@ -418,9 +471,10 @@ fn what_cannot_work_is_refused_with_the_way_out() {
         ),
         (&["--ttl", "1s", "--", "true"], "--ttl 1s is too short"),
         (&["--grace", "5s", "--", "true"], "need a --name"),
+        (&["--", "no-such-program"], "no such executable file"),
         (
-            &["--", "no-such-program"],
-            "is no program that can be run here",
+            &["--multiplex", "--", "echo", "-{resource}"],
+            "remove {resource}",
         ),
     ] {
         let refused = program()
@@ -444,7 +498,7 @@ fn work_behind_a_wrapper_script_has_its_time_to_stop_and_the_log_says_why() {
     let wrapper = "$REBALANSER_RESOURCE sh -c \"$0\"; true";
     let mut ann = place.member("ann", &[], &["sh", "-c", wrapper, work]);
     place.wait("both run", || place.read("up").len() == 2);
-    place.says(&["drain", "ann"]);
+    place.fails(&["drain", "ann"]);
     assert!(place.says(&["status"]).contains("room for 0 of 2"));
     ann.signal(Signal::TERM);
     assert!(ann.0.wait().expect("an end").success());

@@ -1,0 +1,257 @@
+//! `rebalanser drain`, and the reasons why a drain does not finish, which `status` also shows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use rebalanser::protocol::{Name, View};
+use rebalanser::{Group, Silence};
+use serde::Serialize;
+use serde_json::json;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::arguments::Drain;
+use crate::operate::{explain, no_member};
+use crate::{Failure, group, out};
+
+/// How often `--wait` reads the group.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The members that send no heartbeats.
+pub(crate) type Silent = BTreeMap<Name, Silence>;
+
+/// Why resources remain on a drained member.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Obstacle {
+    /// A stable code for programs.
+    reason: &'static str,
+    message: String,
+    resources: BTreeSet<Name>,
+}
+
+/// The state of a drain.
+#[derive(Debug, Serialize)]
+#[serde(tag = "state", content = "remaining", rename_all = "snake_case")]
+pub(crate) enum Progress {
+    /// The member holds nothing and is about to get nothing.
+    Done,
+    /// It can still finish by itself.
+    Waiting(Obstacle),
+    /// It needs an operator or another member.
+    Blocked(Obstacle),
+}
+
+pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure> {
+    let (group, member) = (group(&drain.place)?, drain.member.as_str());
+    let view = group.view().await.map_err(explain)?;
+    // A name stays drained while its member is down for maintenance.
+    if !view.cards.contains_key(member) && !view.drained.contains(member) {
+        return Err(no_member(&drain.place, member));
+    }
+    if drain.undo {
+        group.undrain(member).await.map_err(explain)?;
+        let document = json!({ "member": member, "drained": false });
+        out::result(
+            json,
+            &format!("{member} can get resources again"),
+            &document,
+        );
+        return Ok(ExitCode::SUCCESS);
+    }
+    group.drain(member).await.map_err(explain)?;
+    let mut progress = check(&group, member).await?;
+    if let Some(limit) = drain.wait {
+        progress = wait(&group, member, progress, limit).await?;
+    }
+    report(drain, &progress, json)
+}
+
+async fn check(group: &Group, member: &str) -> Result<Progress, Failure> {
+    let unknown = |error| {
+        let error = explain(error).text;
+        Failure::other(format!(
+            "{member} is marked as drained, but its state is unknown: {error}"
+        ))
+    };
+    let silent = group.silent().await.map_err(unknown)?;
+    let view = group.view().await.map_err(unknown)?;
+    if !view.drained.contains(member) {
+        return Err(Failure::other(format!(
+            "the drain of {member} was undone in the meantime"
+        )));
+    }
+    Ok(Progress::of(&view, &silent, member))
+}
+
+async fn wait(
+    group: &Group,
+    member: &str,
+    first: Progress,
+    limit: Duration,
+) -> Result<Progress, Failure> {
+    let deadline = Instant::now() + limit.min(Duration::from_secs(u32::MAX.into()));
+    let mut last = Ok(first);
+    while matches!(last, Ok(Progress::Waiting(_)) | Err(_)) {
+        let poll = async {
+            sleep(POLL_INTERVAL).await;
+            // Registry errors, as during a leader change, are retried until the deadline.
+            let is_undone = group
+                .view()
+                .await
+                .is_ok_and(|view| !view.drained.contains(member));
+            (check(group, member).await, is_undone)
+        };
+        match timeout_at(deadline, poll).await {
+            Ok((result, false)) => last = result,
+            Ok((result, true)) => return result,
+            Err(_) => break,
+        }
+    }
+    last
+}
+
+fn report(drain: &Drain, progress: &Progress, json: bool) -> Result<ExitCode, Failure> {
+    let member = &drain.member;
+    let text = match (progress, drain.wait) {
+        (Progress::Done, _) => Ok(format!("{member} is drained and holds no resources")),
+        (Progress::Waiting(obstacle), None) => Ok(format!(
+            "{member} is draining and still holds {}; use `drain --wait` before shutting it down",
+            out::list(&obstacle.resources)
+        )),
+        (Progress::Waiting(obstacle), Some(limit)) => Err(format!(
+            "the drain of {member} did not finish within {}: {obstacle}",
+            humantime::format_duration(limit)
+        )),
+        (Progress::Blocked(obstacle), _) => {
+            Err(format!("the drain of {member} cannot finish: {obstacle}"))
+        }
+    };
+    if json {
+        let mut document = json!(progress);
+        document["member"] = json!(member);
+        document["drained"] = json!(true);
+        out::json(&document);
+    }
+    match text {
+        Ok(_) if json => {}
+        Ok(text) => out::say(out::plain(&text)),
+        Err(text) => {
+            let text = format!("{text}. {member} stays marked as drained until `drain --undo`");
+            return Err(Failure::other(out::plain(&text)));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Progress {
+    /// The state of the drain of `member`, which is marked as drained in `view`.
+    pub(crate) fn of(view: &View, silent: &Silent, member: &str) -> Self {
+        let Some(life) = view.cards.get(member).and_then(|card| card.value.life) else {
+            return Self::Done;
+        };
+        // The member starts what is assigned to it, even if it does not hold it yet.
+        let assigned = view.share_of(member);
+        let assigned: BTreeSet<Name> = assigned
+            .filter(|name| view.resources.contains_key(*name))
+            .cloned()
+            .collect();
+        let remaining: BTreeSet<Name> = view.held_by(life).chain(&assigned).cloned().collect();
+        if remaining.is_empty() {
+            return Self::Done;
+        }
+        if let Some(obstacle) = blocker(view, silent, member, &remaining) {
+            return Self::Blocked(obstacle);
+        }
+        let lead = view.lead.as_ref();
+        let coordinator = lead.and_then(|lead| view.name_of(lead.value.life));
+        let (reason, message) = match coordinator.filter(|name| !silent.contains_key(*name)) {
+            _ if assigned.is_empty() => (
+                "stopping",
+                format!("{member} has not yet stopped and released them"),
+            ),
+            Some(name) => (
+                "planning",
+                format!("the coordinator {name} has not yet reassigned them"),
+            ),
+            None => (
+                "no_coordinator",
+                "the group has no live coordinator to reassign them".to_owned(),
+            ),
+        };
+        Self::Waiting(Obstacle {
+            reason,
+            message,
+            resources: remaining,
+        })
+    }
+}
+
+fn blocker(
+    view: &View,
+    silent: &Silent,
+    member: &str,
+    remaining: &BTreeSet<Name>,
+) -> Option<Obstacle> {
+    let obstacle = |reason, message: &str, resources: &BTreeSet<Name>| {
+        let (message, resources) = (message.to_owned(), resources.clone());
+        (!resources.is_empty()).then_some(Obstacle {
+            reason,
+            message,
+            resources,
+        })
+    };
+    let mut present = view
+        .cards
+        .iter()
+        .filter(|(_, card)| card.value.life.is_some());
+    if present.clone().all(|(name, _)| silent.contains_key(name)) {
+        let message = "no member sends heartbeats, so the group has no coordinator; start a member";
+        return obstacle("no_coordinator", message, remaining);
+    }
+    if silent.get(member) == Some(&Silence::Wait) {
+        let message = format!(
+            "{member} is silent and runs with --silence wait; if it is down, run `rebalanser forget`"
+        );
+        return obstacle("member_silent", &message, remaining);
+    }
+    let unmovable: BTreeSet<Name> = cannot_move(view, member);
+    if !unmovable.is_empty() {
+        if !present.any(|(name, card)| !card.value.leaving && !view.drained.contains(name)) {
+            let message = "there is no other member that is not drained or leaving; start one";
+            return obstacle("no_other_member", message, &unmovable);
+        }
+        let message =
+            "no other member has capacity for them; start a member, or raise --max-resources";
+        return obstacle("no_capacity", message, &unmovable);
+    }
+    let plan = view.next_plan();
+    let mut waited_for = silent
+        .iter()
+        .filter(|(_, silence)| **silence == Silence::Wait);
+    waited_for.find_map(|(next, _)| {
+        let stranded = remaining
+            .iter()
+            .filter(|name| plan.get(*name) == Some(next));
+        let message =
+            format!("they go to {next}, which is silent; restart it, or run `rebalanser forget`");
+        obstacle("next_member_silent", &message, &stranded.cloned().collect())
+    })
+}
+
+fn cannot_move(view: &View, member: &str) -> BTreeSet<Name> {
+    let plan = view.next_plan().into_iter();
+    plan.filter(|(_, to)| **to == *member)
+        .map(|(name, _)| name)
+        .collect()
+}
+
+impl std::fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "it still has {}, because {}",
+            out::list(&self.resources),
+            self.message
+        )
+    }
+}

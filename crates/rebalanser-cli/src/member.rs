@@ -1,0 +1,153 @@
+//! The member that `run` is: it joins, supervises commands until a signal arrives, and leaves.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use rebalanser::{Config, ConfigError, Ending, Events, Group, Member};
+use tracing::{info, warn};
+
+use crate::arguments::Run;
+use crate::guarded::Template;
+use crate::multiplex::Timeouts;
+use crate::observe::Observer;
+use crate::predecessor::{self, Predecessor};
+use crate::run::{Signals, raise_files};
+use crate::{Failure, child, environment, multiplex};
+
+/// Stays in the group until a signal arrives or the group rejects this member.
+pub(crate) async fn run(
+    run: &Run,
+    group: &Group,
+    observer: &Observer,
+) -> Result<ExitCode, Failure> {
+    let config = config(run, group);
+    let timeouts = Timeouts {
+        ttl: config.ttl,
+        stop: config.stop_timeout.unwrap_or(config.ttl),
+    };
+    let files = raise_files();
+    let mut signals = Signals::new()?;
+    let mut joined = None;
+    // After a signal, a member that is still joining leaves like any other.
+    let is_signaled = tokio::select! {
+        result = join(run, group, config, observer, &mut joined) => result.map(|()| false)?,
+        () = signals.next() => true,
+    };
+    let Some((member, events)) = joined else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    let template = Template {
+        command: run.command.clone(),
+        environment: variables(run, member.name()),
+        files,
+    };
+    let counters = Arc::clone(&observer.counters);
+    let supervisor = match (member.is_present(), run.multiplex) {
+        (false, true) if is_signaled => tokio::spawn(async move { drop(events) }),
+        (_, true) => tokio::spawn(multiplex::supervise(template, events, counters, timeouts)),
+        (_, false) => tokio::spawn(child::supervise(template, events, counters)),
+    };
+    if !is_signaled {
+        tokio::select! {
+            _ = member.ended() => {}
+            () = signals.next() => {}
+        }
+    }
+    info!("leaving the group; a second signal exits at once");
+    let leave = async { (member.leave().await, supervisor.await).0 };
+    tokio::select! {
+        ending = leave => match ending {
+            Ending::Left => Ok(ExitCode::SUCCESS),
+            other => Err(Failure::other(other)),
+        },
+        () = signals.next() => {
+            warn!("exiting now; other members treat this as a crash");
+            Ok(ExitCode::from(1))
+        }
+    }
+}
+
+/// Puts the member in `slot` and waits until it has joined. Replaces a predecessor as soon as that is provably gone.
+async fn join(
+    run: &Run,
+    group: &Group,
+    mut config: Config,
+    observer: &Observer,
+    slot: &mut Option<(Member, Events)>,
+) -> Result<(), Failure> {
+    let predecessor = run.name.clone().map(|name| Predecessor {
+        group: group.clone(),
+        group_name: run.place.group.clone(),
+        name,
+    });
+    if let Some(predecessor) = &predecessor {
+        config.replaces = predecessor.gone_now().await;
+    }
+    loop {
+        let started = group.events(config.clone());
+        let (member, _) = slot.insert(started.map_err(|error| explain(error, group))?);
+        observer.watch(member);
+        let registry = registry::without_login(&run.place.registry);
+        // `cargo xtask timeline` matches this message.
+        info!(
+            member = member.name(),
+            group = run.place.group,
+            registry,
+            "joins"
+        );
+        let Some(predecessor) = &predecessor else {
+            return member.joined().await.map_err(Failure::other);
+        };
+        config.replaces = tokio::select! {
+            biased;
+            joined = member.joined() => return joined.map_err(Failure::other),
+            life = predecessor.gone(config.replaces) => Some(life),
+        };
+        info!("the previous process with this name is gone; replacing it");
+        observer.unwatch();
+        if let Some((member, events)) = slot.take() {
+            drop(events);
+            member.leave().await;
+        }
+    }
+}
+
+fn config(run: &Run, group: &Group) -> Config {
+    let mut config = group.config();
+    if let Some(ttl) = run.ttl {
+        config = config.with_ttl(ttl);
+    }
+    config.name = run.name.as_deref().map(Into::into);
+    config.stop_budget = run.stop_budget.unwrap_or(config.stop_budget);
+    config.stop_timeout = run.stop_timeout;
+    config.silence = run.silence.into();
+    config.strategy = run.strategy.into();
+    config.share = run.share;
+    config.most = run.max_resources;
+    config.grace = run.grace;
+    config.process = predecessor::own().map(Into::into);
+    config
+}
+
+fn variables(run: &Run, member: &str) -> Vec<(OsString, OsString)> {
+    let (url, pass_login) = (&run.place.registry, run.pass_registry_login);
+    let mut variables = environment::overrides(std::env::vars_os(), url, pass_login);
+    variables.push(("REBALANSER_GROUP".into(), (&run.place.group).into()));
+    variables.push(("REBALANSER_MEMBER".into(), member.into()));
+    variables
+}
+
+/// Describes an invalid setting in terms of flags.
+fn explain(error: ConfigError, group: &Group) -> Failure {
+    Failure::input(match error {
+        ConfigError::GraceWithoutName | ConfigError::WaitWithoutName => {
+            "--grace and --silence wait need a --name that is the same after a restart".to_owned()
+        }
+        ConfigError::WithinFailover { ttl, failover } => format!(
+            "--ttl {ttl:?} is too short: this registry may take {failover:?} to replace a failed server, and every member would stop its work; use {:?}",
+            group.config().ttl
+        ),
+        other => other.to_string(),
+    })
+}

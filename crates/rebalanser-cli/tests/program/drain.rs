@@ -1,0 +1,74 @@
+//! `drain` reports whether it can finish.
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::Place;
+
+const SLEEP: [&str; 2] = ["sleep", "300"];
+
+#[test]
+fn a_drain_fails_until_other_members_have_capacity() {
+    let place = Place::new();
+    place.says(&["add", "q1", "q2"]);
+    let _ann = place.member("ann", &[], &SLEEP);
+    place.wait("ann has both", || place.holds(&["ann"]) == [2]);
+    let error = place.fails(&["drain", "ann"]);
+    assert!(
+        error.contains("q1, q2, because there is no other member"),
+        "{error}"
+    );
+    let _bob = place.member("bob", &["--most", "1"], &SLEEP);
+    place.wait("bob takes one", || place.holds(&["ann", "bob"]) == [1, 1]);
+    let output = place.ask(&["drain", "ann", "--wait", "--json"]);
+    let result: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(result["remaining"]["reason"], "no_capacity");
+    let status = place.status();
+    let resources = status["resources"].as_array().expect("resources");
+    let kept = resources
+        .iter()
+        .find(|resource| resource["member"] == "ann");
+    assert_eq!(
+        result["remaining"]["resources"],
+        json!([kept.expect("one")["name"]])
+    );
+    assert_eq!(
+        status["members"][0]["drain"]["remaining"],
+        result["remaining"]
+    );
+    assert!(
+        place
+            .says(&["status"])
+            .contains("the drain of ann is stuck")
+    );
+    // A pause stops rebalancing, but not a drain.
+    place.says(&["pause"]);
+    let _cat = place.member("cat", &["--max-resources", "1"], &SLEEP);
+    place.wait_for_members(3);
+    assert!(
+        place
+            .says(&["drain", "ann", "--wait"])
+            .contains("holds no resources")
+    );
+    assert_eq!(place.holds(&["ann"]), [0]);
+}
+
+#[test]
+fn a_drain_fails_if_a_member_that_it_depends_on_is_silent() {
+    let place = Place::new();
+    place.says(&["add", "q1", "q2"]);
+    let ann = place.member("ann", &["--silence", "wait"], &SLEEP);
+    place.wait("ann has both", || place.holds(&["ann"]) == [2]);
+    let bob = place.member("bob", &["--silence", "wait"], &SLEEP);
+    place.wait("they share", || place.holds(&["ann", "bob"]) == [1, 1]);
+    bob.signal(Signal::KILL);
+    let error = place.fails(&["drain", "bob"]);
+    assert!(
+        error.contains("bob is silent and runs with --silence wait"),
+        "{error}"
+    );
+    ann.signal(Signal::KILL);
+    let error = place.fails(&["drain", "ann"]);
+    assert!(error.contains("the group has no coordinator"), "{error}");
+}
