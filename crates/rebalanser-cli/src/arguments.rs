@@ -39,7 +39,7 @@ pub(crate) enum LogFormat {
 /// A group and its registry.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Place {
-    /// The group's registry: log://HOST:PORT,… (`rebalanser serve`), etcd://…, etcds://… (with TLS) or zookeeper://…
+    /// The group's registry: log://HOST:PORT,… (`rebalanser serve`), etcd://…, logs://… or etcds://… (with TLS), or zookeeper://…
     #[arg(
         long,
         value_name = "URL",
@@ -53,16 +53,16 @@ pub(crate) struct Place {
     #[arg(long, short, value_name = "NAME", env = "REBALANSER_GROUP")]
     pub(crate) group: String,
 
-    /// With etcds://: the authority that the servers' certificates come from, as PEM [env: ETCDCTL_CACERT]
+    /// With TLS: the authority that the servers' certificates come from, as PEM [env: ETCDCTL_CACERT]
     /// [default: those that this machine trusts]
     #[arg(long, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
 
-    /// With etcds://: this client's certificate, if the servers want one [env: ETCDCTL_CERT]
+    /// With TLS: this client's certificate, if the servers want one [env: ETCDCTL_CERT]
     #[arg(long, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
 
-    /// With etcds://: the key of that certificate [env: ETCDCTL_KEY]
+    /// With TLS: the key of that certificate [env: ETCDCTL_KEY]
     #[arg(long, value_name = "FILE")]
     pub(crate) key: Option<PathBuf>,
 }
@@ -103,8 +103,10 @@ pub(crate) struct Http {
 pub(crate) enum Verb {
     /// Join a group and run a command for each resource that is assigned to this member
     Run(Box<Run>),
-    /// Keep the group's registry: one of one, three or five such processes
+    /// Run a server of the embedded log, a registry of one, three or five such servers
     Serve(Serve),
+    /// List or remove the servers of an embedded log
+    Servers(Servers),
     /// Show the members, the resources and their owners
     Status {
         #[command(flatten)]
@@ -305,15 +307,15 @@ pub(crate) struct Run {
 /// One member of the registry that needs nothing else.
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// Where it listens; others must reach it there
+    /// The address to listen on; other servers must reach it there, or at an address in --join
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7440")]
     pub(crate) listen: String,
 
-    /// All first members, this one among them, the same for each; or any member of a registry that runs
+    /// For a new log, all its first servers, including this one; for a running log, any of its servers
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) join: Vec<String>,
 
-    /// Its folder; give the same one when you start it again
+    /// The data directory; give the same one after a restart
     #[arg(
         long,
         alias = "data-dir",
@@ -324,6 +326,64 @@ pub(crate) struct Serve {
 
     #[command(flatten)]
     pub(crate) http: Http,
+
+    #[command(flatten)]
+    pub(crate) tls: LogTls,
+}
+
+/// Mutual TLS for the embedded log.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct LogTls {
+    /// Use mutual TLS, and accept only certificates from this authority (PEM)
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) cacert: Option<PathBuf>,
+
+    /// This process's certificate (PEM); a server also presents it to its peers as a client
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) cert: Option<PathBuf>,
+
+    /// The private key of --cert (PEM, without a password)
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) key: Option<PathBuf>,
+}
+
+impl LogTls {
+    pub(crate) fn files(&self) -> Tls {
+        let Self { cacert, cert, key } = self.clone();
+        Tls { cacert, cert, key }
+    }
+}
+
+/// The arguments of `servers`.
+#[derive(Debug, Args)]
+pub(crate) struct Servers {
+    /// The log's servers: log://HOST:PORT,… or logs://… (with TLS)
+    #[arg(
+        long,
+        global = true,
+        value_name = "URL",
+        env = "REBALANSER_REGISTRY",
+        hide_env_values = true,
+        default_value = "log://127.0.0.1:7440"
+    )]
+    pub(crate) registry: String,
+
+    #[command(flatten)]
+    pub(crate) tls: LogTls,
+
+    #[command(subcommand)]
+    pub(crate) verb: Option<ServersVerb>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ServersVerb {
+    /// Show each server's address, role and reachability, and the leader (the default)
+    List,
+    /// Remove a server for good; refused if the log would lose its quorum
+    Remove {
+        /// Its address, as `rebalanser servers` shows it
+        address: String,
+    },
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]

@@ -28,6 +28,7 @@ mod processes;
 mod reaper;
 mod run;
 mod serve;
+mod servers;
 mod spool;
 mod status;
 
@@ -83,6 +84,7 @@ fn perform(arguments: &Arguments) -> Result<ExitCode, Failure> {
     match &arguments.verb {
         Verb::Run(run) => runtime()?.block_on(run::run(run)),
         Verb::Serve(serve) => runtime()?.block_on(serve::serve(serve)),
+        Verb::Servers(servers) => runtime()?.block_on(servers::servers(servers, arguments.json)),
         Verb::Status { place } => {
             runtime()?.block_on(status::status(&group(place)?, arguments.json))
         }

@@ -8,7 +8,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::warn;
 
-use crate::arguments::{Run, Serve};
+use crate::arguments::{LogTls, Run, Serve};
 use crate::monitor::Monitor;
 use crate::observe::Observer;
 use crate::{Failure, environment, group, member, processes, serve};
@@ -22,7 +22,7 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     let Some(served) = served(run)? else {
         return member::run(run, &group, &observer).await;
     };
-    let keeper = serve::start(&served).await.map_err(Failure::other)?;
+    let keeper = serve::start(&served, &monitor).await?;
     // The registry is kept until the member has left, because leaving takes writes.
     let (left, has_left) = tokio::sync::oneshot::channel();
     let member = async {
@@ -61,7 +61,7 @@ fn served(run: &Run) -> Result<Option<Serve>, Failure> {
     let Some(listen) = &run.serve else {
         return Ok(None);
     };
-    let Some(all) = run.place.registry.strip_prefix("log://") else {
+    let Some(("log" | "logs", all)) = run.place.registry.split_once("://") else {
         return Err(Failure::input(
             "--serve runs a log server; list all log servers with --registry log://HOST:PORT,…",
         ));
@@ -75,6 +75,11 @@ fn served(run: &Run) -> Result<Option<Serve>, Failure> {
             .collect(),
         data: run.data.clone(),
         http: run.http.clone(),
+        tls: LogTls {
+            cacert: run.place.cacert.clone(),
+            cert: run.place.cert.clone(),
+            key: run.place.key.clone(),
+        },
     }))
 }
 

@@ -1,60 +1,90 @@
-//! One member of the registry that needs nothing else.
+//! Runs one server of the embedded log, restarts it after disk errors, and reports its state.
 
 use std::process::ExitCode;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use registry::log::{Member, Settings};
+use registry::Tls;
+use registry::log::{Member, Settings, Statistics};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info};
 
 use crate::arguments::Serve;
+use crate::monitor::{Check, Metrics, Monitor, Source};
 use crate::{Failure, run};
 
-/// After a disk was full, how long until the next try, at first and at most.
-const PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
+/// The first and the longest delay before a restart.
+const RESTART_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// A server whose last sample is older than these is not ready, and not healthy: its runtime is stuck.
+const STALE: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
 
-/// Keeps the registry until a signal.
+/// A running server.
+pub(crate) struct Server {
+    member: Member,
+    report: Report,
+}
+
+/// The latest sample and its time, or why the server is waiting for a restart.
+#[derive(Clone)]
+struct Report(Arc<Mutex<Result<(Statistics, Instant), String>>>);
+
+/// Serves until a signal.
 pub(crate) async fn serve(serve: &Serve) -> Result<ExitCode, Failure> {
     let mut signals = run::Signals::new()?;
     run::raise_files();
-    let member = start(serve).await.map_err(Failure::other)?;
-    Ok(keep(serve, member, signals.next()).await)
+    let monitor = Monitor::start(serve.http.address.as_deref())?;
+    let server = start(serve, &monitor).await?;
+    Ok(keep(serve, server, signals.next()).await)
 }
 
-/// Keeps the registry until `end`. What its disk refused may be taken a moment later: then it goes on.
-pub(crate) async fn keep(
-    serve: &Serve,
-    mut member: Member,
-    end: impl Future<Output = ()>,
-) -> ExitCode {
+/// Starts the server and adds it to `monitor`.
+pub(crate) async fn start(serve: &Serve, monitor: &Monitor) -> Result<Server, Failure> {
+    if let Some(tls) = tls(serve) {
+        Member::check_tls(&tls).map_err(Failure::input)?;
+    }
+    let member = open(serve).await.map_err(Failure::other)?;
+    let report = Report(Arc::new(Mutex::new(Ok((
+        member.statistics(),
+        Instant::now(),
+    )))));
+    monitor.add(report.clone());
+    Ok(Server { member, report })
+}
+
+/// Serves until `end`. A full disk stops the engine, so it is restarted until there is space again.
+pub(crate) async fn keep(serve: &Serve, server: Server, end: impl Future<Output = ()>) -> ExitCode {
+    let Server { mut member, report } = server;
     let mut end = std::pin::pin!(end);
-    let mut pause = PAUSES[0];
+    let mut delay = RESTART_DELAYS[0];
     loop {
         let began = Instant::now();
-        let why = tokio::select! {
+        let mut why = tokio::select! {
             why = member.failed() => why,
-            () = ready(&member) => unreachable!("it waits for ever once it is ready"),
+            _ = async { tokio::join!(log_leaders(&member), report.sample(&member)) } => {
+                unreachable!("both loop for ever")
+            }
             () = &mut end => {
                 member.stop().await;
                 return ExitCode::SUCCESS;
             }
         };
         member.stop().await;
-        if began.elapsed() > PAUSES[1] {
-            pause = PAUSES[0];
+        if began.elapsed() > RESTART_DELAYS[1] {
+            delay = RESTART_DELAYS[0];
         }
-        let mut why = why;
         member = loop {
             error!(
                 why,
-                "the registry has stopped here; it starts again in {pause:?}"
+                "the registry has stopped here; it starts again in {delay:?}"
             );
+            report.set(Err(why));
             tokio::select! {
-                () = sleep(pause) => {}
+                () = sleep(delay) => {}
                 () = &mut end => return ExitCode::from(1),
             }
-            pause = (pause * 2).min(PAUSES[1]);
-            match start(serve).await {
+            delay = (delay * 2).min(RESTART_DELAYS[1]);
+            match open(serve).await {
                 Ok(member) => break member,
                 Err(error) => why = error,
             }
@@ -62,25 +92,119 @@ pub(crate) async fn keep(
     }
 }
 
-pub(crate) async fn start(serve: &Serve) -> Result<Member, String> {
+fn tls(serve: &Serve) -> Option<Tls> {
+    Some(serve.tls.files()).filter(|tls| *tls != Tls::default())
+}
+
+async fn open(serve: &Serve) -> Result<Member, String> {
     let settings = Settings {
         listen: serve.listen.clone(),
         join: serve.join.clone(),
         folder: serve.data.clone(),
     };
-    let member = Member::start(settings).await;
+    let member = match tls(serve) {
+        Some(tls) => Member::start_with_tls(settings, tls).await,
+        None => Member::start(settings).await,
+    };
     let member = member.map_err(|error| error.to_string())?;
     info!(address = %member.address(), folder = %serve.data.display(), "keeps a registry");
     Ok(member)
 }
 
-/// Says when it is, and who leads from then on.
-async fn ready(member: &Member) {
+async fn log_leaders(member: &Member) {
     member.ready().await;
     info!(members = member.members().join(","), "ready");
     let mut leader = String::new();
     loop {
         leader = member.leader(&leader).await;
         info!(leader, "a majority follows");
+    }
+}
+
+impl Report {
+    fn set(&self, sample: Result<(Statistics, Instant), String>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = sample;
+    }
+
+    fn get(&self) -> Result<(Statistics, Instant), String> {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    async fn sample(&self, member: &Member) {
+        loop {
+            self.set(Ok((member.statistics(), Instant::now())));
+            sleep(SAMPLE_INTERVAL).await;
+        }
+    }
+}
+
+impl Source for Report {
+    /// Restarting the process would help neither without a quorum nor with a full disk.
+    fn health(&self) -> Check {
+        match self.get() {
+            Ok((_, at)) if at.elapsed() > STALE[1] => Err("log: the server is stuck".to_owned()),
+            Ok(_) => Ok("log: ok".to_owned()),
+            Err(why) => Ok(format!("log: restarting after an error: {why}")),
+        }
+    }
+
+    fn readiness(&self) -> Check {
+        let why = match self.get() {
+            Ok((_, at)) if at.elapsed() > STALE[0] => "the server is stuck".to_owned(),
+            Ok((it, _)) if it.is_ready => return Ok("log: a quorum is reachable".to_owned()),
+            Ok((it, _)) => it
+                .problem
+                .unwrap_or_else(|| "no quorum is reachable".to_owned()),
+            Err(why) => format!("restarting after an error: {why}"),
+        };
+        Err(format!("log: {why}"))
+    }
+
+    fn metrics(&self, metrics: &mut Metrics) {
+        let help = "Whether this server is in contact with a quorum.";
+        metrics
+            .gauge("rebalanser_log_ready", help)
+            .value(self.readiness().is_ok());
+        let Ok((it, _)) = self.get() else { return };
+        if let Some(identity) = it.identity {
+            let mut info =
+                metrics.gauge("rebalanser_log_info", "The identity of this server's log.");
+            info.labeled(&[("identity", &identity.to_string())], 1);
+        }
+        let voters = || it.servers.iter().filter(|server| server.is_voter);
+        let (all, reachable) = (
+            voters().count(),
+            voters().filter(|it| it.is_reachable).count(),
+        );
+        #[rustfmt::skip]
+        let values = [
+            ("is_leader", u64::from(it.is_leader), "Whether this server is the leader."),
+            ("voters", all as u64, "Servers that count for the quorum."),
+            ("reachable_voters", reachable as u64, "Voters that this server reaches, including itself."),
+            ("learners", (it.servers.len() - all) as u64, "Servers that are catching up or were replaced."),
+            ("term", it.term, "The Raft term."),
+            ("applied_index", it.applied_index, "The index of the last applied entry."),
+            ("entries", it.entries, "Log entries on this server's disk."),
+            ("revision", it.revision.0, "The revision of this server's copy of the keys."),
+            ("keys", it.keys, "Keys in the registry."),
+            ("disk_bytes", it.disk_bytes, "The size of the data file."),
+            ("connections", it.connections, "Open connections from clients and peers."),
+            ("leader_changes_total", it.leader_changes, "Leader changes that this server has seen."),
+            ("reads_total", it.reads, "Reads handled as the leader."),
+            ("writes_total", it.writes, "Writes handled as the leader."),
+            ("forwarded_requests_total", it.forwarded_requests, "Requests forwarded to the leader."),
+            ("failed_requests_total", it.failed_requests, "Requests that were declined or have an unknown outcome."),
+            ("failed_handshakes_total", it.failed_handshakes, "Connections that ended during the handshake."),
+        ];
+        for (name, value, help) in values {
+            let name = format!("rebalanser_log_{name}");
+            match name.ends_with("_total") {
+                true => metrics.counter(&name, help).value(value),
+                false => metrics.gauge(&name, help).value(value),
+            }
+        }
     }
 }

@@ -4,6 +4,9 @@ use std::collections::VecDeque;
 
 use crate::{Event, Revision};
 
+/// Large values would otherwise let the history grow to gigabytes.
+const MAX_BYTES: usize = 64 << 20;
+
 /// A bounded past. Pure; who asks for more than it keeps is told so and reads again.
 #[derive(Clone, Debug)]
 pub struct History {
@@ -11,32 +14,35 @@ pub struct History {
     /// Everything after this revision is here.
     after: Revision,
     most: usize,
+    /// The size of all keys and values in `events`.
+    bytes: usize,
 }
 
 impl History {
-    /// Keeps at least `most` events once there are so many; knows nothing up to `after`.
+    /// Keeps the last `most` events after revision `after`, or fewer if they exceed 64 MiB.
     pub const fn new(after: Revision, most: usize) -> Self {
         Self {
             events: VecDeque::new(),
             after,
             most,
+            bytes: 0,
         }
     }
 
     /// Adds what one write did.
     pub fn push(&mut self, events: Vec<Event>) {
+        self.bytes += events.iter().map(size).sum::<usize>();
         self.events.extend(events);
-        while self.events.len() > self.most {
+        while self.events.len() > self.most || self.bytes > MAX_BYTES {
             let Some(revision) = self.events.front().map(Event::revision) else {
                 return;
             };
             // A write is dropped whole.
-            while self
+            while let Some(event) = self
                 .events
-                .front()
-                .is_some_and(|event| event.revision() == revision)
+                .pop_front_if(|event| event.revision() == revision)
             {
-                self.events.pop_front();
+                self.bytes -= size(&event);
             }
             self.after = revision;
         }
@@ -58,6 +64,13 @@ impl History {
     }
 }
 
+fn size(event: &Event) -> usize {
+    match event {
+        Event::Put(entry) => entry.key.len() + entry.value.len(),
+        Event::Deleted { key, .. } => key.len(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -67,6 +80,22 @@ mod tests {
             key: key.into(),
             revision: Revision(revision),
         }
+    }
+
+    #[test]
+    fn large_values_shorten_the_history() {
+        let mut history = History::new(Revision(0), 1000);
+        let value: crate::Value = vec![0; MAX_BYTES / 64].into();
+        for revision in (1..=100).map(Revision) {
+            let (key, value) = ("a".into(), value.clone());
+            history.push(vec![Event::Put(crate::Entry {
+                key,
+                value,
+                revision,
+            })]);
+        }
+        assert_eq!(history.since("", Revision(36)), None);
+        assert_eq!(history.since("", Revision(37)).unwrap().len(), 63);
     }
 
     #[test]

@@ -67,6 +67,8 @@ pub use memory::Memory;
 pub use op::{Change, Compare, Entry, Event, Key, Op, Reply, Revision, Value};
 pub use state::State;
 pub use tls::Tls;
+#[cfg(feature = "log")]
+pub use url::open_log;
 pub use url::{UrlError, open, open_with, without_login};
 pub use watch::{Notice, Watch};
 #[cfg(feature = "zookeeper")]

@@ -1,30 +1,51 @@
-//! An ordered log that its members form among themselves: a registry without anything to install.
+//! An embedded Raft log: a registry that needs no other software.
 //!
-//! [`Member`] is one of them: it keeps the log on disk and elects, with the others, who orders it. [`Log`] is
-//! how a program asks them. A minority may crash, hang or be cut off at any time; every answered write is then
-//! on the disks of a majority. Consensus is `openraft`'s, the meaning of an operation is [`State::apply`](crate::State::apply)'s.
+//! [`Member`] is one server, and [`Log`] is the client. A minority of the servers may crash, hang or be partitioned at
+//! any time; every acknowledged write is on the disks of a majority. Consensus is implemented by `openraft`, and
+//! operations by [`State::apply`](crate::State::apply).
 //!
-//! Members and programs speak plain TCP without secrets: let them listen on networks that you trust.
+//! Connections are unencrypted and unauthenticated unless [`Member::start_with_tls`] and [`Log::with_tls`] are used.
 
+// Both sides, from the bottom: wire, transport, session, link, identity.
+// The client: router, client.
+// The server: disk, machine, peer, node, then the tasks timers, listener (with requests), form and membership.
 mod client;
 mod disk;
 mod form;
+mod identity;
+mod link;
+mod listener;
 mod machine;
 mod member;
+mod membership;
+mod node;
 mod peer;
+mod requests;
+mod router;
+mod session;
+mod statistics;
+mod timers;
+mod transport;
 mod wire;
 
 use std::io::Cursor;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use client::Log;
 pub use member::{Member, Settings, StartError};
+pub use statistics::{Server, Statistics};
 
 use crate::{Op, Reply};
 
 openraft::declare_raft_types!(
-    /// What the log is made of.
+    /// The types of the log's entries, responses and snapshots.
     pub(crate) Types:
         D = Op,
         R = Reply,
         SnapshotData = Cursor<Vec<u8>>,
 );
+
+/// No critical section in this module can leave its data inconsistent, so poisoning is ignored.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

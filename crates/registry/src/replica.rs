@@ -38,7 +38,11 @@ impl Replica {
         let mut now = self.lock();
         let (reply, events) = now.0.apply(op);
         now.1.push(events);
-        self.kept.latest.send_replace(now.0.revision());
+        let revision = now.0.revision();
+        // Reads and refused writes must not wake every watch.
+        self.kept
+            .latest
+            .send_if_modified(|latest| std::mem::replace(latest, revision) != revision);
         reply
     }
 
@@ -49,6 +53,19 @@ impl Replica {
     #[cfg(feature = "log")]
     pub(crate) fn revision(&self) -> Revision {
         *self.kept.latest.borrow()
+    }
+
+    /// Waits until the state has reached `revision`.
+    #[cfg(feature = "log")]
+    pub(crate) async fn reached(&self, revision: Revision) {
+        let mut latest = self.kept.latest.subscribe();
+        // `self` holds the sender, so this cannot fail.
+        let _ = latest.wait_for(|latest| *latest >= revision).await;
+    }
+
+    #[cfg(feature = "log")]
+    pub(crate) fn keys(&self) -> usize {
+        self.lock().0.keys()
     }
 
     /// Puts another state in its place; who watches from before it is told of a gap.

@@ -66,6 +66,11 @@ impl State {
             .take_while(move |entry| entry.key.starts_with(prefix))
     }
 
+    #[cfg(feature = "log")]
+    pub(crate) fn keys(&self) -> usize {
+        self.entries.len()
+    }
+
     fn read(&self, prefix: &str) -> Reply {
         Reply::Entries {
             revision: self.revision,

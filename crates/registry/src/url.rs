@@ -68,14 +68,11 @@ pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
             false => UrlError::Unknown(without_login(url)),
         });
     };
-    if matches!(scheme, "log" | "etcd" | "http" | "zookeeper") && *tls != Tls::default() {
+    if matches!(scheme, "etcd" | "http" | "zookeeper") && *tls != Tls::default() {
         return Err(UrlError::Plain(scheme.to_owned()));
     }
     match scheme {
-        "log" => match parts(url, "log", rest)? {
-            Parts { user: Some(_), .. } => Err(UrlError::NoUsers),
-            parts => log(parts),
-        },
+        "log" | "logs" => log(url, tls),
         "etcd" => etcd(parts(url, "etcd", rest)?, None),
         "etcds" => etcd(parts(url, "etcds", rest)?, Some(tls)),
         "http" => etcd(parts(url, "http", &bare(rest, "http://"))?, None),
@@ -144,12 +141,29 @@ fn parts(url: &str, scheme: &'static str, rest: &str) -> Result<Parts, UrlError>
 }
 
 #[cfg(feature = "log")]
-fn log(parts: Parts) -> Result<Arc<dyn Registry>, UrlError> {
-    Ok(Arc::new(crate::log::Log::new(parts.servers)))
+fn log(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
+    Ok(Arc::new(open_log(url, tls)?))
+}
+
+/// Like [`open_with`], for the embedded log only, whose client can also list and remove servers.
+///
+/// `logs://` always uses mutual TLS, and `log://` does if `tls` names any file.
+#[cfg(feature = "log")]
+pub fn open_log(url: &str, tls: &Tls) -> Result<crate::log::Log, UrlError> {
+    let Some((scheme @ ("log" | "logs"), rest)) = url.split_once("://") else {
+        return Err(UrlError::NoServer(without_login(url), "log"));
+    };
+    match parts(url, "log", rest)? {
+        Parts { user: Some(_), .. } => Err(UrlError::NoUsers),
+        parts if scheme == "log" && *tls == Tls::default() => {
+            Ok(crate::log::Log::new(parts.servers))
+        }
+        parts => crate::log::Log::with_tls(parts.servers, tls.clone()),
+    }
 }
 
 #[cfg(not(feature = "log"))]
-fn log(_: Parts) -> Result<Arc<dyn Registry>, UrlError> {
+fn log(_: &str, _: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
     Err(UrlError::NotBuilt("log"))
 }
 

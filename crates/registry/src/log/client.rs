@@ -1,214 +1,220 @@
-//! How a program uses a log: it asks any member, and follows to the one that leads.
+//! The client of a log: sends requests and watches to the server that [`Router`] chooses.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::router::{Route, Router};
 use super::wire::{self, Request, Response};
+use super::{Server, identity, statistics, transport};
 use crate::feed::{self, Feed};
-use crate::{Answer, Error, Key, Op, Refusal, Registry, Reply, Revision, Watch};
+use crate::{
+    Answer, Error, Identity, Key, Op, Refusal, Registry, Reply, Revision, Tls, UrlError, Watch, net,
+};
 
-/// A request ends within this time.
-const WITHIN: Duration = Duration::from_secs(4);
-/// Members repeat themselves every half second when nothing happens.
-const SILENCE: Duration = Duration::from_secs(3);
-const AGAIN: Duration = Duration::from_millis(50);
-/// A member that has not answered by then may hang.
+/// A request ends within this time, not counting the first lookup of a name.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// Servers send a message on an idle watch twice a second.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY: Duration = Duration::from_millis(50);
+/// After this long without a response, later requests try another server of the same rank.
 const SLOW: Duration = Duration::from_secs(1);
-/// For a while it then gets only this long to greet: waiting for it twice would use up a group member's lease.
-const BRIEF: Duration = Duration::from_millis(300);
 
-/// A registry kept by the members of a log. Clones share their connections.
-#[derive(Clone, Debug)]
+/// A registry kept by the servers of a log. Clones share their connections.
+#[derive(Clone)]
 pub struct Log {
-    shared: Arc<Shared>,
-}
-
-#[derive(Debug)]
-struct Shared {
-    /// Members to begin with.
-    members: Vec<String>,
-    known: Mutex<Known>,
-}
-
-#[derive(Debug, Default)]
-struct Known {
-    leader: Option<String>,
-    /// Connections to the leader that nobody uses just now.
-    idle: Vec<TcpStream>,
-    /// Which of `members` is asked next.
-    next: usize,
-    /// The member that may hang, and until when that is assumed.
-    slow: Option<(String, Instant)>,
+    router: Arc<Router>,
 }
 
 impl Log {
-    /// Uses the log of which these are members, as `HOST:PORT`. One suffices while it lives; nothing is connected yet.
+    /// Uses the log that has these servers, as `HOST:PORT`. Nothing is connected yet.
+    ///
+    /// All addresses must belong to one log; otherwise requests fail with [`Refusal::Handshake`].
     pub fn new(members: impl IntoIterator<Item = String>) -> Self {
-        let members = members.into_iter().collect();
-        Self {
-            shared: Arc::new(Shared {
-                members,
-                known: Mutex::default(),
-            }),
+        let router = Arc::new(Router::new(members.into_iter().collect(), None));
+        Self { router }
+    }
+
+    /// Like [`Self::new`], with mutual TLS. Fails if the certificate or key is missing, or a file is unusable.
+    pub fn with_tls(members: impl IntoIterator<Item = String>, tls: Tls) -> Result<Self, UrlError> {
+        transport::check_client(&tls).map_err(UrlError::Tls)?;
+        let router = Arc::new(Router::new(members.into_iter().collect(), Some(tls)));
+        Ok(Self { router })
+    }
+
+    /// The log's servers, sorted by address. Works without a quorum; no server is the leader then.
+    pub async fn servers(&self) -> Result<Vec<Server>, Error> {
+        // The read makes it likely that a working log has a leader to report, and gives it time to elect one.
+        match self.submit(identity::read()).await {
+            Ok(_) | Err(Error::Refused(Refusal::Unreachable(_))) => {}
+            Err(error) => return Err(error),
+        }
+        let mut statuses = Vec::new();
+        for member in self.router.members()? {
+            let ping = member.session.while_responsive(member.session.ping()).await;
+            let greeting = ping.unwrap_or_else(|_| member.greeting.clone());
+            statuses.extend(greeting.status.map(|status| (status, greeting.id)));
+        }
+        let best = statuses
+            .iter()
+            .max_by_key(|(it, id)| (it.is_ready, it.membership, it.leader == Some(*id)));
+        let (status, _) = best.ok_or_else(too_old)?;
+        Ok(statistics::servers(status))
+    }
+
+    /// Removes a server from the log for good. `address` is [`Server::address`].
+    ///
+    /// Fails with [`Refusal::Invalid`] if there is no such server, or if the log would lose its quorum.
+    pub async fn remove_server(&self, address: &str) -> Result<(), Error> {
+        match self.call(&Request::Remove(address.to_owned())).await?.0 {
+            Response::Removed => Ok(()),
+            Response::Rejected(why) => Err(Refusal::Invalid(why).into()),
+            other => Err(Error::Unknown(other.into_error().to_string())),
         }
     }
-}
 
-impl Shared {
-    fn known<T>(&self, ask: impl FnOnce(&mut Known) -> T) -> T {
-        ask(&mut self.known.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Whom to ask, and a connection if there is one.
-    fn whom(&self) -> (String, Option<TcpStream>) {
-        self.known(|known| {
-            // One that the other side has closed would make an outcome unknown for nothing.
-            while let Some(idle) = known.idle.pop() {
-                if matches!(idle.try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
-                    && let Some(leader) = &known.leader
-                {
-                    return (leader.clone(), Some(idle));
-                }
-            }
-            if let Some(leader) = &known.leader {
-                return (leader.clone(), None);
-            }
-            known.next += 1;
-            let at = known.next % self.members.len().max(1);
-            (self.members.get(at).cloned().unwrap_or_default(), None)
-        })
-    }
-
-    fn follow(&self, leader: Option<String>) {
-        self.known(|known| {
-            if known.leader != leader {
-                known.idle.clear();
-                known.leader = leader;
-            }
-        });
-    }
-
-    /// Waits for a member until then. If it is slow, other requests look for another leader meanwhile.
-    async fn wait<T>(
-        &self,
-        address: &str,
-        until: Instant,
-        asked: impl Future<Output = io::Result<T>>,
-    ) -> io::Result<T> {
-        let mut asked = std::pin::pin!(timeout_at(until, asked));
-        if let Ok(answer) = timeout(SLOW, &mut asked).await {
-            return answer?;
-        }
-        self.follow(None);
-        self.known(|known| known.slow = Some((address.to_owned(), Instant::now() + WITHIN)));
-        let answer = asked.await??;
-        self.known(|known| known.slow.take_if(|(slow, _)| slow == address));
-        Ok(answer)
-    }
-
-    async fn connect(&self, address: &str, mut until: Instant) -> io::Result<TcpStream> {
-        let (slow, now) = (self.known(|known| known.slow.clone()), Instant::now());
-        if slow.is_some_and(|(slow, end)| slow == address && now < end) {
-            until = until.min(now + BRIEF);
-        }
-        self.wait(address, until, wire::connect(address)).await
-    }
-
-    async fn submit(&self, op: Op) -> Result<Reply, Error> {
-        op.check()?;
-        let until = Instant::now() + WITHIN;
-        let reads = matches!(op, Op::Read { .. });
-        let request = Request::Submit(op);
-        let mut why = "no member was given".to_owned();
-        while Instant::now() < until {
-            let (address, idle) = self.whom();
-            let connected = match idle {
-                Some(stream) => Ok(stream),
-                None => self.connect(&address, until).await,
-            };
-            let mut stream = match connected {
-                Ok(stream) => stream,
-                Err(error) => {
-                    why = format!("{address}: {error}");
-                    self.follow(None);
-                    sleep(AGAIN).await;
-                    continue;
-                }
-            };
-            let answer = self.wait(&address, until, wire::ask(&mut stream, &request));
-            let unknown = match answer.await {
-                Ok(Response::Reply(reply)) => {
-                    self.keep(address, stream);
-                    return Ok(reply);
-                }
-                Ok(Response::Elsewhere(leader)) => {
-                    why = format!("{address} knows no leader; is a majority of the members up?");
-                    if leader.is_none() {
-                        sleep(AGAIN).await;
-                    }
-                    self.follow(leader);
-                    continue;
-                }
-                Ok(Response::Failed(why)) => format!("{address}: {why}"),
-                Ok(other) => format!("{address} answered {other:?}"),
-                Err(error) => format!("{address}: {error}"),
-            };
-            self.follow(None);
-            if !reads {
-                return Err(Error::Unknown(unknown));
-            }
-            why = unknown;
-        }
-        Err(Refusal::Unreachable(why).into())
-    }
-
-    fn keep(&self, address: String, stream: TcpStream) {
-        self.follow(Some(address));
-        self.known(|known| {
-            if known.idle.len() < 8 {
-                known.idle.push(stream);
-            }
-        });
-    }
-
-    /// Connects again and again, from where it was. Returns when events were lost.
-    async fn feed(&self, prefix: Key, mut after: Revision, feed: Feed) {
+    /// Tries servers until one executes the request. Only reads are repeated after an unknown outcome.
+    async fn call(&self, request: &Request) -> Result<(Response, Route), Error> {
+        let mut deadline = Instant::now() + REQUEST_TIMEOUT;
+        let lookup_deadline = Instant::now() + net::LOOKUP_TIMEOUT;
         loop {
-            let (address, _) = self.whom();
-            let request = Request::Watch {
-                prefix: prefix.clone(),
-                after,
-            };
-            match listen(&address, &request, &mut after, &feed).await {
-                Ok(Response::Elsewhere(leader)) => self.follow(leader),
-                Ok(_) => return,
-                Err(_) => self.follow(None),
+            let route = self.route(&mut deadline, lookup_deadline).await?;
+            if matches!(request, Request::Remove(_)) && route.contact.status().is_none() {
+                return Err(too_old().into());
             }
-            sleep(AGAIN).await;
+            let (mut is_sent, target) = (false, &route.target);
+            let attempt = timeout_at(deadline, self.attempt(&route, request, &mut is_sent)).await;
+            let timed_out = |_| Err(io::Error::other("the request timed out"));
+            let (error, leader) = match attempt.unwrap_or_else(timed_out) {
+                Ok(Response::Elsewhere(leader)) => {
+                    is_sent = false;
+                    (io::Error::other(wire::NO_LEADER), leader)
+                }
+                Ok(Response::Failed(why)) => (io::Error::other(why), None),
+                Ok(response) => {
+                    self.router.redirect(Some(&target.server));
+                    return Ok((response, route));
+                }
+                Err(error) => (error, None),
+            };
+            self.router.redirect(leader.as_deref());
+            let why = format!("{target}: {error}");
+            if is_sent && !matches!(request, Request::Submit(Op::Read { .. })) {
+                return Err(Error::Unknown(why));
+            }
+            sleep(RETRY).await;
+            if Instant::now() >= deadline {
+                return Err(Refusal::Unreachable(why).into());
+            }
+        }
+    }
+
+    /// Waits for an eligible server. Time spent on first lookups extends `deadline`, until `lookup_deadline`.
+    async fn route(
+        &self,
+        deadline: &mut Instant,
+        lookup_deadline: Instant,
+    ) -> Result<Route, Refusal> {
+        loop {
+            match self.router.choose() {
+                Ok(route) => return Ok(route),
+                Err(Refusal::Unreachable(_)) if Instant::now() < *deadline => {}
+                Err(refusal) => {
+                    // Keeps a caller that retries at once from spinning.
+                    sleep(RETRY).await;
+                    return Err(refusal);
+                }
+            }
+            if self.router.is_resolving() {
+                *deadline = Instant::now().min(lookup_deadline) + REQUEST_TIMEOUT;
+            }
+            self.router.changed().await;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        route: &Route,
+        request: &Request,
+        is_sent: &mut bool,
+    ) -> io::Result<Response> {
+        let session = &route.contact.session;
+        let exchange = async {
+            let stream = session.checkout().await?;
+            *is_sent = true;
+            session.exchange(stream, request).await
+        };
+        // A partitioned 0.1.0 leader responds to pings but never completes a write.
+        let slow = async {
+            sleep(SLOW).await;
+            self.router.redirect(None);
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            response = exchange => response,
+            error = self.router.abandoned(route) => Err(error),
+            never = slow => never,
+        }
+    }
+
+    /// Resumes the watch on another server whenever necessary. Returns when events were lost.
+    async fn feed(self, prefix: Key, mut after: Revision, feed: Feed) {
+        let mut generation = None;
+        loop {
+            let Ok(route) = self.router.choose() else {
+                self.router.changed().await;
+                continue;
+            };
+            if *generation.get_or_insert(route.generation) != route.generation {
+                return;
+            }
+            let ended = tokio::select! {
+                ended = listen(&route, prefix.clone(), &mut after, &feed) => ended,
+                error = self.router.abandoned(&route) => Err(error),
+            };
+            match ended {
+                Ok(Response::Gap) => return,
+                Ok(Response::Elsewhere(leader)) => self.router.redirect(leader.as_deref()),
+                Ok(_) | Err(_) => self.router.redirect(None),
+            }
+            sleep(RETRY).await;
         }
     }
 }
 
-/// Passes on what one member tells, until it says something else.
+fn too_old() -> Refusal {
+    Refusal::Invalid(
+        "the servers run version 0.1.0, which cannot list or remove servers; upgrade them first"
+            .to_owned(),
+    )
+}
+
+/// Passes on one server's events until it sends something else. Dropping the future loses no event.
 async fn listen(
-    address: &str,
-    request: &Request,
+    route: &Route,
+    prefix: Key,
     after: &mut Revision,
     feed: &Feed,
 ) -> io::Result<Response> {
-    let mut stream = wire::connect(address).await?;
-    wire::send(&mut stream, request).await?;
+    let mut stream = route.contact.session.checkout().await?;
+    wire::send(
+        &mut stream,
+        &Request::Watch {
+            prefix,
+            after: *after,
+        },
+    )
+    .await?;
     loop {
-        match timeout(SILENCE, wire::receive(&mut stream)).await?? {
-            Response::Told { upto, events } => {
-                *after = upto;
+        match timeout(WATCH_TIMEOUT, wire::receive(&mut stream)).await?? {
+            Response::Events { upto, events } => {
                 if !feed.events(events).await {
                     return Ok(Response::Gap);
                 }
+                *after = upto;
             }
             other => return Ok(other),
         }
@@ -217,49 +223,44 @@ async fn listen(
 
 impl Registry for Log {
     fn submit(&self, op: Op) -> Answer<'_, Reply> {
-        Box::pin(self.shared.submit(op))
+        Box::pin(async move {
+            op.check()?;
+            match self.call(&Request::Submit(op)).await?.0 {
+                Response::Reply(reply) => Ok(reply),
+                other => Err(Error::Unknown(other.into_error().to_string())),
+            }
+        })
     }
 
-    /// The old leader's lease, and an election timeout.
+    /// The election timeout, the election, and the client's move to the new leader.
     fn failover(&self) -> Duration {
         Duration::from_secs(3)
     }
 
     fn watch(&self, prefix: Key, after: Revision) -> Watch {
-        let shared = self.shared.clone();
-        feed::fed(after, |feed| async move {
-            shared.feed(prefix, after, feed).await
+        feed::fed(after, |feed| self.clone().feed(prefix, after, feed))
+    }
+
+    fn identity(&self) -> Answer<'_, Identity> {
+        Box::pin(async {
+            let (_, route) = self.call(&Request::Submit(identity::read())).await?;
+            let log = route
+                .contact
+                .log
+                .expect("only servers with an identity are chosen");
+            Ok(Identity(log))
         })
+    }
+
+    fn warnings(&self) -> Answer<'_, Vec<String>> {
+        Box::pin(async { Ok(self.router.warnings()) })
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::super::{Member, Settings};
-    use super::*;
-
-    #[tokio::test]
-    async fn a_leader_that_hangs_is_waited_for_once() {
-        let folder = tempfile::tempdir().unwrap();
-        let settings = Settings {
-            listen: "127.0.0.1:0".to_owned(),
-            join: Vec::new(),
-            folder: folder.path().to_owned(),
-        };
-        let member = Member::start(settings).await.unwrap();
-        member.ready().await;
-        let hangs = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let log = Log::new([member.address().to_string()]);
-        let read = || {
-            log.shared
-                .follow(Some(hangs.local_addr().unwrap().to_string()));
-            log.submit(Op::Read { prefix: "k".into() })
-        };
-        read().await.unwrap();
-        // A greeting alone may take 2 s.
-        timeout(Duration::from_millis(1_900), read())
-            .await
-            .unwrap()
-            .unwrap();
+impl std::fmt::Debug for Log {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Log")
+            .field("addresses", &self.router.addresses)
+            .finish_non_exhaustive()
     }
 }

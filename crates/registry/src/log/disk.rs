@@ -24,6 +24,10 @@ use super::Types;
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const ABOUT: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("about");
 const FORMAT: u32 = 1;
+/// The target size of one append request, which must arrive within its timeout on a slow link.
+const APPEND_BYTES: usize = 256 << 10;
+/// redb's default of 1 GiB would keep the whole file in memory.
+const CACHE_BYTES: usize = 8 << 20;
 
 /// One member's disk. Clones are the same file.
 #[derive(Clone, Debug)]
@@ -93,6 +97,11 @@ impl Disk {
         Ok(write.commit()?)
     }
 
+    /// The id of the newest entry, even if that entry was purged.
+    pub(super) fn last_or_purged(&self) -> Result<Option<LogId<u64>>, Failure> {
+        Ok(self.last()?.max(self.read("purged")?))
+    }
+
     fn last(&self) -> Result<Option<LogId<u64>>, Failure> {
         let table = self.database.begin_read()?.open_table(LOG)?;
         let Some((_, bytes)) = table.last()? else {
@@ -103,11 +112,21 @@ impl Disk {
         ))
     }
 
-    fn entries(&self, range: impl RangeBounds<u64>) -> Result<Vec<Entry<Types>>, Failure> {
+    /// Reads entries until `budget` bytes are exceeded, but at least one.
+    fn entries(
+        &self,
+        range: impl RangeBounds<u64>,
+        mut budget: usize,
+    ) -> Result<Vec<Entry<Types>>, Failure> {
         let table = self.database.begin_read()?.open_table(LOG)?;
         let mut entries = Vec::new();
         for row in table.range(range)? {
-            entries.push(postcard::from_bytes(row?.1.value())?);
+            let bytes = row?.1;
+            entries.push(postcard::from_bytes(bytes.value())?);
+            budget = budget.saturating_sub(bytes.value().len());
+            if budget == 0 {
+                break;
+            }
         }
         Ok(entries)
     }
@@ -117,7 +136,7 @@ impl Disk {
 fn create(path: &Path) -> Result<Database, DatabaseError> {
     let until = Instant::now() + Duration::from_secs(10);
     loop {
-        match Database::create(path) {
+        match Database::builder().set_cache_size(CACHE_BYTES).create(path) {
             Err(DatabaseError::DatabaseAlreadyOpen) if Instant::now() < until => {
                 thread::sleep(Duration::from_millis(20));
             }
@@ -142,7 +161,17 @@ impl RaftLogReader<Types> for Disk {
     ) -> Result<Vec<Entry<Types>>, StorageError<u64>> {
         let disk = self.clone();
         let range = (range.start_bound().cloned(), range.end_bound().cloned());
-        let read = aside(move || disk.entries(range)).await;
+        let read = aside(move || disk.entries(range, usize::MAX)).await;
+        Ok(read.map_err(StorageIOError::read_logs)?)
+    }
+
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry<Types>>, StorageError<u64>> {
+        let disk = self.clone();
+        let read = aside(move || disk.entries(start..end, APPEND_BYTES)).await;
         Ok(read.map_err(StorageIOError::read_logs)?)
     }
 }

@@ -1,187 +1,367 @@
-//! How members find together the first time, and how one joins later.
+//! A server's side of forming, joining and leaving a log. Start reading at [`Formation::step`].
 //!
-//! Two logs where one was wanted would each have a majority. So a log is begun only when everybody named has
-//! answered, belongs to none yet, and names the same members; everything else joins what exists.
+//! Two logs where one was intended would each have a quorum. A log is therefore formed only if every listed server
+//! responds, belongs to no log and lists the same servers, and if no existing log claims this server's address.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::BasicNode;
-use tokio::time::{sleep, timeout};
-use tracing::{info, warn};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{error, info, warn};
 
-use super::member::Node;
-use super::wire::{self, Greeting, Request, Response};
+use super::disk::aside;
+use super::link::{Contact, View, Views};
+use super::lock;
+use super::node::{Membership, Node, contains, voters};
+use super::wire::{Caller, Greeting, Request, Response, differ};
+use crate::Identity;
 
-const AGAIN: Duration = Duration::from_millis(300);
-/// How often what is waited for is said.
-const SAY_EVERY: u32 = 17;
+const INTERVAL: Duration = Duration::from_millis(100);
+/// How long an empty server waits for former peers before it forms a log. They reconnect every 200 ms.
+const CLAIM_WAIT: Duration = Duration::from_secs(1);
+/// The same after a restart of a server whose address was claimed before.
+const RECLAIM_WAIT: Duration = Duration::from_secs(10);
+/// Leaders of version 0.1.0 respond only when the new server has caught up.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// A reason for waiting is logged after this long, and then at this interval.
+const LOG_DELAYS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
+/// The record on disk that another log has claimed this server's address.
+const CLAIMED: &str = "claimed";
 
-/// Whom a member met at its first round of greetings.
-struct Round {
+pub(super) struct Formation {
+    node: Arc<Node>,
     listens: SocketAddr,
-    /// This member's address as others know it.
-    own: String,
-    met: BTreeMap<String, Greeting>,
-    missing: Vec<String>,
+    /// This server's address as the others know it, once it has reached itself there.
+    own: Option<String>,
+    /// No log is formed, and no log that was claimed is served, before this time.
+    not_before: Instant,
+    was_claimed: bool,
 }
 
-/// Goes on until this member belongs to a log under its present address.
-pub(super) async fn form(node: Arc<Node>, listens: SocketAddr, join: Vec<String>) {
-    let mut rounds: u32 = 0;
-    loop {
-        let round = greet_all(&node, listens, &join).await;
-        let waits = match step(&node, &round).await {
-            Ok(()) => return,
-            Err(waits) => waits,
+impl Node {
+    /// Notes if the caller belongs to another log that expects one of its servers at this address.
+    pub(super) fn note_claim(&self, caller: &Caller) {
+        let mut missing = caller.servers.iter().filter(|it| !it.is_reachable);
+        let is_claim = missing.any(|it| it.address == caller.dialed && it.id != self.id);
+        let is_same_log = caller.log.is_some() && caller.log == self.log();
+        if is_claim && !is_same_log && !contains(&self.membership(), caller.id) {
+            // Only a server that is empty or alone can be the result of a lost disk.
+            if voters(&self.membership()).len() <= 1 {
+                let addresses = caller.servers.iter().map(|it| it.address.clone());
+                lock(&self.state).claimants = addresses.collect();
+            } else if self.may_warn("claim") {
+                warn!(
+                    "another log lists this server's address; run `rebalanser servers remove {}` on that log",
+                    caller.dialed
+                );
+            }
+        }
+    }
+}
+
+impl Formation {
+    /// `is_new_address` means that the system chose the port, so that no log can be looking for it.
+    pub(super) fn new(node: Arc<Node>, listens: SocketAddr, is_new_address: bool) -> Self {
+        let was_claimed = matches!(node.disk.read(CLAIMED), Ok(Some(true)));
+        let wait = match (was_claimed, is_new_address) {
+            (true, _) => RECLAIM_WAIT,
+            (false, false) => CLAIM_WAIT,
+            (false, true) => Duration::ZERO,
         };
-        if rounds % SAY_EVERY == 1 {
-            warn!("{waits}");
+        let formation = Self {
+            node,
+            listens,
+            own: None,
+            not_before: Instant::now() + wait,
+            was_claimed,
+        };
+        let refusal = formation.refusal(&formation.node.membership());
+        lock(&formation.node.state).refusal = refusal;
+        formation
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut next_log = Instant::now() + LOG_DELAYS[0];
+        loop {
+            let refusal = self.refusal(&self.node.membership());
+            lock(&self.node.state).refusal.clone_from(&refusal);
+            self.store_claim().await;
+            let waiting = match refusal {
+                None => self.step().await.err(),
+                Some(_) => None,
+            };
+            let now = Instant::now();
+            match (&refusal, &waiting) {
+                (None, None) => next_log = now + LOG_DELAYS[0],
+                _ if now < next_log => {}
+                (Some(refusal), _) => error!("{refusal}"),
+                (None, Some(waiting)) => warn!("{waiting}"),
+            }
+            if now >= next_log {
+                next_log = now + LOG_DELAYS[1];
+            }
+            lock(&self.node.state).waiting = waiting;
+            sleep(INTERVAL).await;
         }
-        rounds += 1;
-        sleep(AGAIN).await;
+    }
+
+    /// The other log's addresses, if this server has formed a log of its own at an address that belongs to that one.
+    fn rival(&self, membership: &Membership) -> Option<String> {
+        let is_alone = voters(membership) == [self.node.id].into();
+        let claimants = &lock(&self.node.state).claimants;
+        (is_alone && !claimants.is_empty()).then(|| claimants.join(","))
+    }
+
+    async fn store_claim(&mut self) {
+        let is_waiting = self.was_claimed && Instant::now() < self.not_before;
+        let is_claimed = is_waiting || self.rival(&self.node.membership()).is_some();
+        let disk = self.node.disk.clone();
+        if is_claimed != self.was_claimed
+            && aside(move || disk.keep(CLAIMED, &is_claimed)).await.is_ok()
+        {
+            self.was_claimed = is_claimed;
+        }
+    }
+
+    /// Why this server must not serve its log.
+    fn refusal(&self, membership: &Membership) -> Option<String> {
+        if let Some(others) = self.rival(membership) {
+            return Some(format!(
+                "refusing to serve: this server has formed a second log at an address that belongs to the log of \
+                 {others}; stop it, delete its data directory, and start it with --join {others}. If two logs are \
+                 intended, remove this address from the other log with `rebalanser servers remove` and restart this server"
+            ));
+        }
+        if self.was_claimed && Instant::now() < self.not_before {
+            return Some(format!(
+                "not serving for {RECLAIM_WAIT:?}, because another log claimed this address before the restart"
+            ));
+        }
+        self.is_removed(membership).then(|| {
+            "this server was removed from its log and serves nothing; stop it, or start it with an empty data \
+             directory to add it again"
+                .to_owned()
+        })
+    }
+
+    /// A removed server is not notified, so it compares its membership with those of its former peers.
+    fn is_removed(&self, membership: &Membership) -> bool {
+        let (node, views) = (&self.node, self.node.links.views());
+        let peers = views
+            .contacts()
+            .filter(|(_, it)| contains(membership, it.greeting.id));
+        // A leader's membership is the newest. That of a follower may be older than this server's admission.
+        let mut leaders =
+            peers.filter_map(|(_, it)| it.status().filter(|_| super::node::leads(&it.greeting)));
+        leaders.any(|it| {
+            it.membership >= *membership.log_id() && it.servers.iter().all(|it| it.id != node.id)
+        })
+    }
+
+    /// One attempt to be a member under the current address. The error describes what this server waits for.
+    async fn step(&mut self) -> Result<(), String> {
+        let (views, membership) = (self.node.links.views(), self.node.membership());
+        if contains(&membership, self.node.id) && membership.nodes().count() > 1 {
+            // It has rejoined. A stale claim would stop it if it ever became the only voter.
+            lock(&self.node.state).claimants.clear();
+        }
+        let mut listed = [&self.node.join[..], &lock(&self.node.state).claimants].concat();
+        let logged = membership.membership().get_node(&self.node.id);
+        let logged = logged.map(|it| it.addr.clone());
+        let own = self.own_address(&views, listed.iter().chain(&logged))?;
+        listed.sort();
+        listed.dedup();
+        let wanted: BTreeSet<&String> = self.node.join.iter().chain([&own]).collect();
+        lock(&self.node.state).wanted = wanted.into_iter().cloned().collect();
+        let others = views
+            .contacts()
+            .filter(|(_, it)| it.greeting.id != self.node.id);
+        let formed: Vec<_> = others.filter(|(_, it)| it.greeting.formed).collect();
+        let formed: Vec<_> = formed
+            .iter()
+            .map(|(target, it)| (&*target.server, &***it))
+            .collect();
+        match (self.node.has_entries(), logged) {
+            (true, Some(logged)) if logged == own => Ok(()),
+            (true, Some(_)) => self.announce(&views, &membership, &own).await,
+            (true, None) => Err("waiting for the leader to send the log".to_owned()),
+            (false, _) if formed.is_empty() => self.form(&views, &listed, &own).await,
+            (false, _) => self.join(&formed, &own).await,
+        }
+    }
+
+    /// The first of `candidates` that leads to this server, or else the address that it listens on.
+    fn own_address<'a>(
+        &mut self,
+        views: &Views,
+        candidates: impl Iterator<Item = &'a String>,
+    ) -> Result<String, String> {
+        let mut pending = None;
+        for address in candidates {
+            let found = views
+                .contacts()
+                .filter(|(target, _)| target.server == *address);
+            let (own, others): (Vec<_>, Vec<_>) =
+                found.partition(|(_, it)| it.greeting.id == self.node.id);
+            if let Some((target, _)) = own.first().filter(|_| self.own.is_none()) {
+                // A name for several servers cannot be the address of one.
+                let shared = target.address.filter(|_| !others.is_empty());
+                self.own = Some(shared.map_or_else(|| address.clone(), |it| it.to_string()));
+            }
+            if views
+                .at(address)
+                .all(|view| matches!(view, View::Connecting))
+            {
+                pending = Some(address);
+            }
+        }
+        match (&self.own, pending) {
+            (Some(own), _) => Ok(own.clone()),
+            (None, Some(address)) => Err(format!("connecting to {address}")),
+            (None, None) if self.listens.ip().is_unspecified() => Err(format!(
+                "no address of the join list leads to this server, and others cannot reach it at {}; add the address at which they can ({})",
+                self.listens,
+                unreachable(views, &self.node.join).join(", ")
+            )),
+            (None, None) => Ok(self.listens.to_string()),
+        }
+    }
+
+    async fn form(&self, views: &Views, listed: &[String], own: &str) -> Result<(), String> {
+        let node = &self.node;
+        if node.log().is_some() || !lock(&node.state).claimants.is_empty() {
+            return Err(format!(
+                "this address belongs to an existing log; waiting to rejoin it through {}",
+                listed.join(",")
+            ));
+        }
+        let missing = unreachable(views, listed);
+        if !missing.is_empty() {
+            return Err(format!(
+                "waiting for {} to form the log",
+                missing.join(", ")
+            ));
+        }
+        let wanted = lock(&node.state).wanted.clone();
+        let mut members = BTreeMap::from([(node.id, BasicNode::new(own))]);
+        for (target, contact) in views.contacts().filter(|(_, it)| it.greeting.id != node.id) {
+            if contact.greeting.wanted != wanted {
+                return Err(format!(
+                    "{target} would form a log of {}, and this server one of {}; start all first servers with the same addresses",
+                    contact.greeting.wanted.join(","),
+                    wanted.join(",")
+                ));
+            }
+            members.insert(contact.greeting.id, BasicNode::new(&target.server));
+        }
+        if members.len() > wanted.len() {
+            return Err("a name in the join list leads to several servers; list each first server separately".to_owned());
+        }
+        if Instant::now() < self.not_before {
+            return Err(
+                "waiting for servers of an existing log before forming a new one".to_owned(),
+            );
+        }
+        // All first servers do this with the same members. For a late one it fails, because it has voted already.
+        let formed = node.raft.initialize(members).await;
+        formed.map_err(|error| format!("the log is being formed: {error}"))?;
+        info!(members = wanted.join(","), "formed a log");
+        Ok(())
+    }
+
+    /// Joins an existing log with an empty disk.
+    async fn join(&self, formed: &[(&str, &Contact)], own: &str) -> Result<(), String> {
+        let logs = formed
+            .iter()
+            .filter_map(|(address, it)| Some((it.log?, *address)));
+        let logs: BTreeMap<u128, &str> = logs.collect();
+        if logs.len() > 1 {
+            let describe =
+                |(log, address): (&u128, _)| format!("{address} belongs to {}", Identity(*log));
+            return Err(format!(
+                "the join list names different logs: {}; list the servers of one log only",
+                logs.iter().map(describe).collect::<Vec<_>>().join(", ")
+            ));
+        }
+        let log = logs.into_keys().next();
+        let is_same_log = |it: &Greeting| !differ(it.status.as_ref().and_then(|it| it.log), log);
+        self.request(formed.iter().copied(), own, is_same_log).await
+    }
+
+    /// Reports a new address, but only to servers that are known to belong to this server's log.
+    async fn announce(
+        &self,
+        views: &Views,
+        membership: &Membership,
+        own: &str,
+    ) -> Result<(), String> {
+        let log = self.node.log();
+        let is_same_log = |it: &Greeting| {
+            contains(membership, it.id)
+                || (log.is_some() && it.status.as_ref().is_some_and(|it| it.log == log))
+        };
+        if self.node.leads() {
+            let admitted = self.node.admit(self.node.id, own.to_owned()).await;
+            return joined(admitted)
+                .map_err(|error| format!("cannot change the address to {own}: {error}"));
+        }
+        let peers = views.contacts().filter(|(_, it)| is_same_log(&it.greeting));
+        let peers: Vec<_> = peers.map(|(target, it)| (&*target.server, &**it)).collect();
+        self.request(peers.into_iter(), own, is_same_log).await
+    }
+
+    async fn request<'a>(
+        &self,
+        servers: impl Iterator<Item = (&'a str, &'a Contact)>,
+        own: &str,
+        is_same_log: impl Fn(&Greeting) -> bool,
+    ) -> Result<(), String> {
+        let request = Request::Join {
+            id: self.node.id,
+            address: own.to_owned(),
+        };
+        let mut why = "waiting for a server of the log".to_owned();
+        for (address, contact) in servers {
+            let response = contact.session.call_leader(&request, &is_same_log);
+            let response = timeout(JOIN_TIMEOUT, contact.session.while_responsive(response)).await;
+            match response
+                .unwrap_or_else(|late| Err(late.into()))
+                .and_then(joined)
+            {
+                Ok(()) => {
+                    info!(through = address, "joined a log");
+                    // The entry that admits this server is still on its way.
+                    sleep(CLAIM_WAIT).await;
+                    return Ok(());
+                }
+                Err(error) => why = format!("cannot join the log through {address}: {error}"),
+            }
+        }
+        sleep(2 * INTERVAL).await;
+        Err(why)
     }
 }
 
-async fn greet_all(node: &Node, listens: SocketAddr, join: &[String]) -> Round {
-    let mut round = Round {
-        listens,
-        own: listens.to_string(),
-        met: BTreeMap::new(),
-        missing: Vec::new(),
+fn joined(response: Response) -> std::io::Result<()> {
+    match response {
+        Response::Joined => Ok(()),
+        other => Err(other.into_error()),
+    }
+}
+
+/// The addresses at which no server responds, each with the reason.
+fn unreachable(views: &Views, addresses: &[String]) -> Vec<String> {
+    let describe = |address: &String| {
+        let error = views
+            .at(address)
+            .next()
+            .map(View::error)
+            .unwrap_or_default();
+        let is_down = views.at(address).all(|view| view.contact().is_none());
+        is_down.then(|| format!("{address} ({error})"))
     };
-    for address in join {
-        match ask(address, &Request::Greet).await {
-            Ok(Response::Greeted(greeting)) if greeting.id == node.id => {
-                round.own.clone_from(address)
-            }
-            Ok(Response::Greeted(greeting)) => {
-                round.met.insert(address.clone(), greeting);
-            }
-            Ok(other) => round.missing.push(format!("{address} ({other:?})")),
-            Err(error) => round.missing.push(format!("{address} ({error})")),
-        }
-    }
-    let mut wanted: Vec<String> = join.iter().cloned().chain([round.own.clone()]).collect();
-    wanted.sort();
-    wanted.dedup();
-    node.wanted.send_replace(wanted);
-    round
-}
-
-/// One try; the error says what is waited for.
-async fn step(node: &Node, round: &Round) -> Result<(), String> {
-    if round.own == round.listens.to_string() && round.listens.ip().is_unspecified() {
-        return Err(format!(
-            "none of the addresses to join is this member's own, and others can't reach it at {}; add the one that they can",
-            round.own
-        ));
-    }
-    if node.is_formed().await {
-        return return_to(node, round).await;
-    }
-    if let Some((address, _)) = round.met.iter().find(|(_, greeting)| greeting.formed) {
-        return join(node, address.clone(), &round.own).await;
-    }
-    if !round.missing.is_empty() {
-        return Err(format!(
-            "waiting for {} to form the log",
-            round.missing.join(", ")
-        ));
-    }
-    let wanted = node.wanted.borrow().clone();
-    if let Some((address, other)) = round
-        .met
-        .iter()
-        .find(|(_, greeting)| greeting.wanted != wanted)
-    {
-        return Err(format!(
-            "{address} was told to form a log of {}, this member one of {}; start all first members with the same addresses",
-            other.wanted.join(","),
-            wanted.join(",")
-        ));
-    }
-    let others = round
-        .met
-        .iter()
-        .map(|(address, greeting)| (greeting.id, BasicNode::new(address)));
-    let members: BTreeMap<u64, BasicNode> = others
-        .chain([(node.id, BasicNode::new(&round.own))])
-        .collect();
-    // All of them do this with the same members. Whoever comes late belongs to the log already.
-    if let Err(error) = node.raft.initialize(members).await {
-        return Err(format!("the log is being formed: {error}"));
-    }
-    info!(members = wanted.join(","), "formed a log");
-    Ok(())
-}
-
-/// After a restart: the others must know where this member is now.
-async fn return_to(node: &Node, round: &Round) -> Result<(), String> {
-    let membership = node
-        .raft
-        .metrics()
-        .borrow()
-        .membership_config
-        .membership()
-        .clone();
-    let met = round
-        .met
-        .iter()
-        .map(|(address, greeting)| (greeting.id, address.clone()));
-    let moved = met.filter_map(|(id, found)| {
-        let logged = membership.get_node(&id)?.addr.clone();
-        Some(((id, logged), found))
-    });
-    node.peers.moved.send_replace(moved.collect());
-    let known = membership.get_node(&node.id);
-    if known.is_some_and(|own| own.addr == round.own) {
-        return Ok(());
-    }
-    // It may lead itself, and any of the others may be down or elsewhere.
-    let logged = membership.nodes().filter(|(id, _)| **id != node.id);
-    let logged = logged.map(|(id, other)| node.peers.address(*id, &other.addr));
-    let mut others: Vec<String> = logged.chain(round.met.keys().cloned()).collect();
-    let mut joined = join(node, round.own.clone(), &round.own).await;
-    while joined.is_err()
-        && let Some(other) = others.pop()
-    {
-        joined = join(node, other, &round.own).await;
-    }
-    joined
-}
-
-async fn join(node: &Node, first: String, own: &str) -> Result<(), String> {
-    let request = Request::Join {
-        id: node.id,
-        address: own.to_owned(),
-    };
-    let mut address = first;
-    for _ in 0..3 {
-        match ask(&address, &request).await {
-            Ok(Response::Joined) => {
-                info!(through = address, "joined a log");
-                return Ok(());
-            }
-            Ok(Response::Elsewhere(Some(leader))) => address = leader,
-            Ok(Response::Elsewhere(None)) => {
-                return Err(format!("waiting for the log of {address} to have a leader"));
-            }
-            Ok(Response::Failed(why)) => {
-                return Err(format!("{address} did not let this member join: {why}"));
-            }
-            Ok(other) => return Err(format!("{address} answered {other:?}")),
-            Err(error) => return Err(format!("can't join at {address}: {error}")),
-        }
-    }
-    Err(format!(
-        "waiting for the log of {address} to have one leader"
-    ))
-}
-
-async fn ask(address: &str, request: &Request) -> std::io::Result<Response> {
-    let asked = async { wire::ask(&mut wire::connect(address).await?, request).await };
-    timeout(Duration::from_secs(15), asked).await?
+    addresses.iter().filter_map(describe).collect()
 }

@@ -1,33 +1,28 @@
-//! One member of the log: answers the other members and whoever uses the registry.
+//! One server of the log: starts and stops its tasks.
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
-use openraft::error::{ClientWriteError, InstallSnapshotError, RaftError};
-use openraft::{BasicNode, ChangeMembers, Config, Raft, SnapshotPolicy};
+use openraft::Raft;
 use thiserror::Error;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
-use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+use tracing::warn;
 
 use super::disk::{Disk, aside};
+use super::form::Formation;
+use super::link::Links;
 use super::machine::Machine;
+use super::node::Node;
 use super::peer::Peers;
-use super::wire::{self, Greeting, Request, Response};
-use super::{Types, form};
-use crate::replica::Replica;
-use crate::watch::Source;
-use crate::{Key, Notice, Op, Revision};
+use super::timers::{self, Timers};
+use super::wire::Caller;
+use super::{Statistics, listener, membership, transport};
+use crate::Tls;
 
-/// How often a leader makes sure that a majority still hears it, and watches say that they live.
-const TICK: Duration = Duration::from_millis(500);
-/// Connections at once; more wait.
-const MOST_CALLERS: usize = 4096;
+const FILE: &str = "log.redb";
 
 /// How a member is started.
 #[derive(Clone, Debug)]
@@ -64,74 +59,59 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct Member {
     address: SocketAddr,
+    file: PathBuf,
     tasks: Vec<JoinHandle<()>>,
     node: Arc<Node>,
 }
 
-/// What all connections share.
-pub(super) struct Node {
-    pub(super) id: u64,
-    pub(super) raft: Raft<Types>,
-    pub(super) replica: Replica,
-    pub(super) peers: Peers,
-    /// Addresses to form a log with.
-    pub(super) wanted: watch::Sender<Vec<String>>,
-    /// Whether a majority has lately confirmed that this member leads.
-    leads: watch::Sender<bool>,
-}
-
-impl std::fmt::Debug for Node {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Node")
-            .field("id", &self.id)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Member {
-    /// Listens, and joins or forms a log in the background.
+    /// Listens without TLS, and joins or forms a log in the background.
     pub async fn start(settings: Settings) -> Result<Self, StartError> {
-        let Settings {
-            listen,
-            join,
-            folder,
-        } = settings;
-        let listener = TcpListener::bind(&listen)
-            .await
-            .map_err(|e| StartError::Listen(listen.clone(), e))?;
-        let address = listener
-            .local_addr()
-            .map_err(|e| StartError::Listen(listen, e))?;
-        if address.ip().is_unspecified() && join.is_empty() {
+        Self::start_with(settings, None).await
+    }
+
+    /// Like [`Self::start`], with mutual TLS for clients and peers. All three files are required.
+    ///
+    /// The certificate must be valid for both server and client authentication.
+    pub async fn start_with_tls(settings: Settings, tls: Tls) -> Result<Self, StartError> {
+        Self::check_tls(&tls).map_err(StartError::Engine)?;
+        Self::start_with(settings, Some(tls)).await
+    }
+
+    /// Checks that [`Self::start_with_tls`] can use these files. The error names the file and the remedy.
+    pub fn check_tls(tls: &Tls) -> Result<(), String> {
+        transport::check_server(tls)
+    }
+
+    async fn start_with(settings: Settings, tls: Option<Tls>) -> Result<Self, StartError> {
+        let cannot_listen = |error| StartError::Listen(settings.listen.clone(), error);
+        let socket = TcpListener::bind(&settings.listen).await;
+        let socket = socket.map_err(cannot_listen)?;
+        let address = socket.local_addr().map_err(cannot_listen)?;
+        if address.ip().is_unspecified() && settings.join.is_empty() {
             return Err(StartError::Nowhere(address));
         }
-        let bad_folder = |why: String| StartError::Folder(folder.clone(), why);
-        fs::create_dir_all(&folder).map_err(|error| bad_folder(error.to_string()))?;
-        let file = folder.join("log.redb");
-        let opened = aside(move || Disk::open(&file)).await;
-        let (disk, id) = opened.map_err(|error| bad_folder(error.to_string()))?;
-        let machine = Machine::open(disk.clone()).map_err(|error| bad_folder(error.to_string()))?;
-        let replica = machine.replica();
-        let peers = Peers::default();
-        let raft = Raft::new(id, Arc::new(config(id)?), peers.clone(), disk, machine)
-            .await
-            .map_err(|error| StartError::Engine(error.to_string()))?;
-        let (wanted, leads) = (watch::Sender::new(join.clone()), watch::Sender::new(false));
-        let node = Arc::new(Node {
-            id,
-            raft,
-            replica,
-            peers,
-            wanted,
-            leads,
-        });
+        if tls.is_none() && !address.ip().to_canonical().is_loopback() {
+            warn!(
+                %address,
+                "listening beyond loopback without TLS: every host that reaches this port can read and change all \
+                 groups; give --cacert, --cert and --key"
+            );
+        }
+        let node = Arc::new(open(&settings.folder, settings.join, tls).await?);
+        let formation = Formation::new(node.clone(), address, settings.listen.ends_with(":0"));
+        let mut timers = Timers::new(node.clone());
+        // The first tick publishes the greeting, which the first connection needs.
+        timers.tick().await;
         let tasks = vec![
-            tokio::spawn(accept(listener, node.clone())),
-            tokio::spawn(form::form(node.clone(), address, join)),
-            tokio::spawn(confirm(node.clone())),
+            tokio::spawn(timers.run()),
+            tokio::spawn(listener::listen(socket, node.clone())),
+            tokio::spawn(formation.run()),
+            tokio::spawn(membership::maintain(node.clone())),
         ];
         Ok(Self {
             address,
+            file: settings.folder.join(FILE),
             tasks,
             node,
         })
@@ -151,6 +131,11 @@ impl Member {
             .nodes()
             .map(|(_, node)| node.addr.clone())
             .collect()
+    }
+
+    /// The server's current state and counters.
+    pub fn statistics(&self) -> Statistics {
+        Statistics::of(&self.node, &self.file)
     }
 
     /// Waits until a leader is known.
@@ -205,8 +190,10 @@ impl Member {
             task.abort();
             let _ = task.await;
         }
+        // The engine waits for its requests to other servers.
+        self.node.links.maintain(&[]);
         if let Err(error) = self.node.raft.shutdown().await {
-            warn!(%error, "the log did not stop well");
+            warn!(%error, "the log did not stop cleanly");
         }
     }
 }
@@ -216,227 +203,46 @@ impl Drop for Member {
         for task in &self.tasks {
             task.abort();
         }
+        self.node.links.maintain(&[]);
     }
 }
 
-/// Each member has election times of its own, since the engine draws one time per process: two
-/// that had the same would go on disturbing each other.
-fn config(id: u64) -> Result<Config, StartError> {
-    let least = 600 + id % 8 * 100;
-    let config = Config {
-        cluster_name: "rebalanser".to_owned(),
-        heartbeat_interval: 150,
-        election_timeout_min: least,
-        election_timeout_max: least + 100,
-        install_snapshot_timeout: 5000,
-        max_payload_entries: 64,
-        snapshot_max_chunk_size: 1 << 20,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(5000),
-        max_in_snapshot_log_to_keep: 1000,
-        ..Config::default()
+/// Opens the data directory and starts the engine.
+async fn open(folder: &Path, join: Vec<String>, tls: Option<Tls>) -> Result<Node, StartError> {
+    let bad_folder = |why: &dyn ToString| StartError::Folder(folder.to_owned(), why.to_string());
+    fs::create_dir_all(folder).map_err(|error| bad_folder(&error))?;
+    let file = folder.join(FILE);
+    let opened = aside(move || {
+        let (disk, id) = Disk::open(&file)?;
+        let log: Option<u128> = disk.read("identity")?;
+        Ok((Machine::open(disk.clone())?, disk, id, log))
+    });
+    let (machine, disk, id, log) = opened.await.map_err(|error| bad_folder(&error))?;
+    let caller = Caller {
+        id,
+        log,
+        ..Caller::default()
     };
-    config
-        .validate()
-        .map_err(|error| StartError::Engine(error.to_string()))
-}
-
-/// A leader that is cut off does not know it: only a majority's answer proves the opposite.
-async fn confirm(node: Arc<Node>) {
-    loop {
-        let confirmed = node.leads()
-            && matches!(
-                timeout(2 * TICK, node.raft.ensure_linearizable()).await,
-                Ok(Ok(_))
-            );
-        node.leads
-            .send_if_modified(|leads| std::mem::replace(leads, confirmed) != confirmed);
-        sleep(TICK).await;
-    }
-}
-
-/// Connections end with the task that runs this.
-async fn accept(listener: TcpListener, node: Arc<Node>) {
-    let mut callers = JoinSet::new();
-    loop {
-        tokio::select! {
-            Some(_) = callers.join_next(), if !callers.is_empty() => {}
-            accepted = listener.accept(), if callers.len() < MOST_CALLERS => match accepted {
-                Ok((stream, caller)) => {
-                    let node = node.clone();
-                    callers.spawn(async move {
-                        if let Err(error) = node.serve(stream).await {
-                            debug!(%caller, %error, "a connection ended");
-                        }
-                    });
-                }
-                Err(error) => {
-                    warn!(%error, "can't accept connections");
-                    sleep(TICK).await;
-                }
-            },
-        }
-    }
-}
-
-impl Node {
-    async fn serve(&self, mut stream: TcpStream) -> std::io::Result<()> {
-        stream.set_nodelay(true)?;
-        timeout(Duration::from_secs(5), wire::greet(&mut stream)).await??;
-        loop {
-            match wire::receive(&mut stream).await? {
-                Request::Watch { prefix, after } => return self.tell(stream, prefix, after).await,
-                request => {
-                    let response = self.answer(request).await;
-                    wire::send(&mut stream, &response).await?;
-                }
-            }
-        }
-    }
-
-    async fn answer(&self, request: Request) -> Response {
-        match request {
-            Request::Append(request) => match self.raft.append_entries(request).await {
-                Ok(response) => Response::Append(response),
-                Err(error) => Response::Failed(error.to_string()),
-            },
-            Request::Vote(request) => match self.raft.vote(request).await {
-                Ok(response) => Response::Vote(response),
-                Err(error) => Response::Failed(error.to_string()),
-            },
-            Request::Snapshot(request) => match self.raft.install_snapshot(request).await {
-                Ok(response) => Response::Snapshot(Ok(response)),
-                Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(mismatch))) => {
-                    Response::Snapshot(Err(mismatch))
-                }
-                Err(error) => Response::Failed(error.to_string()),
-            },
-            Request::Greet => Response::Greeted(Greeting {
-                id: self.id,
-                formed: self.is_formed().await,
-                wanted: self.wanted.borrow().clone(),
-            }),
-            Request::Join { id, address } => self.admit(id, address).await,
-            Request::Submit(op) => self.submit(op).await,
-            Request::Watch { .. } => Response::Gap,
-        }
-    }
-
-    pub(super) async fn is_formed(&self) -> bool {
-        self.raft.is_initialized().await.unwrap_or(false)
-    }
-
-    fn leads(&self) -> bool {
-        self.raft.metrics().borrow().current_leader == Some(self.id)
-    }
-
-    /// Where the leader is, as far as this member knows.
-    fn elsewhere(&self) -> Response {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        let leader = metrics.current_leader.filter(|&leader| leader != self.id);
-        let node =
-            leader.and_then(|leader| metrics.membership_config.membership().get_node(&leader));
-        Response::Elsewhere(
-            leader
-                .zip(node)
-                .map(|(id, node)| self.peers.address(id, &node.addr)),
-        )
-    }
-
-    async fn submit(&self, op: Op) -> Response {
-        if !self.leads() {
-            return self.elsewhere();
-        }
-        if let Err(refusal) = op.check() {
-            return Response::Failed(refusal.to_string());
-        }
-        if matches!(op, Op::Read { .. }) {
-            return match self.raft.ensure_linearizable().await {
-                Ok(_) => Response::Reply(self.replica.apply(&op)),
-                Err(_) => self.elsewhere(),
-            };
-        }
-        match self.raft.client_write(op).await {
-            Ok(written) => Response::Reply(written.data),
-            // It led when the write was put into the log: another member may still have it and become the leader.
-            Err(error) => Response::Failed(error.to_string()),
-        }
-    }
-
-    /// Adds a member, or notes its new address. One that has lost its disk comes with a new id and takes its old place.
-    async fn admit(&self, id: u64, address: String) -> Response {
-        if !self.leads() {
-            return self.elsewhere();
-        }
-        let membership = self
-            .raft
-            .metrics()
-            .borrow()
-            .membership_config
-            .membership()
-            .clone();
-        let known = membership
-            .get_node(&id)
-            .is_some_and(|node| node.addr == address);
-        if known && membership.voter_ids().any(|voter| voter == id) {
-            return Response::Joined;
-        }
-        let node = BasicNode::new(&address);
-        let replaced = |voter: &u64| {
-            membership
-                .get_node(voter)
-                .is_some_and(|node| node.addr == address)
-        };
-        let mut voters: std::collections::BTreeSet<u64> =
-            membership.voter_ids().filter(|v| !replaced(v)).collect();
-        voters.insert(id);
-        let changed = async {
-            if membership.get_node(&id).is_some() {
-                self.raft
-                    .change_membership(ChangeMembers::SetNodes([(id, node)].into()), true)
-                    .await?;
-            } else {
-                self.raft.add_learner(id, node, true).await?;
-            }
-            self.raft.change_membership(voters, false).await
-        };
-        match changed.await {
-            Ok(_) => Response::Joined,
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => self.elsewhere(),
-            Err(error) => Response::Failed(error.to_string()),
-        }
-    }
-
-    /// Tells a watch what happens, for as long as this member leads.
-    async fn tell(
-        &self,
-        mut stream: TcpStream,
-        prefix: Key,
-        after: Revision,
-    ) -> std::io::Result<()> {
-        // What the caller saw elsewhere is applied here once a majority has confirmed the leader.
-        if !self.leads() || self.raft.ensure_linearizable().await.is_err() {
-            return wire::send(&mut stream, &self.elsewhere()).await;
-        }
-        let mut leads = self.leads.subscribe();
-        let mut follower = self.replica.follow(prefix, after);
-        let mut unconfirmed = 0;
-        loop {
-            let told = match timeout(TICK, follower.next()).await {
-                Ok(Notice::Events(events)) => events,
-                Ok(Notice::Gap) => return wire::send(&mut stream, &Response::Gap).await,
-                Err(_) => Vec::new(),
-            };
-            unconfirmed = if *leads.borrow_and_update() {
-                0
-            } else {
-                unconfirmed + 1
-            };
-            if unconfirmed > 4 && !*leads.borrow() {
-                return wire::send(&mut stream, &self.elsewhere()).await;
-            }
-            let upto = follower.after();
-            wire::send(&mut stream, &Response::Told { upto, events: told }).await?;
-        }
-    }
+    let links = Arc::new(Links::new(tls.clone(), Some(caller)));
+    let (replica, peers) = (machine.replica(), Peers::new(links.clone(), disk.clone()));
+    let started = async {
+        let raft = Raft::new(id, Arc::new(timers::config()), peers, disk.clone(), machine).await?;
+        // The metrics show an empty log until the engine has handled a request.
+        raft.is_initialized().await.map(|_| raft)
+    };
+    let raft = started.await;
+    Ok(Node {
+        id,
+        raft: raft.map_err(|error| StartError::Engine(error.to_string()))?,
+        disk,
+        replica,
+        links,
+        tls,
+        join,
+        log: log.map_or_else(OnceLock::new, OnceLock::from),
+        greeting: Default::default(),
+        state: Default::default(),
+        changing: Default::default(),
+        counters: Default::default(),
+    })
 }

@@ -1,190 +1,157 @@
-//! How a member reaches the others.
+//! Carries openraft's requests to other servers, on the connections that [`Links`] keeps open.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory};
-use tokio::net::TcpStream;
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
-use tracing::warn;
+use openraft::{BasicNode, LogId, RaftLogReader, RaftNetwork, RaftNetworkFactory, Vote};
 
-use super::Types;
-use super::wire::{self, Request, Response};
+use super::disk::Disk;
+use super::link::Links;
+use super::session::UNRESPONSIVE;
+use super::wire::{Request, Response};
+use super::{Types, lock};
 
 type Fault<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
-/// How often a member that does not answer is talked about.
-const SAY_EVERY: Duration = Duration::from_secs(60);
+/// The delay before replication to an unreachable server is attempted again.
+const RETRY: Duration = Duration::from_millis(300);
 
-/// Makes a [`Peer`] for each other member.
-#[derive(Clone, Default)]
+/// Creates a [`Peer`] for each other server.
+#[derive(Clone)]
 pub(super) struct Peers {
-    /// Where members answered a greeting, by id and the address that the log had for them then. If a majority has
-    /// moved, as re-created containers do, the log can't learn the new ones before they have elected a leader.
-    pub(super) moved: watch::Sender<BTreeMap<(u64, String), String>>,
-    /// When each was last said not to answer.
-    missed: Arc<Mutex<BTreeMap<u64, Instant>>>,
+    links: Arc<Links>,
+    disk: Disk,
+    /// For each server that voted for this one, the vote and the last entry of that server's log.
+    ballots: Arc<Mutex<BTreeMap<u64, Ballot>>>,
+}
+
+type Ballot = (Vote<u64>, LogId<u64>);
+
+pub(super) struct Peer {
+    id: u64,
+    peers: Peers,
 }
 
 impl Peers {
-    /// Where to find the member that the log has at `logged`.
-    pub(super) fn address(&self, id: u64, logged: &str) -> String {
-        let moved = self.moved.borrow();
-        moved
-            .get(&(id, logged.to_owned()))
-            .map_or(logged, String::as_str)
-            .to_owned()
+    pub(super) fn new(links: Arc<Links>, disk: Disk) -> Self {
+        let ballots = Arc::default();
+        Self {
+            links,
+            disk,
+            ballots,
+        }
     }
-}
-
-/// A connection to another member, made when it is needed.
-pub(super) struct Peer {
-    id: u64,
-    address: String,
-    peers: Peers,
-    stream: Option<TcpStream>,
 }
 
 impl RaftNetworkFactory<Types> for Peers {
     type Network = Peer;
 
-    async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
-        Peer {
-            id,
-            address: node.addr.clone(),
-            peers: self.clone(),
-            stream: None,
-        }
+    async fn new_client(&mut self, id: u64, _: &BasicNode) -> Peer {
+        let peers = self.clone();
+        Peer { id, peers }
     }
 }
 
 impl Peer {
-    fn missed(&self, error: &io::Error) -> Unreachable {
-        let mut missed = self
-            .peers
-            .missed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        if missed
-            .get(&self.id)
-            .is_none_or(|said| said.elapsed() >= SAY_EVERY)
-        {
-            missed.insert(self.id, Instant::now());
-            warn!(address = self.address, %error, "a member of the log does not answer");
-        }
-        Unreachable::new(error)
-    }
-
-    /// Whoever has lost its disk comes back at the same address as another member: it must neither
-    /// vote nor confirm entries for the one that it was.
-    async fn connect(&self) -> io::Result<TcpStream> {
-        let mut stream = wire::connect(&self.peers.address(self.id, &self.address)).await?;
-        match wire::ask(&mut stream, &Request::Greet).await? {
-            Response::Greeted(greeting) if greeting.id == self.id => Ok(stream),
-            _ => Err(io::Error::other("another member is there now")),
-        }
-    }
-
-    async fn ask(&mut self, request: Request, option: &RPCOption) -> Result<Response, Unreachable> {
-        // Taken out meanwhile: a connection whose answer was not awaited is of no use.
-        let stream = self.stream.take();
-        let asked = timeout(option.hard_ttl(), async {
-            let mut stream = match stream {
-                Some(stream) => stream,
-                None => self.connect().await?,
-            };
-            let response = wire::ask(&mut stream, &request).await?;
-            Ok((stream, response))
+    /// Never waits for a server that is down: openraft's main loop waits for replication when the membership changes.
+    async fn call(&self, request: Request) -> Result<Response, Unreachable> {
+        let Some(contact) = self.peers.links.find(self.id) else {
+            return Err(Unreachable::new(&io::Error::other(UNRESPONSIVE)));
+        };
+        let session = &contact.session;
+        let response = session.while_responsive(async {
+            match &request {
+                Request::Vote(_) => session.control(&request).await,
+                Request::Append(it) if it.entries.is_empty() => session.control(&request).await,
+                _ => session.call(&request).await,
+            }
         });
-        let answered: io::Result<_> = asked.await.unwrap_or_else(|late| Err(late.into()));
-        let (stream, response) = answered.map_err(|error| self.missed(&error))?;
-        self.stream = Some(stream);
-        Ok(response)
+        response.await.map_err(|error| Unreachable::new(&error))
+    }
+
+    /// Whether the peer's vote already showed that it has these entries.
+    ///
+    /// A new leader finds the end of each follower's log by binary search, which takes up to eight round trips
+    /// before the first write can commit. If the last entry that the voter reported is also in this log, both logs
+    /// are equal up to there (Raft's log matching property), so those probes need no request. They only contain
+    /// entries of earlier terms, whose acknowledgment commits nothing.
+    async fn has_already(&mut self, request: &AppendEntriesRequest<Types>) -> bool {
+        let ballot = lock(&self.peers.ballots).get(&self.id).copied();
+        let (Some((vote, theirs)), Some(last)) = (ballot, request.entries.last()) else {
+            return false;
+        };
+        if vote.leader_id() != request.vote.leader_id() || last.log_id.index > theirs.index {
+            return false;
+        }
+        let ours = self
+            .peers
+            .disk
+            .try_get_log_entries(theirs.index..=theirs.index);
+        let ours = ours.await.unwrap_or_default();
+        ours.first().is_some_and(|entry| entry.log_id == theirs)
     }
 }
 
-fn unexpected(response: &Response) -> Unreachable {
-    Unreachable::new(&io::Error::other(format!("{response:?}")))
+fn unexpected(response: Response) -> Unreachable {
+    Unreachable::new(&response.into_error())
 }
 
 impl RaftNetwork<Types> for Peer {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Fault> {
-        match self.ask(Request::Append(request), &option).await? {
+        if self.has_already(&request).await {
+            return Ok(AppendEntriesResponse::Success);
+        }
+        match self.call(Request::Append(request)).await? {
             Response::Append(response) => Ok(response),
-            other => Err(unexpected(&other).into()),
+            other => Err(unexpected(other).into()),
         }
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest<u64>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<u64>, Fault> {
-        match self.ask(Request::Vote(request), &option).await? {
-            Response::Vote(response) => Ok(response),
-            other => Err(unexpected(&other).into()),
+        let response = match self.call(Request::Vote(request)).await? {
+            Response::Vote(response) => response,
+            other => return Err(unexpected(other).into()),
+        };
+        if let (true, Some(last)) = (response.vote_granted, response.last_log_id) {
+            let mut ballots = lock(&self.peers.ballots);
+            ballots.retain(|_, (vote, _)| *vote == response.vote);
+            ballots.insert(self.id, (response.vote, last));
         }
+        Ok(response)
     }
 
     async fn install_snapshot(
         &mut self,
         request: InstallSnapshotRequest<Types>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, Fault<InstallSnapshotError>> {
-        match self.ask(Request::Snapshot(request), &option).await? {
+        match self.call(Request::Snapshot(request)).await? {
             Response::Snapshot(Ok(response)) => Ok(response),
             Response::Snapshot(Err(mismatch)) => {
                 let error = RaftError::APIError(InstallSnapshotError::SnapshotMismatch(mismatch));
                 Err(RPCError::RemoteError(RemoteError::new(self.id, error)))
             }
-            other => Err(unexpected(&other).into()),
+            other => Err(unexpected(other).into()),
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use openraft::Vote;
-
-    use super::super::{Member, Settings};
-    use super::*;
-
-    #[tokio::test]
-    async fn a_member_does_not_vote_for_whoever_was_at_its_address_before() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let settings = Settings {
-            listen: "127.0.0.1:0".to_owned(),
-            join: Vec::new(),
-            folder: folder.path().to_owned(),
-        };
-        let member = Member::start(settings).await.expect("a member");
-        let address = member.address().to_string();
-        let mut stream = wire::connect(&address).await.expect("it listens");
-        let greeted = wire::ask(&mut stream, &Request::Greet).await;
-        let Ok(Response::Greeted(greeting)) = greeted else {
-            panic!("{greeted:?}");
-        };
-        for (id, is_heard) in [(greeting.id, true), (greeting.id + 1, false)] {
-            let mut peer = Peers::default()
-                .new_client(id, &BasicNode::new(&address))
-                .await;
-            let request = VoteRequest::new(Vote::new(1, 7), None);
-            let option = RPCOption::new(Duration::from_secs(5));
-            let answer = peer.vote(request, option).await;
-            assert_eq!(answer.is_ok(), is_heard, "{answer:?}");
-        }
+    fn backoff(&self) -> Backoff {
+        Backoff::new(std::iter::repeat(RETRY))
     }
 }

@@ -1,10 +1,12 @@
-//! What members and programs say to each other: one request, one response, length first.
+//! The messages of the log and their framing: a 4-byte length, then postcard.
 //!
-//! Both sides begin with the same eight bytes, the last of which is the version.
+//! Both sides begin with [`HELLO`]. Version 0.1.0 closes the connection on any other version and on an unknown
+//! request, but ignores bytes after a message. [`Caller`] and [`Status`] therefore travel as trailers of the
+//! greeting, and a missing trailer identifies a 0.1.0 peer.
 
 use std::io;
-use std::time::Duration;
 
+use openraft::LogId;
 use openraft::error::SnapshotMismatch;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
@@ -12,27 +14,30 @@ use openraft::raft::{
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::Types;
 use crate::{Event, Key, Op, Reply, Revision};
 
-const HELLO: [u8; 8] = *b"rebalog\x01";
-/// More than any registry that fits its purpose; what comes is read as it comes, so a wrong length costs nothing.
+/// The last byte is the protocol version.
+pub(super) const HELLO: [u8; 8] = *b"rebalog\x01";
+/// What a TLS server sends to a client that connects without TLS.
+pub(super) const TLS_REQUIRED: [u8; 8] = *b"rebalogT";
+/// Frames are read incrementally, so a wrong length allocates nothing.
 const MAX_FRAME: u32 = 256 << 20;
-const HELLO_WITHIN: Duration = Duration::from_secs(2);
 
-/// New kinds go to the end: their places are their numbers.
+/// Append new variants at the end: a variant's position is its number on the wire.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
     Snapshot(InstallSnapshotRequest<Types>),
-    /// Who are you, and whom do you want to form a log with?
-    Greet,
-    /// Make this member one of you.
+    /// The first request on a connection, and the ping.
+    Greet {
+        #[serde(skip)]
+        caller: Option<Caller>,
+    },
+    /// Adds a server to the log, or changes its address.
     Join {
         id: u64,
         address: String,
@@ -42,9 +47,11 @@ pub(super) enum Request {
         prefix: Key,
         after: Revision,
     },
+    /// Removes the server at an address. Unknown to 0.1.0.
+    Remove(String),
 }
 
-/// As [`Request`].
+/// Append new variants at the end, and send them only in response to new requests.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Response {
     Append(AppendEntriesResponse<u64>),
@@ -53,94 +60,192 @@ pub(super) enum Response {
     Greeted(Greeting),
     Joined,
     Reply(Reply),
-    /// Events of a watch, and up to where everything was told; repeated when nothing happens.
-    Told {
+    /// A watch's events up to a revision; also sent periodically without events.
+    Events {
         upto: Revision,
         events: Vec<Event>,
     },
     /// Events were lost.
     Gap,
-    /// Nothing was done; the leader may be there.
+    /// The request was not executed; the leader may be at this address.
     Elsewhere(Option<String>),
-    /// The request may or may not have been carried out.
+    /// The request may or may not have been executed.
     Failed(String),
+    Removed,
+    /// The removal was not executed, and repeating it will not help.
+    Rejected(String),
 }
 
-/// A member as others see it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// A server's description of itself.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Greeting {
+    /// Random, and stored with the server's data: a server that lost its disk has a new one.
     pub(super) id: u64,
-    /// Whether it belongs to a log already.
+    /// Whether it belongs to a log.
     pub(super) formed: bool,
-    /// Addresses of those that it was told to form a log with, itself included, in order.
+    /// The sorted addresses with which it would form a log, including its own.
     pub(super) wanted: Vec<String>,
+    #[serde(skip)]
+    pub(super) status: Option<Status>,
 }
 
-/// Connects, and makes sure that the other side speaks this version.
-pub(super) async fn connect(address: &str) -> io::Result<TcpStream> {
-    let connected = timeout(HELLO_WITHIN, async {
-        let mut stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        greet(&mut stream).await?;
-        Ok(stream)
-    });
-    let late = || io::Error::new(io::ErrorKind::TimedOut, "no answer within 2 s");
-    connected.await.unwrap_or_else(|_| Err(late()))
+/// The trailer of a [`Greeting`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Status {
+    /// The log's identity.
+    pub(super) log: Option<u128>,
+    pub(super) leader: Option<u64>,
+    /// Whether it can execute or forward requests now.
+    pub(super) is_ready: bool,
+    /// Whether it would oppose an election.
+    pub(super) has_live_leader: bool,
+    /// Only kept current while there is no live leader.
+    pub(super) last_entry: Option<LogId<u64>>,
+    /// The log entry that [`Self::servers`] comes from.
+    pub(super) membership: Option<LogId<u64>>,
+    pub(super) servers: Vec<Listed>,
+    /// The sorted ids of the servers in its join list.
+    pub(super) named: Vec<u64>,
+    /// Why it is not part of a working log, with the remedy.
+    pub(super) problem: Option<String>,
 }
 
-/// Exchanges the first bytes, as either side.
-pub(super) async fn greet(stream: &mut TcpStream) -> io::Result<()> {
-    stream.write_all(&HELLO).await?;
+/// A member of the log, as one server sees it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Listed {
+    pub(super) id: u64,
+    pub(super) address: String,
+    pub(super) is_voter: bool,
+    pub(super) is_reachable: bool,
+}
+
+/// The trailer of a server's [`Request::Greet`]. Clients send none.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Caller {
+    pub(super) id: u64,
+    pub(super) log: Option<u128>,
+    /// The address that the caller connected to.
+    pub(super) dialed: String,
+    pub(super) servers: Vec<Listed>,
+}
+
+/// A request or a response.
+pub(super) trait Message: Serialize + DeserializeOwned {
+    fn write_trailer(&self, frame: Vec<u8>) -> postcard::Result<Vec<u8>>;
+    fn read_trailer(&mut self, trailer: &[u8]) -> postcard::Result<()>;
+}
+
+impl Message for Request {
+    fn write_trailer(&self, frame: Vec<u8>) -> postcard::Result<Vec<u8>> {
+        match self {
+            Self::Greet { caller: Some(it) } => postcard::to_extend(it, frame),
+            _ => Ok(frame),
+        }
+    }
+
+    fn read_trailer(&mut self, trailer: &[u8]) -> postcard::Result<()> {
+        if let Self::Greet { caller } = self {
+            *caller = Some(postcard::from_bytes(trailer)?);
+        }
+        Ok(())
+    }
+}
+
+impl Message for Response {
+    fn write_trailer(&self, frame: Vec<u8>) -> postcard::Result<Vec<u8>> {
+        match self {
+            Self::Greeted(Greeting {
+                status: Some(it), ..
+            }) => postcard::to_extend(it, frame),
+            _ => Ok(frame),
+        }
+    }
+
+    fn read_trailer(&mut self, trailer: &[u8]) -> postcard::Result<()> {
+        if let Self::Greeted(greeting) = self {
+            greeting.status = Some(postcard::from_bytes(trailer)?);
+        }
+        Ok(())
+    }
+}
+
+impl Response {
+    /// The error for a response that does not fit its request.
+    pub(super) fn into_error(self) -> io::Error {
+        io::Error::other(match self {
+            Self::Failed(why) | Self::Rejected(why) => why,
+            Self::Elsewhere(_) => NO_LEADER.to_owned(),
+            _ => "unexpected response".to_owned(),
+        })
+    }
+}
+
+pub(super) const NO_LEADER: &str = "it knows no leader; is a majority of the servers up?";
+
+/// Whether two identities are both known and differ.
+pub(super) fn differ(one: Option<u128>, other: Option<u128>) -> bool {
+    one.zip(other).is_some_and(|(one, other)| one != other)
+}
+
+/// Reads and checks the other side's first bytes.
+pub(super) async fn receive_hello(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
     let mut theirs = [0; 8];
     stream.read_exact(&mut theirs).await?;
-    if theirs == HELLO {
-        return Ok(());
-    }
-    let said = if theirs[..7] == HELLO[..7] {
-        format!(
-            "speaks version {} of the log, this program version {}",
+    Err(invalid(match theirs {
+        HELLO => return Ok(()),
+        TLS_REQUIRED => "it requires TLS; give cacert, cert and key".to_owned(),
+        [0x16, 0x03, ..] => "it uses TLS, but this server has no cacert, cert and key".to_owned(),
+        _ if theirs[..7] == HELLO[..7] => format!(
+            "it uses version {} of the log protocol, and this program version {}",
             theirs[7], HELLO[7]
-        )
-    } else {
-        "is no member of a rebalanser log".to_owned()
-    };
-    Err(io::Error::new(io::ErrorKind::InvalidData, said))
+        ),
+        _ => "it is not a server of a rebalanser log".to_owned(),
+    }))
 }
 
-/// Sends one request and waits for its response.
-pub(super) async fn ask(stream: &mut TcpStream, request: &Request) -> io::Result<Response> {
-    send(stream, request).await?;
-    receive(stream).await
+/// An error that shows that the two sides are incompatible, rather than that the network failed.
+pub(super) fn invalid(why: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.to_string())
 }
 
-pub(super) async fn send<T: Serialize>(stream: &mut TcpStream, message: &T) -> io::Result<()> {
-    let mut frame = postcard::to_extend(message, vec![0; 4]).map_err(io::Error::other)?;
+pub(super) fn encode(message: &impl Message) -> io::Result<Vec<u8>> {
+    let frame = postcard::to_extend(message, vec![0; 4]);
+    let frame = frame.and_then(|frame| message.write_trailer(frame));
+    let mut frame = frame.map_err(io::Error::other)?;
     let length = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
     if length > MAX_FRAME {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidInput,
-            "a message of over 256 MiB",
-        ));
+        return Err(io::Error::other("the message exceeds 256 MiB"));
     }
     frame[..4].copy_from_slice(&length.to_be_bytes());
-    stream.write_all(&frame).await
+    Ok(frame)
 }
 
-pub(super) async fn receive<T: DeserializeOwned>(stream: &mut TcpStream) -> io::Result<T> {
+/// Writes and flushes, because TLS buffers.
+pub(super) async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
+}
+
+pub(super) async fn send(
+    stream: &mut (impl AsyncWrite + Unpin),
+    message: &impl Message,
+) -> io::Result<()> {
+    write(stream, &encode(message)?).await
+}
+
+pub(super) async fn receive<T: Message>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
     let length = stream.read_u32().await?;
     if length > MAX_FRAME {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "a message of over 256 MiB",
-        ));
+        return Err(invalid("the message exceeds 256 MiB"));
     }
-    let mut frame = Vec::new();
-    stream
-        .take(u64::from(length))
-        .read_to_end(&mut frame)
-        .await?;
-    if frame.len() < length as usize {
+    let mut frame = Vec::with_capacity(length.min(4096) as usize);
+    let mut body = stream.take(u64::from(length));
+    if body.read_to_end(&mut frame).await? < length as usize {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    postcard::from_bytes(&frame).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    let (mut message, trailer) = postcard::take_from_bytes::<T>(&frame).map_err(invalid)?;
+    if !trailer.is_empty() {
+        message.read_trailer(trailer).map_err(invalid)?;
+    }
+    Ok(message)
 }

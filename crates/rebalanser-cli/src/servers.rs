@@ -1,0 +1,83 @@
+//! `rebalanser servers`: lists and removes the servers of an embedded log.
+
+use std::process::ExitCode;
+
+use registry::log::{Log, Server};
+use registry::{Error, Refusal};
+use serde_json::json;
+
+use crate::arguments::{Servers, ServersVerb};
+use crate::{Failure, out};
+
+pub(crate) async fn servers(servers: &Servers, json: bool) -> Result<ExitCode, Failure> {
+    if !servers.registry.starts_with("log") {
+        return Err(Failure::input(
+            "`servers` manages the embedded log; give --registry log://HOST:PORT,…, and use the tools of etcd or ZooKeeper for those",
+        ));
+    }
+    let log =
+        registry::open_log(&servers.registry, &servers.tls.files()).map_err(Failure::input)?;
+    match &servers.verb {
+        None | Some(ServersVerb::List) => list(&log, json).await,
+        Some(ServersVerb::Remove { address }) => remove(&log, address, json).await,
+    }
+}
+
+/// The exit status is 1 if the log has no quorum.
+async fn list(log: &Log, json: bool) -> Result<ExitCode, Failure> {
+    let servers = log.servers().await.map_err(Failure::other)?;
+    let leader = servers.iter().find(|server| server.is_leader);
+    let role = |server: &Server| if server.is_voter { "voter" } else { "learner" };
+    if json {
+        let describe = |server: &Server| {
+            json!({
+                "address": server.address,
+                "role": role(server),
+                "leader": server.is_leader,
+                "reachable": server.is_reachable,
+            })
+        };
+        let all: Vec<_> = servers.iter().map(describe).collect();
+        out::json(&json!({ "leader": leader.map(|it| &it.address), "servers": all }));
+    } else {
+        let word = |is: bool| if is { "yes" } else { "no" };
+        let row = |it: &Server| {
+            [
+                &it.address,
+                role(it),
+                word(it.is_leader),
+                word(it.is_reachable),
+            ]
+            .map(str::to_owned)
+        };
+        let rows: Vec<_> = servers.iter().map(row).collect();
+        out::table(["ADDRESS", "ROLE", "LEADER", "REACHABLE"], &rows);
+    }
+    match leader {
+        Some(_) => Ok(ExitCode::SUCCESS),
+        None => Err(Failure::other(
+            "the log has no leader; start a majority of its voters",
+        )),
+    }
+}
+
+async fn remove(log: &Log, address: &str, json: bool) -> Result<ExitCode, Failure> {
+    log.remove_server(address)
+        .await
+        .map_err(|error| match error {
+            Error::Refused(Refusal::Invalid(why)) => Failure::input(out::plain(&why)),
+            Error::Refused(refusal) => Failure::other(refusal),
+            unknown @ Error::Unknown(_) => {
+                Failure::other(format!("{unknown}; check with `rebalanser servers`"))
+            }
+        })?;
+    if json {
+        out::json(&json!({ "removed": address }));
+    } else {
+        out::say(format!(
+            "removed {}; stop that server if it still runs",
+            out::plain(address)
+        ));
+    }
+    Ok(ExitCode::SUCCESS)
+}

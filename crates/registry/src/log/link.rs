@@ -1,0 +1,312 @@
+//! Keeps a [`Session`] to every address open, and pings it. Used by clients and by servers.
+//!
+//! Requests never wait for DNS or for a dead address: they choose among the [`View`]s that these tasks maintain.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::session::{Introduction, Session, UNRESPONSIVE};
+use super::transport::Dialer;
+use super::wire::{Caller, Greeting, Status};
+use super::{identity, lock};
+use crate::Tls;
+use crate::net::{self, Target};
+
+/// The ping interval of a client whose server is ready.
+const RELAXED_PING: Duration = Duration::from_millis(500);
+/// The ping interval between servers, and of a client that waits for a server to become ready.
+const EAGER_PING: Duration = Duration::from_millis(150);
+/// A server is avoided while a ping has been outstanding for this long.
+const LATE: Duration = Duration::from_secs(1);
+/// After this much more, the session is replaced, which is faster than TCP's retransmissions after a partition.
+const DEAD: Duration = Duration::from_secs(2);
+const RECONNECT: Duration = Duration::from_millis(200);
+/// The delay after a failed handshake, which is expensive and unlikely to succeed soon.
+const RECONNECT_INCOMPATIBLE: Duration = Duration::from_secs(1);
+/// How often names are resolved again while all their addresses respond.
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The state of one address.
+#[derive(Clone)]
+pub(super) enum View {
+    /// The first attempt has not ended.
+    Connecting,
+    Up(Arc<Contact>),
+    Down(Arc<io::Error>),
+}
+
+/// A server's latest response to a ping.
+pub(super) struct Contact {
+    pub(super) session: Arc<Session>,
+    pub(super) greeting: Greeting,
+    /// The identity of its log.
+    pub(super) log: Option<u128>,
+    pub(super) received: Instant,
+}
+
+/// The state of all addresses at one moment.
+pub(super) struct Views(pub(super) Vec<(Target, View)>);
+
+pub(super) struct Links {
+    shared: Arc<Shared>,
+    table: Mutex<Table>,
+}
+
+struct Shared {
+    tls: Option<Tls>,
+    introduction: Introduction,
+    changed: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct Table {
+    addresses: Vec<String>,
+    resolved: Option<Instant>,
+    links: BTreeMap<Target, Link>,
+}
+
+struct Link {
+    view: Arc<Mutex<View>>,
+    task: JoinHandle<()>,
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Links {
+    /// `caller` is `None` for a client.
+    pub(super) fn new(tls: Option<Tls>, caller: Option<Caller>) -> Self {
+        let shared = Shared {
+            tls,
+            introduction: Arc::new(Mutex::new(caller)),
+            changed: watch::Sender::new(()),
+        };
+        Self {
+            shared: Arc::new(shared),
+            table: Mutex::default(),
+        }
+    }
+
+    pub(super) fn introduce(&self, caller: Caller) {
+        *lock(&self.shared.introduction) = Some(caller);
+    }
+
+    /// Is notified whenever a view changes.
+    pub(super) fn subscribe(&self) -> watch::Receiver<()> {
+        self.shared.changed.subscribe()
+    }
+
+    /// Starts and ends links so that there is one for each IP address behind `addresses`. Call it regularly.
+    pub(super) fn maintain(&self, addresses: &[String]) {
+        let mut table = lock(&self.table);
+        // A task ends only with its runtime, which a client may outlive.
+        let is_up = |link: &Link| !link.task.is_finished() && lock(&link.view).contact().is_some();
+        let is_recent = table
+            .resolved
+            .is_some_and(|at| at.elapsed() < RESOLVE_INTERVAL);
+        if is_recent && table.addresses == addresses && table.links.values().all(is_up) {
+            return;
+        }
+        let targets = net::targets(addresses);
+        (table.addresses, table.resolved) = (addresses.to_vec(), Some(Instant::now()));
+        let links = &mut table.links;
+        links.retain(|target, link| targets.contains(target) && !link.task.is_finished());
+        for target in targets {
+            links.entry(target).or_insert_with_key(|target| {
+                let view = Arc::new(Mutex::new(View::Connecting));
+                let worker = Worker {
+                    target: target.clone(),
+                    shared: self.shared.clone(),
+                    view: view.clone(),
+                };
+                let task = tokio::spawn(worker.run());
+                Link { view, task }
+            });
+        }
+    }
+
+    pub(super) fn views(&self) -> Views {
+        let view = |(target, link): (&Target, &Link)| (target.clone(), lock(&link.view).clone());
+        Views(lock(&self.table).links.iter().map(view).collect())
+    }
+
+    /// Finds a responsive server by its id, at any address. Servers that have moved are found this way, and a
+    /// server that lost its disk is never mistaken for its predecessor.
+    pub(super) fn find(&self, id: u64) -> Option<Arc<Contact>> {
+        let log = lock(&self.shared.introduction)
+            .as_ref()
+            .and_then(|it| it.log);
+        let table = lock(&self.table);
+        let links = table.links.values();
+        let mut contacts = links.filter_map(|link| lock(&link.view).contact().cloned());
+        contacts.find(|it| it.greeting.id == id && !super::wire::differ(it.log, log))
+    }
+}
+
+impl View {
+    /// The server, if it is responsive.
+    pub(super) fn contact(&self) -> Option<&Arc<Contact>> {
+        match self {
+            Self::Up(contact) if contact.session.is_responsive() => Some(contact),
+            _ => None,
+        }
+    }
+
+    /// Why there is no responsive server.
+    pub(super) fn error(&self) -> String {
+        match self {
+            Self::Down(error) => error.to_string(),
+            Self::Connecting | Self::Up(_) => UNRESPONSIVE.to_owned(),
+        }
+    }
+}
+
+impl Views {
+    /// The responsive servers.
+    pub(super) fn contacts(&self) -> impl Iterator<Item = (&Target, &Arc<Contact>)> {
+        let views = self.0.iter();
+        views.filter_map(|(target, view)| Some((target, view.contact()?)))
+    }
+
+    /// The views of the IP addresses behind one `HOST:PORT`.
+    pub(super) fn at<'a>(&'a self, address: &'a str) -> impl Iterator<Item = &'a View> {
+        let views = self.0.iter();
+        views.filter_map(move |(target, view)| (target.server == address).then_some(view))
+    }
+}
+
+impl Contact {
+    /// `None` for a server of version 0.1.0.
+    pub(super) const fn status(&self) -> Option<&Status> {
+        self.greeting.status.as_ref()
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        self.status().is_none_or(|status| status.is_ready)
+    }
+}
+
+/// The task of one link.
+struct Worker {
+    target: Target,
+    shared: Arc<Shared>,
+    view: Arc<Mutex<View>>,
+}
+
+impl Worker {
+    async fn run(self) {
+        loop {
+            let error = self.connect().await;
+            let delay = match error.kind() {
+                io::ErrorKind::InvalidData => RECONNECT_INCOMPATIBLE,
+                _ => RECONNECT,
+            };
+            self.publish(View::Down(Arc::new(error)));
+            sleep(delay).await;
+        }
+    }
+
+    fn publish(&self, view: View) {
+        *lock(&self.view) = view;
+        self.shared.changed.send_replace(());
+    }
+
+    /// Runs one session until it fails.
+    async fn connect(&self) -> io::Error {
+        if self.target.address.is_none() {
+            if let Err(error) = net::resolve(&self.target.server).await {
+                return error;
+            }
+            // The next call of `maintain` replaces this link with one for each address.
+            self.publish(View::Connecting);
+            return std::future::pending().await;
+        }
+        let dialer = Dialer {
+            server: self.target.server.clone(),
+            address: self.target.address,
+            tls: self.shared.tls.clone(),
+        };
+        let opened = Session::open(dialer, self.shared.introduction.clone()).await;
+        let (session, greeting, driver) = match opened {
+            Ok(opened) => opened,
+            Err(error) => return error,
+        };
+        let looked_up = watch::Sender::new(None);
+        let is_old = greeting.status.is_none();
+        tokio::select! {
+            error = driver => error,
+            error = self.ping(&session, greeting, &looked_up) => error,
+            never = identity::track(&session, &looked_up), if is_old => never,
+            never = self.prepare(&session) => never,
+        }
+    }
+
+    fn is_server(&self) -> bool {
+        lock(&self.shared.introduction).is_some()
+    }
+
+    /// Opens connections before a failover needs them: each costs two or three round trips.
+    async fn prepare(&self, session: &Session) -> io::Error {
+        loop {
+            sleep(EAGER_PING).await;
+            let is_ready = lock(&self.view).contact().is_none_or(|it| it.is_ready());
+            let count = if self.is_server() {
+                2
+            } else {
+                usize::from(!is_ready)
+            };
+            session.prepare(count).await;
+        }
+    }
+
+    async fn ping(
+        &self,
+        session: &Arc<Session>,
+        mut greeting: Greeting,
+        looked_up: &watch::Sender<Option<u128>>,
+    ) -> io::Error {
+        let (mut looked_up, mut sent) = (looked_up.subscribe(), Instant::now());
+        if greeting.status.is_none() {
+            // A new client must not choose a log before it knows the identity of each.
+            let _ = timeout(LATE, looked_up.changed()).await;
+        }
+        loop {
+            let status = greeting.status.as_ref();
+            let contact = Contact {
+                session: session.clone(),
+                log: status.map_or(*looked_up.borrow(), |status| status.log),
+                greeting,
+                received: Instant::now(),
+            };
+            let is_eager = self.is_server() || !contact.is_ready() || contact.log.is_none();
+            session.is_late.send_if_modified(std::mem::take);
+            self.publish(View::Up(Arc::new(contact)));
+            sleep_until(sent + if is_eager { EAGER_PING } else { RELAXED_PING }).await;
+            sent = Instant::now();
+            greeting = match self.ping_once(session).await {
+                Ok(greeting) => greeting,
+                Err(error) => return error,
+            };
+        }
+    }
+
+    async fn ping_once(&self, session: &Session) -> io::Result<Greeting> {
+        let mut ping = std::pin::pin!(session.ping());
+        if let Ok(result) = timeout(LATE, &mut ping).await {
+            return result;
+        }
+        session.is_late.send_replace(true);
+        self.shared.changed.send_replace(());
+        let result = timeout(DEAD, ping).await;
+        result.unwrap_or_else(|_| Err(io::Error::other(UNRESPONSIVE)))
+    }
+}

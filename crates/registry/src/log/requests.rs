@@ -1,0 +1,205 @@
+//! Executes the requests of one connection. Start reading at [`Node::serve`].
+//!
+//! A follower forwards operations to the leader. `Elsewhere` guarantees that an operation was not executed, so once a
+//! write may have reached the leader's log, every failure is reported as `Failed`.
+
+use std::io;
+use std::time::Duration;
+
+use openraft::error::{InstallSnapshotError, RaftError};
+use openraft::raft::AppendEntriesResponse;
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+
+use super::node::{Node, count, leads};
+use super::transport::Stream;
+use super::wire::{self, Caller, Request, Response, differ};
+use super::{identity, lock};
+use crate::watch::Source;
+use crate::{Key, Notice, Op, Reply, Revision};
+
+/// How often an idle watch shows that it is alive.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a follower may take to catch up before it serves a watch.
+const CATCH_UP: Duration = Duration::from_secs(2);
+/// Clients have given up by then.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Node {
+    pub(super) async fn serve(&self, mut stream: Stream) -> io::Result<()> {
+        // `None` for clients and for 0.1.0 servers.
+        let mut peer: Option<Caller> = None;
+        loop {
+            let response = match wire::receive(&mut stream).await? {
+                Request::Greet { caller } => {
+                    caller.iter().for_each(|caller| self.note_claim(caller));
+                    peer = caller;
+                    Response::Greeted(self.greeting.borrow().clone())
+                }
+                _ if differ(peer.as_ref().and_then(|it| it.log), self.log()) => {
+                    if self.may_warn("foreign") {
+                        warn!("rejected a request from a server of another log");
+                    }
+                    Response::Failed("the two servers belong to different logs".to_owned())
+                }
+                Request::Watch { prefix, after } => return self.watch(stream, prefix, after).await,
+                Request::Join { id, address } => self.admit(id, address).await,
+                // A request is forwarded at most once.
+                Request::Submit(op) => self.submit(op, peer.is_none()).await,
+                Request::Remove(address) if self.leads() => self.remove(&address).await,
+                request @ Request::Remove(_) if peer.is_none() => self.forward(&request).await,
+                Request::Remove(_) => self.elsewhere(),
+                request => {
+                    if let Some(log) = peer.as_ref().and_then(|it| it.log) {
+                        self.adopt(log).await;
+                    }
+                    self.replicate(request)
+                        .await
+                        .unwrap_or_else(Response::Failed)
+                }
+            };
+            wire::send(&mut stream, &response).await?;
+        }
+    }
+
+    /// Passes a Raft request to the engine, and resets the election timer if the engine accepts its sender.
+    async fn replicate(&self, request: Request) -> Result<Response, String> {
+        match request {
+            Request::Append(request) => {
+                let response = self.raft.append_entries(request).await;
+                let response = response.map_err(|error| error.to_string())?;
+                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                    lock(&self.state).leader_contact = Some(Instant::now());
+                }
+                Ok(Response::Append(response))
+            }
+            Request::Vote(request) => {
+                let response = self.raft.vote(request).await;
+                let response = response.map_err(|error| error.to_string())?;
+                if response.vote_granted {
+                    lock(&self.state).voted = Some(Instant::now());
+                }
+                Ok(Response::Vote(response))
+            }
+            Request::Snapshot(request) => match self.raft.install_snapshot(request).await {
+                Ok(response) => Ok(Response::Snapshot(Ok(response))),
+                Err(RaftError::APIError(InstallSnapshotError::SnapshotMismatch(mismatch))) => {
+                    Ok(Response::Snapshot(Err(mismatch)))
+                }
+                Err(error) => Err(error.to_string()),
+            },
+            _ => Err("not a Raft request".to_owned()),
+        }
+    }
+
+    /// Declines a request, and names the leader if this server is connected to it.
+    pub(super) fn elsewhere(&self) -> Response {
+        let leader = self.leader().filter(|id| *id != self.id);
+        let views = self.links.views();
+        let found = views
+            .contacts()
+            .find(|(_, it)| Some(it.greeting.id) == leader);
+        Response::Elsewhere(found.map(|(target, _)| target.server.clone()))
+    }
+
+    pub(super) async fn submit(&self, op: Op, may_forward: bool) -> Response {
+        if let Err(refusal) = op.check() {
+            return Response::Failed(refusal.to_string());
+        }
+        let response = if self.leads() && self.leader() == Some(self.id) {
+            self.execute(op).await
+        } else if may_forward {
+            self.forward(&Request::Submit(op)).await
+        } else {
+            self.elsewhere()
+        };
+        if !matches!(response, Response::Reply(_)) {
+            count(&self.counters.failed);
+        }
+        response
+    }
+
+    async fn execute(&self, op: Op) -> Response {
+        let is_read = matches!(op, Op::Read { .. });
+        count(if is_read {
+            &self.counters.reads
+        } else {
+            &self.counters.writes
+        });
+        let executed = async {
+            if is_read {
+                let confirmed = self.raft.ensure_linearizable().await;
+                confirmed.map_err(|error| error.to_string())?;
+                return Ok(self.replica.apply(&op));
+            }
+            let written = self.raft.client_write(op).await;
+            written.map(|it| it.data).map_err(|error| error.to_string())
+        };
+        let mut greeting = self.greeting.subscribe();
+        let result = tokio::select! {
+            biased;
+            result = timeout(REQUEST_TIMEOUT, executed) => {
+                result.unwrap_or_else(|_| Err("the write was not committed in time".to_owned()))
+            }
+            _ = greeting.wait_for(|it| !leads(it)) => Err("the leader lost its quorum".to_owned()),
+        };
+        match result {
+            Ok(reply) => Response::Reply(reply),
+            Err(_) if is_read => self.elsewhere(),
+            // Another server may have the entry and become the leader.
+            Err(why) => Response::Failed(why),
+        }
+    }
+
+    async fn forward(&self, request: &Request) -> Response {
+        let leader = self.leader().filter(|id| *id != self.id && self.is_ready());
+        let Some(leader) = leader.and_then(|id| self.links.find(id)) else {
+            return Response::Elsewhere(None);
+        };
+        if matches!(request, Request::Remove(_)) && leader.status().is_none() {
+            let why =
+                "the leader runs version 0.1.0, which cannot remove servers; upgrade it first";
+            return Response::Rejected(why.to_owned());
+        }
+        let session = &leader.session;
+        let Ok(stream) = session.while_responsive(session.checkout()).await else {
+            return Response::Elsewhere(None);
+        };
+        count(&self.counters.forwarded);
+        let response = session.while_responsive(session.exchange(stream, request));
+        let mut roles = self.raft.server_metrics();
+        let result = tokio::select! {
+            biased;
+            result = timeout(REQUEST_TIMEOUT, response) => result.unwrap_or_else(|late| Err(late.into())),
+            _ = roles.wait_for(|it| it.current_leader != Some(session.id)) => {
+                Err(io::Error::other("the leader changed"))
+            }
+        };
+        result
+            .unwrap_or_else(|error| Response::Failed(format!("forwarding to the leader: {error}")))
+    }
+
+    /// Streams events from this server's copy of the state, for as long as the server is in contact with a quorum.
+    async fn watch(&self, mut stream: Stream, prefix: Key, after: Revision) -> io::Result<()> {
+        // Once this copy has caught up with a linearizable read, it contains all that the client has seen.
+        let is_current = match self.submit(identity::read(), true).await {
+            Response::Reply(Reply::Entries { revision, .. }) => {
+                timeout(CATCH_UP, self.replica.reached(revision))
+                    .await
+                    .is_ok()
+            }
+            _ => false,
+        };
+        let mut follower = self.replica.follow(prefix, after);
+        while is_current && self.is_ready() {
+            let events = match timeout(WATCH_INTERVAL, follower.next()).await {
+                Ok(Notice::Events(events)) => events,
+                Ok(Notice::Gap) => return wire::send(&mut stream, &Response::Gap).await,
+                Err(_) => Vec::new(),
+            };
+            let upto = follower.after();
+            wire::send(&mut stream, &Response::Events { upto, events }).await?;
+        }
+        wire::send(&mut stream, &Response::Elsewhere(None)).await
+    }
+}

@@ -1,0 +1,106 @@
+//! What a log reports about itself to operators.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::node::Node;
+use super::wire::{Listed, Status};
+use crate::{Identity, Revision};
+
+/// One server of a log, as seen by the server that reported it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Server {
+    /// Its address in the log's membership, as `HOST:PORT`.
+    pub address: String,
+    /// Whether it counts for the quorum. Otherwise it is a learner: it is catching up, or was replaced.
+    pub is_voter: bool,
+    /// Whether it leads. No server does if the reporting server has no quorum.
+    pub is_leader: bool,
+    /// Whether the reporting server reaches it.
+    pub is_reachable: bool,
+}
+
+/// The state of one server, and its counters since it started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Statistics {
+    /// The identity of its log; `None` until the log is formed, and while the server refuses to serve.
+    pub identity: Option<Identity>,
+    /// Whether it can serve requests: it has been in contact with a quorum, directly or through the leader, within
+    /// the last two seconds.
+    pub is_ready: bool,
+    /// Whether it is the leader and has a quorum.
+    pub is_leader: bool,
+    /// Why it is not a member of a working log, with the remedy.
+    pub problem: Option<String>,
+    /// The log's servers, sorted by address.
+    pub servers: Vec<Server>,
+    /// The Raft term.
+    pub term: u64,
+    /// How often it has seen a different server become the leader, including the first.
+    pub leader_changes: u64,
+    /// The index of the last entry that it has applied.
+    pub applied_index: u64,
+    /// The number of entries on its disk.
+    pub entries: u64,
+    /// The revision of its copy of the keys.
+    pub revision: Revision,
+    /// The number of keys.
+    pub keys: u64,
+    /// The size of its data file.
+    pub disk_bytes: u64,
+    /// Open connections from clients and peers.
+    pub connections: u64,
+    /// Connections that ended before their handshake was complete.
+    pub failed_handshakes: u64,
+    /// Reads that it handled as the leader.
+    pub reads: u64,
+    /// Writes that it handled as the leader.
+    pub writes: u64,
+    /// Requests that it forwarded to the leader.
+    pub forwarded_requests: u64,
+    /// Reads and writes that it declined, or whose outcome is unknown.
+    pub failed_requests: u64,
+}
+
+pub(super) fn servers(status: &Status) -> Vec<Server> {
+    let server = |listed: &Listed| Server {
+        address: listed.address.clone(),
+        is_voter: listed.is_voter,
+        is_leader: status.is_ready && status.leader == Some(listed.id),
+        is_reachable: listed.is_reachable,
+    };
+    let mut servers: Vec<Server> = status.servers.iter().map(server).collect();
+    servers.sort_by(|one, other| one.address.cmp(&other.address));
+    servers
+}
+
+impl Statistics {
+    pub(super) fn of(node: &Node, file: &Path) -> Self {
+        let (status, counters) = (node.status(), &node.counters);
+        let metrics = node.raft.metrics().borrow().clone();
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let end = metrics.last_log_index.map_or(0, |index| index + 1);
+        Self {
+            identity: status.log.map(Identity),
+            is_ready: status.is_ready && status.log.is_some(),
+            is_leader: status.is_ready && status.leader == Some(node.id),
+            servers: servers(&status),
+            problem: status.problem,
+            term: metrics.current_term,
+            leader_changes: read(&counters.leader_changes),
+            applied_index: metrics.last_applied.map_or(0, |id| id.index),
+            entries: end.saturating_sub(metrics.purged.map_or(0, |id| id.index + 1)),
+            revision: node.replica.revision(),
+            keys: node.replica.keys() as u64,
+            disk_bytes: file.metadata().map_or(0, |file| file.len()),
+            connections: read(&counters.connections),
+            failed_handshakes: read(&counters.failed_handshakes),
+            reads: read(&counters.reads),
+            writes: read(&counters.writes),
+            forwarded_requests: read(&counters.forwarded),
+            failed_requests: read(&counters.failed),
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! Heartbeats, elections, and the status that a server reports.
+//!
+//! openraft 0.9 uses its heartbeat interval as the timeout of every append, and has no pre-vote. Its own timers are
+//! therefore off, and this task triggers both. Timing only affects availability: reads are confirmed by a quorum.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::{Config, LogId, SnapshotPolicy};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::disk::aside;
+use super::node::{Membership, Node, contains, count, is_quorum, voters};
+use super::wire::{Caller, Greeting, Listed, Status, differ};
+use super::{identity, lock};
+
+const TICK: Duration = Duration::from_millis(50);
+const HEARTBEAT: Duration = Duration::from_millis(150);
+/// openraft refuses votes for this long after a heartbeat. It is also the timeout of a vote request.
+const LEASE_MS: u64 = 700;
+/// After this long without a heartbeat, a follower no longer opposes an election.
+const SUSPICION: Duration = Duration::from_millis(800);
+/// After this long without a heartbeat, a follower starts an election. Simultaneous candidates do not split the
+/// vote, because openraft lets the higher id win within a term.
+const ELECTION: Duration = Duration::from_millis(1200);
+/// The same if the election depends on 0.1.0 servers, which report no status.
+const BLIND_ELECTION: Duration = Duration::from_secs(2);
+/// Long enough for a 0.1.0 server with a longer log to win between two blind attempts.
+const BLIND_RETRY: Duration = Duration::from_secs(5);
+/// A leader refuses requests if no quorum has acknowledged a heartbeat that is younger than this.
+const CONFIRMATION: Duration = Duration::from_millis(1500);
+
+/// Deliberately not validated: `validate` takes `heartbeat_interval` for an interval, but here it is only a timeout.
+pub(super) fn config() -> Config {
+    Config {
+        cluster_name: "rebalanser".to_owned(),
+        enable_heartbeat: false,
+        enable_elect: false,
+        heartbeat_interval: 5000,
+        election_timeout_min: LEASE_MS - 1,
+        election_timeout_max: LEASE_MS,
+        install_snapshot_timeout: 30_000,
+        max_payload_entries: 512,
+        snapshot_max_chunk_size: 1 << 20,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(5000),
+        max_in_snapshot_log_to_keep: 1000,
+        ..Config::default()
+    }
+}
+
+pub(super) struct Timers {
+    node: Arc<Node>,
+    started: Instant,
+    /// Each yields the time at which it was sent, if a quorum acknowledged it.
+    heartbeats: JoinSet<Option<Instant>>,
+    next_heartbeat: Instant,
+    confirmed: Option<Instant>,
+    next_election: Instant,
+    last_leader: Option<u64>,
+}
+
+impl Timers {
+    pub(super) fn new(node: Arc<Node>) -> Self {
+        let now = Instant::now();
+        Self {
+            node,
+            started: now,
+            heartbeats: JoinSet::new(),
+            next_heartbeat: now,
+            confirmed: None,
+            next_election: now,
+            last_leader: None,
+        }
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut roles = self.node.raft.server_metrics();
+        loop {
+            self.tick().await;
+            tokio::select! {
+                () = sleep(TICK) => {}
+                Ok(()) = roles.changed() => {}
+                Some(Ok(sent)) = self.heartbeats.join_next() => self.confirmed = self.confirmed.max(sent),
+            }
+        }
+    }
+
+    pub(super) async fn tick(&mut self) {
+        let node = self.node.clone();
+        if node.log().is_none()
+            && let Some(log) = identity::parse(&node.replica.apply(&identity::read()))
+        {
+            node.adopt(log).await;
+        }
+        let (membership, leader) = (node.membership(), node.leader());
+        if leader.is_some() && std::mem::replace(&mut self.last_leader, leader) != leader {
+            count(&node.counters.leader_changes);
+        }
+        let mut addresses = [&node.join[..], &lock(&node.state).claimants].concat();
+        addresses.extend(membership.nodes().map(|(_, it)| it.addr.clone()));
+        node.links.maintain(&addresses);
+        let status = self.status(&membership, leader).await;
+        if leader == Some(node.id) {
+            self.heartbeat(&membership);
+        } else {
+            self.confirmed = None;
+            self.campaign(&membership, status.last_entry).await;
+        }
+        self.publish(status);
+    }
+
+    fn heartbeat(&mut self, membership: &Membership) {
+        let (node, now) = (&self.node, Instant::now());
+        // A leader that was removed or has no quorum stays silent, so that its followers may vote for another.
+        let may_lead =
+            contains(membership, node.id) && is_quorum(membership, |id| node.is_reachable(id));
+        if may_lead && now >= self.next_heartbeat {
+            self.next_heartbeat = now + HEARTBEAT;
+            let raft = node.raft.clone();
+            // Unlike openraft's heartbeat, this one does not queue behind replication, and it reports the result.
+            let heartbeat = async move { raft.get_read_log_id().await.ok().map(|_| now) };
+            self.heartbeats.spawn(heartbeat);
+        }
+    }
+
+    /// Starts an election only if a quorum would grant its vote (pre-vote), so that a server that was partitioned or
+    /// removed cannot depose a working leader.
+    async fn campaign(&mut self, membership: &Membership, last_entry: Option<LogId<u64>>) {
+        let (node, now) = (&self.node, Instant::now());
+        if now < self.next_election || !voters(membership).contains(&node.id) {
+            return;
+        }
+        let silence = {
+            let state = lock(&node.state);
+            now - state
+                .leader_contact
+                .max(state.voted)
+                .unwrap_or(self.started)
+        };
+        let would_win = |if_unknown: bool| {
+            is_quorum(membership, |id| {
+                let contact = node
+                    .links
+                    .find(id)
+                    .filter(|it| it.received + SUSPICION > now);
+                let agrees = |it: &Status| !it.has_live_leader && it.last_entry <= last_entry;
+                id == node.id || contact.is_some_and(|it| it.status().map_or(if_unknown, agrees))
+            })
+        };
+        let is_alone = is_quorum(membership, |id| id == node.id);
+        if is_alone || (silence >= ELECTION && would_win(false)) {
+            self.next_election = now + ELECTION;
+        } else if silence >= BLIND_ELECTION && would_win(true) {
+            self.next_election = now + BLIND_RETRY;
+        } else {
+            return;
+        }
+        // An error means that the engine has stopped, which `Member::failed` reports.
+        let _ = node.raft.trigger().elect().await;
+    }
+
+    async fn status(&self, membership: &Membership, leader: Option<u64>) -> Status {
+        let node = &self.node;
+        let within = |at: Option<Instant>, limit| at.is_some_and(|at| at.elapsed() < limit);
+        let (contact, refusal, waiting) = {
+            let state = lock(&node.state);
+            (
+                state.leader_contact,
+                state.refusal.clone(),
+                state.waiting.clone(),
+            )
+        };
+        let (has_live_leader, has_quorum) = if leader == Some(node.id) {
+            let is_alone = is_quorum(membership, |id| id == node.id);
+            let is_confirmed = is_alone || within(self.confirmed, CONFIRMATION);
+            (is_confirmed, is_confirmed)
+        } else {
+            let leader = leader.and_then(|id| node.links.find(id));
+            let is_connected = within(contact, ELECTION) && leader.is_some_and(|it| it.is_ready());
+            (within(contact, SUSPICION), is_connected)
+        };
+        let is_running = node.raft.metrics().borrow().running_state.is_ok();
+        let may_serve = is_running && refusal.is_none() && contains(membership, node.id);
+        let last_entry = if has_live_leader {
+            None
+        } else {
+            let disk = node.disk.clone();
+            aside(move || disk.last_or_purged()).await.ok().flatten()
+        };
+        Status {
+            // Clients would otherwise refuse to work with the remaining servers.
+            log: node.log().filter(|_| refusal.is_none()),
+            leader,
+            is_ready: may_serve && has_quorum,
+            has_live_leader: has_live_leader && may_serve,
+            last_entry,
+            membership: *membership.log_id(),
+            servers: self.servers(membership),
+            named: self.named(),
+            problem: refusal.or(waiting),
+        }
+    }
+
+    fn servers(&self, membership: &Membership) -> Vec<Listed> {
+        let voters = voters(membership);
+        let listed = membership.nodes().map(|(id, it)| Listed {
+            id: *id,
+            address: it.addr.clone(),
+            is_voter: voters.contains(id),
+            is_reachable: self.node.is_reachable(*id),
+        });
+        listed.collect()
+    }
+
+    /// Empty unless every address of the join list responds.
+    fn named(&self) -> Vec<u64> {
+        let (node, views) = (&self.node, self.node.links.views());
+        let id = |address: &String| {
+            let contact = views.at(address).find_map(|view| view.contact())?;
+            (!differ(contact.log, node.log())).then_some(contact.greeting.id)
+        };
+        let named: Option<Vec<u64>> = node.join.iter().map(id).collect();
+        let mut named = named.unwrap_or_default();
+        named.sort_unstable();
+        named.dedup();
+        named
+    }
+
+    fn publish(&self, status: Status) {
+        let node = &self.node;
+        let (wanted, is_refusing) = {
+            let mut state = lock(&node.state);
+            let down = status.servers.iter().filter(|it| !it.is_reachable);
+            let since = |id| {
+                state
+                    .unreachable
+                    .get(&id)
+                    .copied()
+                    .unwrap_or_else(Instant::now)
+            };
+            state.unreachable = down.map(|it| (it.id, since(it.id))).collect();
+            (state.wanted.clone(), state.refusal.is_some())
+        };
+        node.links.introduce(Caller {
+            id: node.id,
+            log: node.log(),
+            dialed: String::new(),
+            // A server that is out of service must not claim addresses for its log.
+            servers: if is_refusing {
+                Vec::new()
+            } else {
+                status.servers.clone()
+            },
+        });
+        let greeting = Greeting {
+            id: node.id,
+            formed: node.has_entries(),
+            wanted,
+            status: Some(status),
+        };
+        node.greeting
+            .send_if_modified(|old| std::mem::replace(old, greeting) != *old);
+    }
+}
