@@ -11,6 +11,8 @@
 (* - Who hears no answer stops its work before others may take it for dead.   *)
 (* - A lock outlives its resource, and is given up only after the work on it  *)
 (*   has ended.                                                               *)
+(* - The free lock of a removed resource is deleted, and the same write       *)
+(*   raises the group's token floor. A new lock starts above that floor.      *)
 (*                                                                            *)
 (* A comparison is modelled by what it proves: a write is possible only while *)
 (* it would pass. What a member knows may be old (view, seen); members and    *)
@@ -44,6 +46,7 @@ VARIABLES
     round,      \* the plan's number, with the strategies that stop everybody
     told,       \* the last round for which each member said that it has stopped
     lock,       \* who has each resource, and the token
+    floor,      \* now: the token floor; added: its value when each resource was added; top: each largest token (history)
     late,       \* members whose join was given up and may still pass; counts only if lives don't begin with a beat
     \* The members:
     phase,      \* "out", "in", "leaves", "over" (it knows that others took it for dead)
@@ -55,7 +58,7 @@ VARIABLES
     read,       \* locks that somebody once saw free; counts only if takes are not compared
     budget      \* what may still happen
 
-registry == <<here, still, lead, exists, target, round, told, lock, late>>
+registry == <<here, still, lead, exists, target, round, told, lock, floor, late>>
 vars == <<registry, phase, lease, view, stage, st, seen, read, budget>>
 
 Symmetry == Permutations(Members) \cup Permutations(Resources)
@@ -68,6 +71,7 @@ Init ==
     /\ here = {} /\ still = {} /\ lead = None /\ exists = Resources
     /\ target = [r \in Resources |-> None] /\ round = 0 /\ told = [n \in Members |-> 0]
     /\ lock = [r \in Resources |-> [by |-> None, t |-> 0]] /\ late = {}
+    /\ floor = [now |-> 0, added |-> [r \in Resources |-> 0], top |-> [r \in Resources |-> 0]]
     /\ phase = [n \in Members |-> "out"] /\ lease = {} /\ view = [n \in Members |-> Blank]
     /\ stage = [n \in Members |-> "clear"] /\ st = [n \in Members |-> [r \in Resources |-> Off]]
     /\ seen = [n \in Members |-> {}] /\ read = {}
@@ -79,6 +83,10 @@ IsIdle(n) == \A r \in Resources: ~Works(n, r)
 Become(n, r, s, t) == st' = [st EXCEPT ![n][r] = [s |-> s, t |-> t]]
 Next(t) == IF Tokens = 0 THEN 0 ELSE t + 1
 MayCount(t) == Tokens = 0 \/ t < Tokens
+
+(* Records that token `t` was issued. One that does not rise is recorded as   *)
+(* an impossible value, which violates TokensRise.                            *)
+Issue(r, t) == floor' = [floor EXCEPT !.top[r] = IF t > @ \/ Tokens = 0 THEN t ELSE Tokens + 1]
 
 (* Whether a write of `n` passes the comparison with its own beat.            *)
 Passes(n) == n \in lease /\ (n \in here \/ ~Rule("own beat"))
@@ -95,13 +103,13 @@ Join(n) ==
     /\ lead' = IF lead = n THEN None ELSE lead
     /\ view' = [view EXCEPT ![n] = Blank] /\ stage' = [stage EXCEPT ![n] = "clear"]
     /\ told' = [told EXCEPT ![n] = 0] /\ late' = IF Rule("beat first") THEN {} ELSE late \cup {n}
-    /\ UNCHANGED <<exists, target, round, st, seen, read, budget>>
+    /\ UNCHANGED <<floor, exists, target, round, st, seen, read, budget>>
 
 (* Sent twice, since nobody answered, and this one was slow. It compares only *)
 (* that the member isn't there.                                               *)
 JoinLate(n) ==
     /\ n \in late \ here /\ late' = late \ {n} /\ here' = here \cup {n}
-    /\ UNCHANGED <<still, lead, exists, target, round, told, lock, phase, lease, view, stage, st, seen, read, budget>>
+    /\ UNCHANGED <<floor, still, lead, exists, target, round, told, lock, phase, lease, view, stage, st, seen, read, budget>>
 
 (* It hears no answers any more, or stands still.                             *)
 FallSilent(n) ==
@@ -111,7 +119,7 @@ FallSilent(n) ==
 Renew(n) ==
     /\ phase[n] \in {"in", "leaves"} /\ n \notin lease /\ (n \in here \/ ~Rule("own beat"))
     /\ lease' = lease \cup {n} /\ still' = IF Rule("evict") THEN still \ {n} ELSE still
-    /\ UNCHANGED <<late, here, lead, exists, target, round, told, lock, phase, view, stage, st, seen, read, budget>>
+    /\ UNCHANGED <<floor, late, here, lead, exists, target, round, told, lock, phase, view, stage, st, seen, read, budget>>
 
 Crash(n) ==
     /\ phase[n] # "out" /\ Spend("faults")
@@ -125,12 +133,12 @@ StandStill(n) ==
     /\ n \in (here \ lease) \ still
     /\ Beyond \/ \A r \in Resources: st[n][r].s # "on" /\ (Rule("margin") => st[n][r].s # "stopping")
     /\ still' = still \cup {n}
-    /\ UNCHANGED <<late, here, lead, exists, target, round, told, lock, phase, lease, view, stage, st, seen, read, budget>>
+    /\ UNCHANGED <<floor, late, here, lead, exists, target, round, told, lock, phase, lease, view, stage, st, seen, read, budget>>
 
 Evict(m, n) ==
     /\ m # n /\ Passes(m) /\ n \in still
     /\ here' = here \ {n} /\ still' = still \ {n}
-    /\ UNCHANGED <<late, lead, exists, target, round, told, lock, phase, lease, view, stage, st, seen, read, budget>>
+    /\ UNCHANGED <<floor, late, lead, exists, target, round, told, lock, phase, lease, view, stage, st, seen, read, budget>>
 
 (* Refused because of its own beat.                                           *)
 Lose(n) ==
@@ -152,7 +160,7 @@ Farewell(n) ==
     /\ Rule("farewell") => \A r \in Resources: st[n][r] = Off /\ lock[r].by # n
     /\ here' = here \ {n} /\ still' = still \ {n} /\ lease' = lease \ {n}
     /\ phase' = [phase EXCEPT ![n] = "over"] /\ seen' = [seen EXCEPT ![n] = {}]
-    /\ UNCHANGED <<late, lead, exists, target, round, told, lock, view, stage, st, read, budget>>
+    /\ UNCHANGED <<floor, late, lead, exists, target, round, told, lock, view, stage, st, read, budget>>
 
 -----------------------------------------------------------------------------
 (* The coordinator plans. Of two who believe to be it, one is.                *)
@@ -169,7 +177,7 @@ Moves(plan) == Cardinality({r \in exists: target[r] # plan[r]})
 Elect(n) ==
     /\ phase[n] = "in" /\ Passes(n) /\ lead # n /\ (lead \notin here \/ lead \in still) /\ Roster # {}
     /\ lead' = n /\ seen' = [seen EXCEPT ![n] = Roster]
-    /\ UNCHANGED <<late, here, still, exists, target, round, told, lock, phase, lease, view, stage, st, read, budget>>
+    /\ UNCHANGED <<floor, late, here, still, exists, target, round, told, lock, phase, lease, view, stage, st, read, budget>>
 
 LookAround(n) ==
     /\ seen[n] \notin {{}, Roster} /\ Roster # {} /\ seen' = [seen EXCEPT ![n] = Roster]
@@ -182,14 +190,25 @@ Plan(n) ==
           /\ \A other \in [Resources -> seen[n] \cup {None}]: IsGood(other, seen[n]) => Moves(plan) <= Moves(other)
           /\ target' = plan
     /\ round' = IF Barrier THEN round + 1 ELSE round
-    /\ UNCHANGED <<late, here, still, lead, exists, told, lock, phase, lease, view, stage, st, seen, read, budget>>
+    /\ UNCHANGED <<floor, late, here, still, lead, exists, told, lock, phase, lease, view, stage, st, seen, read, budget>>
 
 (* Somebody removes a resource, or adds one. Its lock stays: who works on it  *)
 (* may not have stopped when the resource comes back.                         *)
 Change(r) ==
     /\ Spend("changes") /\ exists' = IF r \in exists THEN exists \ {r} ELSE exists \cup {r}
     /\ lock' = IF Rule("lock stays") \/ r \notin exists THEN lock ELSE [lock EXCEPT ![r].by = None]
+    /\ floor' = IF r \in exists THEN floor ELSE [floor EXCEPT !.added[r] = floor.now]
     /\ UNCHANGED <<late, here, still, lead, target, round, told, phase, lease, view, stage, st, seen, read>>
+
+IsFree(r) == lock[r].by = None \/ lock[r].by \notin here
+
+(* Deletes the free lock of a removed resource. Token 0 means "no lock". The  *)
+(* write compares no epoch, so a replaced coordinator may make it too.        *)
+Collect(n, r) ==
+    /\ seen[n] # {} /\ Passes(n) /\ r \notin exists /\ IsFree(r) /\ lock[r].t > 0
+    /\ lock' = [lock EXCEPT ![r] = [by |-> None, t |-> 0]]
+    /\ floor' = IF Rule("floor rises") /\ lock[r].t > floor.now THEN [floor EXCEPT !.now = lock[r].t] ELSE floor
+    /\ UNCHANGED <<late, here, still, lead, exists, target, round, told, phase, lease, view, stage, st, seen, read, budget>>
 
 -----------------------------------------------------------------------------
 (* What a member does with its resources.                                     *)
@@ -203,18 +222,22 @@ Learn(n) ==
 (* Whether work on a resource is to end, and its lock to be given up.         *)
 IsOver(n, r) == phase[n] # "in" \/ r \notin view[n].mine \/ (Barrier /\ stage[n] = "clear")
 
-IsFree(r) == lock[r].by = None \/ lock[r].by \notin here
-
 (* Only for the rule that a lock is taken as it was read.                     *)
 Read(n, r) ==
     /\ ~Rule("take as read") /\ IsFree(r) /\ <<n, r>> \notin read /\ read' = read \cup {<<n, r>>}
     /\ UNCHANGED <<registry, phase, lease, view, stage, st, seen, budget>>
 
+(* A write that creates a lock compares the resource's record. The member     *)
+(* therefore knows at least the floor from when the resource was added.       *)
+(* Without that comparison it may know only the first floor, 0.               *)
 Take(n, r) ==
-    /\ Passes(n) /\ ~IsOver(n, r) /\ st[n][r] = Off /\ lock[r].by # n /\ MayCount(lock[r].t)
-    /\ IsFree(r) \/ ~Rule("holder gone") \/ (~Rule("take as read") /\ <<n, r>> \in read)
-    /\ lock' = [lock EXCEPT ![r] = [by |-> n, t |-> Next(@.t)]]
-    /\ UNCHANGED <<late, here, still, lead, exists, target, round, told, phase, lease, view, stage, st, seen, read, budget>>
+    LET creates == Tokens > 0 /\ lock[r].t = 0
+        last == IF creates /\ Rule("resource as read") THEN floor.added[r] ELSE lock[r].t
+    IN  /\ Passes(n) /\ ~IsOver(n, r) /\ st[n][r] = Off /\ lock[r].by # n /\ MayCount(last)
+        /\ IsFree(r) \/ ~Rule("holder gone") \/ (~Rule("take as read") /\ <<n, r>> \in read)
+        /\ creates /\ Rule("resource as read") => r \in exists
+        /\ lock' = [lock EXCEPT ![r] = [by |-> n, t |-> Next(last)]] /\ Issue(r, Next(last))
+        /\ UNCHANGED <<late, here, still, lead, exists, target, round, told, phase, lease, view, stage, st, seen, read, budget>>
 
 (* It learns that a lock is its own: taken, or given to it.                   *)
 See(n, r) ==
@@ -247,6 +270,7 @@ Given(n, r) ==
     IN  /\ st[n][r].s = "giving" \/ (st[n][r].s = "stopping" /\ IsOver(n, r) /\ ~Rule("give after stop"))
         /\ n \in here /\ lock[r] = [by |-> n, t |-> st[n][r].t]
         /\ lock' = [lock EXCEPT ![r] = [by |-> to, t |-> IF to = None THEN @.t ELSE Next(@.t)]]
+        /\ IF to = None THEN UNCHANGED floor ELSE Issue(r, Next(lock[r].t))
         /\ UNCHANGED <<late, here, still, lead, exists, target, round, told, phase, lease, view, stage, st, seen, read, budget>>
 
 (* It learns what became of that. If nothing did, nothing will: a later write *)
@@ -264,7 +288,7 @@ IsCleared(n) == \A r \in Resources: st[n][r] = Off /\ lock[r].by # n
 Tell(n) ==
     /\ Strategy = "global_barrier" /\ phase[n] = "in" /\ stage[n] = "clear" /\ IsCleared(n) /\ Passes(n)
     /\ told[n] # view[n].round /\ told' = [told EXCEPT ![n] = view[n].round]
-    /\ UNCHANGED <<late, here, still, lead, exists, target, round, lock, phase, lease, view, stage, st, seen, read, budget>>
+    /\ UNCHANGED <<floor, late, here, still, lead, exists, target, round, lock, phase, lease, view, stage, st, seen, read, budget>>
 
 HasTold(m, number) == IF Rule("told a round") THEN told[m] >= number ELSE told[m] > 0
 
@@ -286,7 +310,7 @@ OfResource(n, r) ==
 
 Do ==
     \/ \E n \in Members: OfMember(n) \/ FallSilent(n) \/ Crash(n) \/ Leave(n)
-    \/ \E n \in Members, r \in Resources: OfResource(n, r) \/ Read(n, r)
+    \/ \E n \in Members, r \in Resources: OfResource(n, r) \/ Read(n, r) \/ Collect(n, r)
     \/ \E r \in Resources: Change(r)
 
 Spec == Init /\ [][Do]_vars
@@ -311,6 +335,9 @@ OneLife == \A n \in Members: phase[n] = "over" => n \notin here
 TokenOrder ==
     \A n \in Members, r \in Resources:
         st[n][r] # Off /\ lock[r].by \notin {n, None} => st[n][r].t < lock[r].t
+
+(* Each token is above all earlier ones, also after its lock was deleted.     *)
+TokensRise == \A r \in Resources: floor.top[r] <= Tokens
 
 (* With the global barrier nobody takes anything for a round before all have  *)
 (* stopped for it.                                                            *)
