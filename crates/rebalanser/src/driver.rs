@@ -1,76 +1,121 @@
 //! The loop that drives a member on a real registry: one core, one queue, one write at a time.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use registry::{Error, Key, Notice, Op, Registry, Reply, Revision, Watch};
+use registry::{Error, Notice, Op, Registry, Reply, Watch};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
-use crate::clock::Clock;
 use crate::events::Event;
 use crate::journal::{self, Journal};
-use crate::protocol::{Answer, Ending, Input, Member, Name, Output, Ticket};
-use crate::work::{Order, Preparation, Work};
+use crate::lease::Lease;
+use crate::protocol::{Answer, Ending, Input, Member, Name, Output, Request, Said, Ticket};
+use crate::statistics::{Published, Statistics};
+use crate::work::{Preparation, Work};
 
-/// What a member shows of itself.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Shown {
-    pub(crate) may_work: bool,
-    pub(crate) ended: Option<Ending>,
+/// The loop runs at least this often, so that a monitor can distinguish an idle loop from a stuck one.
+const IDLE_TURN: Duration = Duration::from_millis(500);
+/// How often the registry is asked for its warnings, and how soon after an error.
+const WARNINGS_INTERVAL: Duration = Duration::from_secs(60);
+const WARNINGS_RETRY: Duration = Duration::from_secs(5);
+
+/// An input of the core.
+#[derive(Debug)]
+pub(crate) enum Message {
+    Input(Input),
+    Request(Request),
+}
+
+impl From<Input> for Message {
+    fn from(input: Input) -> Self {
+        Self::Input(input)
+    }
+}
+
+impl From<Request> for Message {
+    fn from(request: Request) -> Self {
+        Self::Request(request)
+    }
 }
 
 pub(crate) struct Driver {
-    pub(crate) core: Member,
-    pub(crate) clock: Clock,
-    pub(crate) registry: Arc<dyn Registry>,
-    /// What the user and the user's work say: at most a few words for each resource.
-    pub(crate) inputs: mpsc::UnboundedReceiver<Input>,
-    pub(crate) to_self: mpsc::UnboundedSender<Input>,
-    pub(crate) events: mpsc::UnboundedSender<Event>,
-    pub(crate) shown: watch::Sender<Shown>,
-    pub(crate) works: BTreeMap<(Name, u64), watch::Sender<Order>>,
-    pub(crate) lease: watch::Sender<Instant>,
-    pub(crate) answers: JoinSet<(Ticket, Result<Reply, Error>)>,
-    pub(crate) journal: Journal,
-    pub(crate) watch: Option<Watch>,
+    core: Member,
+    registry: Arc<dyn Registry>,
+    lease: Arc<Lease>,
+    /// From the user and the user's work: at most a few messages per resource.
+    messages: mpsc::UnboundedReceiver<Message>,
+    events: mpsc::UnboundedSender<Event>,
+    published: watch::Sender<Published>,
+    answers: JoinSet<(Ticket, Result<Reply, Error>)>,
+    watch: Option<Watch>,
+    journal: Journal,
+    /// When the unserved resources were last counted.
+    counted: Duration,
 }
 
 impl Driver {
-    /// Drives the member until it is out of its group.
-    pub(crate) async fn run(mut self) -> Ending {
-        loop {
-            while let Some(output) = self.core.poll() {
-                if let Some(ending) = self.carry_out(output) {
-                    return self.end(ending);
-                }
-            }
-            self.show();
-            let input = self.next().await;
-            if let Input::Stopped(resource, token) = &input {
-                journal::has_ended(&self.core, resource, *token);
-                // Work that ends by itself was never told to stop.
-                self.works.remove(&(resource.clone(), *token));
-            }
-            let now = self.clock.now();
-            self.core.handle(now, input);
+    pub(crate) fn new(
+        core: Member,
+        registry: Arc<dyn Registry>,
+        lease: Arc<Lease>,
+        messages: mpsc::UnboundedReceiver<Message>,
+        events: mpsc::UnboundedSender<Event>,
+        published: watch::Sender<Published>,
+    ) -> Self {
+        Self {
+            core,
+            registry,
+            lease,
+            messages,
+            events,
+            published,
+            answers: JoinSet::new(),
+            watch: None,
+            journal: Journal::default(),
+            counted: Duration::ZERO,
         }
     }
 
-    async fn next(&mut self) -> Input {
-        let now = self.clock.now().long;
+    /// Drives the member until it is out of its group.
+    pub(crate) async fn run(mut self) {
+        let mut warnings = JoinSet::new();
+        let (name, published) = (self.core.name().clone(), self.published.clone());
+        warnings.spawn(follow_warnings(self.registry.clone(), name, published));
+        loop {
+            while let Some(output) = self.core.poll() {
+                if let Some(ending) = self.carry_out(output) {
+                    return self.end(&ending);
+                }
+            }
+            self.publish();
+            let message = self.next().await;
+            if let Message::Input(Input::Stopped(resource, token))
+            | Message::Request(
+                Request::Failed(resource, token) | Request::Completed(resource, token),
+            ) = &message
+            {
+                journal::has_ended(&self.core, resource, *token);
+            }
+            match message {
+                Message::Input(input) => self.core.handle(self.lease.now(), input),
+                Message::Request(request) => self.core.request(self.lease.now(), request),
+            }
+        }
+    }
+
+    async fn next(&mut self) -> Message {
+        let now = self.lease.now().long;
         let wait = self.core.deadline().map(|at| at.saturating_sub(now));
-        tokio::select! {
-            // Beats and answers first: work that ends by the thousand must not keep the member from renewing its lease.
+        let input = tokio::select! {
+            // Responses and timers come first: thousands of works that end must not delay the lease's renewal.
             biased;
             Some(answer) = self.answers.join_next(), if !self.answers.is_empty() => match answer {
                 Ok((ticket, answer)) => Input::Answered(ticket, self.answer(answer)),
-                // A backend that panicked; the core gives up the answer in time.
+                // The backend panicked. The core times the request out.
                 Err(_) => Input::Tick,
             },
-            () = tokio::time::sleep(wait.unwrap_or(Duration::MAX)), if wait.is_some() => Input::Tick,
+            () = tokio::time::sleep(wait.map_or(IDLE_TURN, |wait| wait.min(IDLE_TURN))) => Input::Tick,
             notice = next_notice(&mut self.watch) => match notice {
                 Some(Notice::Events(events)) => Input::Events(events),
                 Some(Notice::Gap) | None => {
@@ -78,54 +123,67 @@ impl Driver {
                     Input::Gap
                 }
             },
-            Some(input) = self.inputs.recv() => input,
-        }
+            Some(message) = self.messages.recv() => return message,
+        };
+        input.into()
     }
 
     fn carry_out(&mut self, output: Output) -> Option<Ending> {
         match output {
             Output::Submit(ticket, op) => self.submit(ticket, op),
-            Output::Watch(prefix, after) => self.follow(prefix, after),
+            Output::Watch(prefix, after) => self.watch = Some(self.registry.watch(prefix, after)),
             Output::Prepare(resource) => {
-                let member = self.to_self.clone();
-                self.tell(Event::Prepare(Preparation { resource, member }));
+                let lease = self.lease.clone();
+                self.emit(Event::Prepare(Preparation { resource, lease }));
             }
-            Output::Aborted(resource) => self.tell(Event::Aborted(resource)),
-            Output::Start { resource, token } => self.start(resource, token),
+            Output::Aborted(resource) => self.emit(Event::Aborted(resource)),
+            Output::Start { resource, token } => {
+                journal::starts(&self.core, &resource, token);
+                self.count(|statistics| statistics.starts += 1);
+                self.emit(Event::Start(Work::new(resource, token, &self.lease)));
+            }
             Output::Stop {
                 resource,
                 token,
                 by,
-            } => self.stop(&resource, token, by),
-            Output::Until(at) => {
-                let at = self.instant(at);
-                self.lease.send_replace(at);
-            }
+            } => self.stop(resource, token, by),
+            Output::Until(at) => self.lease.renew(at),
             Output::Abandoned { resource, token } => {
-                self.works.remove(&(resource, token));
+                self.count(|statistics| statistics.abandoned += 1);
+                self.lease.release(&(resource, token));
             }
-            Output::Say(said) => journal::said(&self.core, &said),
-            Output::Exit => {
-                tracing::error!(member = %self.core.name(), "work goes on past its time, and others take over: the process ends");
-                #[expect(
-                    clippy::disallowed_methods,
-                    reason = "another thread may write the log"
-                )]
-                std::thread::sleep(Duration::from_millis(1));
-                std::process::exit(EXIT);
+            Output::Say(said) => {
+                match said {
+                    Said::Silent(_) => self.count(|statistics| statistics.lease_expirations += 1),
+                    Said::Lost { .. } => self.count(|statistics| statistics.evictions += 1),
+                    _ => {}
+                }
+                journal::said(&self.core, &said);
             }
+            // Work that ended in time may still wait in the queue, behind the timer that caused this.
+            Output::Exit if self.lease.is_overdue() => self.lease.exit(),
+            Output::Exit => {}
             Output::Ended(ending) => return Some(ending),
         }
         None
     }
 
     fn submit(&mut self, ticket: Ticket, op: Op) {
+        self.count(|statistics| statistics.registry_requests += 1);
         let registry = self.registry.clone();
         self.answers
             .spawn(async move { (ticket, registry.submit(op).await) });
     }
 
     fn answer(&mut self, answer: Result<Reply, Error>) -> Answer {
+        self.count(|statistics| match &answer {
+            Ok(Reply::Written(_)) => statistics.last_error = None,
+            Ok(_) => {}
+            Err(error) => {
+                statistics.registry_errors += 1;
+                statistics.last_error = Some(error.to_string());
+            }
+        });
         match answer {
             Ok(reply) => Answer::Reply(reply),
             Err(Error::Refused(why)) => Answer::Failed(why.to_string()),
@@ -136,36 +194,15 @@ impl Driver {
         }
     }
 
-    fn follow(&mut self, prefix: Key, after: Revision) {
-        self.watch = Some(self.registry.watch(prefix, after));
-    }
-
-    fn tell(&self, event: Event) {
-        // Who doesn't listen gets no work: what a dropped event held is dropped with it.
+    fn emit(&self, event: Event) {
+        // Dropped events make the member leave, and the work in an undelivered event ends with it.
         let _ = self.events.send(event);
     }
 
-    fn start(&mut self, resource: Name, token: u64) {
-        journal::starts(&self.core, &resource, token);
-        let (order, orders) = watch::channel(Order::Work);
-        self.works.insert((resource.clone(), token), order);
-        let work = Work::new(
-            resource,
-            token,
-            orders,
-            self.lease.subscribe(),
-            self.to_self.clone(),
-        );
-        self.tell(Event::Start(work));
-    }
-
-    fn stop(&mut self, resource: &Name, token: u64, by: Duration) {
-        let by = self.instant(by);
-        if let Some(order) = self.works.remove(&(resource.clone(), token)) {
-            order.send_replace(Order::Stop(by));
-            journal::must_stop(&self.core, resource, token);
-            let resource = resource.clone();
-            self.tell(Event::Stop {
+    fn stop(&self, resource: Name, token: u64, by: Duration) {
+        if let Some(by) = self.lease.stop(&(resource.clone(), token), by) {
+            journal::must_stop(&self.core, &resource, token);
+            self.emit(Event::Stop {
                 resource,
                 token,
                 by,
@@ -173,40 +210,75 @@ impl Driver {
         }
     }
 
-    /// A moment of the core as one of the runtime's.
-    fn instant(&mut self, at: Duration) -> Instant {
-        Instant::now() + at.saturating_sub(self.clock.now().long)
-    }
-
-    fn show(&self) {
-        let may_work = self.core.may_work();
-        self.shown.send_if_modified(|shown| {
-            let before = std::mem::replace(&mut shown.may_work, may_work);
-            before != may_work
+    /// Changes the statistics without waking those who wait for the member to join or end.
+    fn count(&self, change: impl FnOnce(&mut Statistics)) {
+        self.published.send_if_modified(|published| {
+            change(&mut published.statistics);
+            false
         });
     }
 
-    fn end(&self, ending: Ending) -> Ending {
+    fn publish(&mut self) {
+        let now = self.lease.now().long;
+        let is_due = now >= self.counted + IDLE_TURN / 2;
+        let unserved = is_due.then(|| self.core.view().unserved());
+        if is_due {
+            self.counted = now;
+        }
+        self.published.send_if_modified(|published| {
+            published.update(&self.core, now);
+            let statistics = &mut published.statistics;
+            statistics.unserved = unserved.unwrap_or(statistics.unserved);
+            let ready = self.core.may_work();
+            std::mem::replace(&mut statistics.ready, ready) != ready
+        });
+    }
+
+    fn end(&self, ending: &Ending) {
         tracing::info!(member = %self.core.name(), "{ending}");
-        self.shown.send_modify(|shown| {
-            shown.may_work = false;
-            shown.ended = Some(ending.clone());
-        });
-        ending
+        self.count(|statistics| statistics.ended = Some(ending.clone()));
     }
 }
 
 impl Drop for Driver {
-    /// Also when a runtime ends or something panicked: nobody renews the lease any more.
+    /// Also runs when the runtime shuts down or the loop panics.
     fn drop(&mut self) {
-        for order in self.works.values() {
-            order.send_replace(Order::Stop(Instant::now()));
-        }
+        self.lease.close();
+        self.published.send_modify(|published| {
+            let statistics = &mut published.statistics;
+            (statistics.ready, statistics.joined, statistics.coordinator) = (false, false, false);
+            statistics.ended.get_or_insert(Ending::Left);
+        });
     }
 }
 
-/// What a process ends with that works past its time: "temporary failure" of `sysexits.h`.
-const EXIT: i32 = 75;
+/// Publishes the registry's warnings after the member's own, and logs each when it appears and then hourly.
+async fn follow_warnings(
+    registry: Arc<dyn Registry>,
+    member: Name,
+    published: watch::Sender<Published>,
+) {
+    let own = published.borrow().statistics.warnings.clone();
+    let mut known = 0;
+    for round in 0_u64.. {
+        let found = loop {
+            match registry.warnings().await {
+                Ok(found) => break found,
+                Err(_) => tokio::time::sleep(WARNINGS_RETRY).await,
+            }
+        };
+        // The texts contain figures that change, so only their number shows that one is new.
+        if found.len() > known || round % 60 == 0 {
+            for warning in &found {
+                tracing::warn!(%member, "{warning}");
+            }
+        }
+        known = found.len();
+        published
+            .send_modify(|published| published.statistics.warnings = [own.clone(), found].concat());
+        tokio::time::sleep(WARNINGS_INTERVAL).await;
+    }
+}
 
 async fn next_notice(watch: &mut Option<Watch>) -> Option<Notice> {
     match watch {

@@ -1,9 +1,12 @@
 //! The explicit form: what happens to a member's resources, one event after the other.
 
+use std::sync::Arc;
+
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::protocol::Name;
+use crate::lease::Lease;
+use crate::protocol::{Input, Name};
 use crate::{Preparation, Work};
 
 /// What a member's user is told.
@@ -14,6 +17,8 @@ pub enum Event {
     /// It comes not after all.
     Aborted(Name),
     /// Work on a resource may begin. It is held until every clone of [`Work`] is dropped.
+    ///
+    /// Events wait in a queue, so check [`Work::is_stopped`] before the first use.
     Start(Work),
     /// Work on a resource must end: drop its [`Work`] once nothing touches the resource any more.
     Stop {
@@ -26,13 +31,25 @@ pub enum Event {
     },
 }
 
-/// The events of one member. Dropping them lets go of every resource.
+/// The events of one member.
+///
+/// Dropping them makes the member leave its group, as dropping the [`Member`](crate::Member) does: each [`Work`] is
+/// stopped, and its resource is handed over once it is dropped.
 #[derive(Debug)]
-pub struct Events(pub(crate) mpsc::UnboundedReceiver<Event>);
+pub struct Events {
+    pub(crate) queue: mpsc::UnboundedReceiver<Event>,
+    pub(crate) lease: Arc<Lease>,
+}
 
 impl Events {
     /// Waits for the next event; `None` once the member is out of its group.
     pub async fn next(&mut self) -> Option<Event> {
-        self.0.recv().await
+        self.queue.recv().await
+    }
+}
+
+impl Drop for Events {
+    fn drop(&mut self) {
+        self.lease.notify(Input::Leave.into());
     }
 }

@@ -1,6 +1,5 @@
 //! A group on a registry, and its members as a user holds them.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -8,12 +7,11 @@ use std::time::{Duration, UNIX_EPOCH};
 use registry::{Memory, Registry};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
-use crate::clock::Clock;
-use crate::driver::{Driver, Shown};
-use crate::journal::Journal;
-use crate::protocol::{self, Birth, Ending, Input, Name};
+use crate::driver::Driver;
+use crate::lease::Lease;
+use crate::protocol::{self, Birth, Ending, Input, Life, Name, OTHER_GROUP, Request, Timing};
+use crate::statistics::{Monitor, Published, Statistics};
 use crate::{Config, ConfigError, Event, Events, Work};
 
 /// Members that share resources, on one registry.
@@ -53,12 +51,11 @@ impl Group {
 
     /// The settings of a member of this group, to be changed and given to [`Self::join_with`].
     ///
-    /// The time to live outlasts the registry's failover: it is 10 s, and 20 s on ZooKeeper.
+    /// Its TTL lets work continue while the registry elects a leader: 10 s, and 20 s on ZooKeeper.
     #[must_use]
     pub fn config(&self) -> Config {
-        // Half as much again, in whole tens of seconds.
-        let tens = (self.failover * 3 / 2).as_secs() / 10 + 1;
-        let mut config = Config::new(&self.name).with_ttl(Duration::from_secs(10 * tens));
+        let ttl = Timing::shortest_ttl(self.failover, Duration::from_secs(10));
+        let mut config = Config::new(&self.name).with_ttl(ttl);
         config.wary = self.wary;
         config
     }
@@ -76,10 +73,11 @@ impl Group {
     ///
     /// The function works on one resource until [`Work::stopped`], cleans up and returns. If it goes on until
     /// [`Work::ends_by`], it is dropped at its next `await`. If it panics or returns early, it is called again after a
-    /// pause, with a new token. Code that blocks belongs on a thread of its own ([`tokio::task::spawn_blocking`]), which
+    /// pause, with a new token; if it keeps failing, the resource moves to another member ([`Work::mark_failed`]). Code that blocks belongs on a thread of its own ([`tokio::task::spawn_blocking`]), which
     /// keeps a clone of the [`Work`] as long as it runs.
     ///
     /// Comes back at once; the member joins as soon as the registry answers. Call it within a tokio runtime.
+    /// A `config` of another group is an error.
     pub fn join_with<F, W>(&self, config: Config, work: F) -> Result<Member, ConfigError>
     where
         F: Fn(Work) -> W + Send + Sync + 'static,
@@ -112,41 +110,63 @@ impl Group {
     /// Joins the group, and tells what happens to resources one event after the other.
     pub fn events(&self, config: Config) -> Result<(Member, Events), ConfigError> {
         let (ttl, failover) = (config.ttl, self.failover);
-        let core = protocol::Member::new(config, birth())?;
+        let core = protocol::Member::with_failover(config.clone(), birth(), failover)?;
+        if config.group != self.name {
+            let (what, bytes) = (OTHER_GROUP, config.group.len());
+            return Err(ConfigError::Name { what, bytes });
+        }
         if ttl <= failover {
             return Err(ConfigError::WithinFailover { ttl, failover });
         }
         let name = core.name().clone();
-        let (to_self, inputs) = mpsc::unbounded_channel();
-        let (events, told) = mpsc::unbounded_channel();
-        let (shown, shows) = watch::channel(Shown::default());
-        let driver = Driver {
-            core,
-            clock: Clock::new(),
-            registry: self.registry.clone(),
-            inputs,
-            to_self: to_self.clone(),
-            events,
-            shown,
-            works: BTreeMap::new(),
-            lease: watch::Sender::new(Instant::now()),
-            answers: JoinSet::new(),
-            watch: None,
-            journal: Journal::default(),
+        let mut first = Published::default();
+        if let Some(warning) = ttl_warning(&config, failover) {
+            tracing::warn!(member = %name, "{warning}");
+            first.statistics.warnings.push(warning);
+        }
+        let (to_driver, messages) = mpsc::unbounded_channel();
+        let (events, queue) = mpsc::unbounded_channel();
+        let (publisher, published) = watch::channel(first);
+        let lease = Lease::new(&config, name.clone(), to_driver);
+        let registry = self.registry.clone();
+        tokio::spawn(Driver::new(core, registry, lease.clone(), messages, events, publisher).run());
+        let events = Events {
+            queue,
+            lease: lease.clone(),
         };
-        tokio::spawn(driver.run());
-        let member = Member {
-            name,
-            inputs: to_self,
-            shows,
-        };
-        Ok((member, Events(told)))
+        let monitor = Monitor { published, lease };
+        Ok((Member { name, monitor }, events))
     }
+}
+
+fn ttl_warning(config: &Config, failover: Duration) -> Option<String> {
+    if Timing::new(config, failover).survives_failover {
+        return None;
+    }
+    let (ttl, budget) = (config.ttl, config.stop_budget);
+    let enough = Timing::shortest_ttl(failover, Duration::from_secs(1));
+    Some(format!(
+        "a ttl of {ttl:?} with a stop budget of {budget:?} is too short for a leader change of this registry, which may take {failover:?}, and work may stop during one; use a ttl of at least {enough:?} with the default stop budget"
+    ))
 }
 
 /// One call of the user's function, which ends in time if it ever awaits.
 async fn one<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resource: Work) {
-    let held = resource.clone();
+    /// Records a panic of the user's function as a failure.
+    struct Held(Work);
+    impl Drop for Held {
+        fn drop(&mut self) {
+            if std::thread::panicking() {
+                self.0.mark_failed();
+            }
+        }
+    }
+    // The runtime may have been blocked since the work was granted.
+    if resource.is_stopped() {
+        return;
+    }
+    let held = Held(resource.clone());
+    let held = &held.0;
     tokio::select! {
         () = work(resource) => {}
         () = held.overdue() => {
@@ -180,8 +200,7 @@ impl fmt::Debug for Group {
 #[derive(Debug)]
 pub struct Member {
     name: Name,
-    inputs: mpsc::UnboundedSender<Input>,
-    shows: watch::Receiver<Shown>,
+    monitor: Monitor,
 }
 
 impl Member {
@@ -194,39 +213,54 @@ impl Member {
     /// Whether it is in the group, and the registry has confirmed that lately.
     #[must_use]
     pub fn is_present(&self) -> bool {
-        self.shows.borrow().may_work
+        self.statistics().ready
+    }
+
+    /// The member's state and counters.
+    #[must_use]
+    pub fn statistics(&self) -> Statistics {
+        self.monitor.statistics()
+    }
+
+    /// A handle for reading [`Self::statistics`] elsewhere, such as in a health endpoint.
+    #[must_use]
+    pub fn monitor(&self) -> Monitor {
+        self.monitor.clone()
+    }
+
+    /// Like [`Config::replaces`], for a life that turns out to be over only after this member was started.
+    pub fn replace(&self, life: Life) {
+        self.monitor.lease.notify(Request::Replace(life).into());
     }
 
     /// Waits until it is in the group, or can never be.
     pub async fn joined(&self) -> Result<(), Ending> {
-        let mut shows = self.shows.clone();
-        let shown = shows.wait_for(|shown| shown.may_work || shown.ended.is_some());
-        match shown.await {
-            Ok(shown) if shown.ended.is_none() => Ok(()),
-            Ok(shown) => Err(shown.ended.clone().unwrap_or(Ending::Left)),
-            Err(_) => Err(Ending::Left),
-        }
+        let ended = self.wait(|now| now.ready || now.ended.is_some()).await;
+        ended.map_or(Ok(()), Err)
     }
 
     /// Hands every resource over to the others, and goes.
     pub async fn leave(self) -> Ending {
-        let _ = self.inputs.send(Input::Leave);
+        self.monitor.lease.notify(Input::Leave.into());
         self.ended().await
     }
 
     /// Waits until it is out of the group, and says why.
     pub async fn ended(&self) -> Ending {
-        let mut shows = self.shows.clone();
-        let shown = shows.wait_for(|shown| shown.ended.is_some()).await;
-        shown
-            .ok()
-            .and_then(|shown| shown.ended.clone())
-            .unwrap_or(Ending::Left)
+        let ended = self.wait(|now| now.ended.is_some()).await;
+        ended.unwrap_or(Ending::Left)
+    }
+
+    /// Waits until `holds`, and returns why the member has ended, if it has.
+    async fn wait(&self, holds: impl Fn(&Statistics) -> bool) -> Option<Ending> {
+        let mut published = self.monitor.published.clone();
+        let now = published.wait_for(|now| holds(&now.statistics)).await;
+        now.map_or(Some(Ending::Left), |now| now.statistics.ended.clone())
     }
 }
 
 impl Drop for Member {
     fn drop(&mut self) {
-        let _ = self.inputs.send(Input::Leave);
+        self.monitor.lease.notify(Input::Leave.into());
     }
 }

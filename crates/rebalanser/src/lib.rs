@@ -60,12 +60,15 @@ mod driver;
 mod events;
 mod group;
 mod journal;
+mod lease;
 mod operator;
 pub mod protocol;
+mod statistics;
 mod work;
 
 pub use events::{Event, Events};
 pub use group::{Group, Member};
 pub use protocol::{Config, ConfigError, Ending, Silence, Strategy};
 pub use registry;
+pub use statistics::{Monitor, Statistics};
 pub use work::{Preparation, Work};

@@ -122,7 +122,16 @@ impl Group {
         self.set(new.map(|name| (name, 1))).await
     }
 
-    /// Adds resources with their weights, or gives those that are there other ones; how many that were.
+    /// Adds resources with their weights, or changes the weights of existing ones. Returns how many were written.
+    pub async fn upsert<R: AsRef<str>>(
+        &self,
+        resources: impl IntoIterator<Item = (R, u32)>,
+    ) -> Result<usize, Error> {
+        self.set(resources).await
+    }
+
+    /// The same as [`Self::upsert`].
+    #[doc(alias = "set_weights")]
     pub async fn set<R: AsRef<str>>(
         &self,
         resources: impl IntoIterator<Item = (R, u32)>,
@@ -159,17 +168,28 @@ impl Group {
         let mut changes = changes;
         changes.sort_by(|a, b| a.key().cmp(b.key()));
         changes.dedup_by(|a, b| a.key() == b.key());
-        for part in changes.chunks(AT_ONCE) {
+        let (mut rest, mut batch) = (&changes[..], AT_ONCE);
+        while !rest.is_empty() {
+            let (part, later) = rest.split_at(batch.min(rest.len()));
             let op = Op::Write {
                 compares: Vec::new(),
                 changes: part.to_vec(),
             };
-            self.registry.submit(op).await?;
+            match self.registry.submit(op).await {
+                Ok(_) => rest = later,
+                // The registry may be configured for smaller writes.
+                Err(Error::Refused(Refusal::Invalid(_))) if part.len() > 1 => {
+                    batch = part.len() / 2
+                }
+                Err(error) => return Err(error),
+            }
         }
         Ok(changes.len())
     }
 
     /// Has a member give all its resources to others, and get none until [`Self::undrain`].
+    ///
+    /// The member keeps working on resources that no other member can take; [`View::cannot_move`] lists them.
     pub async fn drain(&self, member: &str) -> Result<(), Error> {
         let key = self.keys().at(&Place::Drain(member.into()));
         let put = Change::Put(key, b"{}"[..].into());

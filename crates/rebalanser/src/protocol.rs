@@ -12,18 +12,21 @@
 //! |---|---|
 //! | join | its name as read; a life begins with its beat, and joins once that stands |
 //! | evict a member | its beat, as it stood still |
-//! | take a resource | its lock as read, and that its last holder is gone |
+//! | take a resource | its lock as read, and that its last holder is gone; for a new lock, the resource as read |
+//! | delete a lock | the lock as read, that its holder is gone, and that its resource is absent |
 //! | release a resource | its lock as it was taken; only after work on it has stopped |
 //! | plan | the coordinator's epoch and the plan as read |
 
 mod beats;
 mod config;
+mod divert;
 mod member;
 mod outlook;
 mod pen;
 pub mod plan;
 pub mod record;
 mod say;
+mod timing;
 mod view;
 
 use std::time::Duration;
@@ -32,10 +35,12 @@ use registry::{Event, Key, Op, Reply, Revision};
 
 #[doc(hidden)]
 pub use config::Defect;
+pub(crate) use config::OTHER_GROUP;
 pub use config::{Config, ConfigError, Silence, Strategy};
 pub use member::Member;
 pub use record::{Life, Name};
 pub use say::{Ending, Said};
+pub(crate) use timing::Timing;
 pub use view::{Seen, View};
 
 /// A moment on two clocks of one machine, each since the member's start.
@@ -92,6 +97,20 @@ pub enum Input {
     Stopped(Name, u64),
     /// Give everything to others, then go.
     Leave,
+}
+
+/// Further inputs, for [`Member::request`]. Unlike [`Input`], this enum may grow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Request {
+    /// Like [`Input::Stopped`], for work that reported a failure.
+    Failed(Name, u64),
+    /// Like [`Input::Stopped`], for work that reported success.
+    Completed(Name, u64),
+    /// Stop this work, because it has seen its lease expire.
+    Expire(Name, u64),
+    /// This life of the member's name is certainly over; see [`Config::replaces`].
+    Replace(Life),
 }
 
 /// What a member wants done.

@@ -1,12 +1,14 @@
-//! What a user gets for a resource: the right to use it, and word when that ends.
+//! The right to use a resource, and the signal to stop.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::protocol::{Input, Name};
+use crate::driver::Message;
+use crate::lease::Lease;
+use crate::protocol::{Input, Name, Request};
 
 /// What the member says about one start of work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,61 +18,57 @@ pub(crate) enum Order {
     Stop(Instant),
 }
 
-/// The right to use one resource, until told to stop.
+/// The right to use one resource, until it is stopped.
 ///
-/// **The resource goes to others once the last clone of this is dropped** after it was told to stop; before, it is started
-/// again under a new token. So keep it exactly as long as you touch the resource.
+/// **The resource goes to others once the last clone of this is dropped** after it was stopped. If it is dropped earlier,
+/// the work is started again under a new token. So keep it exactly as long as you use the resource.
 #[derive(Clone)]
 pub struct Work {
-    resource: Name,
     token: u64,
     order: watch::Receiver<Order>,
-    lease: watch::Receiver<Instant>,
-    _held: Arc<Held>,
+    ends: watch::Receiver<Instant>,
+    held: Arc<Held>,
 }
 
-/// Tells the member when nobody works any more, also after a panic.
+/// Notifies the member when the last clone is gone, also after a panic.
 struct Held {
     resource: Name,
     token: u64,
-    ended: mpsc::UnboundedSender<Input>,
+    lease: Arc<Lease>,
+    succeeded: OnceLock<bool>,
 }
 
 impl Drop for Held {
     fn drop(&mut self) {
-        // Nobody listens any more once the member is gone.
-        let _ = self
-            .ended
-            .send(Input::Stopped(self.resource.clone(), self.token));
+        let (resource, token) = (self.resource.clone(), self.token);
+        self.lease.release(&(resource.clone(), token));
+        self.lease.notify(match self.succeeded.get() {
+            Some(true) => Request::Completed(resource, token).into(),
+            Some(false) => Request::Failed(resource, token).into(),
+            None => Message::from(Input::Stopped(resource, token)),
+        });
     }
 }
 
 impl Work {
-    pub(crate) fn new(
-        resource: Name,
-        token: u64,
-        order: watch::Receiver<Order>,
-        lease: watch::Receiver<Instant>,
-        ended: mpsc::UnboundedSender<Input>,
-    ) -> Self {
-        let held = Held {
-            resource: resource.clone(),
-            token,
-            ended,
-        };
+    pub(crate) fn new(resource: Name, token: u64, lease: &Arc<Lease>) -> Self {
         Self {
-            resource,
             token,
-            order,
-            lease,
-            _held: Arc::new(held),
+            order: lease.start((resource.clone(), token)),
+            ends: lease.ends(),
+            held: Arc::new(Held {
+                resource,
+                token,
+                lease: lease.clone(),
+                succeeded: OnceLock::new(),
+            }),
         }
     }
 
     /// Which resource.
     #[must_use]
     pub fn resource(&self) -> &str {
-        &self.resource
+        &self.held.resource
     }
 
     /// The fencing token: larger than that of every earlier start of work on this resource, by any member.
@@ -85,21 +83,37 @@ impl Work {
     /// The moment by which work must have ended. It moves on while the registry answers.
     #[must_use]
     pub fn ends_by(&self) -> Instant {
-        let lease = *self.lease.borrow();
+        self.held.lease.check();
+        let lease = *self.ends.borrow();
         match *self.order.borrow() {
             Order::Work => lease,
             Order::Stop(by) => lease.min(by),
         }
     }
 
-    /// Whether work is to end.
+    /// Whether the work must stop. Once true, it stays true.
+    ///
+    /// This reads the clock, so it is right even if the member's runtime is blocked.
     #[must_use]
     pub fn is_stopped(&self) -> bool {
+        self.held.lease.check();
         *self.order.borrow() != Order::Work
     }
 
-    /// Waits until work is to end.
+    /// Records that the work is about to end with an error. After three failures in a row the resource moves to another
+    /// member. A panic counts as a failure, and so does work that ends within ten seconds without a recorded result.
+    pub fn mark_failed(&self) {
+        let _ = self.held.succeeded.set(false);
+    }
+
+    /// Records that the work is about to end successfully, as a periodic job does. It is started again on this member.
+    pub fn mark_completed(&self) {
+        let _ = self.held.succeeded.set(true);
+    }
+
+    /// Waits until the work must stop. Any executor can poll this, even while the member's runtime is blocked.
     pub async fn stopped(&self) {
+        self.held.lease.check();
         let mut order = self.order.clone();
         // An error means that the member is gone, which ends the work as well.
         let _ = order.wait_for(|order| *order != Order::Work).await;
@@ -108,13 +122,11 @@ impl Work {
     /// Waits until work must have ended.
     pub(crate) async fn overdue(&self) {
         self.stopped().await;
-        let mut lease = self.lease.clone();
+        let mut lease = self.ends.clone();
         loop {
             tokio::select! {
                 () = tokio::time::sleep_until(self.ends_by()) => return,
-                changed = lease.changed() => if changed.is_err() {
-                    return tokio::time::sleep_until(self.ends_by()).await;
-                },
+                _ = lease.changed() => {}
             }
         }
     }
@@ -123,7 +135,7 @@ impl Work {
 impl fmt::Debug for Work {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Work")
-            .field("resource", &self.resource)
+            .field("resource", &self.resource())
             .field("token", &self.token)
             .field("stopped", &self.is_stopped())
             .finish_non_exhaustive()
@@ -134,7 +146,7 @@ impl fmt::Debug for Work {
 #[derive(Debug)]
 pub struct Preparation {
     pub(crate) resource: Name,
-    pub(crate) member: mpsc::UnboundedSender<Input>,
+    pub(crate) lease: Arc<Lease>,
 }
 
 impl Preparation {
@@ -146,6 +158,6 @@ impl Preparation {
 
     /// Work on it could begin at once.
     pub fn ready(self) {
-        let _ = self.member.send(Input::Prepared(self.resource));
+        self.lease.notify(Input::Prepared(self.resource).into());
     }
 }

@@ -24,12 +24,14 @@ pub(crate) struct Still {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Beats {
     seen: BTreeMap<Life, Still>,
+    looked_at: Duration,
 }
 
 impl Beats {
     /// Takes in what stands there now, by the observer's clock.
     pub(crate) fn looked(&mut self, keys: &Keys, now: Duration, entries: &[Entry]) {
         let before = std::mem::take(&mut self.seen);
+        self.looked_at = now;
         for entry in entries {
             let (Some(life), Some(beat)) = (keys.life(&entry.key), read::<Beat>(&entry.value))
             else {
@@ -63,17 +65,27 @@ impl Beats {
         self.seen.get(&life)
     }
 
-    /// Whose beats stand still for long enough, and may be taken for that.
-    pub(crate) fn silent(&self, now: Duration) -> impl Iterator<Item = (Life, &Still)> {
-        let seen = self.seen.iter().map(|(life, still)| (*life, still));
-        seen.filter(move |(_, still)| {
-            still.silence != Silence::Wait && now >= still.since + still.ttl
-        })
+    /// Whether the last read found that a life had missed its heartbeat, which is due within a third of its TTL.
+    pub(crate) fn has_stalled(&self, life: Life) -> bool {
+        let stalled = |still: &Still| self.looked_at >= still.since + still.ttl * 2 / 5;
+        self.get(life).is_some_and(stalled)
     }
 
-    /// When the next may be due, if none beats until then.
-    pub(crate) fn next(&self) -> Option<Duration> {
-        let waited_for = self.seen.values().filter(|s| s.silence != Silence::Wait);
-        waited_for.map(|still| still.since + still.ttl).min()
+    pub(crate) fn shortest_ttl(&self) -> Option<Duration> {
+        self.seen.values().map(|still| still.ttl).min()
+    }
+
+    /// The lives that have been silent for their TTL, as far as a recent read shows.
+    ///
+    /// After a long time without a read everybody would seem silent. Those evictions would be refused, but cost n² writes.
+    pub(crate) fn silent(&self, now: Duration) -> impl Iterator<Item = (Life, &Still)> {
+        let seen = self.seen.iter().map(|(life, still)| (*life, still));
+        seen.filter(move |(life, still)| now >= still.since + still.ttl && self.has_stalled(*life))
+    }
+
+    /// When the next TTL ends, unless a heartbeat comes first.
+    pub(crate) fn next(&self, now: Duration) -> Option<Duration> {
+        let ends = self.seen.values().map(|still| still.since + still.ttl);
+        ends.filter(|end| *end > now).min()
     }
 }

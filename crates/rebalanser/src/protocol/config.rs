@@ -32,7 +32,8 @@ pub enum Silence {
     /// older one notices. The fencing token lets the resource refuse it.
     #[default]
     Fence,
-    /// Nobody takes over until the member comes back under its name or an operator declares it gone.
+    /// Nobody takes over until the member continues, a successor vouches for its end ([`Config::replaces`]) or an
+    /// operator declares it gone. A second process with the same name waits too.
     ///
     /// Price: the resources of a dead machine stay unserved for as long as that takes.
     Wait,
@@ -53,8 +54,8 @@ pub struct Config {
     pub name: Option<Name>,
     /// How long a member may be silent before its resources go to others. Default 10 s; [`Group::config`](crate::Group::config) gives 20 s on ZooKeeper.
     ///
-    /// It must outlast the registry's own failover: 1–2 s for etcd, 10 s for ZooKeeper with Debian's settings. Otherwise
-    /// every member stops its work whenever a server of the registry fails.
+    /// For work to continue while the registry elects a leader it must be at least 7 s on etcd and the embedded log, and
+    /// 20 s on ZooKeeper. A shorter one is logged as a warning; one within the failover time itself is refused.
     pub ttl: Duration,
     /// What of that is kept for work to stop in, and for pauses of the process. Default: a fifth of the time to live.
     pub stop_budget: Duration,
@@ -66,7 +67,8 @@ pub struct Config {
     pub strategy: Strategy,
     /// This member's share of the load, beside others' shares. Default 1; with 2 it gets twice as much as one with 1.
     pub share: u32,
-    /// It never has more resources than this.
+    /// The most resources that this member takes; see [`Self::with_max_resources`].
+    #[doc(alias = "max_resources")]
     pub most: Option<u32>,
     /// How long its resources wait for it when it goes, so that a restart moves nothing. Default zero: they are given away.
     ///
@@ -92,7 +94,8 @@ pub struct Config {
     /// Whether a group that nobody has seen before stays closed for a time to live. Default yes.
     ///
     /// A registry that was wiped looks like a new one, while members of before may still work. Say no where that can't
-    /// be, as in tests.
+    /// be, as in tests. See [`Self::with_startup_delay`].
+    #[doc(alias = "startup_delay")]
     pub wary: bool,
     /// A rule that is broken on purpose.
     #[doc(hidden)]
@@ -139,6 +142,10 @@ pub enum Defect {
     ReleasesEarly,
     /// Starts again under the same token.
     TokenTwice,
+    /// Locks are deleted without raising the token floor.
+    FloorStays,
+    /// A new process takes the name of a silent member that is waited for.
+    NamesakeTakesOver,
 }
 
 /// A [`Config`] that can't work.
@@ -167,8 +174,8 @@ pub enum ConfigError {
         /// The registry's.
         failover: Duration,
     },
-    /// A name is empty or too long.
-    #[error("the {what} has {bytes} bytes; it takes 1 to 1024")]
+    /// A name is empty or too long, or [`Config::group`] is not the name of the group that is joined.
+    #[error("{}", name_error(what, *bytes))]
     Name {
         /// Which name.
         what: &'static str,
@@ -184,6 +191,16 @@ pub enum ConfigError {
     /// It would get nothing.
     #[error("share is 0; to get nothing, don't join")]
     NoShare,
+}
+
+/// [`ConfigError::Name::what`] for a config that belongs to another group.
+pub(crate) const OTHER_GROUP: &str = "config's group";
+
+fn name_error(what: &str, bytes: usize) -> String {
+    if what == OTHER_GROUP {
+        return "Config::group names another group than the one that is joined; start from this group's Group::config()".to_owned();
+    }
+    format!("the {what} has {bytes} bytes; it takes 1 to 1024")
 }
 
 impl Config {
@@ -225,6 +242,32 @@ impl Config {
     pub fn named(mut self, name: &str) -> Self {
         self.name = Some(name.into());
         self
+    }
+
+    /// Limits how many resources this member takes. Sets [`Self::most`].
+    #[must_use]
+    pub const fn with_max_resources(mut self, max: u32) -> Self {
+        self.most = Some(max);
+        self
+    }
+
+    /// Returns [`Self::most`].
+    #[must_use]
+    pub const fn max_resources(&self) -> Option<u32> {
+        self.most
+    }
+
+    /// Chooses whether a group that is new on its registry waits one TTL before work starts. Sets [`Self::wary`].
+    #[must_use]
+    pub const fn with_startup_delay(mut self, enabled: bool) -> Self {
+        self.wary = enabled;
+        self
+    }
+
+    /// Returns [`Self::wary`].
+    #[must_use]
+    pub const fn startup_delay(&self) -> bool {
+        self.wary
     }
 
     pub(crate) fn stop_timeout(&self) -> Duration {

@@ -1,9 +1,13 @@
 //! One member of a group, pure.
 
 mod barrier;
+mod collect;
+mod failing;
 mod lead;
 mod look;
 mod outcome;
+mod pending;
+mod rejections;
 mod settle;
 #[cfg(test)]
 mod tests;
@@ -19,20 +23,27 @@ use super::pen::Pen;
 use super::record::{Keys, Life, Name};
 use super::view::{Touched, View};
 use super::{
-    Answer, Birth, Config, ConfigError, Ending, Input, Now, Output, Said, Silence, Strategy, Ticket,
+    Answer, Birth, Config, ConfigError, Ending, Input, Now, Output, Request, Said, Silence,
+    Strategy, Ticket, Timing,
 };
 use barrier::Stage;
+use failing::Failures;
 use lead::Lead;
 use look::Look;
-use settle::Work;
+use pending::Pending;
+use rejections::Rejections;
+use settle::{End, Work};
 
 /// A member of a group: what it holds, whom it watches, and what it plans if it coordinates.
 #[derive(Debug)]
 pub struct Member {
     config: Config,
+    timing: Timing,
     keys: Keys,
     name: Name,
     life: Life,
+    /// The latest earlier lives of this process. A restored registry may list one under its name.
+    past_lives: VecDeque<Life>,
     birth: Birth,
     now: Now,
     phase: Phase,
@@ -44,6 +55,8 @@ pub struct Member {
     pen: Pen,
     beats: Beats,
     work: Work,
+    failures: Failures,
+    rejections: Rejections,
     stage: Stage,
     lead: Lead,
     look: Look,
@@ -57,6 +70,7 @@ pub struct Member {
 
 /// How often a registry that refuses is talked about.
 const COMPLAINS: Duration = Duration::from_secs(10);
+const PAST_LIVES: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -70,12 +84,11 @@ enum Phase {
 }
 
 /// Whether the view follows the registry.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Sync {
     watching: bool,
-    asked: Option<(Ticket, Duration)>,
-    /// What was known when it was asked.
-    told: Revision,
+    /// Each attempt notes the latest revision that was known when it was sent.
+    pending: Pending<Revision>,
     not_before: Duration,
     read: Duration,
 }
@@ -83,7 +96,18 @@ struct Sync {
 impl Member {
     /// A member that joins its group as soon as the registry answers.
     pub fn new(config: Config, birth: Birth) -> Result<Self, ConfigError> {
+        Self::with_failover(config, birth, Duration::ZERO)
+    }
+
+    /// Like [`Self::new`], with heartbeats frequent enough for work to continue while the registry is unavailable
+    /// for `failover`.
+    pub fn with_failover(
+        config: Config,
+        birth: Birth,
+        failover: Duration,
+    ) -> Result<Self, ConfigError> {
         let config = config.checked()?;
+        let timing = Timing::new(&config, failover);
         let keys = Keys::new(&config.group);
         let mut birth = birth;
         let life = draw(&mut birth);
@@ -91,12 +115,21 @@ impl Member {
             .name
             .clone()
             .unwrap_or_else(|| life.to_string().into());
-        let pen = Pen::new(&keys, life, name.clone(), config.clone(), Duration::ZERO);
+        let pen = Pen::new(
+            &keys,
+            life,
+            name.clone(),
+            config.clone(),
+            timing.write_timeout,
+            Duration::ZERO,
+        );
         let mut member = Self {
             config,
+            timing,
             keys,
             name,
             life,
+            past_lives: VecDeque::new(),
             birth,
             now: Now::default(),
             phase: Phase::Entering {
@@ -108,6 +141,8 @@ impl Member {
             pen,
             beats: Beats::default(),
             work: Work::default(),
+            failures: Failures::default(),
+            rejections: Rejections::default(),
             stage: Stage::default(),
             lead: Lead::default(),
             look: Look::default(),
@@ -133,8 +168,23 @@ impl Member {
             Input::Events(events) => self.noted(&events),
             Input::Gap => self.sync.watching = false,
             Input::Prepared(name) => self.prepared(&name),
-            Input::Stopped(name, token) => self.stopped(&name, token),
+            Input::Stopped(name, token) => self.stopped(&name, token, End::Unreported),
             Input::Leave => self.leaving = self.leaving.or(Some(self.now.long)),
+        }
+        self.go_on();
+    }
+
+    /// Like [`Self::handle`].
+    pub fn request(&mut self, now: impl Into<Now>, request: Request) {
+        self.now = now.into();
+        if self.phase == Phase::Gone {
+            return;
+        }
+        match request {
+            Request::Failed(name, token) => self.stopped(&name, token, End::Failed),
+            Request::Completed(name, token) => self.stopped(&name, token, End::Completed),
+            Request::Expire(name, token) => self.expire(&name, token),
+            Request::Replace(life) => self.config.replaces = Some(life),
         }
         self.go_on();
     }
@@ -194,6 +244,15 @@ impl Member {
         self.phase == Phase::Present && self.now.long < self.stops_at()
     }
 
+    /// How many resources keep failing here, and how many failures there have been.
+    pub(crate) fn failures(&self) -> (usize, u64) {
+        (self.failures.count(), self.failures.total)
+    }
+
+    pub(crate) fn has_joined(&self) -> bool {
+        self.phase == Phase::Present
+    }
+
     pub(crate) const fn is_leaving(&self) -> bool {
         self.leaving.is_some()
     }
@@ -207,6 +266,9 @@ impl Member {
     fn go_on(&mut self) {
         self.pen.tick(self.now.long);
         self.read_along();
+        let oldest_read = self.sync.pending.oldest().copied();
+        self.view
+            .forget_deletions(oldest_read.unwrap_or(self.view.told()));
         self.keep_time();
         self.follow_round();
         self.settle();
@@ -235,7 +297,7 @@ impl Member {
     }
 
     /// When work has to be told to stop, unless a write passes before.
-    fn stops_at(&self) -> Duration {
+    pub(crate) fn stops_at(&self) -> Duration {
         let margin = match self.config.defect {
             Some(super::Defect::NoMargin) => Duration::ZERO,
             _ => self.config.stop_budget,
@@ -262,12 +324,23 @@ impl Member {
     }
 
     fn live_again(&mut self) {
+        self.past_lives.push_front(self.life);
+        self.past_lives.truncate(PAST_LIVES);
         self.life = draw(&mut self.birth);
     }
 
     fn begin_life(&mut self, after: Duration) {
         let (name, config) = (self.name.clone(), self.config.clone());
-        self.pen = Pen::new(&self.keys, self.life, name, config, self.now.long);
+        self.pen = Pen::new(
+            &self.keys,
+            self.life,
+            name,
+            config,
+            self.timing.write_timeout,
+            self.now.long,
+        );
+        self.failures.reset();
+        self.rejections = Rejections::default();
         self.beats = Beats::default();
         self.lead = Lead::default();
         self.stage = Stage::default();
@@ -285,8 +358,7 @@ impl Member {
     /// Reads everything that is watched: when the watch has ended, the coordinator hasn't been heard of, or it is time again.
     fn read_along(&mut self) {
         let now = self.now.long;
-        let patience = self.config.ttl / 5;
-        if self.sync.asked.is_some_and(|(_, at)| now < at + patience) {
+        if self.sync.pending.timeout().is_some_and(|at| now < at) {
             return;
         }
         let alone = now >= self.sync.read + self.config.ttl * 2 && self.is_leaderless();
@@ -295,16 +367,16 @@ impl Member {
             return;
         }
         let ticket = self.ticket();
-        self.sync.asked = Some((ticket, now));
-        self.sync.told = self.view.told();
+        let timeout = now + self.config.ttl / 5;
+        self.sync.pending.send(ticket, timeout, self.view.told());
         let prefix = self.keys.shared();
         self.outputs
             .push_back(Output::Submit(ticket, Op::Read { prefix }));
     }
 
     fn sync_due(&self) -> Option<Duration> {
-        match self.sync.asked {
-            Some((_, at)) => Some(at + self.config.ttl / 5),
+        match self.sync.pending.timeout().filter(|at| *at > self.now.long) {
+            Some(timeout) => Some(timeout),
             None if self.sync.watching => {
                 let again = self.sync.read + self.config.ttl * 2;
                 let again = again.max(self.leaderless_from()).min(self.reads_again());
@@ -325,11 +397,11 @@ impl Member {
     }
 
     fn answered(&mut self, ticket: Ticket, answer: Answer) {
-        if self.sync.asked.is_some_and(|(asked, _)| asked == ticket) {
-            self.sync.asked = None;
-            self.read(answer);
+        let succeeded = matches!(answer, Answer::Reply(_));
+        if let Some(known) = self.sync.pending.finish(ticket, succeeded) {
+            self.read(answer, known);
         } else if self.look.is_awaited(ticket) {
-            self.looked(answer);
+            self.looked(ticket, answer);
         } else {
             // A registry that can't be reached says so only after the question was given up.
             if let Answer::Failed(why) = &answer
@@ -346,7 +418,7 @@ impl Member {
     }
 
     /// Everything that is watched, as it stood at one revision.
-    fn read(&mut self, answer: Answer) {
+    fn read(&mut self, answer: Answer, known: Revision) {
         let Answer::Reply(Reply::Entries { revision, entries }) = answer else {
             if let Answer::Failed(why) = answer {
                 self.complain(why);
@@ -354,7 +426,7 @@ impl Member {
             self.sync.not_before = self.now.long + self.config.ttl / 20;
             return;
         };
-        if revision < self.sync.told {
+        if revision < known {
             self.lose(true);
             return;
         }

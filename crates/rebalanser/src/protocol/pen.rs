@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use registry::{Change, Compare, Entry, Key, Op, Reply, Revision};
 
-use super::record::{Beat, Keys, Life, Name, millis, read, write};
+use super::record::{Beat, Failing, Keys, Life, Name, millis, read, write};
 use super::{Answer, Config, Defect, Ticket};
 
 /// What a write is for, so that its outcome can be told.
@@ -21,7 +21,9 @@ pub(crate) enum Purpose {
     Give(Vec<Name>),
     Ready,
     Stopped,
-    Evict(Life),
+    Report(Vec<(Name, Option<Failing>)>),
+    Evict(Vec<Life>),
+    Collect,
     Lead,
     Plan,
     Tidy,
@@ -35,6 +37,23 @@ pub(crate) struct Wish {
     pub purpose: Purpose,
     pub compares: Vec<Compare>,
     pub changes: Vec<Change>,
+}
+
+impl Wish {
+    pub(crate) const fn new(purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            compares: Vec::new(),
+            changes: Vec::new(),
+        }
+    }
+
+    /// Adds a comparison unless the write has it already.
+    pub(crate) fn compare(&mut self, compare: Compare) {
+        if !self.compares.contains(&compare) {
+            self.compares.push(compare);
+        }
+    }
 }
 
 /// What an answer means.
@@ -75,6 +94,8 @@ pub(crate) struct Pen {
     key: Key,
     name: Name,
     config: Config,
+    /// How long a response is awaited.
+    timeout: Duration,
     /// What the own last write left, and its count.
     base: Option<(Revision, u64)>,
     count: u64,
@@ -85,11 +106,19 @@ pub(crate) struct Pen {
 }
 
 impl Pen {
-    pub(crate) fn new(keys: &Keys, life: Life, name: Name, config: Config, now: Duration) -> Self {
+    pub(crate) fn new(
+        keys: &Keys,
+        life: Life,
+        name: Name,
+        config: Config,
+        timeout: Duration,
+        now: Duration,
+    ) -> Self {
         Self {
             key: keys.beat(life),
             name,
             config,
+            timeout,
             base: None,
             count: 0,
             renewed: now,
@@ -148,15 +177,10 @@ impl Pen {
         self.renewed + self.config.ttl - self.config.ttl / 100
     }
 
-    /// How long an answer is awaited.
-    fn patience(&self) -> Duration {
-        self.config.ttl / 5
-    }
-
     /// When the awaited answer is given up.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let last = self.sent.back().filter(|sent| sent.awaited)?;
-        Some(last.at + self.patience())
+        Some(last.at + self.timeout)
     }
 
     /// Gives up an answer that is overdue.

@@ -88,6 +88,29 @@ pub struct Card {
     pub process: Option<Name>,
 }
 
+/// A [`Card`] as it is stored, with the fields that only the protocol uses.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredCard {
+    #[serde(flatten)]
+    pub card: Card,
+    /// Whether the member starts new locks above the [`Floor`]. The first release does not.
+    #[serde(default)]
+    pub reads_floor: bool,
+}
+
+/// The largest token of any deleted lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Floor {
+    pub token: u64,
+}
+
+/// Work on a resource keeps failing on one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Failing {
+    /// Whether the resource should move to another member.
+    pub release: bool,
+}
+
 /// Something that one member at a time may use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resource {
@@ -104,7 +127,7 @@ pub struct Target {
     pub to: Name,
 }
 
-/// Who may use a resource. Never deleted, also when the resource is: its user may not have stopped yet.
+/// The right to use a resource. It outlives a removed resource until its holder has released it or is gone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lock {
     /// The life that holds it.
@@ -249,6 +272,8 @@ pub(crate) enum Place {
     Ready(Name),
     Drain(Name),
     Stopped(Name),
+    Failing(Life, Name),
+    Floor,
     Lead,
     Charter,
     Round,
@@ -306,6 +331,10 @@ impl Keys {
             Place::Ready(name) => ("ready/", name),
             Place::Drain(name) => ("drain/", name),
             Place::Stopped(name) => ("stopped/", name),
+            Place::Failing(life, name) => {
+                return format!("{}s/failing/{life}-{}", self.root, encode(name)).into();
+            }
+            Place::Floor => return format!("{}s/floor", self.root).into(),
             Place::Lead => return format!("{}s/lead", self.root).into(),
             Place::Charter => return format!("{}s/charter", self.root).into(),
             Place::Round => return format!("{}s/round", self.root).into(),
@@ -317,6 +346,7 @@ impl Keys {
         let rest = key.strip_prefix(&self.root)?.strip_prefix("s/")?;
         let Some((kind, name)) = rest.split_once('/') else {
             return match rest {
+                "floor" => Some(Place::Floor),
                 "lead" => Some(Place::Lead),
                 "charter" => Some(Place::Charter),
                 "round" => Some(Place::Round),
@@ -332,6 +362,11 @@ impl Keys {
             "ready" => Some(Place::Ready(name)),
             "drain" => Some(Place::Drain(name)),
             "stopped" => Some(Place::Stopped(name)),
+            "failing" => {
+                let (life, name) = name.split_once('-')?;
+                let life = Life::try_from(life.to_owned()).ok()?;
+                Some(Place::Failing(life, name.into()))
+            }
             _ => None,
         }
     }
@@ -393,6 +428,8 @@ mod tests {
             assert_eq!(key.matches('/').count(), 4, "{key}");
             assert!(key.is_ascii() && !key.ends_with("/.") && !key.ends_with("/.."));
             assert_eq!(keys.place(&key), Some(place));
+            let place = Place::Failing(Life(7), name.into());
+            assert_eq!(keys.place(&keys.at(&place)), Some(place));
         }
     }
 

@@ -92,7 +92,7 @@ impl fmt::Display for Said {
             }
             Self::Ended(name, times, wait) => write!(
                 f,
-                "work on {name} has ended by itself {times} times in a row, and nobody else gets it; it starts again in {wait:?}"
+                "work on {name} has ended by itself {times} times in a row; it starts again in {wait:?}"
             ),
         }
     }

@@ -9,7 +9,8 @@ use registry::{Entry, Event, Key, Revision};
 use serde::de::DeserializeOwned;
 
 use super::record::{
-    Card, Charter, Keys, Lead, Life, Lock, Name, Place, Ready, Resource, Round, Target, read,
+    Card, Charter, Failing, Floor, Keys, Lead, Life, Lock, Name, Place, Ready, Resource, Round,
+    StoredCard, Target, read,
 };
 
 /// A record and the write that left it.
@@ -58,8 +59,17 @@ pub struct View {
     pub(crate) ready: Book<Ready>,
     /// Members that an operator wants emptied.
     pub drained: BTreeSet<Name>,
+    /// When each of those was drained.
+    pub(crate) drained_at: BTreeMap<Name, Revision>,
     /// The last round for which each member has stopped.
     pub(crate) stopped: Book<Round>,
+    pub(crate) floor: Option<Seen<Floor>>,
+    /// By resource, the lives on which its work keeps failing.
+    pub(crate) failing: BTreeMap<Name, BTreeMap<Life, Seen<Failing>>>,
+    /// When locks were deleted, for as long as an older version of one may still arrive. Such a version could name
+    /// this member as the holder.
+    deleted_locks: BTreeMap<Name, Revision>,
+    floor_readers: BTreeSet<Life>,
     lives: BTreeMap<Life, Name>,
     /// Targets by member, and locks by holder.
     shares: BTreeMap<Name, BTreeSet<Name>>,
@@ -84,6 +94,9 @@ impl View {
         let old = std::mem::replace(self, Self::of(keys, entries));
         self.told = revision;
         let newer = |at: &Revision| *at > revision;
+        for (name, at) in old.deleted_locks.into_iter().filter(|(_, at)| newer(at)) {
+            self.remove(&Place::Lock(name), at);
+        }
         for (name, seen) in old.locks.into_iter().filter(|(_, s)| newer(&s.revision)) {
             self.put_lock(name, seen);
         }
@@ -96,6 +109,21 @@ impl View {
         if let Some(round) = old.round.filter(|seen| newer(&seen.revision)) {
             replace(&mut self.round, round, Touched::Nothing);
         }
+    }
+
+    /// Forgets deletions that no response can undo any more, because all responses show `revision` or later.
+    pub(crate) fn forget_deletions(&mut self, revision: Revision) {
+        self.deleted_locks.retain(|_, at| *at > revision);
+    }
+
+    /// The largest token of any deleted lock.
+    pub(crate) fn floor(&self) -> u64 {
+        self.floor.as_ref().map_or(0, |floor| floor.value.token)
+    }
+
+    /// Whether every member respects the token floor.
+    pub(crate) fn all_read_floor(&self) -> bool {
+        self.floor_readers.len() == self.lives.len()
     }
 
     /// The latest revision that reading or the watch has shown.
@@ -123,6 +151,20 @@ impl View {
     /// What a member shall have.
     pub fn share_of(&self, name: &str) -> impl Iterator<Item = &Name> {
         self.shares.get(name).into_iter().flatten()
+    }
+
+    pub(crate) fn share_size(&self, name: &str) -> usize {
+        self.shares.get(name).map_or(0, BTreeSet::len)
+    }
+
+    /// How many resources are not [served](Self::is_served), without visiting each. A removed resource that is still
+    /// stopping hides an unserved one for that long.
+    pub(crate) fn unserved(&self) -> usize {
+        let held = self.lives.keys().filter_map(|life| self.held.get(life));
+        let held: usize = held.map(BTreeSet::len).sum();
+        let fails = |name: &&Name| self.holder(name).is_some() && !self.is_served(name);
+        let failing = self.failing.keys().filter(fails).count();
+        self.resources.len().saturating_sub(held - failing)
     }
 
     /// What a life holds.
@@ -166,7 +208,14 @@ impl View {
             return Touched::Nothing;
         };
         match place {
-            Place::Card(name) => with(entry, |seen| self.put_card(name, seen)),
+            Place::Card(name) => with(entry, |stored: Seen<StoredCard>| {
+                let (value, revision) = (stored.value.card, stored.revision);
+                let reader = value.life.filter(|_| stored.value.reads_floor);
+                let touched = self.put_card(name, Seen { value, revision });
+                let reader = reader.filter(|life| self.lives.contains_key(life));
+                self.floor_readers.extend(reader);
+                touched
+            }),
             Place::Target(name) => with(entry, |seen| self.put_target(name, seen)),
             Place::Lock(name) => with(entry, |seen| self.put_lock(name, seen)),
             Place::Resource(name) => with(entry, |seen| {
@@ -182,9 +231,17 @@ impl View {
                 Touched::Nothing
             }),
             Place::Drain(name) => {
+                self.drained_at.insert(name.clone(), entry.revision);
                 self.drained.insert(name);
                 Touched::Loss
             }
+            Place::Failing(life, name) => with(entry, |seen| {
+                self.failing.entry(name).or_default().insert(life, seen);
+                Touched::Gain
+            }),
+            Place::Floor => with(entry, |seen| {
+                replace(&mut self.floor, seen, Touched::Nothing)
+            }),
             Place::Lead => with(entry, |seen| {
                 replace(&mut self.lead, seen, Touched::Nothing)
             }),
@@ -207,6 +264,7 @@ impl View {
         let is = seen.value.life;
         if let Some(life) = was {
             self.lives.remove(&life);
+            self.floor_readers.remove(&life);
         }
         if let Some(life) = is {
             self.lives.insert(life, name.clone());
@@ -229,6 +287,9 @@ impl View {
     }
 
     fn put_lock(&mut self, name: Name, seen: Seen<Lock>) -> Touched {
+        if self.deleted_locks.get(&name) >= Some(&seen.revision) {
+            return Touched::Nothing;
+        }
         let holder = seen.value.holder;
         let (newer, old) = insert(&mut self.locks, name.clone(), seen);
         if newer {
@@ -247,6 +308,7 @@ impl View {
             Place::Card(name) => {
                 if let Some(life) = take(&mut self.cards, name, revision).and_then(|c| c.life) {
                     self.lives.remove(&life);
+                    self.floor_readers.remove(&life);
                 }
                 return Touched::Loss;
             }
@@ -261,6 +323,8 @@ impl View {
                 return Touched::Loss;
             }
             Place::Lock(name) => {
+                let at = self.deleted_locks.entry(name.clone()).or_default();
+                *at = revision.max(*at);
                 if let Some(life) = take(&mut self.locks, name, revision).and_then(|l| l.holder) {
                     forget(&mut self.held, &life, name);
                 }
@@ -269,8 +333,18 @@ impl View {
             Place::Stopped(name) => drop(take(&mut self.stopped, name, revision)),
             Place::Drain(name) => {
                 self.drained.remove(name);
+                self.drained_at.remove(name);
                 return Touched::Gain;
             }
+            Place::Failing(life, name) => {
+                let marks = self.failing.entry(name.clone()).or_default();
+                marks.remove(life);
+                if marks.is_empty() {
+                    self.failing.remove(name);
+                }
+                return Touched::Gain;
+            }
+            Place::Floor => drop(self.floor.take_if(|floor| floor.revision <= revision)),
             Place::Lead => self.lead = None,
             Place::Round => self.round = None,
             Place::Charter => self.charter = None,
@@ -320,6 +394,22 @@ fn forget<K: Ord>(index: &mut BTreeMap<K, BTreeSet<Name>>, key: &K, name: &Name)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slow_read_or_watch_does_not_restore_a_deleted_lock() {
+        let keys = Keys::new("g");
+        let held = Entry {
+            key: keys.lock("a"),
+            value: br#"{"holder":"00000000000000aa","token":1}"#[..].into(),
+            revision: Revision(3),
+        };
+        let mut view = View::default();
+        view.learn(&keys, &held.key, None, Revision(8));
+        view.note(&keys, &Event::Put(held.clone()));
+        assert_eq!(view.held_by(Life(0xaa)).count(), 0);
+        view.renew(&keys, &[held], Revision(5));
+        assert_eq!(view.held_by(Life(0xaa)).count(), 0);
+    }
 
     #[test]
     fn a_late_answer_brings_nothing_back_that_was_deleted_since() {

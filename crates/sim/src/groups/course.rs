@@ -47,6 +47,8 @@ pub enum Deed {
     Fault(Fault),
     /// A resource is removed and made again after a while.
     Renew(u32, Duration),
+    /// A resource is removed for good.
+    Remove(u32),
     /// A member leaves, and comes back after a while.
     Leave(Host, Duration),
     /// The registry has no leader for a while.
@@ -72,6 +74,10 @@ pub struct Course {
     pub config: Config,
     /// Whether members keep their names when they start again.
     pub named: bool,
+    /// Whether the last two members have the same name.
+    pub namesakes: bool,
+    /// Whether the members' wall clocks are up to an hour apart, so that only the registry orders tokens.
+    pub skewed: bool,
     /// How their users behave.
     pub manners: Manners,
     /// What people do, in the order of time.
@@ -81,6 +87,8 @@ pub struct Course {
 const TTL: Duration = Duration::from_secs(2);
 /// Until then things go wrong.
 pub(super) const STORMY: Duration = Duration::from_secs(16);
+/// The longest that a resource stays away from a member on which it failed: the backoff doubles once during the faults.
+const BACKOFF: Duration = Duration::from_secs(24);
 /// The registry's servers.
 const SERVERS: u32 = 2;
 
@@ -99,6 +107,8 @@ impl Course {
             resources,
             config,
             named: true,
+            namesakes: false,
+            skewed: false,
             manners: Manners {
                 stops_within: Duration::from_millis(200),
                 ends_itself: 0,
@@ -144,12 +154,32 @@ impl Course {
             let back = at + Duration::from_micros(rng.below(micros(STORMY) / 2));
             course.deeds.push((back, Deed::Restore(rng.chance(30))));
         }
+        course.vary(&mut Rng::new(seed ^ 0x3c1d_77a1));
         for fault in [Fault::Weather(Link::lan()), Fault::Heal] {
             course.deeds.push((Time::ZERO + STORMY, Deed::Fault(fault)));
         }
         course.deeds.sort_by_key(|(at, _)| *at);
         course.end_after_calm();
         course
+    }
+
+    /// Draws from a generator of its own, which keeps the faults of the regression seeds as they are.
+    fn vary(&mut self, rng: &mut Rng) {
+        self.namesakes = self.kind == Kind::Waits && rng.chance(30);
+        // After a restore only the clocks order tokens.
+        self.skewed = self.kind != Kind::Restored && rng.chance(50);
+        if self.manners.ends_itself > 0 && rng.chance(50) {
+            self.manners.ends_itself = 80;
+        }
+        // More members than watch the heartbeats.
+        if rng.chance(10) {
+            self.plan.hosts += 3;
+        }
+        if rng.chance(30) {
+            let at = Time(rng.below(micros(STORMY) / 2));
+            let resource = below(rng, self.resources);
+            self.deeds.push((at, Deed::Remove(resource)));
+        }
     }
 
     fn settle_config(&mut self, rng: &mut Rng) {
@@ -242,7 +272,8 @@ impl Course {
 
     fn end_after_calm(&mut self) {
         self.plan.calm_from = Time::ZERO + STORMY;
-        self.plan.end = self.plan.calm_from + self.bound() + Duration::from_secs(1);
+        // A run ends earlier, as soon as the group has been checked at rest. See `Judge::is_done`.
+        self.plan.end = self.plan.calm_from + self.bound() * 2 + BACKOFF;
     }
 
     /// The same run with a rule broken on purpose.

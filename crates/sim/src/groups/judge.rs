@@ -35,6 +35,8 @@ pub enum Promise {
     Planned,
     /// A process is one member, not two.
     OneLife,
+    /// At rest, the registry holds no key of a removed resource or a departed member.
+    Collected,
 }
 
 /// A promise that did not hold.
@@ -73,6 +75,7 @@ pub(super) struct Judge {
     looks: Time,
     /// From here on all must be served.
     settled: Time,
+    bound: Duration,
 }
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -90,6 +93,7 @@ impl Judge {
             parsed: RefCell::default(),
             looks: Time::ZERO,
             settled: course.plan.calm_from + course.bound(),
+            bound: course.bound(),
         }
     }
 
@@ -114,12 +118,43 @@ impl Judge {
         self.looks = step.at + LOOK_EVERY;
         let view = self.truth();
         let ghost = self.ghost(world, &view);
-        let late = || {
-            (step.at >= self.settled)
-                .then(|| self.unserved(&view))
-                .flatten()
+        // The end of a backoff moves a resource, like a fault does.
+        let mut resources = view.resources.keys();
+        if resources.any(|name| view.failing_on(name).next().is_some()) {
+            self.settled = self.settled.max(step.at + self.bound);
+        }
+        if ghost.is_some() || step.at < self.settled {
+            return ghost;
+        }
+        self.unserved(&view).or_else(|| self.garbage(&view))
+    }
+
+    /// Whether the group has been checked at rest for a second.
+    pub(super) fn is_done(&self) -> bool {
+        self.looks >= self.settled + Duration::from_secs(1)
+    }
+
+    /// What is wrong with a run that ends before [`Self::is_done`].
+    pub(super) fn unfinished(&self) -> Broken {
+        broken(
+            Promise::Served,
+            format!(
+                "work still counts as failing; at rest only at {:?}",
+                self.settled
+            ),
+        )
+    }
+
+    fn garbage(&self, view: &View) -> Option<Broken> {
+        let (agreed, shared) = (self.quorum.borrow(), self.keys.shared());
+        let is_garbage = |key: &&str| match key[shared.len()..].split_once('/') {
+            None | Some(("member" | "resource", _)) => false,
+            Some(("stopped", member)) => !view.cards.contains_key(member),
+            Some((_, resource)) => !view.resources.contains_key(resource),
         };
-        ghost.or_else(late)
+        let mut keys = agreed.state.entries(&shared).map(|entry| &*entry.key);
+        let key = keys.find(is_garbage)?;
+        Some(broken(Promise::Collected, key.to_owned()))
     }
 
     /// The group as the registry has it. Parsed anew only after a change, which most looks don't find.

@@ -1,15 +1,17 @@
 //! One process of the world: a server of the registry, or a member with its user's work.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
+use std::rc::Rc;
 
 use base::{Duration, Rng, Time, Way};
 use rebalanser::protocol::{
-    Answer, Birth, Config, Input, Life, Member, Name, Output, Said, Ticket,
+    Answer, Birth, Config, Input, Life, Member, Name, Output, Request, Said, Silence, Ticket,
 };
 use registry::{Event, Key, Op, Revision};
 
-use super::course::{Manners, STORMY};
+use super::course::{Course, Manners, STORMY};
 use super::post::{Letter, Post, Session};
 use super::server::Server;
 use world::{Boot, Effect, Node};
@@ -72,10 +74,16 @@ enum Todo {
     WatchAgain,
 }
 
+/// The lives that processes of one host have had.
+pub(super) type Lives = Rc<RefCell<BTreeSet<Life>>>;
+
 /// A member, its user's work, and its client of the registry.
 #[derive(Debug)]
 pub(super) struct Shell {
     core: Member,
+    lives: Lives,
+    /// With [`Silence::Wait`]: the lives of earlier processes on this host, which the program can prove to be over.
+    predecessors: BTreeSet<Life>,
     post: Post,
     session: Session,
     servers: Vec<SocketAddr>,
@@ -106,19 +114,25 @@ impl Shell {
     pub(super) fn new(
         boot: &Boot,
         config: Config,
-        manners: Manners,
+        course: &Course,
         servers: Vec<SocketAddr>,
         post: Post,
+        lives: Lives,
     ) -> Self {
         let patience = config.ttl / 5;
+        let behind = u64::from(course.skewed) * (boot.seed % 3_600_000);
+        let waits = config.silence == Silence::Wait;
+        let predecessors = lives.borrow().iter().copied().filter(|_| waits).collect();
         let birth = Birth {
             seed: boot.seed,
-            wall_micros: (boot.wall_ms - boot.skew_ms) * 1_000,
+            wall_micros: (boot.wall_ms - boot.skew_ms - behind) * 1_000,
         };
         let core = Member::new(config, birth).expect("courses have good configs");
         let mut rng = Rng::new(boot.seed ^ 0x5e11);
         let mut shell = Self {
             core,
+            lives,
+            predecessors,
             drift: rng.below(2 * DRIFT + 1).cast_signed() - DRIFT.cast_signed(),
             post,
             session: Session(boot.seed),
@@ -127,7 +141,7 @@ impl Shell {
             asked: VecDeque::new(),
             patience,
             watch: None,
-            manners,
+            manners: course.manners,
             rng,
             works: BTreeSet::new(),
             leaving: false,
@@ -153,6 +167,13 @@ impl Shell {
         let own = micros + micros * self.drift / MILLION;
         let own = Duration::from_micros(own.unsigned_abs());
         self.core.handle(own, input);
+        self.lives.borrow_mut().insert(self.core.life());
+        let card = self.core.view().cards.get(self.core.name());
+        if let Some(life) = card.and_then(|card| card.value.life)
+            && self.predecessors.contains(&life)
+        {
+            self.core.request(own, Request::Replace(life));
+        }
         self.carry_out(now);
     }
 

@@ -9,7 +9,7 @@ use registry::{Change, Op};
 
 use super::course::{Course, Deed};
 use super::judge::{Broken, Judge, Promise};
-use super::member::{Call, Observation, Process, Shell};
+use super::member::{Call, Lives, Observation, Process, Shell};
 use super::post::Post;
 use super::server::{Agreed, Server};
 use world::Trace;
@@ -35,8 +35,9 @@ pub fn run(course: &Course, keep: usize) -> Report {
     let mut judge = Judge::new(course, quorum.clone());
     let post = Post::default();
     let of = course.clone();
+    let lives: Vec<Lives> = (0..course.plan.hosts).map(|_| Lives::default()).collect();
     let world = World::new(course.plan.clone(), move |boot| {
-        process(&of, &boot, &post, &quorum)
+        process(&of, &boot, &post, &quorum, &lives[boot.host.index()])
     });
     let mut room = Room::new(course, world);
     let mut report = Report {
@@ -58,10 +59,14 @@ pub fn run(course: &Course, keep: usize) -> Report {
         if let Some(found) = judge.after(&room.world, &step) {
             report.trace.line(step.at, || found.to_string());
             report.broken = Some(found);
-            break;
+            return report;
+        }
+        if judge.is_done() {
+            return report;
         }
         room.answer(&step);
     }
+    report.broken = Some(judge.unfinished());
     report
 }
 
@@ -82,15 +87,23 @@ pub fn least(course: &Course, promise: Promise) -> Course {
     with(&cut_down(&bad, breaks))
 }
 
-fn process(course: &Course, boot: &Boot, post: &Post, quorum: &super::server::Quorum) -> Process {
+fn process(
+    course: &Course,
+    boot: &Boot,
+    post: &Post,
+    quorum: &super::server::Quorum,
+    lives: &Lives,
+) -> Process {
     if boot.host.0 < course.servers {
         let server = Server::new(quorum.clone(), post.clone(), boot.seed);
         return Process::Server(Box::new(server));
     }
     let mut config = course.config.clone();
-    config.name = course.named.then(|| format!("m{}", boot.host.0).into());
+    let is_namesake = course.namesakes && boot.host.0 == course.plan.hosts - 1;
+    let number = boot.host.0 - u32::from(is_namesake);
+    config.name = course.named.then(|| format!("m{number}").into());
     let servers = (0..course.servers).map(|at| Host(at).address(0)).collect();
-    let shell = Shell::new(boot, config, course.manners, servers, post.clone());
+    let shell = Shell::new(boot, config, course, servers, post.clone(), lives.clone());
     Process::Member(Box::new(shell))
 }
 
@@ -169,6 +182,7 @@ impl Room {
                 self.remove(now, resource);
                 self.add(now + after, resource);
             }
+            Deed::Remove(resource) => self.remove(now, resource),
             Deed::Leave(host, away) => {
                 self.away[host.index()] = away;
                 self.world.call_at(now, host, Call::Leave);

@@ -46,6 +46,16 @@ fn a_lock_that_goes_with_its_resource_lets_in_a_second_user() {
 }
 
 #[test]
+fn deleting_a_lock_without_raising_the_floor_lowers_a_token() {
+    is_caught(Defect::FloorStays, Kind::Calm, Promise::TokensRise);
+}
+
+#[test]
+fn a_namesake_that_replaces_a_paused_member_overlaps() {
+    is_caught(Defect::NamesakeTakesOver, Kind::Waits, Promise::NoOverlap);
+}
+
+#[test]
 fn having_stopped_for_any_round_does_not_do_for_this_one() {
     is_caught(Defect::StoppedWithoutRound, Kind::Calm, Promise::Barrier);
 }

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use registry::{Change, Compare, Revision};
 
+use super::collect::Collector;
+use super::look::{LEAD_INTERVAL, WATCHERS};
+use super::wish::Room;
 use super::{Member, Phase};
 use crate::protocol::pen::{Purpose, Wish};
 use crate::protocol::record::{self, Card, Life, Name, Place, Round, Target};
@@ -26,19 +29,25 @@ pub(super) struct Lead {
     rest: VecDeque<(Name, Option<Name>)>,
     /// Moves wait until others have ended.
     waits: bool,
+    /// When the last write of its record was sent, and when it was confirmed.
     renewed: Duration,
+    confirmed: Duration,
     /// Since when each member is away.
     away: BTreeMap<Name, (Revision, Duration)>,
     /// Since when the group is closed, as seen from here.
     closed: Option<(Revision, Duration)>,
     /// The last epoch in which it coordinated.
     epoch: Option<u64>,
+    pub(super) collector: Collector,
 }
 
 impl Member {
     /// Something was learned that may need another plan.
     pub(super) fn heed(&mut self, touched: Touched) {
         let now = self.now.long;
+        if touched != Touched::Nothing {
+            self.lead.collector.schedule(now);
+        }
         let at = match touched {
             Touched::Nothing => return,
             Touched::Lock if !self.lead.waits => return,
@@ -49,20 +58,30 @@ impl Member {
         self.lead.due = Some(self.lead.due.map_or(at, |due| due.min(at)));
     }
 
-    /// What a coordinator writes, or who wants to be one.
-    pub(super) fn lead_wish(&mut self) -> Option<Wish> {
+    /// Becomes the coordinator, or shows that it still is.
+    pub(super) fn leadership(&mut self) -> Option<Wish> {
         if !self.is_coordinator() {
             return self.candidacy();
         }
         self.lead.vacant = None;
-        let now = self.now.long;
-        self.reopening()
-            .or_else(|| self.farewell_of_absent())
-            .or_else(|| self.planning())
-            .or_else(|| {
-                let due = now >= self.lead.renewed + self.config.ttl / 3;
-                due.then(|| self.renewal()).flatten()
-            })
+        (self.now.long >= self.renewal_due()).then(|| self.renewal())?
+    }
+
+    /// Opens a new group, and removes members whose grace has ended.
+    pub(super) fn housekeeping(&mut self) -> Option<Wish> {
+        if !self.is_coordinator() {
+            return None;
+        }
+        self.reopening().or_else(|| self.farewell_of_absent())
+    }
+
+    fn renewal_due(&self) -> Duration {
+        let interval = match self.view.cards.len() > WATCHERS {
+            true => self.timing.heartbeat.min(LEAD_INTERVAL),
+            false => self.timing.heartbeat,
+        };
+        // Where a write takes longer than the interval, the other writes must still get their turn.
+        (self.lead.renewed + interval).max(self.lead.confirmed + interval / 2)
     }
 
     pub(super) fn lead_due(&self) -> Option<Duration> {
@@ -78,8 +97,13 @@ impl Member {
             let card = self.view.cards.get(name)?;
             Some(*since + Duration::from_millis(card.value.grace_ms))
         });
-        let renewal = Some(self.lead.renewed + self.config.ttl / 3);
-        let due = [self.lead.due, closed, renewal];
+        let renewal = Some(self.renewal_due());
+        let due = [
+            self.lead.due,
+            closed,
+            renewal,
+            self.lead.collector.deadline(),
+        ];
         due.into_iter().flatten().chain(away).min()
     }
 
@@ -126,10 +150,12 @@ impl Member {
         let Some(epoch) = self.view.lead.as_ref().map(|lead| lead.value.epoch) else {
             return;
         };
-        self.lead.renewed = self.now.long;
+        self.lead.renewed = self.pen.renewed();
+        self.lead.confirmed = self.now.long;
         if self.lead.epoch != Some(epoch) {
             self.lead.epoch = Some(epoch);
             self.lead.due = Some(self.now.long);
+            self.lead.collector.schedule(self.now.long);
             self.say(Said::Leads(epoch));
         }
     }
@@ -184,7 +210,10 @@ impl Member {
         })
     }
 
-    fn planning(&mut self) -> Option<Wish> {
+    pub(super) fn planning(&mut self) -> Option<Wish> {
+        if !self.is_coordinator() {
+            return None;
+        }
         if self.lead.due.is_some_and(|due| due <= self.now.long) {
             self.lead.due = None;
             self.plan_anew();
@@ -192,6 +221,7 @@ impl Member {
         if self.lead.rest.is_empty() {
             return None;
         }
+        self.lead.collector.has_turn = true;
         self.plan_wish()
     }
 
@@ -244,7 +274,7 @@ impl Member {
             compares: vec![self.as_seen(&Place::Lead, Some(lead))],
             changes: Vec::new(),
         };
-        let mut room = super::wish::Room::default();
+        let mut room = Room::new(self.rejections.batch(self.now.long));
         for (name, to) in &self.lead.rest {
             let place = Place::Target(name.clone());
             let key = self.keys.at(&place);

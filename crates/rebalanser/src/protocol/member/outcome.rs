@@ -2,6 +2,7 @@
 
 use registry::{Change, Compare, Entry, Revision};
 
+use super::rejections::Rejection;
 use super::{Member, Phase};
 use crate::protocol::pen::{Outcome, Purpose, Wish};
 use crate::protocol::record::{Lock, Name, Place, read};
@@ -12,16 +13,21 @@ impl Member {
     pub(super) fn learn(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Nothing => {}
-            Outcome::Doubt => self.rests = self.now.long + self.config.ttl / 20,
+            Outcome::Doubt => self.rests = self.now.long + self.timing.retry_delay,
             Outcome::Passed(wish, revision) => self.passed(wish, revision),
             Outcome::Refused(wish, revision, present) => self.refused(&wish, revision, present),
-            Outcome::Settled => self.renewed(),
+            Outcome::Settled => {
+                self.rejections.applied(true);
+                self.renewed();
+            }
             Outcome::Over { .. } if self.leaving.is_some() && self.work.is_idle() => {
                 self.end(Ending::Left);
             }
             Outcome::Over { went_back } => self.lose(went_back),
             Outcome::Failed(purpose, why) => {
-                self.rests = self.now.long + self.config.ttl / 20;
+                self.rests = self.now.long + self.timing.retry_delay;
+                self.rejections
+                    .rejected(Rejection::Error, self.now.long, self.config.ttl);
                 self.think_again(&purpose);
                 self.complain(why);
             }
@@ -49,6 +55,7 @@ impl Member {
 
     fn passed(&mut self, wish: Wish, revision: Revision) {
         self.say_took(&wish);
+        self.rejections.applied(wish.purpose == Purpose::Beat);
         let count = wish.changes.len();
         let mut touched = Touched::Nothing;
         // What was written is known before the watch tells it.
@@ -70,11 +77,14 @@ impl Member {
         self.renewed();
         match wish.purpose {
             Purpose::Join => self.joined(),
-            Purpose::Evict(life) => {
-                let name = self.beats.get(life).map(|still| still.name.clone());
-                self.beats.forget(life);
-                self.say(Said::Evicted(name.unwrap_or_default(), life));
+            Purpose::Evict(lives) => {
+                for life in lives {
+                    let name = self.beats.get(life).map(|still| still.name.clone());
+                    self.beats.forget(life);
+                    self.say(Said::Evicted(name.unwrap_or_default(), life));
+                }
             }
+            Purpose::Report(marks) => self.failures.written(&marks),
             Purpose::Lead => self.took_lead(),
             Purpose::Plan => self.planned(Some(count)),
             Purpose::Farewell => self.end(Ending::Left),
@@ -84,6 +94,7 @@ impl Member {
             | Purpose::Ready
             | Purpose::Stopped
             | Purpose::Tidy
+            | Purpose::Collect
             | Purpose::Leave => {}
         }
     }
@@ -114,12 +125,20 @@ impl Member {
     fn refused(&mut self, wish: &Wish, revision: Revision, present: Vec<Option<Entry>>) {
         let mut touched = Touched::Nothing;
         let mut holders_live = false;
+        self.rejections
+            .rejected(Rejection::Conflict, self.now.long, self.config.ttl);
         for (compare, entry) in wish.compares.iter().zip(present) {
             let key = compare.key();
             self.unsettle(key);
             holders_live |= matches!(compare, Compare::Absent(_))
                 && entry.is_some()
                 && self.keys.life(key).is_some();
+            // Only a heartbeat that has changed starts its TTL again, not the others of the same eviction.
+            if let (Compare::Unchanged(_, seen), Some(life)) = (compare, self.keys.life(key))
+                && entry.as_ref().is_none_or(|entry| entry.revision != *seen)
+            {
+                self.beats.forget(life);
+            }
             let learnt = self.view.learn(&self.keys, key, entry.as_ref(), revision);
             touched = touched.max(learnt);
         }
@@ -131,9 +150,6 @@ impl Member {
                 return;
             }
             self.reconsider(names, holders_live);
-        }
-        if let Purpose::Evict(life) = wish.purpose {
-            self.beats.forget(life);
         }
     }
 

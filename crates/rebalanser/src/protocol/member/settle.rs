@@ -7,14 +7,21 @@ use std::time::Duration;
 
 use registry::Revision;
 
+use super::failing::{FAILURES, SHORT_RUN};
 use super::{Member, Phase};
 use crate::protocol::record::{Life, Name, Place};
 use crate::protocol::{Defect, Output, Said, Silence, Strategy};
 
 /// So long what has stopped waits for what was told to stop at the same time: one write gives it all away.
 const GATHERS: Duration = Duration::from_millis(2);
-/// Work that has ended by itself so often in a row is talked about.
-const OFTEN: u32 = 3;
+
+/// What work reported when it ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum End {
+    Unreported,
+    Failed,
+    Completed,
+}
 
 /// What the user does about a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +123,19 @@ impl Work {
         self.later.insert((until, name.clone()));
     }
 
+    /// Looks at the resource again then.
+    pub(super) fn wake_at(&mut self, at: Duration, name: &Name) {
+        self.later.insert((at, name.clone()));
+    }
+
+    /// How many entries it keeps about resources.
+    #[cfg(test)]
+    pub(super) fn entries(&self) -> usize {
+        let maps = [self.runs.len(), self.started.len(), self.wants.len()];
+        let more = [self.held_back.len(), self.ended.len(), self.moves.len()];
+        maps.iter().chain(&more).sum::<usize>() + self.later.len()
+    }
+
     /// As if it had never worked on a resource that it holds.
     #[cfg(test)]
     pub(super) fn forget_start(&mut self, name: &Name) {
@@ -176,7 +196,8 @@ impl Member {
         let held = self.holds(name);
         let whose = self.whose(name);
         match self.work.runs.get(name).copied() {
-            Some(Run::Works { token, .. }) => {
+            Some(Run::Works { token, since }) => {
+                self.review_running(name, since);
                 if !held || !self.may_work() || self.is_due(name, whose) {
                     self.stop(name, token);
                 }
@@ -197,6 +218,15 @@ impl Member {
         if !held {
             self.work.started.remove(name);
             self.work.moves.remove(name);
+        }
+        if !held && whose != Whose::Mine {
+            self.work.ended.remove(name);
+            self.work.held_back.remove(name);
+        }
+        // A barrier releases everything for a moment, which says nothing about where the resource goes.
+        let target = self.view.targets.get(name).map(|seen| &seen.value.to);
+        if !held && (target != Some(&self.name) || !self.view.resources.contains_key(name)) {
+            self.review_departed(name);
         }
         if let Some(want) = self.want(name, held, whose) {
             self.work.wants.insert(name.clone(), want);
@@ -240,7 +270,7 @@ impl Member {
                 let holder = self.view.locks.get(name).and_then(|seen| seen.value.holder);
                 let trusts = self.config.defect == Some(Defect::TakesFromLiving);
                 match holder.filter(|life| self.view.lives(*life) && !trusts) {
-                    None if self.is_planned_beyond_most() => {
+                    None if self.is_planned_beyond_most() || self.may_miss_floor(name) => {
                         self.work
                             .hold_back(name, self.now.long + self.config.ttl / 50);
                         None
@@ -264,6 +294,12 @@ impl Member {
     fn is_planned_beyond_most(&self) -> bool {
         let beyond = |most: u32| self.view.share_of(&self.name).nth(most as usize);
         self.config.most.and_then(beyond).is_some()
+    }
+
+    /// Whether a response has shown the resource before the watch has, which may not have delivered the floor yet.
+    fn may_miss_floor(&self, name: &Name) -> bool {
+        let resource = self.view.resources.get(name);
+        resource.is_none_or(|resource| resource.revision > self.view.told())
     }
 
     fn holds(&self, name: &Name) -> bool {
@@ -370,6 +406,7 @@ impl Member {
         self.work
             .runs
             .insert(name.clone(), Run::Works { token, since });
+        self.review_running(name, since);
         self.outputs.push_back(Output::Until(self.pen.until()));
         self.outputs.push_back(Output::Start {
             resource: name.clone(),
@@ -423,21 +460,33 @@ impl Member {
         true
     }
 
-    pub(super) fn stopped(&mut self, name: &Name, token: u64) {
+    pub(super) fn expire(&mut self, name: &Name, token: u64) {
+        if matches!(self.work.runs.get(name), Some(Run::Works { token: of, .. }) if *of == token) {
+            self.stop(name, token);
+        }
+    }
+
+    pub(super) fn stopped(&mut self, name: &Name, token: u64, end: End) {
         let now = self.now.long;
         match self.work.runs.get(name).copied() {
             Some(Run::Works { token: of, since }) if of == token => {
+                let ran = now.saturating_sub(since);
                 // Work that ends as soon as it begins must not keep the registry busy.
                 let ended = self.work.ended.entry(name.clone()).or_default();
-                if now >= since + Duration::from_secs(10) {
+                if ran >= SHORT_RUN {
                     *ended = 0;
                 }
                 let wait = Duration::from_millis(100 << (*ended).min(7));
                 *ended += 1;
                 let times = *ended;
                 self.work.hold_back(name, now + wait);
-                if times >= OFTEN {
+                if times >= FAILURES {
                     self.say(Said::Ended(name.clone(), times, wait));
+                }
+                match end {
+                    End::Failed => self.failed(name, ran),
+                    End::Unreported if ran < SHORT_RUN => self.failed(name, ran),
+                    End::Unreported | End::Completed => self.recovered(name),
                 }
                 if self.config.defect == Some(Defect::EndedStaysEnded) {
                     return;

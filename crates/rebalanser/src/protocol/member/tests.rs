@@ -1,12 +1,18 @@
 //! Members around a registry that answers at once, or falls silent for one of them.
 
+mod failing;
+mod growth;
+mod timing;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use registry::{Change, Event, Op, Reply, State};
 
 use super::super::record::{Keys, Place};
-use super::super::{Answer, Birth, Config, Ending, Input, Member, Output, Said, Strategy};
+use super::super::{
+    Answer, Birth, Config, Ending, Input, Member, Output, Request, Said, Silence, Strategy,
+};
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -19,6 +25,10 @@ struct Seat {
     works: BTreeMap<String, u64>,
     /// Whether its work ends when it is told to.
     stops: bool,
+    /// On which resources its work fails at once.
+    fails: fn(&str) -> bool,
+    /// How often it has started work.
+    starts: usize,
     said: Vec<Said>,
     ended: Option<Ending>,
 }
@@ -30,6 +40,14 @@ struct Table {
     tokens: BTreeMap<String, u64>,
     /// How many writes the registry has refused.
     refused: usize,
+    /// How many reads it has served.
+    reads: usize,
+    /// Which requests it rejects with an error.
+    rejects: fn(&Op) -> bool,
+    /// What members that join from now on assume of it.
+    failover: Duration,
+    /// The wall clock of members that join from now on.
+    wall_micros: u64,
 }
 
 fn config(name: &str) -> Config {
@@ -38,7 +56,30 @@ fn config(name: &str) -> Config {
     config
 }
 
+fn names(prefix: &str, count: usize) -> Vec<String> {
+    (0..count).map(|at| format!("{prefix}{at}")).collect()
+}
+
 impl Table {
+    /// A group at rest.
+    fn of(resources: usize, members: usize, adjust: impl Fn(Config) -> Config) -> Self {
+        let mut table = Self::new(&[], &[]);
+        table.fill(resources, members, adjust);
+        table
+    }
+
+    fn fill(&mut self, resources: usize, members: usize, adjust: impl Fn(Config) -> Config) {
+        for name in names("r", resources) {
+            self.put(&Place::Resource(name.into()), b"{}");
+        }
+        for name in names("m", members) {
+            self.sit(adjust(config(&name)));
+        }
+        self.pass(Duration::from_secs(2));
+        assert_eq!(self.counts().iter().sum::<usize>(), resources);
+        self.seats.iter_mut().for_each(|seat| seat.starts = 0);
+    }
+
     fn new(resources: &[&str], members: &[Config]) -> Self {
         let mut table = Self {
             state: State::new(),
@@ -46,6 +87,10 @@ impl Table {
             seats: Vec::new(),
             tokens: BTreeMap::new(),
             refused: 0,
+            reads: 0,
+            rejects: |_| false,
+            failover: Duration::ZERO,
+            wall_micros: 1_000_000_000,
         };
         for name in resources {
             table.put(&Place::Resource((*name).into()), b"{}");
@@ -59,14 +104,16 @@ impl Table {
     fn sit(&mut self, config: Config) {
         let birth = Birth {
             seed: self.seats.len() as u64,
-            wall_micros: 1_000_000_000,
+            wall_micros: self.wall_micros,
         };
         self.seats.push(Seat {
-            core: Member::new(config, birth).unwrap(),
+            core: Member::with_failover(config, birth, self.failover).unwrap(),
             hears: true,
             reaches: true,
             works: BTreeMap::new(),
             stops: true,
+            fails: |_| false,
+            starts: 0,
             said: Vec::new(),
             ended: None,
         });
@@ -74,7 +121,22 @@ impl Table {
     }
 
     fn put(&mut self, place: &Place, value: &[u8]) {
-        let changes = vec![Change::Put(Keys::new("g").at(place), value.into())];
+        self.write(vec![Change::Put(Keys::new("g").at(place), value.into())]);
+    }
+
+    /// The keys that all members watch, without the group's prefix.
+    fn keys(&self) -> Vec<String> {
+        let shared = Keys::new("g").shared();
+        let keys = self.state.entries(&shared);
+        keys.map(|entry| entry.key[shared.len()..].to_owned())
+            .collect()
+    }
+
+    fn connect(&mut self, at: usize, connected: bool) {
+        (self.seats[at].reaches, self.seats[at].hears) = (connected, connected);
+    }
+
+    fn write(&mut self, changes: Vec<Change>) {
         let compares = Vec::new();
         let (_, events) = self.state.apply(&Op::Write { compares, changes });
         self.tell(&events);
@@ -107,7 +169,12 @@ impl Table {
     fn do_one(&mut self, at: usize, output: Output) {
         let seat = &mut self.seats[at];
         match output {
+            Output::Submit(ticket, op) if (self.rejects)(&op) => {
+                let answer = Input::Answered(ticket, Answer::Failed("rejected".to_owned()));
+                seat.core.handle(self.now, answer);
+            }
             Output::Submit(ticket, op) if seat.reaches => {
+                self.reads += usize::from(matches!(op, Op::Read { .. }));
                 let (reply, events) = self.state.apply(&op);
                 self.refused += usize::from(matches!(reply, Reply::Refused { .. }));
                 if seat.hears {
@@ -119,6 +186,12 @@ impl Table {
             Output::Start { resource, token } => {
                 let last = self.tokens.insert(resource.to_string(), token);
                 assert!(last.is_none_or(|last| last < token), "{resource}: {token}");
+                seat.starts += 1;
+                if (seat.fails)(&resource) {
+                    return seat
+                        .core
+                        .request(self.now, Request::Failed(resource, token));
+                }
                 seat.works.insert(resource.to_string(), token);
             }
             Output::Stop {
@@ -265,6 +338,26 @@ fn the_second_member_of_one_name_waits_and_says_so() {
     let said: Vec<String> = said.collect();
     assert_eq!(said.len(), 1, "{said:?}");
     assert!(said[0].contains("give each member its own"), "{said:?}");
+}
+
+#[test]
+fn a_namesake_never_replaces_a_member_that_is_waited_for_unless_it_is_known_to_be_over() {
+    let waits = |mut config: Config| {
+        config.silence = Silence::Wait;
+        config
+    };
+    let mut table = Table::of(1, 1, waits);
+    table.connect(0, false);
+    table.sit(waits(config("m0")));
+    table.pass(TTL * 10);
+    assert_eq!(table.seats[1].starts, 0);
+    let mut said = table.seats[1].said.iter();
+    assert!(said.any(|said| said.to_string().contains("rebalanser forget m0")));
+    let over = Request::Replace(table.seats[0].core.life());
+    table.seats[1].core.request(table.now, over);
+    table.carry_out();
+    table.pass(Duration::from_secs(1));
+    assert_eq!(table.counts(), [0, 1]);
 }
 
 #[test]

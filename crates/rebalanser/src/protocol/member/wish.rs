@@ -4,28 +4,63 @@ use std::time::Duration;
 
 use registry::{Change, Compare, Key, Revision};
 
+use super::rejections::Rejection;
 use super::settle::Want;
 use super::{Member, Phase};
 use crate::protocol::pen::{Purpose, Wish};
 use crate::protocol::record::{
-    self, Card, Charter, Lock, Name, Place, Ready, Round, VERSION, millis,
+    self, Card, Charter, Life, Lock, Name, Place, Ready, Round, StoredCard, VERSION, millis,
 };
-use crate::protocol::{Defect, Output};
+use crate::protocol::{Defect, Output, Silence};
 
 /// What fits into one write, whatever the registry.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Room {
+    limit: usize,
     keys: usize,
     bytes: usize,
 }
 
 impl Room {
+    pub(super) const fn new(limit: usize) -> Self {
+        Self {
+            limit,
+            keys: 0,
+            bytes: 0,
+        }
+    }
+
     pub(super) fn takes(&mut self, key: &Key) -> bool {
         self.keys += 1;
-        self.bytes += 2 * key.len() + 100;
-        self.keys <= 60 && self.bytes <= 300 * 1024
+        // A name occurs in up to two comparisons and one change.
+        self.bytes += 3 * key.len() + 100;
+        self.keys <= self.limit && self.bytes <= 300 * 1024
     }
 }
+
+/// Finds the next write of one kind.
+type Source = fn(&mut Member) -> Option<Wish>;
+
+/// The kinds of writes of a member that has joined, the most urgent first.
+const SOURCES: [Source; 11] = [
+    Member::farewell,
+    |member| member.gives(),
+    |member| member.takes(),
+    |member| member.tells(),
+    |member| member.eviction(),
+    Member::leadership,
+    Member::housekeeping,
+    Member::failure_report,
+    |member| {
+        member
+            .lead
+            .collector
+            .has_turn
+            .then(|| member.collection())?
+    },
+    Member::planning,
+    Member::collection,
+];
 
 impl Member {
     pub(super) fn write(&mut self) {
@@ -44,13 +79,21 @@ impl Member {
         if !self.pen.is_free() || self.phase == Phase::Gone {
             return None;
         }
+        let now = self.now.long;
         // Who enters waits for what it reads and sees, or for the rest after a failure.
         if self.phase != Phase::Present && !self.pen.is_begun() {
-            return Some(self.rests).filter(|at| *at > self.now.long);
+            return Some(self.rests).filter(|at| *at > now);
         }
-        let beat = self.pen.renewed() + self.config.ttl / 3;
-        let due = self.lead_due().map_or(beat, |lead| lead.min(beat));
-        Some(due.max(self.rests))
+        if self.rests > now {
+            return Some(self.rests);
+        }
+        let delayed = self.rejections.deadline(now);
+        // A write that is overdue waits for its delay to end.
+        let lead = self.lead_due().filter(|at| *at > now || delayed.is_none());
+        [Some(self.beat_due()), lead, delayed]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn next_wish(&mut self) -> Option<Wish> {
@@ -60,7 +103,7 @@ impl Member {
             Phase::Gone => return None,
         }
         if self.pen.doubts() {
-            return Some(simple(Purpose::Beat));
+            return Some(Wish::new(Purpose::Beat));
         }
         if self.config.defect == Some(Defect::StopHoldsBeats) && self.work.stops_something() {
             return None;
@@ -68,19 +111,37 @@ impl Member {
         if self.work.gathers(self.now.long) {
             return None;
         }
-        self.farewell()
-            .or_else(|| self.gives())
-            .or_else(|| self.takes())
-            .or_else(|| self.tells())
-            .or_else(|| self.eviction())
-            .or_else(|| self.lead_wish())
-            .or_else(|| self.beat())
+        self.first_of(&SOURCES)
     }
 
-    /// A sign of life, if it is time.
+    /// The most urgent write that is not delayed after rejections, or else a heartbeat if one is due.
+    fn first_of(&mut self, sources: &[Source]) -> Option<Wish> {
+        let heartbeat = match self.rejections.last() {
+            Some(Rejection::Error) => Some(Wish::new(Purpose::Beat)),
+            Some(Rejection::Conflict) => self.beat(),
+            None => None,
+        };
+        if heartbeat.is_some() {
+            return heartbeat;
+        }
+        for (kind, source) in sources.iter().enumerate() {
+            if self.rejections.allows(kind, self.now.long)
+                && let Some(wish) = source(self)
+            {
+                self.rejections.sent(kind);
+                return Some(wish);
+            }
+        }
+        self.beat()
+    }
+
+    fn beat_due(&self) -> Duration {
+        self.pen.renewed() + self.timing.heartbeat
+    }
+
+    /// A heartbeat, if one is due.
     fn beat(&self) -> Option<Wish> {
-        let due = self.now.long >= self.pen.renewed() + self.config.ttl / 3;
-        due.then(|| simple(Purpose::Beat))
+        (self.now.long >= self.beat_due()).then(|| Wish::new(Purpose::Beat))
     }
 
     /// What stands at a place must be as it was seen.
@@ -92,8 +153,8 @@ impl Member {
         }
     }
 
-    fn card(&self) -> Card {
-        Card {
+    fn card(&self) -> StoredCard {
+        let card = Card {
             life: Some(self.life),
             share: self.config.share,
             most: self.config.most,
@@ -101,7 +162,9 @@ impl Member {
             grace_ms: millis(self.config.grace),
             prepares: self.config.prepares,
             process: self.config.process.clone(),
-        }
+        };
+        let reads_floor = true;
+        StoredCard { card, reads_floor }
     }
 
     /// What a life writes before it is in the group. It begins with a beat, which the join compares as every later write does:
@@ -113,16 +176,16 @@ impl Member {
             self.begin_life(after);
         }
         if self.pen.doubts() {
-            return Some(simple(Purpose::Beat));
+            return Some(Wish::new(Purpose::Beat));
         }
         if self.leaving.is_some() {
-            return self.pen.is_begun().then(|| simple(Purpose::Farewell));
+            return self.pen.is_begun().then(|| Wish::new(Purpose::Farewell));
         }
         if self.now.long < after {
             return if self.pen.is_begun() {
                 self.beat()
             } else {
-                Some(simple(Purpose::Beat))
+                Some(Wish::new(Purpose::Beat))
             };
         }
         if !self.sync.watching {
@@ -133,9 +196,22 @@ impl Member {
             return None;
         }
         if !self.pen.is_begun() && self.config.defect != Some(Defect::JoinsAtOnce) {
-            return Some(simple(Purpose::Beat));
+            return Some(Wish::new(Purpose::Beat));
         }
-        self.join().or_else(|| self.beat())
+        self.first_of(&[|member| member.join()])
+    }
+
+    /// Whether `life`, which has this member's name, is known to do no work any more.
+    fn is_over(&self, life: Life) -> bool {
+        let own = self.past_lives.contains(&life) && self.work.is_idle();
+        own || self.config.replaces == Some(life)
+    }
+
+    /// Whether `life` keeps this member's name however long it is silent: it may only be paused.
+    pub(super) fn waits_for(&self, life: Life) -> bool {
+        let silence = self.beats.get(life).map(|still| still.silence);
+        let broken = self.config.defect == Some(Defect::NamesakeTakesOver);
+        silence == Some(Silence::Wait) && !self.is_over(life) && !broken
     }
 
     /// Joins the group, under a name that is free or whose last bearer has fallen silent.
@@ -153,8 +229,8 @@ impl Member {
         if let Some(life) = self.namesake() {
             let key = self.keys.beat(life);
             if let Some(still) = self.beats.get(life) {
-                let is_over = self.config.replaces == Some(life);
-                if !is_over && self.now.short < still.since + still.ttl {
+                let is_silent = self.now.short >= still.since + still.ttl;
+                if self.waits_for(life) || !(is_silent || self.is_over(life)) {
                     return None;
                 }
                 let revision = still.revision;
@@ -202,26 +278,30 @@ impl Member {
         Some(Wish {
             purpose: Purpose::Farewell,
             compares: vec![self.as_seen(&place, Some(card.revision))],
-            changes: vec![self.absence(&self.name, &card.value)],
+            changes: self.absence(&self.name, &card.value),
         })
     }
 
     /// The card of a member that is no more: gone, or kept for its grace.
-    fn absence(&self, name: &Name, card: &Card) -> Change {
+    fn absence(&self, name: &Name, card: &Card) -> Vec<Change> {
         let key = self.keys.at(&Place::Card(name.clone()));
         if card.grace_ms == 0 {
-            return Change::Delete(key);
+            // A generated name never comes back, so it need not stay drained.
+            let is_generated = card.life.is_some_and(|life| life.to_string() == **name);
+            let drain = (is_generated && self.view.drained.contains(name))
+                .then(|| self.keys.at(&Place::Drain(name.clone())));
+            return [key].into_iter().chain(drain).map(Change::Delete).collect();
         }
         let away = Card {
             life: None,
             leaving: false,
             ..card.clone()
         };
-        Change::Put(key, record::write(&away))
+        vec![Change::Put(key, record::write(&away))]
     }
 
     fn wanted(&self, of: impl Fn(&Want) -> bool) -> Vec<(Name, Want)> {
-        let mut room = Room::default();
+        let mut room = Room::new(self.rejections.batch(self.now.long));
         let wants = self.work.wants.iter().filter(|(_, want)| of(want));
         wants
             .take_while(|(name, _)| room.takes(&self.keys.at(&Place::Lock((*name).clone()))))
@@ -237,7 +317,7 @@ impl Member {
 
     fn gives(&self) -> Option<Wish> {
         let gives = self.wanted(|want| matches!(want, Want::Give(_)));
-        let mut wish = simple(Purpose::Give(names(&gives)));
+        let mut wish = Wish::new(Purpose::Give(names(&gives)));
         for (name, want) in gives {
             let lock = self.view.locks.get(&name)?;
             let to = match want {
@@ -263,7 +343,7 @@ impl Member {
     fn takes(&self) -> Option<Wish> {
         let takes = self.wanted(|want| *want == Want::Take);
         let unseen = self.config.defect == Some(Defect::TakesUnseen);
-        let mut wish = simple(Purpose::Take(names(&takes)));
+        let mut wish = Wish::new(Purpose::Take(names(&takes)));
         for (name, _) in takes {
             let lock = self.view.locks.get(&name);
             let place = Place::Lock(name.clone());
@@ -275,11 +355,16 @@ impl Member {
             if let Some(holder) = holder.filter(|life| *life != self.life) {
                 let gone = Compare::Absent(self.keys.beat(holder));
                 let trusts = self.config.defect == Some(Defect::TakesFromLiving);
-                if !trusts && !wish.compares.contains(&gone) {
-                    wish.compares.push(gone);
+                if !trusts {
+                    wish.compare(gone);
                 }
             }
-            let token = self.next_token(lock.map_or(0, |lock| lock.value.token));
+            if lock.is_none() {
+                let seen = self.view.resources.get(&name)?.revision;
+                wish.compare(self.as_seen(&Place::Resource(name.clone()), Some(seen)));
+            }
+            let last = lock.map_or(self.view.floor(), |lock| lock.value.token);
+            let token = self.next_token(last);
             let lock = record::write(&Lock {
                 holder: Some(self.life),
                 token,
@@ -295,12 +380,12 @@ impl Member {
         if self.is_to_tell_stopped() {
             let key = self.keys.at(&Place::Stopped(self.name.clone()));
             let number = self.round();
-            let mut wish = simple(Purpose::Stopped);
+            let mut wish = Wish::new(Purpose::Stopped);
             wish.changes
                 .push(Change::Put(key, record::write(&Round { number })));
             return Some(wish);
         }
-        let mut wish = simple(Purpose::Ready);
+        let mut wish = Wish::new(Purpose::Ready);
         for (name, _) in self.wanted(|want| *want == Want::TellReady) {
             let target = self.view.targets.get(&name)?.revision.0;
             let life = self.life;
@@ -311,40 +396,37 @@ impl Member {
         (!wish.changes.is_empty()).then_some(wish)
     }
 
-    /// Removes who has been silent for its whole time to live.
+    /// Removes the members that have been silent for their whole TTL.
     fn eviction(&self) -> Option<Wish> {
-        // To a member that no longer reads the beats everybody seems silent. Its evictions would all be
-        // refused, but in a group that started together they are n² writes.
-        if !self.looks() {
+        if !self.is_watcher() {
             return None;
         }
-        let silent = self.beats.silent(self.now.short);
-        let (life, still) = silent
-            .filter(|(life, _)| *life != self.life)
-            .min_by_key(|(_, still)| still.since)?;
-        let place = Place::Card(still.name.clone());
-        let card = self.view.cards.get(&still.name);
-        let mut wish = simple(Purpose::Evict(life));
-        let key = self.keys.beat(life);
-        if self.config.defect != Some(Defect::EvictsUnseen) {
-            let still = Compare::Unchanged(key.clone(), still.revision);
-            wish.compares.push(still);
+        // An eviction takes up to three changes, where other writes take two comparisons.
+        let mut room = Room::new((self.rejections.batch(self.now.long) / 2).max(1));
+        let (mut lives, mut wish) = (Vec::new(), Wish::new(Purpose::Beat));
+        for (life, still) in self.beats.silent(self.now.short) {
+            // A heartbeat without a card does no work: its life never joined, or its first write was applied late.
+            if life == self.life || (still.silence == Silence::Wait && self.view.lives(life)) {
+                continue;
+            }
+            let place = Place::Card(still.name.clone());
+            if !room.takes(&self.keys.at(&place)) {
+                break;
+            }
+            let card = self.view.cards.get(&still.name);
+            let key = self.keys.beat(life);
+            if self.config.defect != Some(Defect::EvictsUnseen) {
+                wish.compare(Compare::Unchanged(key.clone(), still.revision));
+            }
+            wish.changes.push(Change::Delete(key));
+            wish.compare(self.as_seen(&place, card.map(|card| card.revision)));
+            if let Some(card) = card.filter(|card| card.value.life == Some(life)) {
+                wish.changes.extend(self.absence(&still.name, &card.value));
+            }
+            lives.push(life);
         }
-        wish.changes.push(Change::Delete(key));
-        wish.compares
-            .push(self.as_seen(&place, card.map(|card| card.revision)));
-        if let Some(card) = card.filter(|card| card.value.life == Some(life)) {
-            wish.changes.push(self.absence(&still.name, &card.value));
-        }
-        Some(wish)
-    }
-}
-
-const fn simple(purpose: Purpose) -> Wish {
-    Wish {
-        purpose,
-        compares: Vec::new(),
-        changes: Vec::new(),
+        wish.purpose = Purpose::Evict(lives);
+        (!wish.changes.is_empty()).then_some(wish)
     }
 }
 

@@ -1,0 +1,191 @@
+//! Reports resources whose work keeps failing on this member, so that the coordinator moves them elsewhere.
+//!
+//! The member owns one mark per failing resource. It deletes the mark when the work has run for a while, or, if the
+//! resource has moved, after a backoff; the group is then balanced again, which tries this member once more.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use registry::Change;
+
+use super::Member;
+use super::wish::Room;
+use crate::protocol::Said;
+use crate::protocol::pen::{Purpose, Wish};
+use crate::protocol::record::{self, Failing, Name, Place};
+
+/// After this many failures in a row a resource no longer counts as served.
+pub(super) const FAILURES: u32 = 3;
+/// Work that ends sooner than this without reporting a result has failed.
+pub(super) const SHORT_RUN: Duration = Duration::from_secs(10);
+/// A failure after a run of this length starts a new count.
+const LONG_RUN: Duration = Duration::from_secs(120);
+/// The first backoff in TTLs, and how often it doubles.
+const BACKOFF_TTLS: u32 = 6;
+const DOUBLINGS: u32 = 6;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Streak {
+    count: u32,
+    longest_run: Duration,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Mark {
+    record: Failing,
+    expires: Duration,
+    doublings: u32,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Failures {
+    streaks: BTreeMap<Name, Streak>,
+    /// What the registry should hold.
+    marks: BTreeMap<Name, Mark>,
+    /// Marks that the registry may not have in their current state.
+    unwritten: BTreeSet<Name>,
+    /// The backoff belongs to the member, because a retry may bring any resource.
+    doublings: u32,
+    /// The last mark that expired, which began a retry.
+    retried: Option<Mark>,
+    pub(super) total: u64,
+}
+
+impl Failures {
+    pub(super) fn count(&self) -> usize {
+        self.marks.len()
+    }
+
+    /// Marks belong to one life; the coordinator deletes those of earlier lives.
+    pub(super) fn reset(&mut self) {
+        *self = Self {
+            total: self.total,
+            ..Self::default()
+        };
+    }
+
+    pub(super) fn written(&mut self, marks: &[(Name, Option<Failing>)]) {
+        for (name, written) in marks {
+            if self.mark(name) == *written {
+                self.unwritten.remove(name);
+            }
+        }
+    }
+
+    fn mark(&self, name: &Name) -> Option<Failing> {
+        self.marks.get(name).map(|mark| mark.record)
+    }
+
+    fn unmark(&mut self, name: &Name) {
+        if self.marks.remove(name).is_some() {
+            self.unwritten.insert(name.clone());
+        }
+    }
+
+    fn backoff(&mut self, now: Duration, ttl: Duration) -> Duration {
+        if let Some(retried) = self.retried.take() {
+            let failed_again = now < retried.expires + LONG_RUN * (FAILURES + 1);
+            self.doublings = match failed_again {
+                true => (retried.doublings + 1).clamp(self.doublings, DOUBLINGS),
+                false => 0,
+            };
+        }
+        ttl * (BACKOFF_TTLS << self.doublings)
+    }
+}
+
+impl Member {
+    /// Counts a failure of work that ran for `ran`.
+    pub(super) fn failed(&mut self, name: &Name, ran: Duration) {
+        self.failures.total += 1;
+        let streak = self.failures.streaks.entry(name.clone()).or_default();
+        if ran >= LONG_RUN {
+            *streak = Streak::default();
+        }
+        streak.count += 1;
+        streak.longest_run = streak.longest_run.max(ran);
+        let count = streak.count;
+        if count < FAILURES {
+            return;
+        }
+        // A resource that fails everywhere moves more and more slowly, because restarts back off.
+        let others = self.view.released_by(name);
+        let others = others.into_iter().filter(|member| **member != self.name);
+        let release = (count - FAILURES) as usize >= 2 * others.count();
+        let before = self.failures.mark(name);
+        let mark = Failing {
+            release: release || before.is_some_and(|mark| mark.release),
+        };
+        let backoff = self.failures.backoff(self.now.long, self.config.ttl);
+        let timed = Mark {
+            record: mark,
+            expires: self.now.long + backoff,
+            doublings: self.failures.doublings,
+        };
+        self.failures.marks.insert(name.clone(), timed);
+        if before == Some(mark) {
+            return;
+        }
+        self.failures.unwritten.insert(name.clone());
+        if mark.release {
+            self.say(Said::Trouble(format!(
+                "work on {name} failed {count} times in a row on this member; if another member can take it, it moves there for {backoff:?}"
+            )));
+        }
+    }
+
+    /// The work reported success, or has run long enough.
+    pub(super) fn recovered(&mut self, name: &Name) {
+        self.failures.streaks.remove(name);
+        self.failures.unmark(name);
+    }
+
+    /// Deletes the mark of running work once it has clearly outlasted the runs that failed.
+    pub(super) fn review_running(&mut self, name: &Name, since: Duration) {
+        let Some(streak) = self.failures.streaks.get(name) else {
+            return;
+        };
+        let healthy = since + (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
+        if self.now.long < healthy {
+            return self.work.wake_at(healthy, name);
+        }
+        // The count stays, in case the work fails a little later this time.
+        self.failures.unmark(name);
+    }
+
+    /// Deletes the mark of a resource that is no longer here when its backoff ends.
+    pub(super) fn review_departed(&mut self, name: &Name) {
+        self.failures.streaks.remove(name);
+        let Some(mark) = self.failures.marks.get(name).copied() else {
+            return;
+        };
+        if self.view.resources.contains_key(name) {
+            if self.now.long < mark.expires {
+                return self.work.wake_at(mark.expires, name);
+            }
+            self.failures.retried = Some(mark);
+        }
+        self.failures.unmark(name);
+    }
+
+    pub(super) fn failure_report(&mut self) -> Option<Wish> {
+        let mut room = Room::new(self.rejections.batch(self.now.long));
+        let (mut marks, mut changes) = (Vec::new(), Vec::new());
+        for name in &self.failures.unwritten {
+            let key = self.keys.at(&Place::Failing(self.life, name.clone()));
+            if !room.takes(&key) {
+                break;
+            }
+            let mark = self.failures.mark(name);
+            changes.push(match mark {
+                Some(mark) => Change::Put(key, record::write(&mark)),
+                None => Change::Delete(key),
+            });
+            marks.push((name.clone(), mark));
+        }
+        (!changes.is_empty()).then(|| Wish {
+            changes,
+            ..Wish::new(Purpose::Report(marks))
+        })
+    }
+}

@@ -1,0 +1,54 @@
+//! Reads that await their response.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::protocol::Ticket;
+
+/// With a timeout of a fifth of the TTL, a response is accepted for more than a TTL.
+const REMEMBERED: usize = 8;
+
+/// The attempts at one read. A timeout starts another attempt, but a late response still counts: otherwise a read that
+/// is always slower than the timeout would never complete.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pending<T> {
+    attempts: VecDeque<(Ticket, T)>,
+    /// When the latest attempt times out, unless it has ended.
+    timeout: Option<Duration>,
+}
+
+impl<T> Pending<T> {
+    pub(super) fn contains(&self, ticket: Ticket) -> bool {
+        self.attempts.iter().any(|(sent, _)| *sent == ticket)
+    }
+
+    pub(super) const fn timeout(&self) -> Option<Duration> {
+        self.timeout
+    }
+
+    /// What was noted with the oldest attempt that may still succeed.
+    pub(super) fn oldest(&self) -> Option<&T> {
+        self.attempts.front().map(|(_, note)| note)
+    }
+
+    pub(super) fn send(&mut self, ticket: Ticket, timeout: Duration, note: T) {
+        if self.attempts.len() >= REMEMBERED {
+            self.attempts.pop_front();
+        }
+        self.attempts.push_back((ticket, note));
+        self.timeout = Some(timeout);
+    }
+
+    /// Ends one attempt and returns its note. A success ends all others too.
+    pub(super) fn finish(&mut self, ticket: Ticket, succeeded: bool) -> Option<T> {
+        let at = self.attempts.iter().position(|(sent, _)| *sent == ticket)?;
+        let (_, note) = self.attempts.remove(at)?;
+        if succeeded {
+            self.attempts.clear();
+        }
+        if at >= self.attempts.len() {
+            self.timeout = None;
+        }
+        Some(note)
+    }
+}

@@ -1,0 +1,87 @@
+//! Keeps a write that the registry rejects from blocking heartbeats and other writes.
+//!
+//! A member sends one write at a time, and only an applied write renews its lease. Three rules apply after a rejection:
+//! the heartbeat goes first, a kind of write that is rejected repeatedly is delayed, and batches shrink in case the
+//! registry limits their size.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The most resources or members in one write. Each takes up to two of the registry's 128 comparisons.
+const BATCH: usize = 60;
+/// Losing a race once or twice is normal, and is retried at once.
+const IMMEDIATE_RETRIES: u32 = 2;
+const LONGEST_DELAY: Duration = Duration::from_secs(1);
+
+/// A kind of write, by its position in the order of priority.
+pub(super) type Kind = usize;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rejection {
+    /// A comparison did not hold.
+    Conflict,
+    /// The registry returned an error.
+    Error,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Rejections {
+    /// The kind of the last write that was more than a heartbeat.
+    sent: Option<Kind>,
+    /// Set until the next write is applied.
+    last: Option<Rejection>,
+    /// Rejections in a row, and the earliest next attempt.
+    delays: BTreeMap<Kind, (u32, Duration)>,
+    /// A smaller batch size, and when the normal one is tried again.
+    batch: Option<(usize, Duration)>,
+}
+
+impl Rejections {
+    pub(super) fn allows(&self, kind: Kind, now: Duration) -> bool {
+        self.delays.get(&kind).is_none_or(|(_, at)| now >= *at)
+    }
+
+    pub(super) const fn sent(&mut self, kind: Kind) {
+        self.sent = Some(kind);
+    }
+
+    pub(super) const fn last(&self) -> Option<Rejection> {
+        self.last
+    }
+
+    pub(super) fn batch(&self, now: Duration) -> usize {
+        let reduced = self.batch.filter(|(_, until)| now < *until);
+        reduced.map_or(BATCH, |(size, _)| size)
+    }
+
+    /// When the next delayed kind of write is allowed again.
+    pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
+        let ends = self.delays.values().map(|(_, at)| *at);
+        ends.filter(|at| *at > now).min()
+    }
+
+    pub(super) fn applied(&mut self, is_heartbeat: bool) {
+        self.last = None;
+        if let Some(kind) = self.sent.take().filter(|_| !is_heartbeat) {
+            self.delays.remove(&kind);
+        }
+    }
+
+    pub(super) fn rejected(&mut self, rejection: Rejection, now: Duration, ttl: Duration) {
+        self.last = Some(rejection);
+        let Some(kind) = self.sent.take() else {
+            return;
+        };
+        // After an error only heartbeats are sent until one is applied, so an outage halves the size once.
+        if rejection == Rejection::Error {
+            self.batch = Some(((self.batch(now) / 2).max(1), now + ttl * 3));
+        }
+        let recent = self.delays.get(&kind).filter(|(_, at)| now < *at + ttl);
+        let count = recent.map_or(0, |(count, _)| *count).saturating_add(1);
+        let delay = match count.saturating_sub(IMMEDIATE_RETRIES) {
+            0 => Duration::ZERO,
+            over => (ttl / 1_000 * (1 << over.min(7))).min(LONGEST_DELAY),
+        };
+        self.delays.insert(kind, (count, now + delay));
+    }
+}

@@ -1,0 +1,72 @@
+//! Derives the heartbeat interval and the retry times from the TTL and the registry's failover time.
+//!
+//! Work may run for a window after the last acknowledged write was sent. In the worst case the registry loses its leader
+//! just before a heartbeat and recovers just after a retry, so work continues only if
+//!
+//! ```text
+//! heartbeat + failover + write timeout + retry delay + reconnect <= window
+//! ```
+
+use std::time::Duration;
+
+use super::Config;
+
+/// The longest time that is reserved for reconnecting and for one write after a failover.
+const RECONNECT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Timing {
+    /// The longest time between two writes.
+    pub heartbeat: Duration,
+    /// How long the member waits for a response before it sends another heartbeat.
+    pub write_timeout: Duration,
+    /// The pause after a failed write.
+    pub retry_delay: Duration,
+    /// Whether work continues through a failover.
+    pub survives_failover: bool,
+}
+
+impl Timing {
+    pub(crate) fn new(config: &Config, failover: Duration) -> Self {
+        let ttl = config.ttl;
+        let window = (ttl - ttl / 100).saturating_sub(config.stop_budget);
+        let spare = window.saturating_sub(failover + RECONNECT.min(failover / 3));
+        // Less would need about ten writes per TTL. Typical failovers are faster than the stated worst case,
+        // so frequent heartbeats still help.
+        if spare < ttl / 6 {
+            return Self {
+                heartbeat: ttl / 8,
+                write_timeout: ttl / 8,
+                retry_delay: ttl / 20,
+                survives_failover: false,
+            };
+        }
+        Self {
+            heartbeat: (spare * 7 / 10).min(ttl / 3),
+            write_timeout: spare / 4,
+            retry_delay: spare / 20,
+            survives_failover: true,
+        }
+    }
+
+    /// The smallest multiple of `step` that survives a failover as the TTL, with the default stop budget.
+    pub(crate) fn shortest_ttl(failover: Duration, step: Duration) -> Duration {
+        let mut config = Config::new("").with_ttl(step);
+        while !Self::new(&config, failover).survives_failover {
+            config = Config::new("").with_ttl(config.ttl + step);
+        }
+        config.ttl
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortest_ttls_are_those_in_the_manual() {
+        let second = Duration::from_secs(1);
+        let shortest = |failover| Timing::shortest_ttl(second * failover, second).as_secs();
+        assert_eq!([shortest(3), shortest(11)], [7, 20]);
+    }
+}
