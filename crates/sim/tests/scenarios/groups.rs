@@ -64,12 +64,12 @@ fn the_same_seed_gives_the_same_trace() {
 /// A farewell on its way while its sender was given resources; registries that were restored and held
 /// tokens older than those that others had worked under; joins that passed when the life that had given them up was over;
 /// answers that brought back a member which was gone; a round that a restored registry had forgotten; a refused
-/// candidacy that was repeated instead of heartbeats.
+/// candidacy that was repeated instead of heartbeats; a failure mark that outlived the return of its resource.
 #[test]
 fn seeds_that_once_broke_a_promise_keep_it() {
     for seed in [
         365_465, 709_807, 99_599, 203_599, 373_059, 379_626, 425_019, 532_824, 554_518, 327_144,
-        417_067, 437_654, 613_534, 112_157, 438_079, 536_718, 448_294,
+        417_067, 437_654, 613_534, 112_157, 438_079, 536_718, 448_294, 1_305,
     ] {
         if let Some(broken) = run(&Course::draw(seed), 0).broken {
             panic!("{}", told(seed, &broken));

@@ -142,9 +142,11 @@ impl Member {
 
     /// Deletes the mark of running work once it has clearly outlasted the runs that failed.
     pub(super) fn review_running(&mut self, name: &Name, since: Duration) {
-        let Some(streak) = self.failures.streaks.get(name) else {
+        if self.failures.mark(name).is_none() {
             return;
-        };
+        }
+        // A resource that has come back has a mark but no streak.
+        let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let healthy = since + (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
         if self.now.long < healthy {
             return self.work.wake_at(healthy, name);

@@ -1,5 +1,9 @@
 //! Members as their users see them, on a registry in memory.
 
+mod blocked;
+mod churn;
+mod interface;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -100,6 +104,17 @@ impl Floor {
 
 fn config(group: &Group, name: &str) -> Config {
     group.config().named(name)
+}
+
+/// Waits for a condition.
+async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let wait = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let waited = tokio::time::timeout(Duration::from_secs(60), wait).await;
+    assert!(waited.is_ok(), "timed out waiting until {what}");
 }
 
 fn numbered(count: usize) -> impl Iterator<Item = String> {
