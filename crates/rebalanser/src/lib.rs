@@ -39,16 +39,19 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! 1. **No two work on one resource at once**, counted from the call of your function until it has returned, as long as pauses
-//!    of the process and the time that stopping takes stay within [`Config::stop_budget`]; with [`Silence::Wait`] always.
-//! 2. **Tokens rise in every case.** A resource that refuses tokens below the largest it has seen is safe from a process that
-//!    stood still for an hour and goes on where it was. [`Work::token`] says how.
-//! 3. **Every resource is used, evenly**, once the registry answers: after a crash within [`Config::ttl`] and two seconds.
+//! 1. **No two members work on one resource at once**, from the call of your function until it returns, as long as process
+//!    pauses and the time to stop stay within [`Config::stop_budget`]. With [`Silence::Wait`] this always holds.
+//! 2. **Tokens always rise.** A resource that refuses tokens below the largest it has seen is safe from a process that was
+//!    paused for an hour and then resumes. See [`Work::token`].
+//! 3. **Every resource is served, evenly**, once the registry responds. After a crash this takes [`Config::ttl`], 1.5 s and
+//!    six round trips to the registry. Work that keeps failing on one member moves to another ([`Work::mark_failed`]).
 //!
-//! Pauses beyond the budget are a garbage collector, a suspended machine, a virtual machine on the move. No library can keep
-//! the first promise through them, since the process does not know that it stood still; that is what tokens are for.
+//! A garbage collector, a suspend or the migration of a virtual machine can pause a process beyond the budget. No library can
+//! keep the first guarantee then, because the process does not know that it was paused; tokens cover that case.
+//!
+//! [`Member::statistics`] provides what health checks and metrics need.
 //!
 //! # When not to use it
 //!
