@@ -19,8 +19,13 @@
 //! # Ok(()) }
 //! ```
 //!
+//! To add a backend, implement [`Registry`] and [`WatchSource`], and test it with the module `conformance`, which
+//! the feature of that name enables.
+//!
 //! It knows nothing of groups, members or resources.
 
+#[cfg(feature = "conformance")]
+pub mod conformance;
 mod error;
 #[cfg(feature = "etcd")]
 mod etcd;
@@ -46,6 +51,8 @@ mod op;
 )]
 #[allow(dead_code, reason = "each backend uses a part")]
 mod pinning;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+mod pool;
 mod replica;
 mod state;
 mod tls;
@@ -70,7 +77,7 @@ pub use tls::Tls;
 #[cfg(feature = "log")]
 pub use url::open_log;
 pub use url::{UrlError, open, open_with, without_login};
-pub use watch::{Notice, Watch};
+pub use watch::{Notice, Source as WatchSource, Watch};
 #[cfg(feature = "zookeeper")]
 pub use zookeeper::ZooKeeper;
 

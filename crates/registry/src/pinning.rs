@@ -177,6 +177,17 @@ impl Pinning {
         targets.map(|(target, _)| target.clone()).collect()
     }
 
+    /// The identity that this client stays with.
+    pub(crate) const fn pinned(&self) -> Option<Identity> {
+        self.pinned
+    }
+
+    /// Whether `target` last reported another identity than the pinned one.
+    pub(crate) fn is_foreign(&self, target: &Target) -> bool {
+        let identity = self.targets.get(target).and_then(Probed::identity);
+        self.pinned.is_some() && !self.admits(identity)
+    }
+
     /// How often the pinned identity was replaced. Revisions of different generations are unrelated.
     pub(crate) const fn generation(&self) -> u64 {
         self.generation

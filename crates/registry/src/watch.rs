@@ -1,4 +1,4 @@
-//! What a watch tells, whatever tells it.
+//! Watches, independent of the backend that feeds them.
 
 use std::pin::Pin;
 
@@ -20,14 +20,18 @@ pub struct Watch {
     ended: bool,
 }
 
-/// Where a watch's notices come from.
-pub(crate) trait Source: Send {
-    /// The next notice. Dropping the future loses nothing.
+/// Supplies the notices of a [`Watch`]. A [`Registry`](crate::Registry) implements it for its watches.
+///
+/// It must deliver every matching event in the order of revisions, never split one write's events across notices,
+/// and resume by itself after a lost connection. When it cannot, it returns [`Notice::Gap`] and is not called again.
+pub trait Source: Send {
+    /// Waits for the next notice. Must be cancel safe: dropping the future loses no event.
     fn next(&mut self) -> Pin<Box<dyn Future<Output = Notice> + Send + '_>>;
 }
 
 impl Watch {
-    pub(crate) fn new(source: impl Source + 'static, after: Revision) -> Self {
+    /// A watch whose `source` delivers the events after revision `after`.
+    pub fn new(source: impl Source + 'static, after: Revision) -> Self {
         Self {
             source: Box::new(source),
             after,

@@ -7,6 +7,7 @@
 //! | node | holds |
 //! |---|---|
 //! | `/rebalanser/clock` | nothing; written with every write and before every read, which proves that a majority is there |
+//! | `/rebalanser/identity` | 16 random bytes that distinguish this ensemble from others |
 //! | `/rebalanser/keys/FOLDER` | nothing; written when one of its keys is deleted, so that versions are compared within one life |
 //! | `/rebalanser/keys/FOLDER/NAME` | the value of the key `FOLDER/NAME` |
 //! | `/rebalanser/log/FOLDER/NUMBER` | what one write did in this folder; the last thousand or so |
@@ -21,20 +22,16 @@ mod write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout};
 
-use self::session::{Failure, Sessions};
-use crate::feed::{self, Feed};
-use crate::{Answer, Error, Key, Op, Refusal, Registry, Reply, Revision, Watch};
-
-/// A request ends within this time.
-const WITHIN: Duration = Duration::from_secs(4);
-const AGAIN: Duration = Duration::from_millis(50);
+use self::session::Connector;
+use crate::pool::{Pool, REQUEST_TIMEOUT};
+use crate::{Answer, Key, Op, Registry, Reply, Revision, Watch};
 
 /// A registry on ZooKeeper servers. Clones share their session.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ZooKeeper {
-    sessions: Arc<Sessions>,
+    pool: Arc<Pool<Connector>>,
 }
 
 impl ZooKeeper {
@@ -57,73 +54,23 @@ impl ZooKeeper {
         user: Option<(String, String)>,
         node: &str,
     ) -> Self {
-        let servers: Vec<String> = servers.into_iter().collect();
         Self {
-            sessions: Arc::new(Sessions::new(servers.join(","), user, node)),
+            pool: Pool::new(Connector::new(user, node), servers),
         }
     }
+}
 
-    async fn submit(&self, op: Op) -> Result<Reply, Error> {
-        op.check()?;
-        let until = Instant::now() + WITHIN;
-        loop {
-            let asked = async {
-                // Before there is a session, nothing can have been sent.
-                let Ok(session) = timeout_at(until, self.sessions.get()).await else {
-                    return Err(Failure::Unsent("no session in time".to_owned()));
-                };
-                let session = session?;
-                let answered = async {
-                    match &op {
-                        Op::Read { prefix } => follow::read(&session, prefix).await,
-                        Op::Write { compares, changes } => {
-                            write::write(&session, compares, changes).await
-                        }
-                    }
-                };
-                let late = |_| Err(Failure::Unknown("no answer in time".to_owned()));
-                timeout_at(until, answered).await.unwrap_or_else(late)
-            };
-            let why = match asked.await {
-                Ok(reply) => return Ok(reply),
-                Err(Failure::Final(refusal)) => return Err(refusal.into()),
-                Err(Failure::Unknown(why)) => {
-                    // What waits in this session would be sent when it is connected again.
-                    self.sessions.give_up();
-                    if matches!(op, Op::Write { .. }) {
-                        return Err(Error::Unknown(why));
-                    }
-                    why
-                }
-                Err(Failure::Unsent(why)) => {
-                    self.sessions.give_up();
-                    why
-                }
-            };
-            if Instant::now() + AGAIN >= until {
-                return Err(Refusal::Unreachable(why).into());
-            }
-            sleep(AGAIN).await;
-        }
-    }
-
-    /// Follows the logs again and again, from where it was. Returns when events were lost.
-    async fn feed(&self, prefix: Key, mut after: Revision, feed: Feed) {
-        loop {
-            if let Ok(session) = self.sessions.get().await {
-                match follow::follow(&session, &prefix, &mut after, &feed).await {
-                    Ok(()) => return,
-                    Err(_) => self.sessions.give_up_on(&session),
-                }
-            }
-            sleep(AGAIN).await;
-        }
+impl std::fmt::Debug for ZooKeeper {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ZooKeeper")
+            .field("servers", &self.pool.servers)
+            .finish_non_exhaustive()
     }
 }
 
 impl Registry for ZooKeeper {
     fn submit(&self, op: Op) -> Answer<'_, Reply> {
-        Box::pin(self.submit(op))
+        Box::pin(async move { self.pool.submit(&op).await })
     }
 
     /// Debian's `syncLimit` of five ticks of 2 s, and the election.
@@ -132,10 +79,19 @@ impl Registry for ZooKeeper {
     }
 
     fn watch(&self, prefix: Key, after: Revision) -> Watch {
-        let this = self.clone();
-        feed::fed(
-            after,
-            |feed| async move { this.feed(prefix, after, feed).await },
-        )
+        self.pool.watch(prefix, after)
+    }
+
+    fn warnings(&self) -> Answer<'_, Vec<String>> {
+        Box::pin(async {
+            let link = self
+                .pool
+                .acquire(&mut (Instant::now() + REQUEST_TIMEOUT))
+                .await?;
+            let exhausted = timeout(REQUEST_TIMEOUT, follow::exhausted(&link.connection)).await;
+            let mut warnings = self.pool.warnings();
+            warnings.extend(exhausted.into_iter().flatten().flatten());
+            Ok(warnings)
+        })
     }
 }

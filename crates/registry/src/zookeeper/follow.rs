@@ -5,15 +5,16 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::time::Duration;
 
-use futures_util::future::{FutureExt, join_all};
+use futures_util::future::{FutureExt, join_all, try_join};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
 use zookeeper_client::{Error as ZkError, Stat};
 
 use super::names;
-use super::session::{Failure, Session};
+use super::session::Session;
 use super::write::at;
 use crate::feed::Feed;
+use crate::pool::Failure;
 use crate::{Entry, Event, Key, Reply, Revision};
 
 /// Logs are looked at so often without being told to, in case a server's word was lost with its connection.
@@ -39,8 +40,13 @@ struct Lost;
 pub(super) async fn read(session: &Session, prefix: &str) -> Result<Reply, Failure> {
     let mut logs = Logs::from_now(session, prefix).await?;
     let mut entries = BTreeMap::new();
-    for folder in logs.next.keys() {
-        let (found, latest) = keys_in(session, folder, prefix).await?;
+    let folders: Vec<_> = logs
+        .next
+        .keys()
+        .map(|folder| keys_in(session, folder, prefix))
+        .collect();
+    for folder in join_all(folders).await {
+        let (found, latest) = folder?;
         logs.shown = logs.shown.max(latest);
         entries.extend(found.into_iter().map(|entry| (entry.key.clone(), entry)));
     }
@@ -78,7 +84,12 @@ async fn keys_in(
         .iter()
         .filter_map(|node| Some(folder.to_owned() + &names::decode(node)?));
     let keys: Vec<String> = keys.filter(|key| key.starts_with(prefix)).collect();
-    let got = session.get(keys.iter().map(|key| names::node(key))).await?;
+    // Deletions write to the folder, so its state is requested after the keys, and shows any that they reflect.
+    let values = session.get(keys.iter().map(|key| names::node(key)));
+    let (got, stat) = try_join(values, async {
+        Ok(session.client.check_stat(&node).await?)
+    })
+    .await?;
     let found = keys.into_iter().zip(got);
     let entries = found.filter_map(|(key, got)| {
         let (value, stat) = got?;
@@ -89,8 +100,6 @@ async fn keys_in(
         })
     });
     let entries: Vec<Entry> = entries.collect();
-    // Deletions write to the folder, so one that was noticed above shows here.
-    let stat = session.client.check_stat(&node).await?;
     let deleted = stat.map_or(Revision(0), |stat| at(stat.mzxid));
     let written = entries.iter().map(|entry| entry.revision).max();
     Ok((entries, written.unwrap_or_default().max(deleted)))
@@ -127,13 +136,14 @@ pub(super) async fn follow(
 impl<'a> Logs<'a> {
     /// Begins behind the last record of each log.
     async fn from_now(session: &Session, prefix: &'a str) -> Result<Self, Failure> {
+        let listed = async { Ok(session.client.get_children(names::LOGS).await?) };
+        let (shown, (nodes, _)) = try_join(session.tick(), listed).await?;
         let mut logs = Self {
             prefix,
             next: BTreeMap::new(),
-            shown: at(session.tick().await?),
+            shown: at(shown),
             ahead: Vec::new(),
         };
-        let (nodes, _) = session.client.get_children(names::LOGS).await?;
         logs.next = heads(session, logs.unknown(&nodes)).await?;
         Ok(logs)
     }
@@ -355,12 +365,33 @@ async fn heads(session: &Session, folders: Vec<String>) -> Result<BTreeMap<Strin
     Ok(folders.into_iter().zip(got.into_iter().map(head)).collect())
 }
 
-/// ZooKeeper counts creations and deletions of children together.
 fn head(log: Option<(Vec<u8>, Stat)>) -> u64 {
-    let changes = log.map_or(0, |(_, stat)| {
-        i64::from(stat.cversion) + i64::from(stat.num_children)
-    });
-    u64::try_from(changes / 2).unwrap_or(0)
+    log.map_or(0, |(_, stat)| numbers(&stat).end)
+}
+
+/// The numbers of the records in a log.
+pub(super) fn numbers(log: &Stat) -> Range<u64> {
+    // `cversion` counts creations and deletions together, and turns negative after 2^30 records.
+    let end = u64::from(log.cversion.wrapping_add(log.num_children).cast_unsigned() / 2);
+    end.saturating_sub(log.num_children.unsigned_abs().into())..end
+}
+
+/// One warning for each log that has used most of ZooKeeper's 2^31 sequence numbers.
+pub(super) async fn exhausted(session: &Session) -> Result<Vec<String>, Failure> {
+    let (nodes, _) = session.client.get_children(names::LOGS).await?;
+    let folders = nodes.iter().filter_map(|node| names::decode(node));
+    let heads = heads(session, folders.collect()).await?.into_iter();
+    let warning = |(folder, _): (String, u64)| {
+        format!(
+            "the ZooKeeper node {0} has used 90% of its sequence numbers, and all work stops when they run out; \
+             stop the group's members, run `deleteall {0}` in zkCli, and start them again",
+            session.client.path().trim_end_matches('/').to_owned() + &names::log(&folder)
+        )
+    };
+    Ok(heads
+        .filter(|(_, head)| *head > (1 << 31) / 10 * 9)
+        .map(warning)
+        .collect())
 }
 
 /// What these records say, one list for each; nothing if one is gone.
@@ -394,4 +425,31 @@ fn decode(
         all.push(events);
     }
     Ok(Some(all))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn record_numbers_survive_the_overflow_of_the_child_version() {
+        for created in [2_000, 1 << 30, (1 << 30) + 2_000, i32::MAX] {
+            // As in ZooKeeper's `DataNode.copyStat`.
+            let log = Stat {
+                cversion: created.wrapping_mul(2).wrapping_sub(1_024),
+                num_children: 1_024,
+                czxid: 0,
+                mzxid: 0,
+                pzxid: 0,
+                ctime: 0,
+                mtime: 0,
+                version: 0,
+                aversion: 0,
+                ephemeral_owner: 0,
+                data_length: 0,
+            };
+            let end = u64::from(created.unsigned_abs());
+            assert_eq!(numbers(&log), end - 1_024..end);
+        }
+    }
 }

@@ -1,167 +1,170 @@
-//! Connections to ZooKeeper, and what their errors mean.
+//! Sessions with one ZooKeeper server each, and the meaning of their errors.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::timeout;
 use zookeeper_client::{
-    Acls, Client, CreateMode, CreateOptions, Error, MultiReadResult, MultiWriteError, Stat,
+    Acls, Client, CreateMode, CreateOptions, Error, MultiReadResult, MultiWriteError, SessionState,
+    Stat,
 };
 
-use crate::Refusal;
+use super::{follow, write};
+use crate::feed::Feed;
+use crate::pinning::Report;
+use crate::pool::{Backend, Failure};
+use crate::{Identity, Key, Op, Refusal, Reply, Revision};
 
-/// Nothing depends on it but how long a server waits for a client that is gone.
-const SESSION: Duration = Duration::from_secs(10);
-const CONNECT: Duration = Duration::from_millis(2500);
-/// So many nodes are read by one request.
+/// Determines only how long a server keeps the session of a client that is gone.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The client library drops a connection that is silent for this long. Waiting requests fail over earlier.
+const SILENCE: Duration = Duration::from_millis(2400);
+/// How many nodes one request reads.
 const AT_ONCE: usize = 128;
+const IDENTITY: &str = "/rebalanser/identity";
+const NODES: [&str; 4] = [
+    "/rebalanser",
+    "/rebalanser/clock",
+    "/rebalanser/keys",
+    "/rebalanser/log",
+];
 
-/// A connection, with the rights that new nodes get.
+/// A connection, with the ACL for new nodes.
+///
+/// The client library may reconnect to the same address, but only the same ensemble accepts the session.
 pub(super) struct Session {
     pub(super) client: Client,
     acls: Acls<'static>,
 }
 
-/// One session for all who ask, made when it is needed.
-pub(super) struct Sessions {
-    servers: String,
+pub(super) struct Connector {
     user: Option<(String, String)>,
-    /// The names of the nodes that lead to the chroot.
+    /// The paths of the chroot's ancestors and of the chroot itself.
     root: Vec<String>,
-    current: Mutex<Option<Arc<Session>>>,
-    /// One connects, the others wait for it.
-    connecting: tokio::sync::Mutex<()>,
 }
 
-/// What a failed request means.
-#[derive(Debug)]
-pub(super) enum Failure {
-    /// No server has seen it.
-    Unsent(String),
-    /// It will fail again.
-    Final(Refusal),
-    Unknown(String),
-}
-
-impl std::fmt::Debug for Sessions {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Sessions")
-            .field("servers", &self.servers)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Sessions {
-    pub(super) fn new(servers: String, user: Option<(String, String)>, root: &str) -> Self {
-        let root = root.split('/').filter(|name| !name.is_empty());
-        Self {
-            servers,
-            user,
-            root: root.map(str::to_owned).collect(),
-            current: Mutex::default(),
-            connecting: tokio::sync::Mutex::default(),
+impl Connector {
+    pub(super) fn new(user: Option<(String, String)>, chroot: &str) -> Self {
+        let mut root: Vec<String> = Vec::new();
+        for name in chroot.split('/').filter(|name| !name.is_empty()) {
+            root.push(format!("{}/{name}", root.last().map_or("", String::as_str)));
         }
+        Self { user, root }
     }
 
-    fn current<T>(&self, ask: impl FnOnce(&mut Option<Arc<Session>>) -> T) -> T {
-        ask(&mut self.current.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    pub(super) async fn get(&self) -> Result<Arc<Session>, Failure> {
-        let _only = self.connecting.lock().await;
-        if let Some(session) = self.current(|current| current.clone()) {
-            return Ok(session);
-        }
+    async fn open(&self, address: SocketAddr) -> Result<Session, Failure> {
         let mut connector = Client::connector()
-            .with_session_timeout(SESSION)
-            .with_connection_timeout(Duration::from_secs(1))
+            .with_session_timeout(SESSION_TIMEOUT)
+            .with_connection_timeout(SILENCE)
             .with_fail_eagerly();
         let mut acls = Acls::anyone_all();
         if let Some((name, password)) = &self.user {
             connector = connector.with_auth("digest", format!("{name}:{password}").as_bytes());
             acls = Acls::creator_all();
         }
-        let unsent = |why: String| Failure::Unsent(format!("{}: {why}", self.servers));
-        let client = match timeout(CONNECT, connector.connect(&self.servers)).await {
-            Ok(Ok(client)) => client,
-            Ok(Err(Error::AuthFailed)) => {
-                return Err(Failure::Final(Refusal::Denied(
-                    "wrong user or password".to_owned(),
-                )));
+        // The library splits at the last colon, and takes IPv6 addresses without brackets.
+        let address = address.to_string().replace(['[', ']'], "");
+        match connector.connect(&address).await {
+            Ok(client) => Ok(Session { client, acls }),
+            Err(Error::AuthFailed) => {
+                Err(Refusal::Denied("wrong user or password".to_owned()).into())
             }
-            Ok(Err(error)) => return Err(unsent(error.to_string())),
-            Err(_) => return Err(unsent(format!("no session within {CONNECT:?}"))),
-        };
-        let session = Arc::new(Session { client, acls }.below(&self.root).await?);
-        // A server may be behind what an earlier session saw; written to, it is not.
-        let nodes = [
-            "/rebalanser",
-            "/rebalanser/clock",
-            "/rebalanser/keys",
-            "/rebalanser/log",
-        ];
-        // A session's requests are carried out in order, so none has to wait for the answer to its parent's.
-        for made in join_all(nodes.map(|node| session.make(node))).await {
-            made?;
+            Err(Error::NoHosts) => Err(Failure::Unsent(
+                "no session; the server is down, has no quorum, or has reached maxClientCnxns"
+                    .to_owned(),
+            )),
+            Err(error) => Err(Failure::Unsent(error.to_string())),
         }
-        self.current(|current| *current = Some(session.clone()));
-        Ok(session)
     }
 
-    /// Forgets the session, and all that waits in it is never sent.
-    pub(super) fn give_up(&self) {
-        self.current(Option::take);
+    /// Enters the chroot, creates missing nodes and reads the identity, all in one round trip.
+    async fn prepare(&self, outer: &Session) -> Result<(Session, Report), Failure> {
+        let chroot = self.root.last().map_or("/", String::as_str);
+        let invalid = |_| Refusal::Invalid(format!("{chroot:?} is not a valid node path"));
+        let session = Session {
+            client: outer.client.clone().chroot(chroot).map_err(invalid)?,
+            acls: outer.acls,
+        };
+        let mut random = [0; 16];
+        getrandom::fill(&mut random).map_err(|error| Failure::Unsent(error.to_string()))?;
+        // Requests are sent when they are made, and a session's requests are carried out in order.
+        // The writes also bring the server up to date with what earlier sessions saw.
+        let ancestors = join_all(self.root.iter().map(|node| outer.make(node)));
+        let nodes = join_all(NODES.map(|node| session.make(node)));
+        let readable = CreateMode::Persistent.with_acls(Acls::anyone_read());
+        let created = session.client.create(IDENTITY, &random, &readable);
+        let (identity, config) = (session.client.get_data(IDENTITY), outer.client.get_config());
+        // On a shared ensemble a user may write only below the chroot. If that is missing, `nodes` reports it.
+        ancestors.await;
+        nodes.await.into_iter().collect::<Result<(), _>>()?;
+        let identity = match (created.await, identity.await) {
+            (_, Ok((bytes, _))) => <[u8; 16]>::try_from(bytes).map_err(|_| {
+                Refusal::Invalid(format!(
+                    "the node {IDENTITY} has foreign content; use a chroot"
+                ))
+            })?,
+            (Err(error), Err(Error::NoNode)) | (_, Err(error)) => return Err(error.into()),
+        };
+        let servers = |config: &[u8]| String::from_utf8_lossy(config).matches("server.").count();
+        let report = Report {
+            identity: Some(Identity(u128::from_be_bytes(identity))),
+            is_standalone: config.await.is_ok_and(|(config, _)| servers(&config) <= 1),
+        };
+        Ok((session, report))
+    }
+}
+
+impl Backend for Connector {
+    type Connection = Session;
+
+    async fn connect(&self, _: &str, address: SocketAddr) -> Result<(Session, Report), Refusal> {
+        let prepared = async { self.prepare(&self.open(address).await?).await };
+        prepared.await.map_err(Failure::into_refusal)
     }
 
-    /// As [`Self::give_up`], unless there is another one by now.
-    pub(super) fn give_up_on(&self, session: &Arc<Session>) {
-        self.current(|current| {
-            if current
-                .as_ref()
-                .is_some_and(|current| Arc::ptr_eq(current, session))
-            {
-                *current = None;
-            }
-        });
+    fn is_open(session: &Session) -> bool {
+        session.client.state() == SessionState::SyncConnected
+    }
+
+    async fn check(session: &Session) -> Result<(), Failure> {
+        session.tick().await.map(drop)
+    }
+
+    async fn submit(session: &Session, op: &Op) -> Result<Reply, Failure> {
+        match op {
+            Op::Read { prefix } => follow::read(session, prefix).await,
+            Op::Write { compares, changes } => write::write(session, compares, changes).await,
+        }
+    }
+
+    async fn follow(
+        session: &Session,
+        prefix: &Key,
+        after: &mut Revision,
+        feed: &Feed,
+    ) -> Result<(), Failure> {
+        follow::follow(session, prefix, after, feed).await
     }
 }
 
 impl Session {
-    /// The same connection with a chroot.
-    async fn below(mut self, root: &[String]) -> Result<Self, Failure> {
-        let mut node = String::new();
-        for name in root {
-            node = format!("{node}/{name}");
-            match self.make(&node).await {
-                // On a shared ensemble a user may write below its node only. If that is missing, the next write says so.
-                Ok(()) | Err(Failure::Final(Refusal::Denied(_))) => {}
-                Err(failure) => return Err(failure),
-            }
-        }
-        if !node.is_empty() {
-            let wrong = Failure::Final(Refusal::Invalid(format!("{node:?} is no path of a node")));
-            self.client = self.client.chroot(node).map_err(|_| wrong)?;
-        }
-        Ok(self)
-    }
-
     pub(super) fn options(&self, mode: CreateMode) -> CreateOptions<'_> {
         mode.with_acls(self.acls)
     }
 
-    /// Makes a node if it is missing. Harmless whenever it happens.
-    pub(super) async fn make(&self, node: &str) -> Result<(), Failure> {
-        match self
+    /// Creates a node if it is missing, which is harmless whenever it happens. Sends the request at once.
+    pub(super) fn make<'a>(
+        &'a self,
+        node: &'a str,
+    ) -> impl Future<Output = Result<(), Failure>> + Send + 'a {
+        let created = self
             .client
-            .create(node, b"", &self.options(CreateMode::Persistent))
-            .await
-        {
-            Ok(_) | Err(Error::NodeExists) => Ok(()),
-            Err(error) => Err(match Failure::from(error) {
-                Failure::Unknown(why) => Failure::Unsent(why),
-                known => known,
-            }),
+            .create(node, b"", &self.options(CreateMode::Persistent));
+        async move {
+            match created.await {
+                Ok(_) | Err(Error::NodeExists) => Ok(()),
+                Err(error) => Err(Failure::from(error).unsent()),
+            }
         }
     }
 
@@ -203,18 +206,26 @@ impl Session {
     }
 }
 
+impl Failure {
+    /// The meaning for a step that cannot have changed any key.
+    pub(super) fn unsent(self) -> Self {
+        match self {
+            Self::Unknown(why) => Self::Unsent(why),
+            known => known,
+        }
+    }
+}
+
 impl From<Error> for Failure {
     /// Errors do not tell sent from unsent; only what the server itself refused is certain.
     fn from(error: Error) -> Self {
         use Error as E;
         match error {
-            E::NoAuth | E::AuthFailed | E::InvalidAcl => {
-                Self::Final(Refusal::Denied(error.to_string()))
-            }
-            E::QuotaExceeded => Self::Final(Refusal::Invalid(error.to_string())),
+            E::NoAuth | E::AuthFailed | E::InvalidAcl => Refusal::Denied(error.to_string()).into(),
+            E::QuotaExceeded => Refusal::Invalid(error.to_string()).into(),
             E::Unimplemented => {
                 let why = "this ZooKeeper is older than 3.6";
-                Self::Final(Refusal::Invalid(why.to_owned()))
+                Refusal::Invalid(why.to_owned()).into()
             }
             E::Throttled | E::NotReadOnly | E::SessionMoved => Self::Unsent(error.to_string()),
             other => Self::Unknown(other.to_string()),
@@ -227,10 +238,7 @@ impl From<MultiWriteError> for Failure {
         match error {
             MultiWriteError::RequestFailed { source } => source.into(),
             // One operation failed, so none was carried out.
-            MultiWriteError::OperationFailed { source, .. } => match source.into() {
-                Self::Unknown(why) => Self::Unsent(why),
-                known => known,
-            },
+            MultiWriteError::OperationFailed { source, .. } => Self::from(source).unsent(),
         }
     }
 }

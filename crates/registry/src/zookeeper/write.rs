@@ -1,22 +1,30 @@
 //! One write as one transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use futures_util::future::join_all;
 use zookeeper_client::{CreateMode, Error as ZkError, MultiWriteError, MultiWriteResult, Stat};
 
-use super::names;
-use super::session::{Failure, Session};
-use crate::{Change, Compare, Entry, Event, Key, Reply, Revision};
+use super::session::Session;
+use super::{follow, names};
+use crate::pool::Failure;
+use crate::{Change, Compare, Entry, Event, Key, Refusal, Reply, Revision};
 
-/// So many records of a folder's log remain; as many again may wait for being swept.
+/// How many records of a folder's log are kept.
 const KEPT: u64 = 1024;
+/// Every this many records, a writer deletes the oldest ones.
+const SWEEP_EVERY: u64 = 32;
+/// ZooKeeper's default `jute.maxbuffer`, less a margin. It closes the connection on a larger request.
+const MAX_REQUEST: usize = 1_000_000;
 
 /// What stood at the keys of a write just before it.
 struct View {
     /// Versions of the folders: they change when a key is deleted.
     folders: BTreeMap<String, Option<i32>>,
     found: BTreeMap<Key, (Entry, i32)>,
+    /// The numbers of the records in each folder's log.
+    logs: BTreeMap<String, Range<u64>>,
 }
 
 pub(super) async fn write(
@@ -24,13 +32,18 @@ pub(super) async fn write(
     compares: &[Compare],
     changes: &[Change],
 ) -> Result<Reply, Failure> {
+    check_size(session, compares, changes)?;
     let mut latest = None;
+    // Only the commit can change keys.
+    let tick = || async { session.tick().await.map_err(Failure::unsent) };
     loop {
-        let view = View::take(session, compares, changes).await?;
+        let view = View::take(session, compares, changes)
+            .await
+            .map_err(Failure::unsent)?;
         if !compares.iter().all(|compare| view.holds(compare)) {
             // The server may be behind. After a write it is not.
             let Some(revision) = latest else {
-                latest = Some(session.tick().await?);
+                latest = Some(tick().await?);
                 continue;
             };
             let present = compares
@@ -41,17 +54,11 @@ pub(super) async fn write(
                 present: present.collect(),
             });
         }
-        let missing: Vec<&String> = view
-            .folders
-            .iter()
-            .filter(|(_, version)| version.is_none())
-            .map(|(f, _)| f)
-            .collect();
-        for folder in &missing {
-            session.make(&names::keys(folder)).await?;
-            session.make(&names::log(folder)).await?;
-        }
+        let missing = view.missing();
+        let made = join_all(missing.iter().map(|node| session.make(node))).await;
+        made.into_iter().collect::<Result<(), _>>()?;
         if missing.is_empty() {
+            sweep(session, &view);
             match commit(session, &view, compares, changes).await {
                 Ok(revision) => return Ok(Reply::Written(at(revision))),
                 // Somebody was faster: look again.
@@ -59,10 +66,44 @@ pub(super) async fn write(
                     source:
                         ZkError::NoNode | ZkError::NodeExists | ZkError::BadVersion | ZkError::NotEmpty,
                     ..
-                }) => latest = Some(session.tick().await?),
+                }) => latest = Some(tick().await?),
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+}
+
+/// Escaped names take up to three times the bytes of their keys, so `Op::check` alone is not enough.
+fn check_size(session: &Session, compares: &[Compare], changes: &[Change]) -> Result<(), Refusal> {
+    // Each operation carries the full path, a header, and possibly an ACL.
+    let size = |node: String| session.client.path().len() + node.len() + 64;
+    let (mut bytes, mut folders, mut written) = (0, BTreeSet::new(), BTreeSet::new());
+    for change in changes {
+        let key = change.key();
+        folders.insert(names::split(key).0);
+        written.insert(key);
+        bytes += match change {
+            Change::Put(_, value) => size(names::node(key)) + key.len() + 2 * value.len(),
+            Change::Delete(_) => 2 * size(names::node(key)),
+        };
+    }
+    for compare in compares {
+        folders.insert(names::split(compare.key()).0);
+        bytes += match compare {
+            _ if written.contains(compare.key()) => 0,
+            Compare::Absent(key) => 2 * size(names::node(key)),
+            Compare::Unchanged(key, _) => size(names::node(key)),
+        };
+    }
+    bytes += folders
+        .iter()
+        .map(|folder| 3 * size(names::keys(folder)))
+        .sum::<usize>();
+    match bytes > MAX_REQUEST {
+        true => Err(Refusal::Invalid(format!(
+            "the write takes {bytes} bytes on ZooKeeper, at most {MAX_REQUEST}; split it"
+        ))),
+        false => Ok(()),
     }
 }
 
@@ -84,15 +125,23 @@ impl View {
         let names: BTreeSet<&str> = keys.iter().map(|key| names::split(key).0).collect();
         // Folders first, so that a key which is deleted and made again in between shows.
         let folders = names.iter().map(|folder| names::keys(folder));
-        let nodes = folders.chain(keys.iter().map(|key| names::node(key)));
+        let logs = names.iter().map(|folder| names::log(folder));
+        let nodes = folders
+            .chain(logs)
+            .chain(keys.iter().map(|key| names::node(key)));
         let mut got = session.get(nodes).await?.into_iter();
         let mut view = Self {
             folders: BTreeMap::new(),
             found: BTreeMap::new(),
+            logs: BTreeMap::new(),
         };
-        for (folder, got) in names.into_iter().zip(got.by_ref()) {
+        for (folder, got) in names.iter().copied().zip(got.by_ref()) {
             let version = got.map(|(_, stat)| stat.version);
             view.folders.insert(folder.to_owned(), version);
+        }
+        for (folder, got) in names.into_iter().zip(got.by_ref()) {
+            let log = got.map(|(_, stat)| (folder.to_owned(), follow::numbers(&stat)));
+            view.logs.extend(log);
         }
         for (key, got) in keys.into_iter().zip(got) {
             let Some((value, stat)) = got else {
@@ -106,6 +155,16 @@ impl View {
             view.found.insert(key.clone(), (entry, stat.version));
         }
         Ok(view)
+    }
+
+    /// The nodes that must be created before the commit.
+    fn missing(&self) -> Vec<String> {
+        let folders = self.folders.iter();
+        let incomplete = folders
+            .filter(|(folder, version)| version.is_none() || !self.logs.contains_key(*folder));
+        incomplete
+            .flat_map(|(folder, _)| [names::keys(folder), names::log(folder)])
+            .collect()
     }
 
     fn entry(&self, key: &Key) -> Option<&Entry> {
@@ -136,9 +195,18 @@ async fn commit(
     for (folder, version) in &view.folders {
         multi.add_check_version(&names::keys(folder), version.unwrap_or(0))?;
     }
-    for compare in compares {
-        let node = names::node(compare.key());
-        match view.found.get(compare.key()) {
+    // A key that is put, or deleted while it exists, is guarded by that operation. A deletion of a missing key
+    // needs a guard like a comparison: this server may not have seen the key yet.
+    let mut guarded: BTreeSet<&Key> = compares.iter().map(Compare::key).collect();
+    for change in changes {
+        match change {
+            Change::Delete(key) if !view.found.contains_key(key) => guarded.insert(key),
+            _ => guarded.remove(change.key()),
+        };
+    }
+    for key in guarded {
+        let node = names::node(key);
+        match view.found.get(key) {
             Some((_, version)) => multi.add_check_version(&node, *version)?,
             None => {
                 multi.add_create(&node, b"", &plain)?;
@@ -188,9 +256,6 @@ async fn commit(
         multi.add_create(&format!("{}/", names::log(folder)), &record, &numbered)?;
     }
     let results = multi.commit().await?;
-    for (folder, number) in done.keys().zip(numbers(&results)) {
-        sweep(session, folder, number);
-    }
     match results.first() {
         Some(MultiWriteResult::SetData {
             stat: Stat { mzxid, .. },
@@ -202,36 +267,15 @@ async fn commit(
     }
 }
 
-/// The numbers that the records got.
-fn numbers(results: &[MultiWriteResult]) -> impl Iterator<Item = u64> {
-    results.iter().filter_map(|result| match result {
-        MultiWriteResult::Create { path, .. } if path.starts_with("/rebalanser/log/") => {
-            path.rsplit('/').next()?.parse().ok()
+/// Deletes old records without waiting for the responses.
+///
+/// The requests precede the commit, so they are carried out even if the process exits right after its write.
+fn sweep(session: &Session, view: &View) {
+    for (folder, log) in &view.logs {
+        if log.end.is_multiple_of(SWEEP_EVERY) {
+            for number in (log.start..log.end.saturating_sub(KEPT)).take(512) {
+                drop(session.client.delete(&names::record(folder, number), None));
+            }
         }
-        _ => None,
-    })
-}
-
-/// Every so often whoever writes removes old records, in the background: if it doesn't happen, others do it later.
-fn sweep(session: &Session, folder: &str, number: u64) {
-    if number < KEPT || !number.is_multiple_of(KEPT / 4) {
-        return;
     }
-    let (client, log) = (session.client.clone(), names::log(folder));
-    tokio::spawn(async move {
-        let Ok((mut records, _)) = client.get_children(&log).await else {
-            return;
-        };
-        records.sort_unstable();
-        let old = records
-            .len()
-            .saturating_sub(usize::try_from(KEPT).unwrap_or(usize::MAX));
-        for some in records[..old].chunks(128) {
-            let deleted: Vec<_> = some
-                .iter()
-                .map(|record| client.delete(&format!("{log}/{record}"), None))
-                .collect();
-            join_all(deleted).await;
-        }
-    });
 }

@@ -1,16 +1,15 @@
-//! Registries to test: each with its server, if it has one, and a way to it that can be disturbed.
+//! Registries to test: real servers in temporary folders.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use registry::{Key, Memory, Op, Registry, open};
+use registry::conformance::Suite;
+use registry::{Key, Op, Registry, open};
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
-
-use crate::link::Link;
 
 /// What stands behind a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,24 +18,17 @@ use crate::link::Link;
     expect(dead_code, reason = "not all were built")
 )]
 pub(crate) enum Kind {
-    Memory,
     Log,
     Etcd,
     ZooKeeper,
 }
 
-/// A registry that a test may break.
+/// A registry of one server.
 pub(crate) struct Ground {
-    /// Goes through the link, if there is one.
-    pub(crate) registry: Arc<dyn Registry>,
-    /// Sees the same registry by another way.
-    pub(crate) other: Arc<dyn Registry>,
-    /// Between a process and its memory lies none.
-    pub(crate) link: Option<Link>,
-    kind: Kind,
+    pub(crate) kind: Kind,
     pub(crate) port: u16,
-    folder: TempDir,
     server: Mutex<Option<Server>>,
+    folder: TempDir,
 }
 
 /// Runs until it is dropped.
@@ -50,62 +42,42 @@ pub(crate) enum Server {
 pub(crate) struct Process(Child);
 
 impl Ground {
-    /// A new registry with nothing in it; the error says why there is none.
-    pub(crate) async fn start(kind: Kind) -> Result<Self, String> {
-        let folder = TempDir::new().expect("a folder");
-        let memory = Memory::new();
-        if kind == Kind::Memory {
-            return Ok(Self {
-                registry: Arc::new(memory.clone()),
-                other: Arc::new(memory),
-                link: None,
-                kind,
-                port: 0,
-                folder,
-                server: Mutex::default(),
-            });
-        }
-        let port = free_port();
-        at(kind, port)?;
-        let server = serve(kind, port, folder.path()).await?;
-        let link = Link::to(format!("127.0.0.1:{port}")).await;
-        let ground = Self {
-            registry: at(kind, link.address.port())?,
-            other: at(kind, port)?,
-            link: Some(link),
+    /// An empty registry that is ready, or `None` after the test has been marked as skipped.
+    pub(crate) async fn start(kind: Kind) -> Option<Self> {
+        let (folder, port) = (TempDir::new().expect("a folder"), free_port());
+        let server = serve(kind, port, folder.path()).await;
+        let server = server.inspect_err(|why| testkit::skip(why)).ok()?;
+        until_ready(&*at(kind, &[port])).await;
+        Some(Self {
             kind,
             port,
-            folder,
             server: Mutex::new(Some(server)),
-        };
-        ground.ready().await;
-        Ok(ground)
+            folder,
+        })
     }
 
-    pub(crate) const fn kind(&self) -> Kind {
-        self.kind
-    }
-
-    /// The server stops and starts again with what it has on disk; false if there is none.
-    pub(crate) async fn restart(&self) -> bool {
+    async fn restart(self: Arc<Self>) {
         let mut server = self.server.lock().await;
-        let Some(running) = server.take() else {
-            return false;
-        };
-        running.stop().await;
-        *server = Some(
-            serve(self.kind, self.port, self.folder.path())
-                .await
-                .expect("a restart"),
-        );
-        drop(server);
-        self.ready().await;
-        true
+        server.take().expect("a running server").stop().await;
+        let restarted = serve(self.kind, self.port, self.folder.path()).await;
+        *server = Some(restarted.expect("a restart"));
     }
+}
 
-    async fn ready(&self) {
-        until_ready(&*self.other).await;
-    }
+/// Runs the whole suite, and returns the server for further tests.
+pub(crate) async fn conforms(kind: Kind) -> Option<Arc<Ground>> {
+    let ground = Arc::new(Ground::start(kind).await?);
+    let (server, restarted) = (([127, 0, 0, 1], ground.port).into(), ground.clone());
+    let suite = Suite::over_tcp(server, move |address| at(kind, &[address.port()]));
+    let report = suite
+        .with_restart(move || restarted.clone().restart())
+        .run()
+        .await;
+    assert!(
+        report.failed.is_empty() && report.skipped.is_empty(),
+        "{report:#?}"
+    );
+    Some(ground)
 }
 
 /// Returns once it answers.
@@ -140,10 +112,9 @@ impl Drop for Process {
     }
 }
 
-/// Uses the registry at a port of this machine.
-pub(crate) fn at(kind: Kind, port: u16) -> Result<Arc<dyn Registry>, String> {
+/// A client for these loopback ports.
+pub(crate) fn at(kind: Kind, ports: &[u16]) -> Arc<dyn Registry> {
     let scheme = match kind {
-        Kind::Memory => "memory",
         Kind::Log => "log",
         Kind::Etcd => "etcd",
         Kind::ZooKeeper => "zookeeper",
@@ -154,7 +125,11 @@ pub(crate) fn at(kind: Kind, port: u16) -> Result<Arc<dyn Registry>, String> {
     } else {
         ""
     };
-    open(&format!("{scheme}://127.0.0.1:{port}{node}")).map_err(|error| error.to_string())
+    let servers: Vec<String> = ports
+        .iter()
+        .map(|port| format!("127.0.0.1:{port}"))
+        .collect();
+    open(&format!("{scheme}://{}{node}", servers.join(","))).expect("a valid URL")
 }
 
 /// Nobody listens there just now.
@@ -164,7 +139,6 @@ pub(crate) fn free_port() -> u16 {
 
 async fn serve(kind: Kind, port: u16, folder: &Path) -> Result<Server, String> {
     match kind {
-        Kind::Memory => Err("memory has no server".to_owned()),
         Kind::Log => member(port, folder).await,
         Kind::Etcd => etcd(port, "http", folder, &[]),
         Kind::ZooKeeper => {
@@ -206,6 +180,8 @@ pub(crate) fn etcd(
 ) -> Result<Server, String> {
     let own = format!("{scheme}://127.0.0.1:{port}");
     let peers = format!("http://127.0.0.1:{}", free_port());
+    // As with default settings, all servers get the same cluster ID. A single server never connects to this URL.
+    let advertised = "http://127.0.0.1:2380";
     let mut etcd = Command::new("etcd");
     etcd.args(["--log-level", "error", "--logger", "zap"])
         .arg("--data-dir")
@@ -220,9 +196,9 @@ pub(crate) fn etcd(
             "--listen-peer-urls",
             &peers,
             "--initial-advertise-peer-urls",
-            &peers,
+            advertised,
         ])
-        .args(["--initial-cluster", &format!("default={peers}")])
+        .args(["--initial-cluster", &format!("default={advertised}")])
         .args(options);
     run(etcd, folder)
 }

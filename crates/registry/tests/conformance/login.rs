@@ -1,28 +1,31 @@
-//! Servers that want a login.
+//! Servers that require a login.
 
 use registry::{Error, Op, Refusal, open};
 
-use crate::ground::Ground;
-use crate::{put, told, written};
+use crate::ground::{Ground, Kind};
+use crate::steps::{events, put, written};
 
 /// Leaves etcd locked, so it comes last. Broken by a watch that reads a key outside its prefix.
-pub(crate) async fn a_login_is_refused_or_works_within_its_rights(ground: std::sync::Arc<Ground>) {
+pub(crate) async fn a_login_is_refused_or_works_within_its_rights(ground: &Ground) {
     let port = ground.port;
-    let (scheme, node) = match ground.kind() {
-        crate::Kind::Etcd => {
-            lock_etcd(port);
-            ("etcd", "")
-        }
-        crate::Kind::ZooKeeper => ("zookeeper", "/locked"),
-        crate::Kind::Memory | crate::Kind::Log => return,
+    let (scheme, node) = match ground.kind {
+        Kind::ZooKeeper => ("zookeeper", "/locked"),
+        _ => ("etcd", ""),
     };
     let with =
         |login| open(&format!("{scheme}://{login}127.0.0.1:{port}{node}")).expect("an address");
     let ann = with("ann:right@");
     let after = written(&ann, vec![put("ann/a", "1")]).await;
     let mut watch = ann.watch("ann/".into(), after);
+    if ground.kind == Kind::Etcd {
+        // Clients get their login first, and keep working when authentication is enabled.
+        lock_etcd(port);
+    }
     let next = written(&ann, vec![put("ann/a", "2")]).await;
-    assert_eq!(told(&mut watch, 1).await, [format!("ann/a=2@{}", next.0)]);
+    assert_eq!(events(&mut watch, 1).await, [format!("ann/a=2@{}", next.0)]);
+    let newcomer = with("ann:right@");
+    written(&newcomer, vec![put("ann/b", "1")]).await;
+    assert_eq!(newcomer.warnings().await, Ok(Vec::new()));
     for login in ["", "ann:wrong@"] {
         let prefix = "ann/".into();
         let answer = with(login).submit(Op::Read { prefix }).await;

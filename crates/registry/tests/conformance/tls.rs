@@ -11,7 +11,7 @@ use registry::{Error, Refusal, Tls, open, open_with};
 use tempfile::TempDir;
 
 use crate::ground::{Server, etcd, free_port, until_ready};
-use crate::{put, read, text, written};
+use crate::steps::{put, read, text, written};
 
 type Authority = CertifiedIssuer<'static, KeyPair>;
 

@@ -1,14 +1,14 @@
-//! What writes and reads promise.
+//! Checks of writes and reads.
 
 use std::sync::Arc;
 
-use registry::{Change, Compare, Error, Op, Refusal, Registry, Reply, Value};
+use crate::{Change, Compare, Error, Op, Refusal, Registry, Reply, Value};
 
-use crate::ground::Ground;
-use crate::{delete, op, put, read, text, write, written};
+use super::Subject;
+use super::steps::{delete, op, put, read, text, write, written};
 
-pub(crate) async fn all_changes_are_made_or_none(ground: Arc<Ground>) {
-    let registry = &*ground.registry;
+pub(super) async fn all_changes_are_made_or_none(subject: Arc<Subject>) {
+    let registry = &*subject.registry;
     let first = written(registry, vec![put("all/a", "1"), put("all/b", "1")]).await;
     let compares = vec![
         Compare::Absent("all/c".into()),
@@ -39,7 +39,7 @@ pub(crate) async fn all_changes_are_made_or_none(ground: Arc<Ground>) {
         panic!("refused")
     };
     assert!(second > first);
-    let (revision, entries) = read(&*ground.other, "all/").await;
+    let (revision, entries) = read(&*subject.other, "all/").await;
     let entries: Vec<_> = entries
         .iter()
         .map(|entry| (&*entry.key, text(entry), entry.revision))
@@ -53,8 +53,8 @@ pub(crate) async fn all_changes_are_made_or_none(ground: Arc<Ground>) {
     assert!(revision >= second);
 }
 
-pub(crate) async fn a_key_that_was_removed_and_made_again_is_not_unchanged(ground: Arc<Ground>) {
-    let registry = &*ground.registry;
+pub(super) async fn a_recreated_key_is_not_unchanged(subject: Arc<Subject>) {
+    let registry = &*subject.registry;
     let first = written(registry, vec![put("again/a", "1")]).await;
     written(registry, vec![delete("again/a")]).await;
     let last = written(registry, vec![put("again/a", "1")]).await;
@@ -69,7 +69,7 @@ pub(crate) async fn a_key_that_was_removed_and_made_again_is_not_unchanged(groun
     ));
 }
 
-pub(crate) async fn any_text_is_a_key(ground: Arc<Ground>) {
+pub(super) async fn any_text_is_a_key(subject: Arc<Subject>) {
     let long = "x".repeat(1024);
     let mut keys = [
         " a b",
@@ -89,18 +89,18 @@ pub(crate) async fn any_text_is_a_key(ground: Arc<Ground>) {
     ]
     .map(|name| format!("text/{name}"));
     for key in &keys {
-        written(&*ground.registry, vec![put(key, key)]).await;
+        written(&*subject.registry, vec![put(key, key)]).await;
     }
     keys.sort();
-    let (_, entries) = read(&*ground.other, "text/").await;
+    let (_, entries) = read(&*subject.other, "text/").await;
     let found: Vec<&str> = entries.iter().map(|entry| &*entry.key).collect();
     assert_eq!(found, keys);
     assert!(entries.iter().all(|entry| text(entry) == *entry.key));
 }
 
-pub(crate) async fn a_read_shows_all_keys_with_its_prefix_in_order(ground: Arc<Ground>) {
-    let registry = &*ground.registry;
-    // More than one message of some servers' clients holds.
+pub(super) async fn a_read_returns_all_keys_with_its_prefix_in_order(subject: Arc<Subject>) {
+    let registry = &*subject.registry;
+    // This exceeds the default message size of some client libraries.
     let value = "v".repeat(3000);
     for part in 0..20 {
         let changes = (0..100).map(|n| put(&format!("many/{}/{part:02}{n:02}", n % 3), &value));
@@ -119,9 +119,9 @@ pub(crate) async fn a_read_shows_all_keys_with_its_prefix_in_order(ground: Arc<G
     assert_eq!(read(registry, "many").await.1.len(), 2002);
 }
 
-pub(crate) async fn writers_that_compare_lose_nothing(ground: Arc<Ground>) {
+pub(super) async fn writers_that_compare_lose_nothing(subject: Arc<Subject>) {
     const EACH: usize = 20;
-    let (one, two) = (&*ground.registry, &*ground.other);
+    let (one, two) = (&*subject.registry, &*subject.other);
     tokio::join!(
         count(one, EACH),
         count(two, EACH),
@@ -132,7 +132,7 @@ pub(crate) async fn writers_that_compare_lose_nothing(ground: Arc<Ground>) {
     assert_eq!(text(&entries[0]), (4 * EACH).to_string());
 }
 
-/// Adds one, again and again.
+/// Increments a counter with compare-and-write.
 async fn count(registry: &dyn Registry, times: usize) {
     let mut done = 0;
     while done < times {
@@ -152,8 +152,8 @@ async fn count(registry: &dyn Registry, times: usize) {
     }
 }
 
-pub(crate) async fn what_is_too_large_is_refused_and_what_is_not_is_taken(ground: Arc<Ground>) {
-    let registry = &*ground.registry;
+pub(super) async fn the_size_limits_are_exact(subject: Arc<Subject>) {
+    let registry = &*subject.registry;
     let value: Value = vec![7; Op::MAX_BYTES - "large/a".len()].into();
     let largest = op(Vec::new(), vec![Change::Put("large/a".into(), value)]);
     assert!(matches!(
@@ -184,9 +184,8 @@ pub(crate) async fn what_is_too_large_is_refused_and_what_is_not_is_taken(ground
     assert_eq!(read(registry, "large/").await.1.len(), before);
 }
 
-pub(crate) async fn a_registry_knows_itself(ground: Arc<Ground>) {
-    let identity = ground.registry.identity().await.expect("an identity");
-    assert_eq!(ground.other.identity().await, Ok(identity));
-    let another = Ground::start(crate::Kind::Memory).await.expect("memory");
-    assert_ne!(another.registry.identity().await, Ok(identity));
+pub(super) async fn all_clients_see_one_identity(subject: Arc<Subject>) {
+    let identity = subject.registry.identity().await.expect("an identity");
+    assert_eq!(subject.other.identity().await, Ok(identity));
+    assert_ne!(crate::Memory::new().identity().await, Ok(identity));
 }

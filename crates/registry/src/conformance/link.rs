@@ -1,4 +1,4 @@
-//! A way to a server that a test may disturb.
+//! A TCP proxy that checks use to inject faults.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,30 +10,30 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// Long enough to cut a link while an answer is on its way.
+/// Long enough to cut a link while a response is in transit.
 const LATE: Duration = Duration::from_millis(400);
 
-/// What happens to bytes on their way.
+/// What the proxy does with the bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(super) enum Way {
     /// They pass.
     Open,
-    /// Questions pass, answers take their time.
+    /// Requests pass, and responses are delayed.
     Late,
-    /// Questions wait, and pass once the way is open: also those whose asker is long gone.
+    /// Requests are held until the link is open again, even if their sender is gone by then.
     Slow,
     /// Connections end, and there are no new ones.
     Cut,
 }
 
-/// A port of its own in front of a server.
-pub(crate) struct Link {
-    pub(crate) address: SocketAddr,
+/// A loopback port in front of a server.
+pub(super) struct Link {
+    pub(super) address: SocketAddr,
     way: Arc<watch::Sender<Way>>,
 }
 
 impl Link {
-    pub(crate) async fn to(server: String) -> Self {
+    pub(super) async fn to(server: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address");
         let way = Arc::new(watch::Sender::new(Way::Open));
@@ -43,7 +43,7 @@ impl Link {
                 if *ways.borrow() == Way::Cut {
                     continue;
                 }
-                if let Ok(server) = TcpStream::connect(&server).await {
+                if let Ok(server) = TcpStream::connect(server).await {
                     let (client, server) = (client.into_split(), server.into_split());
                     tokio::spawn(pass(client.0, server.1, ways.subscribe(), true));
                     tokio::spawn(pass(server.0, client.1, ways.subscribe(), false));
@@ -53,7 +53,7 @@ impl Link {
         Self { address, way }
     }
 
-    pub(crate) fn set(&self, way: Way) {
+    pub(super) fn set(&self, way: Way) {
         self.way.send_replace(way);
     }
 }
@@ -62,7 +62,7 @@ async fn pass(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
     mut ways: watch::Receiver<Way>,
-    asks: bool,
+    is_request: bool,
 ) {
     let mut buffer = vec![0; 64 << 10];
     loop {
@@ -71,10 +71,10 @@ async fn pass(
             _ = ways.wait_for(|way| *way == Way::Cut) => return,
         };
         let Ok(count @ 1..) = read else { return };
-        if !asks && *ways.borrow() == Way::Late {
+        if !is_request && *ways.borrow() == Way::Late {
             sleep(LATE).await;
         }
-        match ways.wait_for(|way| !asks || *way != Way::Slow).await {
+        match ways.wait_for(|way| !is_request || *way != Way::Slow).await {
             Ok(way) if *way != Way::Cut => {}
             _ => return,
         }
