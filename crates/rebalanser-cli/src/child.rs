@@ -1,13 +1,17 @@
 //! The default mode of `run`: one process for each resource.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rebalanser::{Event, Events, Work};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
 use crate::guarded::{KILLED, RENEW_INTERVAL, Report, Template};
 use crate::observe::Counters;
+
+/// An earlier exit is a failure even with code 0, as from a wrapper script that hides an error or a program that daemonizes.
+const SHORTEST_JOB: Duration = Duration::from_secs(1);
 
 /// Runs the command for each resource, until the member has ended.
 pub(crate) async fn supervise(template: Template, mut events: Events, counters: Arc<Counters>) {
@@ -22,10 +26,18 @@ pub(crate) async fn supervise(template: Template, mut events: Events, counters: 
 /// Holds the resource for as long as any process of the command is alive.
 async fn run(template: Arc<Template>, work: Work, counters: Arc<Counters>) {
     let (resource, token) = (work.resource(), work.token());
+    // This process may have been paused since the work was granted.
+    if work.is_stopped() {
+        return;
+    }
     let mut child = match template.start(resource, token).await {
         Ok(child) => child,
-        Err(error) => return error!(resource, %error, "cannot start the command"),
+        Err(error) => {
+            work.mark_failed();
+            return error!(resource, %error, "cannot start the command");
+        }
     };
+    let started = Instant::now();
     let mut is_stopping = false;
     let code = loop {
         child.set_deadline(work.ends_by()).await;
@@ -45,7 +57,19 @@ async fn run(template: Arc<Template>, work: Work, counters: Arc<Counters>) {
             () = sleep(until_kill.unwrap_or(RENEW_INTERVAL).min(RENEW_INTERVAL)) => {}
         }
     };
+    // After a pause of this process, the guard's exit may be noticed before the lease's end.
+    is_stopping |= work.is_stopped();
     child.finish(code).await;
+    match code {
+        _ if is_stopping => {}
+        Some(0) if started.elapsed() >= SHORTEST_JOB => work.mark_completed(),
+        _ => work.mark_failed(),
+    }
+    log_exit(&work, is_stopping, code, &counters);
+}
+
+fn log_exit(work: &Work, is_stopping: bool, code: Option<u8>, counters: &Counters) {
+    let (resource, token) = (work.resource(), work.token());
     match (is_stopping, code) {
         (_, None) => {}
         (true, Some(KILLED)) => {

@@ -8,7 +8,7 @@ use rebalanser::protocol::{Name, View};
 use rebalanser::{Group, Silence};
 use serde::Serialize;
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{sleep, timeout};
 
 use crate::arguments::Drain;
 use crate::operate::{explain, no_member};
@@ -59,55 +59,49 @@ pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure
         return Ok(ExitCode::SUCCESS);
     }
     group.drain(member).await.map_err(explain)?;
-    let mut progress = check(&group, member).await?;
+    let mut result = check(&group, member).await;
     if let Some(limit) = drain.wait {
-        progress = wait(&group, member, progress, limit).await?;
-    }
-    report(drain, &progress, json)
-}
-
-async fn check(group: &Group, member: &str) -> Result<Progress, Failure> {
-    let unknown = |error| {
-        let error = explain(error).text;
-        Failure::other(format!(
-            "{member} is marked as drained, but its state is unknown: {error}"
-        ))
-    };
-    let silent = group.silent().await.map_err(unknown)?;
-    let view = group.view().await.map_err(unknown)?;
-    if !view.drained.contains(member) {
-        return Err(Failure::other(format!(
-            "the drain of {member} was undone in the meantime"
-        )));
-    }
-    Ok(Progress::of(&view, &silent, member))
-}
-
-async fn wait(
-    group: &Group,
-    member: &str,
-    first: Progress,
-    limit: Duration,
-) -> Result<Progress, Failure> {
-    let deadline = Instant::now() + limit.min(Duration::from_secs(u32::MAX.into()));
-    let mut last = Ok(first);
-    while matches!(last, Ok(Progress::Waiting(_)) | Err(_)) {
+        // Registry errors, as during a leader change, are retried until the timeout.
         let poll = async {
-            sleep(POLL_INTERVAL).await;
-            // Registry errors, as during a leader change, are retried until the deadline.
-            let is_undone = group
-                .view()
-                .await
-                .is_ok_and(|view| !view.drained.contains(member));
-            (check(group, member).await, is_undone)
+            while matches!(result, Ok(Some(Progress::Waiting(_))) | Err(_)) {
+                sleep(POLL_INTERVAL).await;
+                result = check(&group, member).await;
+            }
         };
-        match timeout_at(deadline, poll).await {
-            Ok((result, false)) => last = result,
-            Ok((result, true)) => return result,
-            Err(_) => break,
+        let _ = timeout(limit, poll).await;
+    }
+    match result {
+        Ok(Some(progress)) => report(drain, &progress, json),
+        Ok(None) => Err(Failure::other(format!(
+            "the drain of {member} was undone in the meantime"
+        ))),
+        Err(error) => Err(Failure::other(format!(
+            "{member} is marked as drained, but its state is unknown: {}",
+            explain(error).text
+        ))),
+    }
+}
+
+/// The state of the drain, or `None` if it was undone.
+async fn check(group: &Group, member: &str) -> Result<Option<Progress>, registry::Error> {
+    // Finding the silent members takes until the next heartbeat, and a drain that finishes earlier does not need them.
+    let mut finding = std::pin::pin!(group.silent());
+    loop {
+        let silent = timeout(POLL_INTERVAL, &mut finding)
+            .await
+            .ok()
+            .transpose()?;
+        let view = group.view().await?;
+        if !view.drained.contains(member) {
+            return Ok(None);
+        }
+        if let Some(silent) = silent {
+            return Ok(Some(Progress::of(&view, &silent, member)));
+        }
+        if remaining(&view, member).is_empty() {
+            return Ok(Some(Progress::Done));
         }
     }
-    last
 }
 
 fn report(drain: &Drain, progress: &Progress, json: bool) -> Result<ExitCode, Failure> {
@@ -146,16 +140,7 @@ fn report(drain: &Drain, progress: &Progress, json: bool) -> Result<ExitCode, Fa
 impl Progress {
     /// The state of the drain of `member`, which is marked as drained in `view`.
     pub(crate) fn of(view: &View, silent: &Silent, member: &str) -> Self {
-        let Some(life) = view.cards.get(member).and_then(|card| card.value.life) else {
-            return Self::Done;
-        };
-        // The member starts what is assigned to it, even if it does not hold it yet.
-        let assigned = view.share_of(member);
-        let assigned: BTreeSet<Name> = assigned
-            .filter(|name| view.resources.contains_key(*name))
-            .cloned()
-            .collect();
-        let remaining: BTreeSet<Name> = view.held_by(life).chain(&assigned).cloned().collect();
+        let remaining = remaining(view, member);
         if remaining.is_empty() {
             return Self::Done;
         }
@@ -165,7 +150,7 @@ impl Progress {
         let lead = view.lead.as_ref();
         let coordinator = lead.and_then(|lead| view.name_of(lead.value.life));
         let (reason, message) = match coordinator.filter(|name| !silent.contains_key(*name)) {
-            _ if assigned.is_empty() => (
+            _ if view.share_of(member).next().is_none() => (
                 "stopping",
                 format!("{member} has not yet stopped and released them"),
             ),
@@ -186,20 +171,32 @@ impl Progress {
     }
 }
 
+/// What the member holds, and what it is about to start because that is assigned to it.
+fn remaining(view: &View, member: &str) -> BTreeSet<Name> {
+    let Some(life) = view.cards.get(member).and_then(|card| card.value.life) else {
+        return BTreeSet::new();
+    };
+    let assigned = view
+        .share_of(member)
+        .filter(|name| view.resources.contains_key(*name));
+    view.held_by(life).chain(assigned).cloned().collect()
+}
+
+/// `None` if it concerns no resource.
+fn obstacle(reason: &'static str, message: &str, resources: &BTreeSet<Name>) -> Option<Obstacle> {
+    (!resources.is_empty()).then(|| Obstacle {
+        reason,
+        message: message.to_owned(),
+        resources: resources.clone(),
+    })
+}
+
 fn blocker(
     view: &View,
     silent: &Silent,
     member: &str,
     remaining: &BTreeSet<Name>,
 ) -> Option<Obstacle> {
-    let obstacle = |reason, message: &str, resources: &BTreeSet<Name>| {
-        let (message, resources) = (message.to_owned(), resources.clone());
-        (!resources.is_empty()).then_some(Obstacle {
-            reason,
-            message,
-            resources,
-        })
-    };
     let mut present = view
         .cards
         .iter()
@@ -214,35 +211,13 @@ fn blocker(
         );
         return obstacle("member_silent", &message, remaining);
     }
-    let unmovable: BTreeSet<Name> = cannot_move(view, member);
-    if !unmovable.is_empty() {
-        if !present.any(|(name, card)| !card.value.leaving && !view.drained.contains(name)) {
-            let message = "there is no other member that is not drained or leaving; start one";
-            return obstacle("no_other_member", message, &unmovable);
-        }
-        let message =
-            "no other member has capacity for them; start a member, or raise --max-resources";
-        return obstacle("no_capacity", message, &unmovable);
+    let unmovable: BTreeSet<Name> = view.cannot_move(member).into_iter().collect();
+    if !present.any(|(name, card)| !card.value.leaving && !view.drained.contains(name)) {
+        let message = "there is no other member that is not drained or leaving; start one";
+        return obstacle("no_other_member", message, &unmovable);
     }
-    let plan = view.next_plan();
-    let mut waited_for = silent
-        .iter()
-        .filter(|(_, silence)| **silence == Silence::Wait);
-    waited_for.find_map(|(next, _)| {
-        let stranded = remaining
-            .iter()
-            .filter(|name| plan.get(*name) == Some(next));
-        let message =
-            format!("they go to {next}, which is silent; restart it, or run `rebalanser forget`");
-        obstacle("next_member_silent", &message, &stranded.cloned().collect())
-    })
-}
-
-fn cannot_move(view: &View, member: &str) -> BTreeSet<Name> {
-    let plan = view.next_plan().into_iter();
-    plan.filter(|(_, to)| **to == *member)
-        .map(|(name, _)| name)
-        .collect()
+    let message = "no other member has capacity for them; start a member, or raise --max-resources";
+    obstacle("no_capacity", message, &unmovable)
 }
 
 impl std::fmt::Display for Obstacle {

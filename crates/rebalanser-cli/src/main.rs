@@ -12,11 +12,6 @@ mod environment;
 mod guard;
 mod guarded;
 mod member;
-#[allow(
-    dead_code,
-    clippy::allow_attributes,
-    reason = "`run` and `serve` add their sources next"
-)]
 mod monitor;
 mod multiplex;
 mod names;

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use rebalanser::{Config, ConfigError, Ending, Events, Group, Member};
+use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 use crate::arguments::Run;
@@ -43,23 +44,33 @@ pub(crate) async fn run(
         files,
     };
     let counters = Arc::clone(&observer.counters);
-    let supervisor = match (member.is_present(), run.multiplex) {
-        (false, true) if is_signaled => tokio::spawn(async move { drop(events) }),
-        (_, true) => tokio::spawn(multiplex::supervise(template, events, counters, timeouts)),
-        (_, false) => tokio::spawn(child::supervise(template, events, counters)),
+    let supervisor = match (is_signaled, run.multiplex) {
+        (true, _) => tokio::spawn(async { drop(events) }),
+        (false, true) => tokio::spawn(multiplex::supervise(template, events, counters, timeouts)),
+        (false, false) => tokio::spawn(child::supervise(template, events, counters)),
     };
-    if !is_signaled {
-        tokio::select! {
-            _ = member.ended() => {}
-            () = signals.next() => {}
-        }
+    let is_signaled = is_signaled
+        || tokio::select! {
+            _ = member.ended() => false,
+            () = signals.next() => true,
+        };
+    if is_signaled {
+        info!("leaving the group; a second signal exits at once");
     }
-    info!("leaving the group; a second signal exits at once");
-    let leave = async { (member.leave().await, supervisor.await).0 };
+    leave(member, supervisor, &mut signals).await
+}
+
+/// Hands all resources over and waits for the commands to exit.
+async fn leave(
+    member: Member,
+    supervisor: JoinHandle<()>,
+    signals: &mut Signals,
+) -> Result<ExitCode, Failure> {
     tokio::select! {
-        ending = leave => match ending {
-            Ending::Left => Ok(ExitCode::SUCCESS),
-            other => Err(Failure::other(other)),
+        result = async { (member.leave().await, supervisor.await) } => match result {
+            (_, Err(panic)) => Err(Failure::other(panic)),
+            (Ending::Left, Ok(())) => Ok(ExitCode::SUCCESS),
+            (other, Ok(())) => Err(Failure::other(other)),
         },
         () = signals.next() => {
             warn!("exiting now; other members treat this as a crash");

@@ -261,6 +261,12 @@ macro_rules! integer_samples {
 }
 integer_samples!(i32, u32, u64, usize);
 
+impl Sample for f64 {
+    fn number(self) -> f64 {
+        self
+    }
+}
+
 impl Sample for bool {
     fn number(self) -> f64 {
         f64::from(self)

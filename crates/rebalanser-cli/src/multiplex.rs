@@ -60,7 +60,7 @@ pub(crate) async fn supervise(
             Err(error) => error!(%error, "cannot start the command"),
         }
         // The member restarts these resources under new tokens, or moves them if they keep failing.
-        supervisor.ledger = Ledger::default();
+        supervisor.ledger.fail_all();
         if started.elapsed() > STABLE {
             backoff = MIN_BACKOFF;
         }
@@ -235,6 +235,7 @@ impl Supervisor {
         if work.is_stopped() {
             info!(resource, token, error, "stopped");
         } else {
+            work.mark_failed();
             warn!(
                 resource,
                 token, error, "the work failed and will be restarted"

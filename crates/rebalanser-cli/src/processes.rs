@@ -4,11 +4,13 @@
 //! and programs that set their process title remove. The other is the soft limit `RLIMIT_LOCKS`, which Linux has not
 //! enforced since 2.4.25. It survives `exec`, `setsid` and a change of user, and `/proc` shows it to every user.
 
-use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+use std::{fs, io, thread};
 
+use rustix::io::Errno;
 use rustix::process::{Pid, getpid};
 
 /// The variable that carries a [`Mark`].
@@ -95,8 +97,20 @@ impl Process {
 
 /// Empty if the process is gone or the file is not readable.
 fn file(pid: Pid, name: &str) -> String {
-    let bytes = fs::read(format!("/proc/{}/{name}", pid.as_raw_pid()));
+    let bytes = persistently(|| fs::read(format!("/proc/{}/{name}", pid.as_raw_pid())));
     String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+}
+
+/// Retries while descriptors or memory are exhausted, because that must not look like the absence of a process.
+fn persistently<T>(read: impl Fn() -> io::Result<T>) -> Option<T> {
+    loop {
+        match read().map_err(|error| Errno::from_io_error(&error)) {
+            Err(Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)) => {
+                thread::sleep(Duration::from_millis(20))
+            }
+            result => return result.ok(),
+        }
+    }
 }
 
 /// Whether `/proc` is mounted and belongs to this process's PID namespace.
@@ -111,7 +125,10 @@ pub(crate) fn find(matches: impl Fn(&Process) -> bool) -> Vec<Process> {
         return Vec::new();
     }
     let scan = || -> Vec<Process> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let entries = persistently(|| fs::read_dir("/proc"))
+            .into_iter()
+            .flatten()
+            .flatten();
         entries
             .filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
             .filter(|pid| *pid != getpid())
@@ -126,8 +143,6 @@ pub(crate) fn find(matches: impl Fn(&Process) -> bool) -> Vec<Process> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
@@ -139,7 +154,7 @@ mod tests {
         let mut child = command.spawn().unwrap();
         let count_becomes = |count: usize| {
             (0..1_000).any(|_| {
-                std::thread::sleep(Duration::from_millis(5));
+                thread::sleep(Duration::from_millis(5));
                 find(|process| process.marks().any(|own| own == mark)).len() == count
             })
         };

@@ -17,7 +17,7 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     let group = group(&run.place)?;
     prepare(run)?;
     let monitor = Monitor::start(run.http.address.as_deref())?;
-    let observer = Observer::default();
+    let observer = Observer::new(&run.place.group);
     monitor.add(observer.clone());
     let Some(served) = served(run)? else {
         return member::run(run, &group, &observer).await;

@@ -12,6 +12,11 @@ use crate::drain::{Progress, Silent};
 use crate::operate::explain;
 use crate::{Failure, out};
 
+/// This many exits in a row are reported, unless the command has run for [`RECENTLY`] since.
+const OFTEN: u32 = 3;
+/// Longer than any delay between restarts.
+const RECENTLY: Duration = Duration::from_secs(30);
+
 #[derive(Debug, Serialize)]
 struct Status {
     coordinator: Option<Name>,
@@ -48,7 +53,7 @@ struct Resource {
     next: Option<Name>,
     /// A live member holds it, and its command does not keep failing there.
     served: bool,
-    /// The members on which its command keeps failing.
+    /// The members on which its command keeps failing, or did until it was moved.
     failing_on: Vec<Name>,
 }
 
@@ -222,15 +227,14 @@ impl Resource {
         let is_live = member
             .as_ref()
             .is_some_and(|name| !silent.contains_key(name));
-        let is_failing = lock.is_some_and(|lock| lock.restarts >= 3);
         Self {
             name: name.clone(),
             weight: view.resources.get(name).map_or(1, |seen| seen.value.weight),
             token: lock.filter(|_| member.is_some()).map(|lock| lock.token),
             restarts: lock.map_or(0, |lock| lock.restarts),
             next: next.filter(|next| Some(next) != member.as_ref()),
-            served: is_live && !is_failing,
-            failing_on: member.iter().filter(|_| is_failing).cloned().collect(),
+            served: is_live && view.is_served(name),
+            failing_on: view.failing_on(name).cloned().collect(),
             member,
         }
     }
@@ -256,9 +260,18 @@ impl Resource {
     }
 
     fn warning(&self) -> Option<String> {
-        let (name, members) = (&self.name, out::list(&self.failing_on));
-        (!self.failing_on.is_empty()).then(|| {
-            format!("the command of {name} ends as soon as it is started on {members}; see the log there")
+        let (name, restarts) = (&self.name, self.restarts);
+        if !self.failing_on.is_empty() {
+            let members = out::list(&self.failing_on);
+            return Some(format!(
+                "the command of {name} keeps failing on {members}; see the log there"
+            ));
+        }
+        // Short jobs end up here, and so do failures on members of version 0.1.0, which report only this count.
+        let is_recent = self.started().is_some_and(|ago| ago < RECENTLY);
+        (restarts >= OFTEN && is_recent).then(|| {
+            let member = or_nobody(&self.member);
+            format!("the command of {name} has exited {restarts} times in a row; see the log of {member}")
         })
     }
 

@@ -5,6 +5,8 @@
 mod drain;
 #[path = "program/isolation.rs"]
 mod isolation;
+#[path = "program/monitoring.rs"]
+mod monitoring;
 #[path = "program/multiplex.rs"]
 mod multiplex;
 mod process;
@@ -365,22 +367,6 @@ fn a_dead_member_is_not_shown_as_present() {
     place.says(&["forget", "alice"]);
     place.wait("bob has it", || place.holds(&["bob"]) == [1]);
     place.assert_no_doubles();
-}
-
-#[test]
-fn a_command_that_always_fails_is_told() {
-    let place = Place::new();
-    place.says(&["add", "a"]);
-    let _ann = place.member("ann", &[], &["sh", "-c", "exit 3"]);
-    place.wait("status tells", || {
-        let told = "the command of a ends as soon as it is started";
-        place.says(&["status"]).contains(told)
-    });
-    assert!(
-        place
-            .logs()
-            .contains("times in a row, and nobody else gets it; it starts again in")
-    );
 }
 
 #[test]

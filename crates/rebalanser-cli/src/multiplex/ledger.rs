@@ -89,6 +89,15 @@ impl Ledger {
         self.held.remove(&key)
     }
 
+    /// Releases every resource, after the child has died.
+    pub(super) fn fail_all(&mut self) {
+        for work in std::mem::take(self).held.into_values() {
+            if !work.is_stopped() {
+                work.mark_failed();
+            }
+        }
+    }
+
     /// The work that must end first.
     pub(super) fn most_urgent(&self) -> Option<&Work> {
         self.held.values().min_by_key(|work| work.ends_by())

@@ -201,3 +201,13 @@ fn neither_commands_nor_guards_inherit_the_password() {
         fs::remove_file(place.folder.path().join("seen")).expect("a file");
     }
 }
+
+#[test]
+fn a_flag_passes_the_registry_to_commands() {
+    let place = Place::new();
+    place.says(&["add", "a"]);
+    let command = "echo $REBALANSER_REGISTRY > $PLACE/seen; exec sleep 300";
+    let _ann = place.member("ann", &["--pass-registry-login"], &["sh", "-c", command]);
+    place.wait("it runs", || !place.read("seen").is_empty());
+    assert_eq!(place.read("seen").trim(), place.registry);
+}

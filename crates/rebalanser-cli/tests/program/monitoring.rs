@@ -1,0 +1,188 @@
+//! `run --http`, and how a failing command is reported.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+
+use rustix::process::Signal;
+
+use super::Place;
+use crate::process::program;
+
+/// The status and the body. The status is 0 while nothing listens.
+fn get(address: &str, path: &str) -> (u16, String) {
+    let Ok(mut stream) = TcpStream::connect(address) else {
+        return (0, String::new());
+    };
+    write!(stream, "GET {path} HTTP/1.0\r\n\r\n").expect("a request");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a header");
+    (head[9..12].parse().expect("a status"), body.to_owned())
+}
+
+fn metric(address: &str, name: &str) -> f64 {
+    let (metrics, prefix) = (
+        get(address, "/metrics").1,
+        format!("rebalanser_{name}{{group=\"orders\"}} "),
+    );
+    let value = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix(&prefix)?.parse().ok());
+    value.unwrap_or_else(|| panic!("no {name} in {metrics}"))
+}
+
+#[test]
+fn a_member_without_its_registry_is_healthy_but_not_ready() {
+    let place = Place::new();
+    place.says(&["add", "a", "b"]);
+    place.serve.signal(Signal::STOP);
+    let http = testkit::free_address().to_string();
+    let _ann = place.member("ann", &["--http", &http], &["sleep", "300"]);
+    place.wait("it listens", || {
+        get(&http, "/readyz").1.contains("has not joined")
+    });
+    assert_eq!(
+        (get(&http, "/healthz").0, get(&http, "/readyz").0),
+        (200, 503)
+    );
+    assert_eq!(metric(&http, "ready"), 0.0);
+    place.serve.signal(Signal::CONT);
+    place.wait("both run", || metric(&http, "command_starts_total") >= 2.0);
+    assert_eq!(get(&http, "/readyz").0, 200);
+    for name in ["resources_running", "resources_assigned", "group_resources"] {
+        assert_eq!(metric(&http, name), 2.0, "{name}");
+    }
+    let second = place
+        .command(&["run", "--metrics-listen", &http])
+        .args(["--", "true"])
+        .output();
+    let second = second.expect("the program");
+    assert!(
+        !second.status.success()
+            && String::from_utf8_lossy(&second.stderr).contains("cannot listen on")
+    );
+    place.serve.signal(Signal::STOP);
+    place.wait("all work stops", || {
+        metric(&http, "resources_running") == 0.0
+    });
+    let (status, reason) = get(&http, "/readyz");
+    assert!(
+        status == 503 && reason.contains("lease has expired"),
+        "{reason}"
+    );
+    assert_eq!(get(&http, "/healthz").0, 200);
+    assert!(metric(&http, "lease_expirations_total") >= 1.0);
+}
+
+#[test]
+fn promtool_accepts_the_metrics_and_the_manual_lists_them() {
+    let Some(promtool) = testkit::program("PROMTOOL", "promtool") else {
+        return;
+    };
+    let place = Place::unopened();
+    let http = testkit::free_address().to_string();
+    let mut member = program();
+    member.args([
+        "run",
+        "--group",
+        "a\"b\\c\nü",
+        "--registry",
+        &place.registry,
+        "--log",
+        "off",
+        "--",
+        "true",
+    ]);
+    let _member = crate::Process(
+        member
+            .env("REBALANSER_HTTP", &http)
+            .spawn()
+            .expect("the program"),
+    );
+    place.wait("it is ready", || get(&http, "/readyz").0 == 200);
+    let (metrics, manual) = (get(&http, "/metrics").1, manual());
+    let names = metrics
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
+    for name in names {
+        assert!(
+            manual.contains(&format!("`{name}`")),
+            "{name} is not in the manual"
+        );
+    }
+    let rules = manual
+        .split("```yaml\n")
+        .nth(1)
+        .and_then(|rest| rest.split("```").next());
+    let rules = rules.expect("alert rules");
+    let words = rules.split(|c: char| !c.is_ascii_lowercase() && c != '_');
+    for name in words.filter(|word| word.starts_with("rebalanser_")) {
+        assert!(
+            metrics.contains(&format!("\n{name}{{")),
+            "{name} is not a metric"
+        );
+    }
+    let file = place.folder.path().join("input");
+    for (text, arguments) in [(&*metrics, &["metrics"][..]), (rules, &["rules", "input"])] {
+        fs::write(&file, text).expect("a file");
+        let mut check = Command::new(&promtool);
+        check
+            .arg("check")
+            .args(arguments)
+            .current_dir(place.folder.path());
+        let output = check
+            .stdin(fs::File::open(&file).expect("a file"))
+            .output()
+            .expect("promtool");
+        assert!(output.status.success(), "{output:?}");
+    }
+}
+
+fn manual() -> String {
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/rebalanser-program.md"
+    );
+    fs::read_to_string(path).expect("the manual")
+}
+
+#[test]
+fn a_command_that_keeps_failing_is_not_served_until_it_moves() {
+    let place = Place::new();
+    place.says(&["add", "a"]);
+    let http = testkit::free_address().to_string();
+    let _ann = place.member("ann", &["--http", &http], &["sh", "-c", "exit 3"]);
+    place.wait("it is failing", || {
+        place.status()["resources"][0]["failing_on"][0] == "ann"
+    });
+    assert_eq!(place.status()["resources"][0]["served"], false);
+    let status = place.says(&["status"]);
+    assert!(
+        status.contains("0 of them served")
+            && status.contains("the command of a keeps failing on ann"),
+        "{status}"
+    );
+    place.wait("it is counted", || {
+        metric(&http, "group_resources_unserved") == 1.0
+    });
+    assert_eq!(metric(&http, "resources_failing"), 1.0);
+    let _bob = place.member("bob", &[], &["sleep", "300"]);
+    place.wait("it moves", || place.holds(&["ann", "bob"]) == [0, 1]);
+    assert_eq!(place.status()["resources"][0]["served"], true);
+}
+
+#[test]
+fn a_job_that_succeeds_is_restarted_and_is_not_failing() {
+    let place = Place::new();
+    place.says(&["add", "a"]);
+    let http = testkit::free_address().to_string();
+    let _ann = place.member(
+        "ann",
+        &["--http", &http],
+        &["sh", "-c", "echo >> $PLACE/runs; sleep 1.1"],
+    );
+    place.wait("it runs again", || place.read("runs").len() >= 2);
+    assert_eq!(metric(&http, "work_failures_total"), 0.0);
+}
