@@ -208,3 +208,54 @@ impl Source for Report {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
+
+    use super::*;
+    use crate::arguments::{Arguments, Verb};
+
+    /// Waits until the response to `path` contains `text`.
+    async fn until(address: &str, path: &str, text: &str) {
+        let (mut response, deadline) = (String::new(), Instant::now() + Duration::from_secs(60));
+        while !response.contains(text) {
+            assert!(Instant::now() < deadline, "{path} lacks {text}: {response}");
+            sleep(Duration::from_millis(20)).await;
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\n\r\n");
+            stream.write_all(request.as_bytes()).await.unwrap();
+            response.clear();
+            stream.read_to_string(&mut response).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_is_ready_only_while_it_has_a_quorum() {
+        let [first, second, http] = [(); 3].map(|()| testkit::free_address().to_string());
+        let folder = tempfile::tempdir().unwrap();
+        let arguments = |listen: &str| {
+            let line = format!("rebalanser serve --listen {listen} --join {first},{second}");
+            let Verb::Serve(serve) = Arguments::parse_from(line.split(' ')).verb else {
+                panic!("{line}");
+            };
+            let data = folder.path().join(listen);
+            Serve { data, ..serve }
+        };
+        let (serve, monitor) = (arguments(&first), Monitor::start(Some(&http)).unwrap());
+        let server = start(&serve, &monitor).await.unwrap();
+        let checks = async {
+            until(&http, "/readyz", &format!("waiting for {second}")).await;
+            let peer = open(&arguments(&second)).await.unwrap();
+            until(&http, "/readyz", "200 OK").await;
+            until(&http, "/metrics", "\nrebalanser_log_reachable_voters 2\n").await;
+            peer.stop().await;
+            until(&http, "/readyz", "503 Service").await;
+            until(&http, "/metrics", "\nrebalanser_log_ready 0\n").await;
+            until(&http, "/healthz", "200 OK").await;
+        };
+        keep(&serve, server, checks).await;
+    }
+}

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use registry::log::{Log, Server};
 use registry::{Error, Refusal};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::arguments::{Servers, ServersVerb};
 use crate::{Failure, out};
@@ -26,19 +26,8 @@ pub(crate) async fn servers(servers: &Servers, json: bool) -> Result<ExitCode, F
 /// The exit status is 1 if the log has no quorum.
 async fn list(log: &Log, json: bool) -> Result<ExitCode, Failure> {
     let servers = log.servers().await.map_err(Failure::other)?;
-    let leader = servers.iter().find(|server| server.is_leader);
-    let role = |server: &Server| if server.is_voter { "voter" } else { "learner" };
     if json {
-        let describe = |server: &Server| {
-            json!({
-                "address": server.address,
-                "role": role(server),
-                "leader": server.is_leader,
-                "reachable": server.is_reachable,
-            })
-        };
-        let all: Vec<_> = servers.iter().map(describe).collect();
-        out::json(&json!({ "leader": leader.map(|it| &it.address), "servers": all }));
+        out::json(&document(&servers));
     } else {
         let word = |is: bool| if is { "yes" } else { "no" };
         let row = |it: &Server| {
@@ -53,12 +42,30 @@ async fn list(log: &Log, json: bool) -> Result<ExitCode, Failure> {
         let rows: Vec<_> = servers.iter().map(row).collect();
         out::table(["ADDRESS", "ROLE", "LEADER", "REACHABLE"], &rows);
     }
-    match leader {
+    match servers.iter().find(|server| server.is_leader) {
         Some(_) => Ok(ExitCode::SUCCESS),
         None => Err(Failure::other(
             "the log has no leader; start a majority of its voters",
         )),
     }
+}
+
+const fn role(server: &Server) -> &'static str {
+    if server.is_voter { "voter" } else { "learner" }
+}
+
+fn document(servers: &[Server]) -> Value {
+    let describe = |server: &Server| {
+        json!({
+            "address": server.address,
+            "role": role(server),
+            "leader": server.is_leader,
+            "reachable": server.is_reachable,
+        })
+    };
+    let leader = servers.iter().find(|server| server.is_leader);
+    let all: Vec<Value> = servers.iter().map(describe).collect();
+    json!({ "leader": leader.map(|it| &it.address), "servers": all })
 }
 
 async fn remove(log: &Log, address: &str, json: bool) -> Result<ExitCode, Failure> {
@@ -80,4 +87,41 @@ async fn remove(log: &Log, address: &str, json: bool) -> Result<ExitCode, Failur
         ));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use registry::log::{Member, Settings};
+
+    use super::*;
+    use crate::arguments::{Arguments, Verb};
+
+    #[tokio::test]
+    async fn servers_are_listed_and_a_wrong_removal_is_a_usage_error() {
+        let folder = tempfile::tempdir().unwrap();
+        let settings = Settings {
+            listen: "127.0.0.1:0".to_owned(),
+            join: Vec::new(),
+            folder: folder.path().to_owned(),
+        };
+        let member = Member::start(settings).await.unwrap();
+        let address = member.address().to_string();
+        let listed = Log::new([address.clone()]).servers().await.unwrap();
+        let server =
+            json!({ "address": address, "role": "voter", "leader": true, "reachable": true });
+        assert_eq!(
+            document(&listed),
+            json!({ "leader": address, "servers": [server] })
+        );
+        let line = format!("rebalanser servers remove other:1 --registry log://{address}");
+        let Verb::Servers(arguments) = Arguments::parse_from(line.split(' ')).verb else {
+            panic!("{line}");
+        };
+        let failure = servers(&arguments, false).await.unwrap_err();
+        assert!(
+            failure.code == 2 && failure.text.contains(&address),
+            "{failure:?}"
+        );
+    }
 }

@@ -8,10 +8,11 @@
 
 // Both sides, from the bottom: wire, transport, session, link, identity.
 // The client: router, client.
-// The server: disk, machine, peer, node, then the tasks timers, listener (with requests), form and membership.
+// The server: disk, machine, peer, node, then the tasks timers, listener (with requests), form (with gate) and membership.
 mod client;
 mod disk;
 mod form;
+mod gate;
 mod identity;
 mod link;
 mod listener;

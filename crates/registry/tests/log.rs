@@ -1,6 +1,17 @@
 //! A log of three members: what a majority has answered outlives any one of them.
 #![cfg(feature = "log")]
 
+#[path = "log/exclusion.rs"]
+mod exclusion;
+#[path = "log/network.rs"]
+mod network;
+#[path = "log/operating.rs"]
+mod operating;
+#[path = "log/released.rs"]
+mod released;
+#[path = "log/tls.rs"]
+mod tls;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -51,6 +62,59 @@ impl Trio {
     fn log(&self) -> Log {
         Log::new(self.addresses.clone())
     }
+
+    fn member(&self, at: usize) -> &Member {
+        self.members[at].as_ref().expect("a running member")
+    }
+
+    /// Waits for a leader, and returns its position.
+    async fn leader(&self) -> usize {
+        let leads = |it: &Option<Member>| it.as_ref().is_some_and(|it| it.statistics().is_leader);
+        until("a leader", || self.members.iter().position(leads)).await
+    }
+}
+
+async fn until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
+    let polled = async {
+        loop {
+            match found() {
+                Some(found) => return found,
+                None => sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    let found = timeout(Duration::from_secs(60), polled).await;
+    found.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
+}
+
+/// Waits until `member` is ready and its log consists of this many voters and learners, with all voters reachable.
+async fn until_size(member: &Member, voters: usize, learners: usize) {
+    let has_size = || {
+        let statistics = member.statistics();
+        let servers = statistics.servers.iter();
+        let voting = servers.filter(|it| it.is_voter && it.is_reachable).count();
+        let is_complete = voting == voters && statistics.servers.len() == voters + learners;
+        (statistics.is_ready && is_complete).then_some(())
+    };
+    until(
+        &format!("{voters} voters and {learners} learners"),
+        has_size,
+    )
+    .await;
+}
+
+async fn until_problem(member: &Member, text: &str) {
+    let has_problem = |problem: &String| problem.contains(text);
+    until(text, || member.statistics().problem.filter(has_problem)).await;
+}
+
+/// A log of one server, on a port that the system chooses.
+async fn single() -> (Member, String, TempDir) {
+    let folder = TempDir::new().expect("a folder");
+    let member = member("127.0.0.1:0", &[], folder.path()).await;
+    until_size(&member, 1, 0).await;
+    let address = member.address().to_string();
+    (member, address, folder)
 }
 
 async fn member(listen: &str, join: &[String], folder: &Path) -> Member {

@@ -1,4 +1,4 @@
-//! A server's side of forming, joining and leaving a log. Start reading at [`Formation::step`].
+//! A server's side of forming and joining a log. Start reading at [`Formation::step`].
 //!
 //! Two logs where one was intended would each have a quorum. A log is therefore formed only if every listed server
 //! responds, belongs to no log and lists the same servers, and if no existing log claims this server's address.
@@ -12,83 +12,52 @@ use openraft::BasicNode;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::disk::aside;
+use super::gate::Gate;
 use super::link::{Contact, View, Views};
 use super::lock;
-use super::node::{Membership, Node, contains, voters};
-use super::wire::{Caller, Greeting, Request, Response, differ};
+use super::node::{Membership, Node, contains};
+use super::wire::{Greeting, Request, Response, differ};
 use crate::Identity;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 /// How long an empty server waits for former peers before it forms a log. They reconnect every 200 ms.
 const CLAIM_WAIT: Duration = Duration::from_secs(1);
-/// The same after a restart of a server whose address was claimed before.
-const RECLAIM_WAIT: Duration = Duration::from_secs(10);
 /// Leaders of version 0.1.0 respond only when the new server has caught up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// A reason for waiting is logged after this long, and then at this interval.
 const LOG_DELAYS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(10)];
-/// The record on disk that another log has claimed this server's address.
-const CLAIMED: &str = "claimed";
 
 pub(super) struct Formation {
     node: Arc<Node>,
     listens: SocketAddr,
     /// This server's address as the others know it, once it has reached itself there.
     own: Option<String>,
-    /// No log is formed, and no log that was claimed is served, before this time.
+    /// No log is formed before this time.
     not_before: Instant,
-    was_claimed: bool,
-}
-
-impl Node {
-    /// Notes if the caller belongs to another log that expects one of its servers at this address.
-    pub(super) fn note_claim(&self, caller: &Caller) {
-        let mut missing = caller.servers.iter().filter(|it| !it.is_reachable);
-        let is_claim = missing.any(|it| it.address == caller.dialed && it.id != self.id);
-        let is_same_log = caller.log.is_some() && caller.log == self.log();
-        if is_claim && !is_same_log && !contains(&self.membership(), caller.id) {
-            // Only a server that is empty or alone can be the result of a lost disk.
-            if voters(&self.membership()).len() <= 1 {
-                let addresses = caller.servers.iter().map(|it| it.address.clone());
-                lock(&self.state).claimants = addresses.collect();
-            } else if self.may_warn("claim") {
-                warn!(
-                    "another log lists this server's address; run `rebalanser servers remove {}` on that log",
-                    caller.dialed
-                );
-            }
-        }
-    }
+    gate: Gate,
 }
 
 impl Formation {
     /// `is_new_address` means that the system chose the port, so that no log can be looking for it.
     pub(super) fn new(node: Arc<Node>, listens: SocketAddr, is_new_address: bool) -> Self {
-        let was_claimed = matches!(node.disk.read(CLAIMED), Ok(Some(true)));
-        let wait = match (was_claimed, is_new_address) {
-            (true, _) => RECLAIM_WAIT,
-            (false, false) => CLAIM_WAIT,
-            (false, true) => Duration::ZERO,
+        let wait = if is_new_address {
+            Duration::ZERO
+        } else {
+            CLAIM_WAIT
         };
-        let formation = Self {
+        Self {
+            gate: Gate::new(node.clone()),
             node,
             listens,
             own: None,
             not_before: Instant::now() + wait,
-            was_claimed,
-        };
-        let refusal = formation.refusal(&formation.node.membership());
-        lock(&formation.node.state).refusal = refusal;
-        formation
+        }
     }
 
     pub(super) async fn run(mut self) {
         let mut next_log = Instant::now() + LOG_DELAYS[0];
         loop {
-            let refusal = self.refusal(&self.node.membership());
-            lock(&self.node.state).refusal.clone_from(&refusal);
-            self.store_claim().await;
+            let refusal = self.gate.update().await;
             let waiting = match refusal {
                 None => self.step().await.err(),
                 Some(_) => None,
@@ -106,59 +75,6 @@ impl Formation {
             lock(&self.node.state).waiting = waiting;
             sleep(INTERVAL).await;
         }
-    }
-
-    /// The other log's addresses, if this server has formed a log of its own at an address that belongs to that one.
-    fn rival(&self, membership: &Membership) -> Option<String> {
-        let is_alone = voters(membership) == [self.node.id].into();
-        let claimants = &lock(&self.node.state).claimants;
-        (is_alone && !claimants.is_empty()).then(|| claimants.join(","))
-    }
-
-    async fn store_claim(&mut self) {
-        let is_waiting = self.was_claimed && Instant::now() < self.not_before;
-        let is_claimed = is_waiting || self.rival(&self.node.membership()).is_some();
-        let disk = self.node.disk.clone();
-        if is_claimed != self.was_claimed
-            && aside(move || disk.keep(CLAIMED, &is_claimed)).await.is_ok()
-        {
-            self.was_claimed = is_claimed;
-        }
-    }
-
-    /// Why this server must not serve its log.
-    fn refusal(&self, membership: &Membership) -> Option<String> {
-        if let Some(others) = self.rival(membership) {
-            return Some(format!(
-                "refusing to serve: this server has formed a second log at an address that belongs to the log of \
-                 {others}; stop it, delete its data directory, and start it with --join {others}. If two logs are \
-                 intended, remove this address from the other log with `rebalanser servers remove` and restart this server"
-            ));
-        }
-        if self.was_claimed && Instant::now() < self.not_before {
-            return Some(format!(
-                "not serving for {RECLAIM_WAIT:?}, because another log claimed this address before the restart"
-            ));
-        }
-        self.is_removed(membership).then(|| {
-            "this server was removed from its log and serves nothing; stop it, or start it with an empty data \
-             directory to add it again"
-                .to_owned()
-        })
-    }
-
-    /// A removed server is not notified, so it compares its membership with those of its former peers.
-    fn is_removed(&self, membership: &Membership) -> bool {
-        let (node, views) = (&self.node, self.node.links.views());
-        let peers = views
-            .contacts()
-            .filter(|(_, it)| contains(membership, it.greeting.id));
-        // A leader's membership is the newest. That of a follower may be older than this server's admission.
-        let mut leaders =
-            peers.filter_map(|(_, it)| it.status().filter(|_| super::node::leads(&it.greeting)));
-        leaders.any(|it| {
-            it.membership >= *membership.log_id() && it.servers.iter().all(|it| it.id != node.id)
-        })
     }
 
     /// One attempt to be a member under the current address. The error describes what this server waits for.
@@ -211,10 +127,7 @@ impl Formation {
                 let shared = target.address.filter(|_| !others.is_empty());
                 self.own = Some(shared.map_or_else(|| address.clone(), |it| it.to_string()));
             }
-            if views
-                .at(address)
-                .all(|view| matches!(view, View::Connecting))
-            {
+            if own.is_empty() && others.is_empty() && views.is_connecting(address) {
                 pending = Some(address);
             }
         }

@@ -177,6 +177,12 @@ impl Views {
         views.filter_map(|(target, view)| Some((target, view.contact()?)))
     }
 
+    /// Whether a first attempt to reach `HOST:PORT` is still to come.
+    pub(super) fn is_connecting(&self, address: &str) -> bool {
+        let mut views = self.at(address).peekable();
+        views.peek().is_none() || views.any(|view| matches!(view, View::Connecting))
+    }
+
     /// The views of the IP addresses behind one `HOST:PORT`.
     pub(super) fn at<'a>(&'a self, address: &'a str) -> impl Iterator<Item = &'a View> {
         let views = self.0.iter();

@@ -23,6 +23,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_LAG: u64 = 500;
 /// How long a voter must have been unreachable before a join list can replace it.
 const REPLACE_AFTER: Duration = Duration::from_secs(5);
+/// How long a learner whose address belongs to another server now may stay away.
+const FORGET_AFTER: Duration = Duration::from_secs(600);
 /// How long a server must have been unreachable before that is logged.
 const WARN_AFTER: Duration = Duration::from_secs(3);
 
@@ -98,25 +100,43 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
         return change(Members::AddVoterIds(BTreeSet::new()), true, description);
     }
     let mut voters = voters(membership);
-    let is_superseded = |old: u64, new: u64| {
-        old != new
-            && address(membership, old) == address(membership, new)
-            && !node.is_reachable(old)
-    };
-    for learner in membership.membership().learner_ids() {
+    let mut learners = membership.membership().learner_ids();
+    if let Some(learner) = learners.find(|id| has_caught_up(node, membership, *id)) {
         let at = address(membership, learner);
-        if has_caught_up(node, membership, learner) {
-            voters.retain(|voter| !is_superseded(*voter, learner));
-            voters.insert(learner);
-            return change(voters.into(), false, format!("{at} is a voter now"));
-        }
-        if voters
-            .iter()
-            .any(|id| is_superseded(learner, *id) && node.is_reachable(*id))
-        {
-            let description = format!("removed the previous server at {at}");
-            return change(Members::RemoveNodes([learner].into()), false, description);
-        }
+        voters.retain(|voter| address(membership, *voter) != at || node.is_reachable(*voter));
+        voters.insert(learner);
+        return change(voters.into(), false, format!("{at} is a voter now"));
+    }
+    // A voter has moved to the address of a server that is down. That server may still return at another address.
+    let superseded = |after| {
+        let is_taken = |old: &u64| {
+            let mut reachable = voters.iter().filter(|id| node.is_reachable(**id));
+            reachable.any(|id| id != old && address(membership, *id) == address(membership, *old))
+        };
+        down_for(node, after)
+            .into_iter()
+            .filter(is_taken)
+            .collect::<Vec<_>>()
+    };
+    if let Some(old) = superseded(REPLACE_AFTER)
+        .into_iter()
+        .find(|id| voters.contains(id))
+    {
+        let description = format!(
+            "the previous server at {} no longer votes",
+            address(membership, old)
+        );
+        return change(Members::RemoveVoters([old].into()), true, description);
+    }
+    if let Some(old) = superseded(FORGET_AFTER)
+        .pop()
+        .filter(|id| contains(membership, *id))
+    {
+        let description = format!(
+            "removed the previous server at {}",
+            address(membership, old)
+        );
+        return change(Members::RemoveNodes([old].into()), false, description);
     }
     let replaced = replaced_voter(node, &voters)?;
     let description = format!(
@@ -165,6 +185,7 @@ impl Node {
 
     /// Adds a server as a learner, or records its new address.
     pub(super) async fn admit(&self, id: u64, address: String) -> Response {
+        lock(&self.state).has_applicants = true;
         if !self.leads() {
             return self.elsewhere();
         }

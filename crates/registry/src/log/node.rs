@@ -51,6 +51,10 @@ pub(super) struct State {
     pub(super) unreachable: BTreeMap<u64, Instant>,
     /// The addresses of another log that expects one of its servers at this server's address.
     pub(super) claimants: Vec<String>,
+    /// Greetings from 0.1.0 servers, which do not reveal whom they are looking for.
+    pub(super) old_greetings: u32,
+    /// Whether any server has requested to join since this one started.
+    pub(super) has_applicants: bool,
     /// See [`Greeting::wanted`].
     pub(super) wanted: Vec<String>,
     /// What forming or joining waits for.

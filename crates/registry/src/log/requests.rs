@@ -32,8 +32,8 @@ impl Node {
         loop {
             let response = match wire::receive(&mut stream).await? {
                 Request::Greet { caller } => {
-                    caller.iter().for_each(|caller| self.note_claim(caller));
-                    peer = caller;
+                    self.note_claim(caller.as_ref());
+                    peer = caller.filter(|caller| caller.id != 0);
                     Response::Greeted(self.greeting.borrow().clone())
                 }
                 _ if differ(peer.as_ref().and_then(|it| it.log), self.log()) => {

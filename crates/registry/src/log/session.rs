@@ -80,7 +80,7 @@ impl Session {
     }
 
     pub(super) async fn ping(&self) -> io::Result<Greeting> {
-        let caller = caller(&self.introduction, &self.dialer);
+        let caller = Some(caller(&self.introduction, &self.dialer).unwrap_or_default());
         match self.control(&Request::Greet { caller }).await? {
             Response::Greeted(greeting) => Ok(greeting),
             other => Err(other.into_error()),

@@ -68,6 +68,7 @@ impl Dialer {
                 Box::new(connector.connect(name, socket).await?)
             }
         };
+        let caller = Some(caller.unwrap_or_default());
         // One write saves a round trip.
         let request = wire::encode(&Request::Greet { caller })?;
         wire::write(&mut stream, &[&wire::HELLO[..], &request].concat()).await?;

@@ -119,7 +119,7 @@ pub(super) struct Listed {
     pub(super) is_reachable: bool,
 }
 
-/// The trailer of a server's [`Request::Greet`]. Clients send none.
+/// The trailer of a [`Request::Greet`]. Clients send the default value, with id 0.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Caller {
     pub(super) id: u64,
@@ -248,4 +248,32 @@ pub(super) async fn receive<T: Message>(stream: &mut (impl AsyncRead + Unpin)) -
         message.read_trailer(trailer).map_err(invalid)?;
     }
     Ok(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn round_trip<T: Message + std::fmt::Debug>(frame: &[u8]) -> (String, Vec<u8>) {
+        let message: T = receive(&mut &*frame).await.unwrap();
+        (format!("{message:?}"), encode(&message).unwrap())
+    }
+
+    #[tokio::test]
+    async fn messages_recorded_from_version_0_1_0_keep_their_meaning_and_their_bytes() {
+        for line in include_str!("../../tests/log/released/messages.txt").lines() {
+            let [direction, kind, hex] = line.split(' ').collect::<Vec<_>>()[..] else {
+                panic!("{line}");
+            };
+            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+            let mut frame = u32::try_from(hex.len() / 2).unwrap().to_be_bytes().to_vec();
+            frame.extend((0..hex.len()).step_by(2).map(byte));
+            let (text, encoded) = match direction {
+                "request" => round_trip::<Request>(&frame).await,
+                _ => round_trip::<Response>(&frame).await,
+            };
+            assert!(text.starts_with(kind), "{line}: {text}");
+            assert_eq!(encoded, frame, "{line}");
+        }
+    }
 }

@@ -1,0 +1,138 @@
+//! Decides when a server must refuse to serve: it was removed, or its log is a second one by accident.
+//!
+//! A server that loses its disk and starts alone cannot know that it belonged to a log. Its former peers do: they keep
+//! connecting to its address, which is called a claim. An empty server rejoins the claimant (see [`super::form`]). One
+//! that has formed a log in the meantime may hold clients' writes, so it leaves the decision to the operator.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::disk::aside;
+use super::lock;
+use super::node::{Membership, Node, contains, leads, voters};
+use super::wire::{Caller, Status};
+
+/// The record on disk that this server's address was claimed.
+const CLAIMED: &str = "claimed";
+/// How long a server whose address was claimed waits for another claim after a restart.
+const RECLAIM_WAIT: Duration = Duration::from_secs(10);
+/// A 0.1.0 server that wants to join greets once and then sends its request. One that looks for a peer keeps greeting.
+const OLD_GREETINGS: u32 = 3;
+
+pub(super) struct Gate {
+    node: Arc<Node>,
+    started: Instant,
+    /// Whether the data directory was empty at the start, or was claimed before.
+    is_suspect: bool,
+    was_claimed: bool,
+}
+
+impl Node {
+    /// Notes if the caller belongs to another log that expects one of its servers at this address.
+    pub(super) fn note_claim(&self, caller: Option<&Caller>) {
+        let Some(caller) = caller else {
+            let greetings = &mut lock(&self.state).old_greetings;
+            *greetings = greetings.saturating_add(1);
+            return;
+        };
+        let mut missing = caller.servers.iter().filter(|it| !it.is_reachable);
+        let is_claim = missing.any(|it| it.address == caller.dialed && it.id != self.id);
+        let is_same_log = caller.log.is_some() && caller.log == self.log();
+        if !is_claim || is_same_log || contains(&self.membership(), caller.id) {
+            return;
+        }
+        // Only a server that is empty or alone can be the result of a lost disk.
+        if voters(&self.membership()).len() <= 1 {
+            let addresses = caller.servers.iter().map(|it| it.address.clone());
+            lock(&self.state).claimants = addresses.collect();
+        } else if self.may_warn("claim") {
+            let address = &caller.dialed;
+            warn!(
+                "another log lists this server's address; run `rebalanser servers remove {address}` on that log"
+            );
+        }
+    }
+}
+
+impl Gate {
+    pub(super) fn new(node: Arc<Node>) -> Self {
+        let was_claimed = matches!(node.disk.read(CLAIMED), Ok(Some(true)));
+        let gate = Self {
+            is_suspect: was_claimed || !node.has_entries(),
+            node,
+            started: Instant::now(),
+            was_claimed,
+        };
+        let refusal = gate.claim(&gate.node.membership());
+        lock(&gate.node.state).refusal = refusal;
+        gate
+    }
+
+    /// Publishes and returns the reason why this server must not serve, if there is one.
+    pub(super) async fn update(&mut self) -> Option<String> {
+        let membership = self.node.membership();
+        if contains(&membership, self.node.id) && membership.nodes().count() > 1 {
+            // Stale claims would stop this server if it ever became the only voter.
+            self.is_suspect = false;
+            lock(&self.node.state).claimants.clear();
+        }
+        let claim = self.claim(&membership);
+        let is_claimed = claim.is_some();
+        let refusal = claim.or_else(|| self.removal(&membership));
+        lock(&self.node.state).refusal.clone_from(&refusal);
+        let disk = self.node.disk.clone();
+        if is_claimed != self.was_claimed
+            && aside(move || disk.keep(CLAIMED, &is_claimed)).await.is_ok()
+        {
+            self.was_claimed = is_claimed;
+        }
+        refusal
+    }
+
+    fn claim(&self, membership: &Membership) -> Option<String> {
+        if !membership.nodes().map(|(id, _)| *id).eq([self.node.id]) {
+            return None;
+        }
+        let state = lock(&self.node.state);
+        let others = if !state.claimants.is_empty() {
+            state.claimants.join(",")
+        } else if state.has_applicants {
+            return None;
+        } else if self.is_suspect && state.old_greetings >= OLD_GREETINGS {
+            "ITS-SERVERS".to_owned()
+        } else {
+            let is_waiting = self.was_claimed && self.started.elapsed() < RECLAIM_WAIT;
+            let why = "because another log claimed this address before the restart";
+            return is_waiting.then(|| format!("not serving for {RECLAIM_WAIT:?}, {why}"));
+        };
+        Some(format!(
+            "refusing to serve: this server has formed a second log at an address that belongs to another log; \
+             stop it, delete its data directory, and start it with --join {others}. If two logs are intended, \
+             remove this address from the other log with `rebalanser servers remove`, and restart this server"
+        ))
+    }
+
+    /// A removed server is not notified, so it compares its membership with that of the leader.
+    fn removal(&self, membership: &Membership) -> Option<String> {
+        let (node, views) = (&self.node, self.node.links.views());
+        let is_ours = |id, log: Option<u128>| {
+            contains(membership, id) || (log.is_some() && log == node.log())
+        };
+        let omits_us = |status: &Status| {
+            status.membership >= *membership.log_id()
+                && status.servers.iter().all(|it| it.id != node.id)
+        };
+        let mut contacts = views.contacts().map(|(_, contact)| contact);
+        let is_removed = contacts.any(|it| {
+            leads(&it.greeting)
+                && is_ours(it.greeting.id, it.log)
+                && it.status().is_some_and(omits_us)
+        });
+        let why = "this server was removed from its log and serves nothing; \
+                   stop it, or start it with an empty data directory to add it again";
+        (is_removed && node.has_entries()).then(|| why.to_owned())
+    }
+}

@@ -1,0 +1,199 @@
+//! Latency, and servers that stop responding.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use registry::log::Log;
+use registry::{Error, Notice, Op, Registry, Reply};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use crate::{Trio, keys, member, put, three_addresses, until, until_size, written};
+
+/// A port in front of a server that delays all bytes, and holds them back while it is frozen.
+struct Relay {
+    is_frozen: watch::Sender<bool>,
+    connections: Arc<AtomicUsize>,
+}
+
+impl Relay {
+    async fn start(listen: &str, server: String, delay: Duration) -> Self {
+        let listener = TcpListener::bind(listen).await.expect("a free port");
+        let (is_frozen, connections) = (watch::Sender::new(false), Arc::new(AtomicUsize::new(0)));
+        let (frozen, count) = (is_frozen.clone(), connections.clone());
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                count.fetch_add(1, Ordering::Relaxed);
+                let (server, frozen) = (server.clone(), frozen.clone());
+                tokio::spawn(async move {
+                    // TCP's handshake.
+                    sleep(2 * delay).await;
+                    let Ok(server) = TcpStream::connect(server).await else {
+                        return;
+                    };
+                    let (client, server) = (client.into_split(), server.into_split());
+                    tokio::join!(
+                        pass(client.0, server.1, delay, frozen.subscribe()),
+                        pass(server.0, client.1, delay, frozen.subscribe())
+                    );
+                });
+            }
+        });
+        Self {
+            is_frozen,
+            connections,
+        }
+    }
+}
+
+async fn pass(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    delay: Duration,
+    mut frozen: watch::Receiver<bool>,
+) {
+    to.as_ref().set_nodelay(true).expect("a socket");
+    let (sender, mut delayed) = mpsc::channel(1024);
+    let read = async move {
+        let mut buffer = vec![0; 64 << 10];
+        while let Ok(count @ 1..) = from.read(&mut buffer).await
+            && sender
+                .send((Instant::now() + delay, buffer[..count].to_vec()))
+                .await
+                .is_ok()
+        {}
+    };
+    let write = async move {
+        while let Some((due, bytes)) = delayed.recv().await {
+            sleep_until(due).await;
+            if frozen.wait_for(|is_frozen| !is_frozen).await.is_err()
+                || to.write_all(&bytes).await.is_err()
+            {
+                return;
+            }
+        }
+    };
+    tokio::join!(read, write);
+}
+
+/// Three servers that clients and peers reach only through relays.
+async fn relayed(round_trip: Duration) -> (Trio, Vec<Relay>) {
+    let (addresses, folder) = (three_addresses(), TempDir::new().expect("a folder"));
+    let (mut members, mut relays) = (Vec::new(), Vec::new());
+    for (at, address) in addresses.iter().enumerate() {
+        let member = member(
+            "127.0.0.1:0",
+            &addresses,
+            &folder.path().join(at.to_string()),
+        )
+        .await;
+        relays.push(Relay::start(address, member.address().to_string(), round_trip / 2).await);
+        members.push(Some(member));
+    }
+    for member in members.iter().flatten() {
+        until_size(member, 3, 0).await;
+    }
+    (
+        Trio {
+            addresses,
+            folder,
+            members,
+        },
+        relays,
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn at_200_ms_round_trip_reads_open_no_connections_and_a_leader_is_replaced() {
+    let (mut trio, relays) = relayed(Duration::from_millis(200)).await;
+    let log = trio.log();
+    written(&log, "k1").await;
+    let opened = || {
+        relays
+            .iter()
+            .map(|it| it.connections.load(Ordering::Relaxed))
+            .sum::<usize>()
+    };
+    let before = opened();
+    for _ in 0..5 {
+        let reply = log.submit(Op::Read { prefix: "k".into() }).await;
+        assert!(matches!(reply, Ok(Reply::Entries { .. })), "{reply:?}");
+    }
+    // Pools may still be filling. Connecting for each read would take two per read, and more for heartbeats.
+    assert!(opened() - before < 10, "{} connections", opened() - before);
+    let leader = trio.leader().await;
+    relays[leader].is_frozen.send_replace(true);
+    trio.end(leader).await;
+    written(&log, "k2").await;
+    assert_eq!(keys(&log).await, ["k1", "k2"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_forwards_and_reports_a_write_as_refused_only_if_it_was_not_sent() {
+    let (trio, relays) = relayed(Duration::ZERO).await;
+    let leader = trio.leader().await;
+    let follower = trio.member((leader + 1) % 3);
+    let log = Log::new([follower.address().to_string()]);
+    // A new client's first request precedes its connection to the leader.
+    let Ok(Reply::Written(revision)) = put(&log, "k1".to_owned()).await else {
+        panic!("the follower did not forward the write");
+    };
+    assert!(follower.statistics().forwarded_requests > 0);
+    // From now on no server reaches another one, and a new client reaches only the follower.
+    let log = Log::new([follower.address().to_string()]);
+    for relay in &relays {
+        relay.is_frozen.send_replace(true);
+    }
+    let mut watch = log.watch("k".into(), revision);
+    let sent = put(&log, "k2".to_owned()).await;
+    assert!(matches!(sent, Err(Error::Unknown(_))), "{sent:?}");
+    until("a lost quorum", || {
+        (!follower.statistics().is_ready).then_some(())
+    })
+    .await;
+    let unsent = put(&log, "k3".to_owned()).await;
+    assert!(matches!(unsent, Err(Error::Refused(_))), "{unsent:?}");
+    for relay in &relays {
+        relay.is_frozen.send_replace(false);
+    }
+    written(&log, "k4").await;
+    assert!(!keys(&log).await.contains(&"k3".to_owned()));
+    let notice = timeout(Duration::from_secs(60), watch.next()).await;
+    assert!(matches!(notice, Ok(Some(Notice::Events(_)))), "{notice:?}");
+}
+
+/// The server still leads its peers, so only the client can notice.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_and_its_watch_leave_a_server_that_stops_responding() {
+    let trio = Trio::start().await;
+    let (leader, front) = (trio.leader().await, testkit::free_address().to_string());
+    let relay = Relay::start(&front, trio.addresses[leader].clone(), Duration::ZERO).await;
+    let mut addresses = trio.addresses.clone();
+    addresses[leader] = front;
+    for member in trio.members.iter().flatten() {
+        until_size(member, 3, 0).await;
+    }
+    let log = Log::new(addresses);
+    let Ok(Reply::Written(revision)) = put(&log, "k1".to_owned()).await else {
+        panic!("no first write");
+    };
+    let mut watch = log.watch("k".into(), revision);
+    relay.is_frozen.send_replace(true);
+    let lost = put(&log, "k2".to_owned()).await;
+    assert!(
+        matches!(&lost, Err(Error::Unknown(why)) if why.contains("does not respond")),
+        "{lost:?}"
+    );
+    let next = put(&log, "k3".to_owned()).await;
+    assert!(matches!(next, Ok(Reply::Written(_))), "{next:?}");
+    let notice = timeout(Duration::from_secs(60), watch.next()).await;
+    assert!(
+        matches!(&notice, Ok(Some(Notice::Events(it))) if &**it[0].key() == "k3"),
+        "{notice:?}"
+    );
+}
