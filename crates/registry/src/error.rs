@@ -26,8 +26,8 @@ pub enum Refusal {
     /// No server could be asked; it is worth trying again.
     #[error("the registry can't be reached: {0}")]
     Unreachable(String),
-    /// A server is there, but it and this client don't get on: a certificate is wrong or missing, or only one of
-    /// them speaks TLS. It may be mended meanwhile, so trying again is of use.
-    #[error("the registry can't be talked to: {0}")]
+    /// A server responds but cannot be used: a certificate is wrong or missing, only one side uses TLS, or the
+    /// addresses belong to different registries. An operator may fix this at any time, so retrying is useful.
+    #[error("the registry cannot be used: {0}")]
     Handshake(String),
 }

@@ -44,6 +44,11 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Whether the connection is open, as far as that is known without sending anything.
     fn is_open(connection: &Self::Connection) -> bool;
 
+    /// A counter that rises while a large response arrives in parts, behind which a health check would have to wait.
+    fn progress(_: &Self::Connection) -> u64 {
+        0
+    }
+
     /// A cheap request that succeeds only on a server with a quorum.
     fn check(connection: &Self::Connection) -> impl Future<Output = Result<(), Failure>> + Send;
 
@@ -73,6 +78,14 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// The meaning for a step that cannot have changed any key.
+    pub(crate) fn unsent(self) -> Self {
+        match self {
+            Self::Unknown(why) => Self::Unsent(why),
+            known => known,
+        }
+    }
+
     /// The meaning for a request that changes no keys.
     pub(crate) fn into_refusal(self) -> Refusal {
         match self {
@@ -160,7 +173,10 @@ impl<B: Backend> Pool<B> {
                 Err(Failure::Unknown(why) | Failure::Unsent(why)) => why,
             };
             if Instant::now() + TICK >= until {
-                return Err(Refusal::Unreachable(format!("{}: {why}", link.target)).into());
+                // If the other addresses have been tried, their errors explain more.
+                let others = self.update(|state| state.has_lost_contact().then(|| state.refusal()));
+                let own = || Refusal::Unreachable(format!("{}: {why}", link.target));
+                return Err(others.unwrap_or_else(own).into());
             }
             link = self.acquire(&mut until).await?;
         }
@@ -173,8 +189,13 @@ impl<B: Backend> Pool<B> {
         until: Instant,
     ) -> Result<Reply, Failure> {
         let mut response = pin!(B::submit(&link.connection, op));
+        let mut progress = B::progress(&link.connection);
         let response = loop {
-            self.update(|state| state.expect_response(link));
+            let before = std::mem::replace(&mut progress, B::progress(&link.connection));
+            self.update(|state| match progress == before {
+                true => state.expect_response(link),
+                false => state.finish(link, None),
+            });
             match timeout_at(until.min(Instant::now() + TICK), &mut response).await {
                 Ok(response) => break response,
                 // The connection stays: whether it is dead is for its health check to show.

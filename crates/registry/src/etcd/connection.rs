@@ -33,13 +33,14 @@ pub(super) struct Connector {
 }
 
 pub(super) struct Connection {
-    pub(super) client: Client,
+    client: Client,
     pub(super) cluster: u64,
     /// The server's quota in bytes, once it has been looked up.
     pub(super) quota: OnceCell<Option<u64>>,
     health: Arc<Health>,
-    /// There is a login, but the server had authentication disabled.
-    has_unused_login: bool,
+    user: Option<(String, String)>,
+    /// Set by the login: false if the server had authentication disabled.
+    is_logged_in: OnceCell<bool>,
 }
 
 impl Connector {
@@ -52,31 +53,40 @@ impl Connector {
         let options = ConnectOptions::new()
             .with_require_leader(true)
             .with_auto_token_refresh(true);
-        let mut client = Client::from_channel(channel, Some(options)).await?;
-        let has_unused_login = match client.update_user(self.user.clone()).await {
-            Err(error) if is(&error, "authentication is not enabled") => true,
-            other => other.map(|()| false)?,
-        };
-        let mut cluster = client.cluster_client();
-        let ((), members) = tokio::try_join!(check(&client), cluster.member_list())?;
-        let cluster = members.header().map_or(0, ResponseHeader::cluster_id);
-        let late = |_| etcd::Error::Internal("the leader does not respond".to_owned());
-        let random = timeout(LEASE_TIMEOUT, lease(&client))
-            .await
-            .map_err(late)??;
-        let report = Report {
-            identity: random.map(|random| Identity(u128::from(cluster) << 64 | u128::from(random))),
-            is_standalone: members.members().len() == 1,
-        };
-        let connection = Connection {
-            client,
-            cluster,
+        let mut connection = Connection {
+            client: Client::from_channel(channel, Some(options)).await?,
+            cluster: 0,
             quota: OnceCell::new(),
             health,
-            has_unused_login,
+            user: self.user.clone(),
+            is_logged_in: OnceCell::new(),
         };
+        // A login costs the server a password hash, and most probes are discarded. Only recent versions need one here.
+        let (cluster, report) = match identify(&connection.client).await {
+            Err(error) if is(&error, "user name is empty") || is(&error, "permission denied") => {
+                identify(connection.client().await?).await?
+            }
+            other => other?,
+        };
+        connection.cluster = cluster;
         Ok((connection, report))
     }
+}
+
+/// The cluster ID and the identity.
+async fn identify(client: &Client) -> Result<(u64, Report), etcd::Error> {
+    let mut cluster = client.cluster_client();
+    let ((), members) = tokio::try_join!(check(client), cluster.member_list())?;
+    let cluster = members.header().map_or(0, ResponseHeader::cluster_id);
+    let late = |_| etcd::Error::Internal("the leader does not respond".to_owned());
+    let random = timeout(LEASE_TIMEOUT, lease(client))
+        .await
+        .map_err(late)??;
+    let report = Report {
+        identity: random.map(|random| Identity(u128::from(cluster) << 64 | u128::from(random))),
+        is_standalone: members.members().len() == 1,
+    };
+    Ok((cluster, report))
 }
 
 /// A linearizable read. etcd confirms the quorum before it checks permissions.
@@ -84,8 +94,10 @@ async fn check(client: &Client) -> Result<(), etcd::Error> {
     loop {
         match client.kv_client().get(identity::KEY, None).await {
             Err(error) if is(&error, "leader changed") => sleep(Duration::from_millis(10)).await,
-            Err(error) if !is(&error, "permission denied") => return Err(error),
-            _ => return Ok(()),
+            Err(error) if is(&error, "permission denied") || is(&error, "user name is empty") => {
+                return Ok(());
+            }
+            other => return other.map(drop),
         }
     }
 }
@@ -120,10 +132,24 @@ async fn lease(client: &Client) -> Result<Option<u64>, etcd::Error> {
 }
 
 impl Connection {
+    /// The client, which logs in at its first use. Its clones share the token.
+    pub(super) async fn client(&self) -> Result<&Client, etcd::Error> {
+        let log_in = || async {
+            match self.client.clone().update_user(self.user.clone()).await {
+                Err(error) if is(&error, "authentication is not enabled") => Ok(false),
+                other => other.map(|()| true),
+            }
+        };
+        self.is_logged_in.get_or_try_init(log_in).await?;
+        Ok(&self.client)
+    }
+
     fn classify(&self, error: &etcd::Error) -> Failure {
         match classify(error) {
             // Authentication has been enabled since; the next connection logs in.
-            Failure::Final(Error::Refused(Refusal::Denied(why))) if self.has_unused_login => {
+            Failure::Final(Error::Refused(Refusal::Denied(why)))
+                if self.is_logged_in.get() == Some(&false) =>
+            {
                 Failure::Unsent(why)
             }
             failure => failure,
@@ -160,7 +186,11 @@ impl Backend for Connector {
     }
 
     async fn submit(connection: &Connection, op: &Op) -> Result<Reply, Failure> {
-        let reply = kv::execute(&connection.client, op).await;
+        let client = connection
+            .client()
+            .await
+            .map_err(|error| classify(&error).unsent())?;
+        let reply = kv::execute(client, op).await;
         reply.map_err(|error| connection.classify(&error))
     }
 
@@ -170,7 +200,11 @@ impl Backend for Connector {
         after: &mut Revision,
         feed: &Feed,
     ) -> Result<(), Failure> {
-        let ended = kv::follow(&connection.client, prefix, after, feed).await;
+        let client = connection
+            .client()
+            .await
+            .map_err(|error| classify(&error))?;
+        let ended = kv::follow(client, prefix, after, feed).await;
         ended.map_err(|error| connection.classify(&error))
     }
 }

@@ -104,10 +104,13 @@ impl Sample {
 impl Growth {
     /// Updates the findings. A part that fails leaves its earlier finding in place.
     pub(super) async fn inspect(&mut self, link: &Link<Connection>, tls: Option<&Tls>, key: &str) {
-        if let Ok(full) = fullness(link, tls).await {
+        let Ok(client) = link.connection.client().await else {
+            return;
+        };
+        if let Ok(full) = fullness(link, client, tls).await {
             self.full = full;
         }
-        if let Ok(uncompacted) = self.compaction(&link.connection.client, key).await {
+        if let Ok(uncompacted) = self.compaction(client, key).await {
             self.uncompacted = uncompacted;
         }
     }
@@ -143,9 +146,10 @@ impl Growth {
 
 async fn fullness(
     link: &Link<Connection>,
+    client: &Client,
     tls: Option<&Tls>,
 ) -> Result<Option<String>, etcd::Error> {
-    let status = link.connection.client.maintenance_client().status().await?;
+    let status = client.maintenance_client().status().await?;
     if status
         .errors()
         .iter()

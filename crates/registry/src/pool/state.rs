@@ -284,6 +284,11 @@ impl<C> State<C> {
             .is_some_and(|it| Arc::ptr_eq(&it.link, link))
     }
 
+    /// Whether the current connection has been silent for so long that the other addresses are being probed.
+    pub(super) fn has_lost_contact(&self) -> bool {
+        self.current.is_some() && self.is_searching()
+    }
+
     pub(super) const fn has_connected(&self) -> bool {
         self.has_connected
     }

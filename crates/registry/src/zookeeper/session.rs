@@ -1,9 +1,10 @@
 //! Sessions with one ZooKeeper server each, and the meaning of their errors.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt, join_all};
 use zookeeper_client::{
     Acls, Client, CreateMode, CreateOptions, Error, MultiReadResult, MultiWriteError, SessionState,
     Stat,
@@ -35,6 +36,8 @@ const NODES: [&str; 4] = [
 pub(super) struct Session {
     pub(super) client: Client,
     acls: Acls<'static>,
+    /// How many batches of nodes have been read.
+    batches: AtomicU64,
 }
 
 pub(super) struct Connector {
@@ -65,7 +68,11 @@ impl Connector {
         // The library splits at the last colon, and takes IPv6 addresses without brackets.
         let address = address.to_string().replace(['[', ']'], "");
         match connector.connect(&address).await {
-            Ok(client) => Ok(Session { client, acls }),
+            Ok(client) => Ok(Session {
+                client,
+                acls,
+                batches: AtomicU64::new(0),
+            }),
             Err(Error::AuthFailed) => {
                 Err(Refusal::Denied("wrong user or password".to_owned()).into())
             }
@@ -84,6 +91,7 @@ impl Connector {
         let session = Session {
             client: outer.client.clone().chroot(chroot).map_err(invalid)?,
             acls: outer.acls,
+            batches: AtomicU64::new(0),
         };
         let mut random = [0; 16];
         getrandom::fill(&mut random).map_err(|error| Failure::Unsent(error.to_string()))?;
@@ -124,6 +132,10 @@ impl Backend for Connector {
 
     fn is_open(session: &Session) -> bool {
         session.client.state() == SessionState::SyncConnected
+    }
+
+    fn progress(session: &Session) -> u64 {
+        session.batches.load(Ordering::Relaxed)
     }
 
     async fn check(session: &Session) -> Result<(), Failure> {
@@ -180,7 +192,9 @@ impl Session {
             for node in some {
                 reader.add_get_data(node)?;
             }
-            asked.push(reader.commit());
+            asked.push(reader.commit().inspect(|_| {
+                self.batches.fetch_add(1, Ordering::Relaxed);
+            }));
         }
         let mut found = Vec::with_capacity(nodes.len());
         for some in join_all(asked).await {
@@ -203,16 +217,6 @@ impl Session {
     pub(super) async fn tick(&self) -> Result<i64, Failure> {
         let stat = self.client.set_data("/rebalanser/clock", b"", None).await?;
         Ok(stat.mzxid)
-    }
-}
-
-impl Failure {
-    /// The meaning for a step that cannot have changed any key.
-    pub(super) fn unsent(self) -> Self {
-        match self {
-            Self::Unknown(why) => Self::Unsent(why),
-            known => known,
-        }
     }
 }
 
