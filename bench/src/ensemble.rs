@@ -236,6 +236,12 @@ impl Ensemble {
         }
     }
 
+    /// The output of a server so far.
+    #[must_use]
+    pub fn output(&self, at: usize) -> String {
+        fs::read_to_string(&self.servers[at].log).unwrap_or_default()
+    }
+
     /// Which server leads, if one says so.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {

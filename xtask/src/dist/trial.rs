@@ -99,10 +99,13 @@ fn empty_root(program: &Path) -> Result<TempDir> {
     let data = place.path().join("data");
     let name = program.file_name().context("a file name")?;
     put(program, &place.path().join(name), 0o755)?;
+    // Every container runtime provides these two. An empty file serves as the null device.
+    let null = place.path().join("dev/null");
+    super::write(&null, "")?;
     fs::create_dir(place.path().join("proc"))?;
     fs::create_dir(&data)?;
     // The folder is this user's alone, and the node is nobody.
-    for path in [place.path(), &data] {
+    for path in [place.path(), &data, &null] {
         fs::set_permissions(path, fs::Permissions::from_mode(0o777))?;
     }
     Ok(place)
@@ -116,7 +119,6 @@ fn free_address() -> Result<SocketAddr> {
 fn alone(place: &Path, program: &str) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--pid", "--fork", "--setuid=65534", "--setgid=65534"]);
-    // Every container runtime provides /proc.
     command.arg("--mount-proc");
     command.arg("--root").arg(place).arg(program);
     command.env_clear().stdin(Stdio::null());

@@ -129,20 +129,27 @@ impl Cluster {
     }
 
     pub(crate) fn add(&mut self, program: &Path, resources: &[String]) {
-        self.operate(program, "add", resources);
+        self.operate(program, &self.ensemble.url, "add", resources);
         self.resources.extend(resources.iter().cloned());
     }
 
     pub(crate) fn remove(&mut self, program: &Path, resources: &[String]) {
-        self.operate(program, "remove", resources);
+        self.operate(program, &self.ensemble.url, "remove", resources);
         self.resources.retain(|name| !resources.contains(name));
     }
 
+    /// Waits until a server serves requests again. Before that, the next fault would be a second one.
+    pub(crate) fn wait_for_server(&self, at: usize) {
+        let (scheme, servers) = self.ensemble.url.split_once("://").expect("a URL");
+        let server = servers.split(',').nth(at).expect("three servers");
+        self.operate(&self.program, &format!("{scheme}://{server}"), "plan", &[]);
+    }
+
     /// Runs a subcommand once the registry is available.
-    fn operate(&self, program: &Path, subcommand: &str, resources: &[String]) {
+    fn operate(&self, program: &Path, url: &str, subcommand: &str, resources: &[String]) {
         let mut command = Command::new(program);
         command.args([subcommand, "--group", "orders", "--registry"]);
-        command.arg(&self.ensemble.url).args(resources);
+        command.arg(url).args(resources);
         command.stdout(Stdio::null());
         command.stderr(log(self.folder.path(), "operator"));
         let what = format!("`{subcommand}` succeeds");
@@ -312,6 +319,12 @@ impl Cluster {
 impl Drop for Cluster {
     /// Keeps the logs of a failed run.
     fn drop(&mut self) {
-        self.folder.disable_cleanup(std::thread::panicking());
+        if std::thread::panicking() {
+            self.folder.disable_cleanup(true);
+            for at in 0..3 {
+                let file = self.folder.path().join(format!("server{at}.txt"));
+                let _ = fs::write(file, self.ensemble.output(at));
+            }
+        }
     }
 }

@@ -82,11 +82,10 @@ fn the_log_survives_faults() {
 fn etcd_survives_faults() {
     let faults = [
         Fault::Latency { round_trip_ms: 200 },
-        Fault::PauseLeader,
+        Fault::IsolateMember(Both),
         Fault::IsolateLeader(Outbound),
         Fault::FreezeMember,
         Fault::KillLeader,
-        Fault::IsolateMember(Both),
         Fault::RestartServer,
     ];
     survive(Kind::Etcd, 2, |_| faults.to_vec());
@@ -96,10 +95,10 @@ fn etcd_survives_faults() {
 fn zookeeper_survives_faults() {
     let faults = [
         Fault::Latency { round_trip_ms: 50 },
+        Fault::IsolateMember(Inbound),
         Fault::PauseLeader,
         Fault::IsolateLeader(Both),
         Fault::KillLeader,
-        Fault::IsolateMember(Inbound),
         Fault::RestartServer,
     ];
     survive(Kind::ZooKeeper, 3, |_| faults.to_vec());

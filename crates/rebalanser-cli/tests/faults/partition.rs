@@ -27,7 +27,9 @@ impl Cluster {
         self.with_partition(leader, &peers, direction, |cluster| {
             cluster.wait_for_other_leader(at);
             cluster.require_handover();
-        })
+        })?;
+        self.wait_for_server(at);
+        Ok(())
     }
 
     pub(crate) fn isolate_follower(&mut self) -> Result<()> {
@@ -38,7 +40,9 @@ impl Cluster {
             // Members that are connected to this server must find another one.
             sleep(cluster.past_ttl());
             cluster.require_handover();
-        })
+        })?;
+        self.wait_for_server(at);
+        Ok(())
     }
 
     pub(crate) fn isolate_member(&mut self, direction: Direction) -> Result<()> {
