@@ -3,8 +3,9 @@
 //! These tests are in this executable because, like it, they need files from outside the crate.
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
-use crate::process::program;
+use crate::process::{Process, program};
 
 fn read(file: &str) -> String {
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging/rebalanser");
@@ -56,10 +57,31 @@ fn the_units_and_their_configuration_match_the_program() {
     }
 }
 
+/// Broken by a wildcard listen address without `--join`, which parses but does not start.
 #[test]
-fn the_container_command_matches_the_program() {
+fn the_default_commands_of_the_container_and_the_unit_serve_a_log() {
+    if !testkit::enter_network() {
+        return;
+    }
     let recipe = read("container/Containerfile");
-    let command = recipe.lines().find_map(|line| line.strip_prefix("CMD "));
-    let command: Vec<String> = serde_json::from_str(command.unwrap()).unwrap();
-    parse(command.iter().map(String::as_str));
+    let container = recipe.lines().find_map(|line| line.strip_prefix("CMD "));
+    let container: Vec<String> = serde_json::from_str(container.unwrap()).unwrap();
+    let options = &values(&read("log.env"), "SERVER_OPTIONS")[0];
+    let unit = values(&read("rebalanser-log.service"), "ExecStart").concat();
+    let unit = unit.replace("$SERVER_OPTIONS", options);
+    let unit = unit.split(' ').skip(1).map(str::to_owned).collect();
+    for arguments in [container, unit] {
+        let folder = tempfile::tempdir().unwrap();
+        // This makes the data directory relative.
+        let arguments = arguments.iter().map(|word| word.trim_start_matches('/'));
+        let server = program().args(arguments).current_dir(&folder).spawn();
+        let mut server = Process(server.unwrap());
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let mut add = program();
+        add.args(["add", "--group", "orders", "one"]);
+        while !add.output().unwrap().status.success() {
+            assert_eq!(server.0.try_wait().unwrap(), None, "the server exited");
+            assert!(Instant::now() < deadline, "the server accepts no write");
+        }
+    }
 }
