@@ -62,6 +62,8 @@ pub(crate) struct Cluster {
     folder: TempDir,
     /// An evicted member may stay out of the group until then.
     pub(crate) rejoins_by: Instant,
+    /// A server whose partition has just ended.
+    pub(crate) healed: Option<usize>,
     seed: u64,
     /// For each fault, the time until all resources were in use again, and its bound.
     recoveries: Vec<(String, Duration, Duration)>,
@@ -90,6 +92,7 @@ impl Cluster {
             started: 0,
             folder,
             rejoins_by: Instant::now(),
+            healed: None,
             seed,
             recoveries: Vec::new(),
         };

@@ -45,6 +45,9 @@ pub(crate) enum Fault {
 impl Cluster {
     /// Injects one fault, and returns once all resources are in use again.
     pub(crate) fn inject(&mut self, fault: Fault) -> Result<()> {
+        if let Some(at) = self.healed.take() {
+            self.wait_for_server(at);
+        }
         let began = Instant::now();
         match fault {
             Fault::KillMember => self.kill_member(),

@@ -94,12 +94,12 @@ fn etcd_survives_faults() {
 #[test]
 fn zookeeper_survives_faults() {
     let faults = [
+        Fault::RestartServer,
         Fault::Latency { round_trip_ms: 50 },
+        Fault::KillLeader,
         Fault::IsolateMember(Inbound),
         Fault::PauseLeader,
         Fault::IsolateLeader(Both),
-        Fault::KillLeader,
-        Fault::RestartServer,
     ];
     survive(Kind::ZooKeeper, 3, |_| faults.to_vec());
 }

@@ -28,7 +28,7 @@ impl Cluster {
             cluster.wait_for_other_leader(at);
             cluster.require_handover();
         })?;
-        self.wait_for_server(at);
+        self.healed = Some(at);
         Ok(())
     }
 
@@ -41,7 +41,7 @@ impl Cluster {
             sleep(cluster.past_ttl());
             cluster.require_handover();
         })?;
-        self.wait_for_server(at);
+        self.healed = Some(at);
         Ok(())
     }
 

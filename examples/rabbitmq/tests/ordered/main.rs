@@ -1,6 +1,6 @@
 //! The example against a real broker, while members join, leave and are killed.
 //!
-//! Broken by a consumer that releases its queue before it stops: "two consumers" at the first join.
+//! Broken by members that each join a group of their own: "two consumers" at the second join.
 
 mod broker;
 mod history;
