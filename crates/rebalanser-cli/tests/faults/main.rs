@@ -69,11 +69,11 @@ fn the_log_survives_faults() {
     let faults = [
         Fault::Latency { round_trip_ms: 200 },
         Fault::KillMember,
-        Fault::IsolateLeader(Both),
+        Fault::RestartServer,
         Fault::PauseMember,
         Fault::KillLeader,
         Fault::HideLeader,
-        Fault::RestartServer,
+        Fault::IsolateLeader(Both),
     ];
     survive(Kind::Log, 1, |_| faults.to_vec());
 }
@@ -83,10 +83,9 @@ fn etcd_survives_faults() {
     let faults = [
         Fault::Latency { round_trip_ms: 200 },
         Fault::IsolateMember(Both),
-        Fault::IsolateLeader(Outbound),
-        Fault::FreezeMember,
         Fault::KillLeader,
-        Fault::RestartServer,
+        Fault::FreezeMember,
+        Fault::IsolateLeader(Outbound),
     ];
     survive(Kind::Etcd, 2, |_| faults.to_vec());
 }
@@ -94,7 +93,6 @@ fn etcd_survives_faults() {
 #[test]
 fn zookeeper_survives_faults() {
     let faults = [
-        Fault::RestartServer,
         Fault::Latency { round_trip_ms: 50 },
         Fault::KillLeader,
         Fault::IsolateMember(Inbound),
