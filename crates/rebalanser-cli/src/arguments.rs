@@ -53,12 +53,12 @@ pub(crate) struct Place {
     #[arg(long, short, value_name = "NAME", env = "REBALANSER_GROUP")]
     pub(crate) group: String,
 
-    /// With TLS: the authority that the servers' certificates come from, as PEM [env: ETCDCTL_CACERT]
-    /// [default: those that this machine trusts]
+    /// With TLS: the CA certificate that verifies the servers, as PEM [env: ETCDCTL_CACERT]
+    /// [default: the system's trust store]
     #[arg(long, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
 
-    /// With TLS: this client's certificate, if the servers want one [env: ETCDCTL_CERT]
+    /// With TLS: this client's certificate, if the servers require one [env: ETCDCTL_CERT]
     #[arg(long, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
 
@@ -68,7 +68,7 @@ pub(crate) struct Place {
 }
 
 impl Place {
-    /// The files for encryption. What is set for `etcdctl` counts only where there is encryption.
+    /// The TLS files. The variables of `etcdctl` apply only to URLs with TLS.
     pub(crate) fn tls(&self) -> Tls {
         let is_tls = ["etcds://", "https://"]
             .iter()

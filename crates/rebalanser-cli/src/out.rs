@@ -16,10 +16,10 @@ use crate::spool::Spool;
 /// Started by the first log line, so that guards, which log nothing, have no thread for it.
 static SPOOL: OnceLock<Spool> = OnceLock::new();
 
-/// Starts logging as `arguments` ask.
+/// Starts logging as `arguments` specify.
 pub(crate) fn log(arguments: &Arguments) {
     let quiet = match arguments.verb {
-        // These two log every failed attempt, dozens a second; what matters of it is said in our own lines.
+        // These two crates log every failed attempt, dozens a second; our own lines report the cause.
         Verb::Run(_) | Verb::Serve(_) => Targets::new()
             .with_default(LevelFilter::INFO)
             .with_target("openraft", LevelFilter::OFF)
@@ -39,7 +39,7 @@ pub(crate) fn log(arguments: &Arguments) {
     registry().with(layer).init();
 }
 
-/// One line of an answer. A reader that goes away ends the program quietly.
+/// One line of a result. If the reader has gone, the program exits quietly.
 pub(crate) fn say(line: impl AsRef<str>) {
     let mut stdout = io::stdout().lock();
     match writeln!(stdout, "{}", line.as_ref()).and_then(|()| stdout.flush()) {
@@ -90,7 +90,7 @@ pub(crate) fn complain(line: impl AsRef<str>) {
     finish();
 }
 
-/// Lets the last log lines out before the program ends.
+/// Flushes the log before the program exits.
 pub(crate) fn finish() {
     if let Some(spool) = SPOOL.get() {
         spool.drain();
@@ -113,7 +113,7 @@ pub(crate) fn table<const N: usize>(headings: [&str; N], rows: &[[String; N]]) {
     }
 }
 
-/// Names are text: none of their characters steers a terminal.
+/// Replaces the characters in a name that would control a terminal.
 pub(crate) fn plain(text: &str) -> String {
     let steers = |c: char| {
         c.is_control()

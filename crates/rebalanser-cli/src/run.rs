@@ -23,7 +23,7 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
         return member::run(run, &group, &observer).await;
     };
     let keeper = serve::start(&served, &monitor).await?;
-    // The registry is kept until the member has left, because leaving takes writes.
+    // The server runs until the member has left, because leaving needs writes.
     let (left, has_left) = tokio::sync::oneshot::channel();
     let member = async {
         let ended = member::run(run, &group, &observer).await;
@@ -56,7 +56,7 @@ fn prepare(run: &Run) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The part of the registry that this member keeps, if it is to.
+/// The log server that `--serve` adds to this process.
 fn served(run: &Run) -> Result<Option<Serve>, Failure> {
     let Some(listen) = &run.serve else {
         return Ok(None);
