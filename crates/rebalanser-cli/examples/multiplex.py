@@ -1,55 +1,57 @@
 #!/usr/bin/env python3
-"""A worker that handles many resources in one process, with one thread for each.
+"""A worker that handles many resources in one process, with one asyncio task for each.
 
     rebalanser run --group orders --multiplex -- python3 multiplex.py
 
 Replace `work` with your own code. The protocol is described in docs/rebalanser-program.md.
 """
+import asyncio
 import json
 import sys
-import threading
 
 # Standard output carries the protocol, so print() writes to standard error.
 responses, sys.stdout = sys.stdout, sys.stderr
-lock = threading.Lock()
-running = {}  # (resource, token) -> the event that stops its thread
+running = {}  # (resource, token) -> (task, the event that stops it)
 
 
-def work(resource, token, stop):
-    """Uses the resource until `stop` is set. Send the token with every write, so that stale writes can be rejected."""
-    sys.stderr.write(f"working on {resource!a} with token {token}\n")
-    while not stop.wait(1):
-        pass  # Process the next message here.
-    sys.stderr.write(f"finished {resource!a} with token {token}\n")
+async def work(resource, token, stop):
+    """Uses the resource until `stop` is set. Send the token with every write, so that stale writes can be rejected.
+
+    Blocking calls would delay every other resource's stop: use `await asyncio.to_thread(...)` for them.
+    """
+    print(f"working on {resource!a} with token {token}")
+    while not stop.is_set():
+        await asyncio.sleep(1)  # Process the next message here.
+    print(f"finished {resource!a} with token {token}")
 
 
-def supervise(resource, token, stop):
+async def supervise(resource, token, stop):
     response = {"type": "stopped", "resource": resource, "token": token}
     try:
-        work(resource, token, stop)
+        await work(resource, token, stop)
     except Exception as error:
         response["error"] = repr(error)
+    del running[resource, token]
     # Another member may start as soon as this line is written, so nothing may use the resource afterwards.
-    with lock:
-        del running[resource, token]
-        print(json.dumps(response), file=responses, flush=True)
+    print(json.dumps(response), file=responses, flush=True)
 
 
-def main():
-    for line in sys.stdin:
+async def main():
+    requests = asyncio.StreamReader()
+    await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(requests), sys.stdin)
+    async for line in requests:
         request = json.loads(line)
         key = request.get("resource"), request.get("token")
-        with lock:
-            if request["type"] == "start":
-                running[key] = threading.Event()
-                threading.Thread(target=supervise, args=(*key, running[key])).start()
-            elif request["type"] == "stop" and key in running:
-                running[key].set()
-    # The end of the input means that rebalanser is exiting. Python waits for the threads.
-    with lock:
-        for stop in running.values():
-            stop.set()
+        if request["type"] == "start":
+            stop = asyncio.Event()
+            running[key] = asyncio.create_task(supervise(*key, stop)), stop
+        elif request["type"] == "stop" and key in running:
+            running[key][1].set()
+    # The end of the input means that rebalanser is exiting.
+    for _, stop in running.values():
+        stop.set()
+    await asyncio.gather(*(task for task, _ in running.values()))
 
 
 if __name__ == "__main__":
-    main()
+    asyncio.run(main())
