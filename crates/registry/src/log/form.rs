@@ -22,6 +22,8 @@ use crate::Identity;
 const INTERVAL: Duration = Duration::from_millis(100);
 /// How long an empty server waits for former peers before it forms a log. They reconnect every 200 ms.
 const CLAIM_WAIT: Duration = Duration::from_secs(1);
+/// The additional wait after a greeting from a 0.1.0 server, whose claim consists of several greetings.
+const OLD_CLAIM_WAIT: Duration = Duration::from_secs(2);
 /// Leaders of version 0.1.0 respond only when the new server has caught up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// A reason for waiting is logged after this long, and then at this interval.
@@ -173,10 +175,15 @@ impl Formation {
         if members.len() > wanted.len() {
             return Err("a name in the join list leads to several servers; list each first server separately".to_owned());
         }
-        if Instant::now() < self.not_before {
+        let is_alone = members.len() == 1;
+        let is_greeted = is_alone && lock(&node.state).old_greetings > 0;
+        if Instant::now() < self.not_before + OLD_CLAIM_WAIT * u32::from(is_greeted) {
             return Err(
                 "waiting for servers of an existing log before forming a new one".to_owned(),
             );
+        }
+        if is_alone {
+            self.gate.anticipate();
         }
         // All first servers do this with the same members. For a late one it fails, because it has voted already.
         let formed = node.raft.initialize(members).await;

@@ -93,9 +93,17 @@ impl Gate {
     }
 
     fn claim(&self, membership: &Membership) -> Option<String> {
-        if !membership.nodes().map(|(id, _)| *id).eq([self.node.id]) {
-            return None;
-        }
+        let is_alone = membership.nodes().map(|(id, _)| *id).eq([self.node.id]);
+        is_alone.then(|| self.claim_if_alone())?
+    }
+
+    /// Call this before forming a log of one server, so that a claimed log is not served even briefly.
+    pub(super) fn anticipate(&self) {
+        let refusal = self.claim_if_alone();
+        lock(&self.node.state).refusal = refusal;
+    }
+
+    fn claim_if_alone(&self) -> Option<String> {
         let state = lock(&self.node.state);
         let others = if !state.claimants.is_empty() {
             state.claimants.join(",")
