@@ -23,7 +23,8 @@ impl Clock {
     pub(crate) fn now(&mut self) -> Now {
         let read = read();
         let steps = [0, 1].map(|at| read[at].saturating_sub(self.last[at]));
-        self.last = read;
+        // A paused test clock differs from thread to thread.
+        self.last = [0, 1].map(|at| read[at].max(self.last[at]));
         self.now.long += steps[0].max(steps[1]);
         self.now.short += steps[0].min(steps[1]);
         self.now

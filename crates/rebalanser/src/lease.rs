@@ -4,17 +4,18 @@
 //! [`Work`](crate::Work) reads the clock itself, and a watchdog thread wakes waiting work and implements [`Silence::Exit`].
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::ops::{Deref, DerefMut};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
 use crate::clock::Clock;
 use crate::driver::Message;
 use crate::protocol::{Config, Name, Now, Request, Silence};
-use crate::work::Order;
 
 /// The exit status of a process that works past its deadline: `EX_TEMPFAIL` of `sysexits.h`.
 const EXIT: i32 = 75;
@@ -24,6 +25,14 @@ const LONGEST_SLEEP: Duration = Duration::from_millis(200);
 /// One start of work: the resource and the token.
 pub(crate) type Id = (Name, u64);
 
+/// The request to stop one work.
+#[derive(Debug, Default)]
+pub(crate) struct Stop {
+    /// Set when the work must stop: the end of its stop timeout.
+    pub(crate) by: OnceLock<Instant>,
+    pub(crate) notify: Notify,
+}
+
 #[derive(Debug)]
 pub(crate) struct Lease {
     member: Name,
@@ -32,19 +41,25 @@ pub(crate) struct Lease {
     exits: bool,
     poll: Duration,
     driver: mpsc::UnboundedSender<Message>,
-    /// The end of the lease on the runtime's clock.
-    ends: watch::Sender<Instant>,
     state: Mutex<State>,
 }
+
+// No user code runs under the lock, and every change leaves the state valid.
+impl UnwindSafe for Lease {}
+impl RefUnwindSafe for Lease {}
 
 #[derive(Debug)]
 struct State {
     clock: Clock,
     /// When all work must have ended, on the longer clock.
     until: Duration,
+    /// The same on the runtime's clock.
+    ends: Instant,
     /// Whether all work has been stopped because of `until`.
     expired: bool,
-    works: BTreeMap<Id, watch::Sender<Order>>,
+    works: BTreeMap<Id, Arc<Stop>>,
+    /// Work that was stopped under the lock, and is woken after it.
+    to_wake: Vec<Arc<Stop>>,
     /// With [`Silence::Exit`]: when each work that is stopping must have ended.
     stopping: BTreeMap<Id, Duration>,
     is_watched: bool,
@@ -63,11 +78,12 @@ impl Lease {
             exits: config.silence == Silence::Exit,
             poll: LONGEST_SLEEP.min(config.ttl / 10),
             driver,
-            ends: watch::Sender::new(Instant::now()),
             state: Mutex::new(State {
                 clock: Clock::new(),
                 until: Duration::ZERO,
+                ends: Instant::now(),
                 expired: false,
+                to_wake: Vec::new(),
                 works: BTreeMap::new(),
                 stopping: BTreeMap::new(),
                 is_watched: false,
@@ -75,17 +91,14 @@ impl Lease {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        // No user code runs under the lock, and every change leaves the state valid.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> Locked<'_> {
+        Locked(Some(
+            self.state.lock().unwrap_or_else(PoisonError::into_inner),
+        ))
     }
 
     pub(crate) fn now(&self) -> Now {
         self.state().clock.now()
-    }
-
-    pub(crate) fn ends(&self) -> watch::Receiver<Instant> {
-        self.ends.subscribe()
     }
 
     /// Extends the lease. Work that could have seen the old one expire stays stopped.
@@ -93,12 +106,14 @@ impl Lease {
         let mut state = self.state();
         self.expire(&mut state);
         (state.until, state.expired) = (until, false);
-        self.ends.send_replace(state.instant(until));
+        state.ends = state.instant(until);
     }
 
-    /// Stops all work if the lease is about to end.
-    pub(crate) fn check(&self) {
-        self.expire(&mut self.state());
+    /// Stops all work if the lease is about to end. Returns the end of the lease.
+    pub(crate) fn check(&self) -> Instant {
+        let mut state = self.state();
+        self.expire(&mut state);
+        state.ends
     }
 
     fn expire(&self, state: &mut State) {
@@ -108,12 +123,11 @@ impl Lease {
         }
         state.expired = true;
         // The runtime's clock does not count the time for which the machine was suspended.
-        let ends = state.instant(state.until);
-        self.ends.send_modify(|old| *old = ends.min(*old));
+        state.ends = state.instant(state.until).min(state.ends);
         let running = state
             .works
             .iter()
-            .filter(|(_, order)| *order.borrow() == Order::Work);
+            .filter(|(_, stop)| stop.by.get().is_none());
         for id in running.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             // The driver must learn this before the work ends, or it would count a failure.
             let _ = self.driver.send(Request::Expire(id.0.clone(), id.1).into());
@@ -122,10 +136,10 @@ impl Lease {
     }
 
     /// Registers work until [`Self::release`].
-    pub(crate) fn start(self: &Arc<Self>, id: Id) -> watch::Receiver<Order> {
-        let (order, orders) = watch::channel(Order::Work);
+    pub(crate) fn start(self: &Arc<Self>, id: Id) -> Arc<Stop> {
+        let stop = Arc::new(Stop::default());
         let mut state = self.state();
-        state.works.insert(id, order);
+        state.works.insert(id, stop.clone());
         state.expired = false;
         if !state.is_watched {
             let lease = self.clone();
@@ -137,7 +151,7 @@ impl Lease {
                 tracing::error!(%error, "cannot start the watchdog thread; a blocked runtime now delays stopping");
             }
         }
-        orders
+        stop
     }
 
     /// Stops work, and returns its deadline unless it has ended.
@@ -147,21 +161,23 @@ impl Lease {
 
     fn order_stop(&self, state: &mut State, id: &Id, by: Duration) -> Option<Instant> {
         let deadline = state.instant(by);
-        let order = state.works.get(id)?;
-        if let Order::Stop(earlier) = *order.borrow() {
-            return Some(earlier);
+        let stop = state.works.get(id)?.clone();
+        if stop.by.set(deadline).is_ok() {
+            state.to_wake.push(stop.clone());
+            if self.exits {
+                state.stopping.insert(id.clone(), by);
+            }
         }
-        order.send_replace(Order::Stop(deadline));
-        if self.exits {
-            state.stopping.insert(id.clone(), by);
-        }
-        Some(deadline)
+        stop.by.get().copied()
     }
 
     /// Stops all work at once, because nothing renews the lease any more.
     pub(crate) fn close(&self) {
-        for order in self.state().works.values() {
-            order.send_replace(Order::Stop(Instant::now()));
+        let state = &mut *self.state();
+        state.ends = Instant::now().min(state.ends);
+        for stop in state.works.values() {
+            let _ = stop.by.set(state.ends);
+            state.to_wake.push(stop.clone());
         }
     }
 
@@ -239,5 +255,32 @@ impl State {
     /// Converts a time of the longer clock to one of the runtime's clock, rounding down.
     fn instant(&mut self, at: Duration) -> Instant {
         Instant::now() + at.saturating_sub(self.clock.now().long)
+    }
+}
+
+/// The locked state. It wakes stopped work only after unlocking, because a waker may run user code.
+struct Locked<'a>(Option<MutexGuard<'a, State>>);
+
+impl Deref for Locked<'_> {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        self.0.as_ref().expect("only `drop` takes the guard")
+    }
+}
+
+impl DerefMut for Locked<'_> {
+    fn deref_mut(&mut self) -> &mut State {
+        self.0.as_mut().expect("only `drop` takes the guard")
+    }
+}
+
+impl Drop for Locked<'_> {
+    fn drop(&mut self) {
+        let to_wake = std::mem::take(&mut self.to_wake);
+        self.0 = None;
+        for stop in to_wake {
+            stop.notify.notify_waiters();
+        }
     }
 }

@@ -46,7 +46,7 @@
 //! 2. **Tokens always rise.** A resource that refuses tokens below the largest it has seen is safe from a process that was
 //!    paused for an hour and then resumes. See [`Work::token`].
 //! 3. **Every resource is served, evenly**, once the registry responds. After a crash this takes [`Config::ttl`], 1.5 s and
-//!    six round trips to the registry. Work that keeps failing on one member moves to another ([`Work::mark_failed`]).
+//!    about ten round trips to the registry, plus two per 60 resources. Work that keeps failing on one member moves to another ([`Work::mark_failed`]).
 //!
 //! A garbage collector, a suspend or the migration of a virtual machine can pause a process beyond the budget. No library can
 //! keep the first guarantee then, because the process does not know that it was paused; tokens cover that case.

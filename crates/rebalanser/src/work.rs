@@ -3,20 +3,11 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::driver::Message;
-use crate::lease::Lease;
+use crate::lease::{Lease, Stop};
 use crate::protocol::{Input, Name, Request};
-
-/// What the member says about one start of work.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
-    Work,
-    /// Stop; others may take over then.
-    Stop(Instant),
-}
 
 /// The right to use one resource, until it is stopped.
 ///
@@ -25,8 +16,7 @@ pub(crate) enum Order {
 #[derive(Clone)]
 pub struct Work {
     token: u64,
-    order: watch::Receiver<Order>,
-    ends: watch::Receiver<Instant>,
+    stop: Arc<Stop>,
     held: Arc<Held>,
 }
 
@@ -54,8 +44,7 @@ impl Work {
     pub(crate) fn new(resource: Name, token: u64, lease: &Arc<Lease>) -> Self {
         Self {
             token,
-            order: lease.start((resource.clone(), token)),
-            ends: lease.ends(),
+            stop: lease.start((resource.clone(), token)),
             held: Arc::new(Held {
                 resource,
                 token,
@@ -83,12 +72,8 @@ impl Work {
     /// The moment by which work must have ended. It moves on while the registry answers.
     #[must_use]
     pub fn ends_by(&self) -> Instant {
-        self.held.lease.check();
-        let lease = *self.ends.borrow();
-        match *self.order.borrow() {
-            Order::Work => lease,
-            Order::Stop(by) => lease.min(by),
-        }
+        let lease = self.held.lease.check();
+        self.stop.by.get().map_or(lease, |by| lease.min(*by))
     }
 
     /// Whether the work must stop. Once true, it stays true.
@@ -97,7 +82,7 @@ impl Work {
     #[must_use]
     pub fn is_stopped(&self) -> bool {
         self.held.lease.check();
-        *self.order.borrow() != Order::Work
+        self.stop.by.get().is_some()
     }
 
     /// Records that the work is about to end with an error. After three failures in a row the resource moves to another
@@ -113,21 +98,19 @@ impl Work {
 
     /// Waits until the work must stop. Any executor can poll this, even while the member's runtime is blocked.
     pub async fn stopped(&self) {
-        self.held.lease.check();
-        let mut order = self.order.clone();
-        // An error means that the member is gone, which ends the work as well.
-        let _ = order.wait_for(|order| *order != Order::Work).await;
+        // Created first, so that it cannot miss a notification.
+        let notified = self.stop.notify.notified();
+        if !self.is_stopped() {
+            notified.await;
+        }
     }
 
-    /// Waits until work must have ended.
+    /// Waits until the work must have ended.
     pub(crate) async fn overdue(&self) {
         self.stopped().await;
-        let mut lease = self.ends.clone();
-        loop {
-            tokio::select! {
-                () = tokio::time::sleep_until(self.ends_by()) => return,
-                _ = lease.changed() => {}
-            }
+        // A renewal of the lease may extend the deadline meanwhile.
+        while Instant::now() < self.ends_by() {
+            tokio::time::sleep_until(self.ends_by()).await;
         }
     }
 }

@@ -11,14 +11,6 @@ use super::record::Name;
 /// For each resource, the members that have released it, in the order in which they did.
 pub(crate) type Released<'a> = BTreeMap<&'a Name, Vec<&'a Name>>;
 
-#[derive(Clone, Copy, Debug)]
-struct Load {
-    weight: u64,
-    share: u64,
-    /// How many more resources the member may take.
-    free: u64,
-}
-
 /// Like [`plan`], but gives no resource to a member that has released it, as long as another member can take it.
 pub(crate) fn plan_around(
     seats: &[Seat],
@@ -26,74 +18,184 @@ pub(crate) fn plan_around(
     current: &Shares,
     released: &Released<'_>,
 ) -> Shares {
-    let open = seats.iter().filter(|seat| seat.door == Door::Open);
-    let mut loads: BTreeMap<&Name, Load> = open.map(|seat| (&seat.name, Load::of(seat))).collect();
+    let mut placing = Placing::new(seats, weights, released);
     let mut nominal = current.clone();
     for (&name, members) in released {
-        if let Some(&first) = members.iter().find(|member| loads.contains_key(**member)) {
+        if let Some(&first) = members.iter().find(|to| placing.door(to) == Door::Open) {
             nominal.insert(name.clone(), first.clone());
         }
     }
-    let mut next = plan(seats, weights, &nominal);
-    let weight = |name: &Name| u64::from(weights.get(name).map_or(1, |weight| (*weight).max(1)));
-    let mut homeless = Vec::new();
-    for (name, owner) in &next {
-        let Some(load) = loads.get_mut(owner) else {
-            continue;
-        };
-        match released.get(name).filter(|by| by.contains(&owner)) {
-            Some(by) => homeless.push((name.clone(), by)),
-            None => load.take(weight(name)),
+    let balanced = plan(seats, weights, &nominal);
+    // Capacity goes first to diverted resources that already run elsewhere, then to those that need not move.
+    for &name in released.keys() {
+        if let Some(owner) = current.get(name).filter(|to| placing.door(to) != Door::Out) {
+            placing.offer(name, owner);
         }
     }
-    // A failure counts double, so that members on which little has failed are tried first.
-    for (name, members) in released {
-        for member in members {
-            loads
-                .entry(member)
-                .and_modify(|load| load.weight += 2 * weight(name));
+    for stays in [true, false] {
+        for (name, owner) in &balanced {
+            if (current.get(name) == Some(owner)) == stays {
+                placing.offer(name, owner);
+            }
         }
     }
-    // Resources that already run elsewhere come first, and stay there.
-    homeless.sort_by_key(|(name, by)| current.get(name).is_none_or(|owner| by.contains(&owner)));
-    for (name, by) in homeless {
-        let fits = |member: &&Name| loads.get(*member).is_some_and(|load| load.free > 0);
-        let stays = current.get(&name).filter(fits);
-        let others = loads
-            .iter()
-            .filter(|(to, load)| load.free > 0 && !by.contains(to));
-        let least_loaded = || {
-            others
-                .min_by_key(|(_, load)| load.pressure())
-                .map(|(to, _)| *to)
-        };
-        let to = stays.filter(|owner| !by.contains(owner));
-        let to = to.or_else(least_loaded).or(stays);
-        let Some(to) = to.or_else(|| by.iter().copied().find(fits)) else {
-            next.remove(&name);
-            continue;
-        };
-        loads.entry(to).and_modify(|load| load.take(weight(&name)));
-        next.insert(name, to.clone());
+    for name in weights.keys() {
+        placing.find_owner(name, current.get(name));
     }
-    next
+    placing.next
 }
 
-impl Load {
-    fn of(seat: &Seat) -> Self {
-        Self {
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    door: Door,
+    weight: u64,
+    share: u64,
+    /// How many more resources the member may have.
+    free: u64,
+}
+
+/// A plan under construction.
+struct Placing<'a> {
+    weights: &'a Weights,
+    released: &'a Released<'a>,
+    loads: BTreeMap<&'a Name, Load>,
+    /// The members that may still have capacity.
+    takers: Vec<&'a Name>,
+    next: Shares,
+}
+
+impl<'a> Placing<'a> {
+    fn new(seats: &'a [Seat], weights: &'a Weights, released: &'a Released<'a>) -> Self {
+        let load = |seat: &Seat| Load {
+            door: seat.door,
             weight: 0,
             share: u64::from(seat.share.max(1)),
             free: seat.most.map_or(u64::MAX, u64::from),
+        };
+        let mut loads: BTreeMap<_, _> = seats.iter().map(|seat| (&seat.name, load(seat))).collect();
+        // A failure counts double, so that members on which little has failed are tried first.
+        for (name, members) in released {
+            for member in members {
+                let penalty = 2 * u64::from(weights[*name].max(1));
+                loads
+                    .entry(member)
+                    .and_modify(|load| load.weight += penalty);
+            }
+        }
+        let open = seats.iter().filter(|seat| seat.door == Door::Open);
+        Self {
+            weights,
+            released,
+            loads,
+            takers: open.map(|seat| &seat.name).collect(),
+            next: Shares::new(),
         }
     }
 
-    const fn take(&mut self, weight: u64) {
-        self.weight += weight;
-        self.free = self.free.saturating_sub(1);
+    fn door(&self, member: &Name) -> Door {
+        self.loads.get(member).map_or(Door::Out, |load| load.door)
     }
 
-    const fn pressure(&self) -> u64 {
-        self.weight.saturating_mul(1_000_000) / self.share
+    fn has_released(&self, name: &Name, member: &Name) -> bool {
+        let members = self.released.get(name);
+        members.is_some_and(|members| members.contains(&member))
+    }
+
+    /// Places a resource that has no owner yet, if the member has capacity and has not released it.
+    fn offer(&mut self, name: &Name, member: &Name) {
+        if !self.has_released(name, member) {
+            self.place(name, member);
+        }
+    }
+
+    fn place(&mut self, name: &Name, member: &Name) {
+        let load = self.loads.get_mut(member).filter(|load| load.free > 0);
+        if let Some(load) = load.filter(|_| !self.next.contains_key(name)) {
+            load.weight += u64::from(self.weights[name].max(1));
+            load.free -= 1;
+            self.next.insert(name.clone(), member.clone());
+        }
+    }
+
+    /// Places a resource that the balanced plan could not: where it is, on the least loaded member, or where it fails.
+    fn find_owner(&mut self, name: &Name, current: Option<&Name>) {
+        if let Some(current) = current.filter(|current| self.door(current) != Door::Out) {
+            self.offer(name, current);
+        }
+        if self.next.contains_key(name) {
+            return;
+        }
+        self.takers.retain(|member| self.loads[member].free > 0);
+        let pressure = |member: &&Name| {
+            let load = self.loads[*member];
+            load.weight.saturating_mul(1_000_000) / load.share
+        };
+        let untried = self
+            .takers
+            .iter()
+            .copied()
+            .filter(|to| !self.has_released(name, to));
+        let candidates = [
+            untried.min_by_key(pressure),
+            current,
+            self.takers.first().copied(),
+        ];
+        // A drained member keeps a resource only while the work runs there.
+        let is_stuck = |to: &Name| self.door(to) == Door::Out && self.has_released(name, to);
+        let mut candidates: Vec<&Name> = candidates.into_iter().flatten().collect();
+        candidates.sort_by_key(|to| is_stuck(to));
+        for member in candidates {
+            self.place(name, member);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Any group with capacities and failures: nobody exceeds its capacity, none is wasted, and diverted work stays.
+    #[test]
+    fn capacity_is_kept_and_used_and_running_diverted_work_stays() {
+        let mut state = 1_u64;
+        let mut below = |bound: usize| {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            (state >> 33) as usize % bound
+        };
+        for case in 0..2_000 {
+            let seat = |at: usize| Seat {
+                name: format!("m{at}").into(),
+                share: 1,
+                most: Some(1 + below(3) as u32),
+                door: Door::Open,
+            };
+            let seats: Vec<Seat> = (0..4).map(seat).collect();
+            let weights: Weights = (0..below(12))
+                .map(|at| (format!("r{at}").into(), 1))
+                .collect();
+            let current = plan(&seats[..3], &weights, &Shares::new());
+            let mut released = Released::new();
+            for name in weights.keys() {
+                released.extend(seats.get(below(8)).map(|seat| (name, vec![&seat.name])));
+            }
+            let next = plan_around(&seats, &weights, &current, &released);
+            let most = |seat: &Seat| seat.most.unwrap() as usize;
+            let count = |seat: &Seat| next.values().filter(|to| **to == seat.name).count();
+            assert!(
+                seats.iter().all(|seat| count(seat) <= most(seat)),
+                "case {case}"
+            );
+            assert_eq!(
+                next.len(),
+                weights.len().min(seats.iter().map(most).sum()),
+                "case {case}"
+            );
+            for (&name, by) in &released {
+                let runs = current.get(name).filter(|owner| !by.contains(owner));
+                assert!(runs.is_none() || next.get(name) == runs, "case {case}");
+            }
+        }
     }
 }

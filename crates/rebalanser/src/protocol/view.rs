@@ -121,6 +121,10 @@ impl View {
         self.floor.as_ref().map_or(0, |floor| floor.value.token)
     }
 
+    pub(crate) fn reads_floor(&self, life: Life) -> bool {
+        self.floor_readers.contains(&life)
+    }
+
     /// Whether every member respects the token floor.
     pub(crate) fn all_read_floor(&self) -> bool {
         self.floor_readers.len() == self.lives.len()

@@ -46,15 +46,17 @@ async fn work_is_stopped_at_its_deadline_and_stays_stopped_when_the_lease_is_ren
 
 #[tokio::test]
 async fn work_that_waits_on_another_executor_is_woken() {
-    struct Notify(std::sync::mpsc::Sender<()>);
+    struct Notify(std::sync::mpsc::Sender<()>, Work);
     impl Wake for Notify {
         fn wake(self: Arc<Self>) {
+            // An executor may poll or drop the task right here.
+            assert!(self.1.is_stopped());
             let _ = self.0.send(());
         }
     }
     let (_member, _events, work) = start(Silence::Fence).await;
     let (notify, woken) = std::sync::mpsc::channel();
-    let waker = Waker::from(Arc::new(Notify(notify)));
+    let waker = Waker::from(Arc::new(Notify(notify, work.clone())));
     let mut stopped = std::pin::pin!(work.stopped());
     while stopped.as_mut().poll(&mut Context::from_waker(&waker)) == Poll::Pending {
         woken

@@ -101,6 +101,8 @@ async fn a_short_ttl_and_the_problems_of_the_registry_are_warnings() {
 /// Programs may build these structs and match these enums exhaustively, so a new field or variant would break them.
 #[test]
 fn released_structs_and_enums_have_not_grown() {
+    fn is_unwind_safe<T: Send + Sync + std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+    is_unwind_safe::<(rebalanser::Events, rebalanser::Preparation)>();
     let config = Config::new("g")
         .with_max_resources(3)
         .with_startup_delay(false);

@@ -26,8 +26,6 @@ pub(super) struct Collector {
     scan: Option<Duration>,
     /// Found by the last scan. Each is checked again when it is written.
     queue: VecDeque<Place>,
-    /// Whether the last of the coordinator's writes was a plan. Both take turns, so that neither backlog blocks the other.
-    pub(super) has_turn: bool,
 }
 
 impl Collector {
@@ -76,7 +74,6 @@ impl Member {
         }
         // If the write is not applied, the next scan finds these keys again.
         self.lead.collector.schedule(now);
-        self.lead.collector.has_turn = false;
         Some(wish)
     }
 

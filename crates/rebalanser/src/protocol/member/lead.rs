@@ -29,9 +29,8 @@ pub(super) struct Lead {
     rest: VecDeque<(Name, Option<Name>)>,
     /// Moves wait until others have ended.
     waits: bool,
-    /// When the last write of its record was sent, and when it was confirmed.
+    /// When the last write of its record was sent.
     renewed: Duration,
-    confirmed: Duration,
     /// Since when each member is away.
     away: BTreeMap<Name, (Revision, Duration)>,
     /// Since when the group is closed, as seen from here.
@@ -80,8 +79,7 @@ impl Member {
             true => self.timing.heartbeat.min(LEAD_INTERVAL),
             false => self.timing.heartbeat,
         };
-        // Where a write takes longer than the interval, the other writes must still get their turn.
-        (self.lead.renewed + interval).max(self.lead.confirmed + interval / 2)
+        self.lead.renewed + interval
     }
 
     pub(super) fn lead_due(&self) -> Option<Duration> {
@@ -151,7 +149,6 @@ impl Member {
             return;
         };
         self.lead.renewed = self.pen.renewed();
-        self.lead.confirmed = self.now.long;
         if self.lead.epoch != Some(epoch) {
             self.lead.epoch = Some(epoch);
             self.lead.due = Some(self.now.long);
@@ -221,7 +218,6 @@ impl Member {
         if self.lead.rest.is_empty() {
             return None;
         }
-        self.lead.collector.has_turn = true;
         self.plan_wish()
     }
 

@@ -94,7 +94,14 @@ impl Member {
         if self.phase != Phase::Present {
             return None;
         }
-        let late = self.look.lead?.1 + LEAD_LATE;
+        // A coordinator of the first release writes three times per TTL.
+        let is_current = self.view.reads_floor(self.view.lead.as_ref()?.value.life);
+        let late = self.look.lead?.1
+            + if is_current {
+                LEAD_LATE
+            } else {
+                self.config.ttl / 2
+            };
         let Some(last) = last.filter(|last| *last >= late) else {
             return Some(late);
         };

@@ -17,7 +17,7 @@ impl Member {
             Outcome::Passed(wish, revision) => self.passed(wish, revision),
             Outcome::Refused(wish, revision, present) => self.refused(&wish, revision, present),
             Outcome::Settled => {
-                self.rejections.applied(true);
+                self.applied(true);
                 self.renewed();
             }
             Outcome::Over { .. } if self.leaving.is_some() && self.work.is_idle() => {
@@ -26,11 +26,28 @@ impl Member {
             Outcome::Over { went_back } => self.lose(went_back),
             Outcome::Failed(purpose, why) => {
                 self.rests = self.now.long + self.timing.retry_delay;
+                // The registry rejects this one lock, which must not block those after it.
+                if let Purpose::Take(names) = &purpose
+                    && self.rejections.batch(self.now.long) == 1
+                {
+                    self.work
+                        .hold_back(&names[0], self.now.long + self.config.ttl);
+                    self.unsettle(&self.keys.lock(&names[0]));
+                }
                 self.rejections
                     .rejected(Rejection::Error, self.now.long, self.config.ttl);
                 self.think_again(&purpose);
                 self.complain(why);
             }
+        }
+    }
+
+    fn applied(&mut self, is_heartbeat: bool) {
+        if self
+            .rejections
+            .applied(is_heartbeat, self.now.long, self.config.ttl)
+        {
+            self.complain("the registry confirms heartbeats, but larger writes keep timing out; sending smaller ones".to_owned());
         }
     }
 
@@ -55,7 +72,7 @@ impl Member {
 
     fn passed(&mut self, wish: Wish, revision: Revision) {
         self.say_took(&wish);
-        self.rejections.applied(wish.purpose == Purpose::Beat);
+        self.applied(wish.purpose == Purpose::Beat);
         let count = wish.changes.len();
         let mut touched = Touched::Nothing;
         // What was written is known before the watch tells it.

@@ -13,7 +13,7 @@ const BATCH: usize = 60;
 const IMMEDIATE_RETRIES: u32 = 2;
 const LONGEST_DELAY: Duration = Duration::from_secs(1);
 
-/// A kind of write, by its position in the order of priority.
+/// A kind of write, by its position in the order in which they take turns.
 pub(super) type Kind = usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +28,7 @@ pub(super) enum Rejection {
 pub(super) struct Rejections {
     /// The kind of the last write that was more than a heartbeat.
     sent: Option<Kind>,
+    next_kind: Kind,
     /// Set until the next write is applied.
     last: Option<Rejection>,
     /// Rejections in a row, and the earliest next attempt.
@@ -43,6 +44,11 @@ impl Rejections {
 
     pub(super) const fn sent(&mut self, kind: Kind) {
         self.sent = Some(kind);
+        self.next_kind = kind + 1;
+    }
+
+    pub(super) const fn next_kind(&self) -> Kind {
+        self.next_kind
     }
 
     pub(super) const fn last(&self) -> Option<Rejection> {
@@ -60,11 +66,18 @@ impl Rejections {
         ends.filter(|at| *at > now).min()
     }
 
-    pub(super) fn applied(&mut self, is_heartbeat: bool) {
-        self.last = None;
-        if let Some(kind) = self.sent.take().filter(|_| !is_heartbeat) {
+    /// Notes that a write was applied. Returns whether a heartbeat has replaced a write of one kind repeatedly.
+    pub(super) fn applied(&mut self, is_heartbeat: bool, now: Duration, ttl: Duration) -> bool {
+        let sent = self.sent;
+        if is_heartbeat {
+            // The write before it timed out and is now void. It may be too large for the registry to apply in time.
+            self.rejected(Rejection::Error, now, ttl);
+        } else if let Some(kind) = self.sent.take() {
             self.delays.remove(&kind);
         }
+        self.last = None;
+        let delay = sent.and_then(|kind| self.delays.get(&kind));
+        delay.is_some_and(|(count, _)| *count > IMMEDIATE_RETRIES)
     }
 
     pub(super) fn rejected(&mut self, rejection: Rejection, now: Duration, ttl: Duration) {

@@ -44,6 +44,11 @@ struct Table {
     reads: usize,
     /// Which requests it rejects with an error.
     rejects: fn(&Op) -> bool,
+    /// Which requests it loses.
+    loses: fn(&Op) -> bool,
+    /// How long a response takes.
+    round_trip: Duration,
+    responses: VecDeque<(Duration, usize, Input)>,
     /// What members that join from now on assume of it.
     failover: Duration,
     /// The wall clock of members that join from now on.
@@ -89,6 +94,9 @@ impl Table {
             refused: 0,
             reads: 0,
             rejects: |_| false,
+            loses: |_| false,
+            round_trip: Duration::ZERO,
+            responses: VecDeque::new(),
             failover: Duration::ZERO,
             wall_micros: 1_000_000_000,
         };
@@ -173,13 +181,18 @@ impl Table {
                 let answer = Input::Answered(ticket, Answer::Failed("rejected".to_owned()));
                 seat.core.handle(self.now, answer);
             }
-            Output::Submit(ticket, op) if seat.reaches => {
+            Output::Submit(ticket, op) if seat.reaches && !(self.loses)(&op) => {
                 self.reads += usize::from(matches!(op, Op::Read { .. }));
                 let (reply, events) = self.state.apply(&op);
                 self.refused += usize::from(matches!(reply, Reply::Refused { .. }));
                 if seat.hears {
                     let answer = Input::Answered(ticket, Answer::Reply(reply));
-                    seat.core.handle(self.now, answer);
+                    if self.round_trip.is_zero() {
+                        seat.core.handle(self.now, answer);
+                    } else {
+                        self.responses
+                            .push_back((self.now + self.round_trip, at, answer));
+                    }
                 }
                 self.tell(&events);
             }
@@ -210,12 +223,20 @@ impl Table {
         let end = self.now + span;
         loop {
             let deadlines = self.seats.iter().map(|seat| seat.core.deadline());
-            let next = deadlines.flatten().min().filter(|at| *at <= end);
+            let response = self.responses.front().map(|(at, ..)| *at);
+            let next = deadlines
+                .flatten()
+                .chain(response)
+                .min()
+                .filter(|at| *at <= end);
             let Some(next) = next else {
                 self.now = end;
                 return;
             };
             self.now = self.now.max(next);
+            while let Some((_, at, answer)) = self.responses.pop_front_if(|(at, ..)| *at <= next) {
+                self.seats[at].core.handle(self.now, answer);
+            }
             for seat in &mut self.seats {
                 if seat.core.deadline().is_some_and(|at| at <= self.now) {
                     seat.core.handle(self.now, Input::Tick);

@@ -1,4 +1,4 @@
-//! Which write comes next. One at a time, the most urgent first; each is a sign of life as well.
+//! Chooses the next write. A member sends one at a time, and each is a heartbeat as well.
 
 use std::time::Duration;
 
@@ -41,8 +41,8 @@ impl Room {
 /// Finds the next write of one kind.
 type Source = fn(&mut Member) -> Option<Wish>;
 
-/// The kinds of writes of a member that has joined, the most urgent first.
-const SOURCES: [Source; 11] = [
+/// The kinds of writes of a member that has joined. They take turns, so that no backlog blocks another kind.
+const SOURCES: [Source; 10] = [
     Member::farewell,
     |member| member.gives(),
     |member| member.takes(),
@@ -51,13 +51,6 @@ const SOURCES: [Source; 11] = [
     Member::leadership,
     Member::housekeeping,
     Member::failure_report,
-    |member| {
-        member
-            .lead
-            .collector
-            .has_turn
-            .then(|| member.collection())?
-    },
     Member::planning,
     Member::collection,
 ];
@@ -114,7 +107,7 @@ impl Member {
         self.first_of(&SOURCES)
     }
 
-    /// The most urgent write that is not delayed after rejections, or else a heartbeat if one is due.
+    /// The next write in turn that is not delayed after rejections, or else a heartbeat if one is due.
     fn first_of(&mut self, sources: &[Source]) -> Option<Wish> {
         let heartbeat = match self.rejections.last() {
             Some(Rejection::Error) => Some(Wish::new(Purpose::Beat)),
@@ -124,9 +117,10 @@ impl Member {
         if heartbeat.is_some() {
             return heartbeat;
         }
-        for (kind, source) in sources.iter().enumerate() {
+        let first = self.rejections.next_kind();
+        for kind in (first..first + sources.len()).map(|kind| kind % sources.len()) {
             if self.rejections.allows(kind, self.now.long)
-                && let Some(wish) = source(self)
+                && let Some(wish) = sources[kind](self)
             {
                 self.rejections.sent(kind);
                 return Some(wish);

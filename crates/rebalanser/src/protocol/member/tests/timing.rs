@@ -94,6 +94,33 @@ fn a_write_that_is_always_rejected_blocks_neither_heartbeats_nor_evictions() {
     assert_eq!(table.seats[0].core.view().cards.len(), 1);
 }
 
+#[test]
+fn large_writes_that_time_out_become_smaller_and_one_rejected_lock_blocks_no_other() {
+    let mut table = Table::of(0, 1, |config| config);
+    table.loses = |op| matches!(op, Op::Write { changes, .. } if changes.len() > 10);
+    table.rejects = |op| format!("{op:?}").contains("/lock/a0");
+    for name in names("a", 50) {
+        table.put(&Place::Resource(name.into()), b"{}");
+    }
+    table.pass(TTL * 2);
+    assert_eq!(table.counts(), [49]);
+}
+
+#[test]
+fn constant_restarts_on_a_slow_network_do_not_delay_a_takeover() {
+    let mut table = Table::of(200, 2, |config| config);
+    table.round_trip = Duration::from_millis(200);
+    table.connect(1, false);
+    for _ in 0..260 {
+        if let Some((name, token)) = table.seats[0].works.pop_first() {
+            let done = Request::Completed(name.into(), token);
+            table.seats[0].core.request(table.now, done);
+        }
+        table.pass(STEP);
+    }
+    assert_eq!(table.seats[0].core.view().share_size("m0"), 200);
+}
+
 /// The first heartbeat of a life compares only that its key is absent. A paused server may therefore apply it again after
 /// the life has left. If that life was the coordinator, every candidacy is refused until the heartbeat is evicted.
 #[test]
