@@ -32,15 +32,30 @@ pub(crate) fn plan_around(
             placing.offer(name, owner);
         }
     }
-    for stays in [true, false] {
-        for (name, owner) in &balanced {
-            if (current.get(name) == Some(owner)) == stays {
-                placing.offer(name, owner);
-            }
+    for (name, owner) in current
+        .iter()
+        .filter(|(name, _)| weights.contains_key(*name))
+    {
+        if balanced.get(name).is_none_or(|to| to == owner) && placing.door(owner) != Door::Out {
+            placing.offer(name, owner);
         }
     }
-    for name in weights.keys() {
-        placing.find_owner(name, current.get(name));
+    // Resources that have an owner come before new ones: work without a plan would continue beyond its member's limit.
+    for has_owner in [true, false] {
+        let names = weights
+            .keys()
+            .filter(|name| current.contains_key(*name) == has_owner);
+        for name in names.clone() {
+            if let Some(to) = balanced
+                .get(name)
+                .filter(|to| placing.door(to) == Door::Open)
+            {
+                placing.offer(name, to);
+            }
+        }
+        for name in names {
+            placing.find_owner(name, current.get(name));
+        }
     }
     placing.next
 }
@@ -190,6 +205,10 @@ mod tests {
             assert_eq!(
                 next.len(),
                 weights.len().min(seats.iter().map(most).sum()),
+                "case {case}"
+            );
+            assert!(
+                current.keys().all(|name| next.contains_key(name)),
                 "case {case}"
             );
             for (&name, by) in &released {

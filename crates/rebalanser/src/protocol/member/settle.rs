@@ -313,7 +313,11 @@ impl Member {
             return Whose::Others(None);
         }
         let Some(target) = self.view.targets.get(name) else {
-            return Whose::Open;
+            let is_full = |most| self.view.share_size(&self.name) >= most as usize;
+            return match self.config.most.is_some_and(is_full) {
+                true => Whose::Others(None),
+                false => Whose::Open,
+            };
         };
         if target.value.to == self.name {
             return Whose::Mine;
