@@ -69,10 +69,10 @@ fn the_log_survives_faults() {
     let faults = [
         Fault::Latency { round_trip_ms: 200 },
         Fault::KillMember,
+        Fault::HideLeader,
         Fault::RestartServer,
         Fault::PauseMember,
         Fault::KillLeader,
-        Fault::HideLeader,
         Fault::IsolateLeader(Both),
     ];
     survive(Kind::Log, 1, |_| faults.to_vec());

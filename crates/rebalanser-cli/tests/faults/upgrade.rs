@@ -97,10 +97,10 @@ fn released_program() -> Result<PathBuf> {
     let program = sources.join("target/debug/rebalanser");
     if !program.exists() {
         let script = r#"git -C "$1/../.." archive "$2" | tar -x
-            "$3" build --locked --package rebalanser-cli --target-dir target"#;
+            cargo build --locked --package rebalanser-cli --target-dir target"#;
         let status = Command::new("bash")
             .args(["-eo", "pipefail", "-c", script, "build"])
-            .args([env!("CARGO_MANIFEST_DIR"), RELEASE, env!("CARGO")])
+            .args([env!("CARGO_MANIFEST_DIR"), RELEASE])
             .current_dir(&sources)
             .status()?;
         ensure!(
