@@ -95,33 +95,32 @@ async fn join(
     if let Some(predecessor) = &predecessor {
         config.replaces = predecessor.gone_now().await;
     }
-    loop {
-        let started = group.events(config.clone());
-        let (member, _) = slot.insert(started.map_err(|error| explain(error, group))?);
-        observer.watch(member);
-        let registry = registry::without_login(&run.place.registry);
-        // `cargo xtask timeline` matches this message.
-        info!(
-            member = member.name(),
-            group = run.place.group,
-            registry,
-            "joins"
-        );
-        let Some(predecessor) = &predecessor else {
-            return member.joined().await.map_err(Failure::other);
-        };
-        config.replaces = tokio::select! {
+    let mut known = config.replaces;
+    let (member, _) = slot.insert(
+        group
+            .events(config)
+            .map_err(|error| explain(error, group))?,
+    );
+    observer.watch(member);
+    let registry = registry::without_login(&run.place.registry);
+    // `cargo xtask timeline` matches this message.
+    info!(
+        member = member.name(),
+        group = run.place.group,
+        registry,
+        "joins"
+    );
+    while let Some(predecessor) = &predecessor {
+        let life = tokio::select! {
             biased;
-            joined = member.joined() => return joined.map_err(Failure::other),
-            life = predecessor.gone(config.replaces) => Some(life),
+            _ = member.joined() => break,
+            life = predecessor.gone(known) => life,
         };
         info!("the previous process with this name is gone; replacing it");
-        observer.unwatch();
-        if let Some((member, events)) = slot.take() {
-            drop(events);
-            member.leave().await;
-        }
+        member.replace(life);
+        known = Some(life);
     }
+    member.joined().await.map_err(Failure::other)
 }
 
 fn config(run: &Run, group: &Group) -> Config {

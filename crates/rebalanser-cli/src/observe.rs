@@ -54,11 +54,6 @@ impl Observer {
         *self.member() = Some((member.name().to_owned(), member.monitor()));
     }
 
-    /// Call this before replacing the member, whose end would otherwise fail the health check.
-    pub(crate) fn unwatch(&self) {
-        *self.member() = None;
-    }
-
     fn member(&self) -> MutexGuard<'_, Option<(String, rebalanser::Monitor)>> {
         self.member.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -382,6 +382,19 @@ fn a_namesake_never_replaces_a_member_that_is_waited_for_unless_it_is_known_to_b
 }
 
 #[test]
+fn the_resources_of_a_silent_member_that_is_waited_for_count_as_unserved() {
+    let mut table = Table::of(4, 2, |mut config| {
+        config.silence = Silence::Wait;
+        config
+    });
+    for (connected, unserved) in [(false, 2), (true, 0)] {
+        table.connect(1, connected);
+        table.pass(TTL * 2);
+        assert_eq!(table.seats[0].core.unserved(), unserved);
+    }
+}
+
+#[test]
 fn who_leaves_gives_everything_away_first() {
     let mut table = Table::new(&["a", "b"], &[config("ann"), config("ben")]);
     table.pass(Duration::from_secs(2));
