@@ -22,6 +22,8 @@ use crate::{Error, Identity, Key, Op, Refusal, Reply, Revision, Watch};
 
 /// A request ends within this time, once the client has connected for the first time.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// A large read may take this long, as long as parts of it keep arriving.
+const LARGE_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Generous, because a server hashes each client's password when many connect at once.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 /// How often a waiting request looks for overdue responses; also the pause before a retry.
@@ -173,8 +175,9 @@ impl<B: Backend> Pool<B> {
                 Err(Failure::Unknown(why) | Failure::Unsent(why)) => why,
             };
             if Instant::now() + TICK >= until {
-                // If the other addresses have been tried, their errors explain more.
-                let others = self.update(|state| state.has_lost_contact().then(|| state.refusal()));
+                // After a timeout the other addresses have been tried, and their errors explain more.
+                let others = self.update(|state| state.is_searching().then(|| state.refusal()));
+                let others = others.filter(|_| Instant::now() >= until);
                 let own = || Refusal::Unreachable(format!("{}: {why}", link.target));
                 return Err(others.unwrap_or_else(own).into());
             }
@@ -186,18 +189,27 @@ impl<B: Backend> Pool<B> {
         self: &Arc<Self>,
         link: &Shared<B>,
         op: &Op,
-        until: Instant,
+        mut until: Instant,
     ) -> Result<Reply, Failure> {
+        let is_read = matches!(op, Op::Read { .. });
+        let latest = Instant::now() + LARGE_READ_TIMEOUT;
         let mut response = pin!(B::submit(&link.connection, op));
         let mut progress = B::progress(&link.connection);
         let response = loop {
             let before = std::mem::replace(&mut progress, B::progress(&link.connection));
+            if progress != before && is_read {
+                until = latest.min(Instant::now() + REQUEST_TIMEOUT);
+            }
             self.update(|state| match progress == before {
                 true => state.expect_response(link),
                 false => state.finish(link, None),
             });
             match timeout_at(until.min(Instant::now() + TICK), &mut response).await {
                 Ok(response) => break response,
+                Err(_)
+                    if B::progress(&link.connection) != progress
+                        && Instant::now() < latest
+                        && is_read => {}
                 // The connection stays: whether it is dead is for its health check to show.
                 Err(_) if Instant::now() >= until => {
                     return Err(Failure::Unknown("the request timed out".to_owned()));

@@ -137,7 +137,8 @@ impl<C> State<C> {
         }
     }
 
-    fn is_searching(&self) -> bool {
+    /// Whether all addresses are being probed, because there is no connection or it has been silent for too long.
+    pub(super) fn is_searching(&self) -> bool {
         let current = self.current.as_ref();
         current.is_none_or(|current| current.is_overdue(current.checking, self.now))
     }
@@ -282,11 +283,6 @@ impl<C> State<C> {
         self.current
             .as_ref()
             .is_some_and(|it| Arc::ptr_eq(&it.link, link))
-    }
-
-    /// Whether the current connection has been silent for so long that the other addresses are being probed.
-    pub(super) fn has_lost_contact(&self) -> bool {
-        self.current.is_some() && self.is_searching()
     }
 
     pub(super) const fn has_connected(&self) -> bool {

@@ -80,12 +80,14 @@ async fn keys_in(
         Err(ZkError::NoNode) => return Ok((Vec::new(), Revision(0))),
         Err(error) => return Err(error.into()),
     };
-    let keys = children
-        .iter()
-        .filter_map(|node| Some(folder.to_owned() + &names::decode(node)?));
-    let keys: Vec<String> = keys.filter(|key| key.starts_with(prefix)).collect();
+    let keys = children.iter().filter_map(|child| {
+        let key = folder.to_owned() + &names::decode(child)?;
+        key.starts_with(prefix)
+            .then(|| (key, format!("{node}/{child}")))
+    });
+    let (keys, nodes): (Vec<String>, Vec<String>) = keys.unzip();
     // Deletions write to the folder, so its state is requested after the keys, and shows any that they reflect.
-    let values = session.get(keys.iter().map(|key| names::node(key)));
+    let values = session.get(nodes);
     let (got, stat) = try_join(values, async {
         Ok(session.client.check_stat(&node).await?)
     })

@@ -55,6 +55,9 @@ pub(super) fn decode(node: &str) -> Option<String> {
     if node == "~" {
         return Some(String::new());
     }
+    if !node.contains('~') && !node.contains(',') {
+        return Some(node.to_owned());
+    }
     let mut bytes = Vec::with_capacity(node.len());
     let mut rest = node.as_bytes().iter().copied();
     while let Some(byte) = rest.next() {
