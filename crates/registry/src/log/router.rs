@@ -6,7 +6,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::link::{Contact, Links, View, Views};
 use super::lock;
@@ -17,6 +17,8 @@ use crate::{Identity, Refusal, Tls};
 
 /// The choice also changes with time, and with the results of name lookups.
 const RECHECK: Duration = Duration::from_millis(100);
+/// How long a request may continue after its session's control connection was closed.
+const CLOSE_GRACE: Duration = Duration::from_secs(1);
 
 pub(super) struct Router {
     pub(super) addresses: Vec<String>,
@@ -138,14 +140,20 @@ impl Router {
         loop {
             tokio::select! {
                 () = self.changed() => {}
-                () = session.closed() => return super::session::closed(),
+                () = session.closed() => {
+                    // Unless the session timed out, the request's own connection may be intact.
+                    if !*session.is_late.borrow() {
+                        sleep(CLOSE_GRACE).await;
+                    }
+                    return super::session::closed();
+                }
             }
             let why = match self.choose() {
                 Ok(other) if other.generation != route.generation => {
                     "the log was replaced".to_owned()
                 }
                 // Without an alternative, a slow server is better than none.
-                Ok(_) if !session.is_responsive() => super::session::UNRESPONSIVE.to_owned(),
+                Ok(_) if *session.is_late.borrow() => super::session::UNRESPONSIVE.to_owned(),
                 Err(Refusal::Handshake(why)) => why,
                 Ok(_) | Err(_) => continue,
             };

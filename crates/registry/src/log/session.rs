@@ -115,8 +115,12 @@ impl Session {
         mut stream: Stream,
         request: &Request,
     ) -> io::Result<Response> {
-        wire::send(&mut stream, request).await?;
-        let response = wire::receive(&mut stream).await?;
+        let response = async {
+            wire::send(&mut stream, request).await?;
+            wire::receive(&mut stream).await
+        };
+        // Whatever broke this connection has probably broken the idle ones too.
+        let response = response.await.inspect_err(|_| lock(&self.idle).clear())?;
         self.checkin(stream);
         Ok(response)
     }
