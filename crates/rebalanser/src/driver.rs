@@ -221,7 +221,7 @@ impl Driver {
     fn publish(&mut self) {
         let now = self.lease.now().long;
         let is_due = now >= self.counted + IDLE_TURN / 2;
-        let unserved = is_due.then(|| self.core.unserved());
+        let unserved = is_due.then(|| self.core.view().unserved());
         if is_due {
             self.counted = now;
         }

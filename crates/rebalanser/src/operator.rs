@@ -15,8 +15,9 @@ use crate::{Ending, Group, Silence, Strategy};
 const TRIES: u32 = 20;
 /// So many resources are written at once.
 const AT_ONCE: usize = 60;
-/// Nobody's beat is waited for longer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The longest that [`Group::silent`] waits for one member's heartbeat, and for any heartbeat at all.
+const WAIT_FOR_ONE: Duration = Duration::from_secs(10);
+const WAIT_FOR_ANY: Duration = Duration::from_secs(30);
 /// How often beats are looked at.
 const LOOK: Duration = Duration::from_millis(200);
 
@@ -42,13 +43,14 @@ impl Group {
         }
     }
 
-    /// Members that are listed and give no sign of life, and what becomes of their resources.
+    /// The members that are listed but send no heartbeats, with their silence policies.
     ///
-    /// A beat says nothing of time, as clocks of two machines may differ. So this looks until beats move, which takes a
-    /// moment in a group that lives. Who has not beaten for half its time to live is silent; a time to live above 20 s is
-    /// not waited for, and counts as a sign of life. Members of [`Silence::Wait`] each have to beat; for the others one
-    /// beat of anybody's vouches, since who beats also removes the silent.
+    /// Heartbeats carry no time, because clocks may differ. This therefore watches them until they change, which takes a
+    /// moment in a live group. A member is silent if it sends none for half its TTL. If one member is alive, only members
+    /// with [`Silence::Wait`] are checked, because it evicts the others after their TTL. The wait is at most 10 s, or 30 s
+    /// if no member sends a heartbeat; a member with a longer TTL is silent only if the group has recorded that.
     pub async fn silent(&self) -> Result<BTreeMap<Name, Silence>, Error> {
+        let view = self.view().await?;
         let first = self.beats().await?;
         let begin = Instant::now();
         let mut now = first.clone();
@@ -56,14 +58,21 @@ impl Group {
             let waited = begin.elapsed();
             let stands = |life: &Life, at: Revision| now.get(life).is_some_and(|(is, _)| *is == at);
             let still = first.iter().filter(|(life, (at, _))| stands(life, *at));
-            let still: Vec<&Beat> = still.map(|(_, (_, beat))| beat).collect();
+            let still: Vec<_> = still
+                .map(|(life, (at, beat))| (beat, verdict_after(&view, *life, *at, beat)))
+                .collect();
             let somebody_lives = still.len() < first.len();
             let missed = still.iter();
-            let missed = missed.filter(|beat| !somebody_lives || beat.silence == Silence::Wait);
-            let due = |beat: &Beat| Duration::from_millis(beat.ttl_ms) / 2;
-            if missed.clone().all(|beat| waited >= due(beat).min(PATIENCE)) {
-                let silent = missed.filter(|beat| waited >= due(beat));
-                let silent = silent.map(|beat| (beat.name.clone(), beat.silence));
+            let missed =
+                missed.filter(|(beat, _)| !somebody_lives || beat.silence == Silence::Wait);
+            let longest = if somebody_lives {
+                WAIT_FOR_ONE
+            } else {
+                WAIT_FOR_ANY
+            };
+            if missed.clone().all(|(_, due)| waited >= longest.min(*due)) {
+                let silent = missed.filter(|(_, due)| waited >= *due);
+                let silent = silent.map(|(beat, _)| (beat.name.clone(), beat.silence));
                 return Ok(silent.collect());
             }
             sleep(LOOK).await;
@@ -71,7 +80,7 @@ impl Group {
         }
     }
 
-    /// Whether a member gives a sign of life within half its time to live, or 10 s at most: the question to ask before
+    /// Whether a member gives a sign of life within half its time to live: the question to ask before
     /// [`Self::declare_gone`].
     pub async fn is_beating(&self, member: &str) -> Result<bool, Error> {
         let view = self.view().await?;
@@ -81,7 +90,7 @@ impl Group {
         let Some((first, beat)) = self.beats().await?.remove(&life) else {
             return Ok(false);
         };
-        let until = Instant::now() + PATIENCE.min(Duration::from_millis(beat.ttl_ms) / 2);
+        let until = Instant::now() + verdict_after(&view, life, first, &beat);
         while Instant::now() < until {
             sleep(LOOK).await;
             if self
@@ -277,6 +286,14 @@ impl Group {
         Err(Error::Unknown(format!(
             "others changed the group {TRIES} times in a row; try again"
         )))
+    }
+}
+
+/// How long a heartbeat must stay at `revision` until its member counts as silent.
+fn verdict_after(view: &View, life: Life, revision: Revision, beat: &Beat) -> Duration {
+    match view.silent.get(&life) {
+        Some(mark) if mark.value.beat == revision.0 => Duration::ZERO,
+        _ => Duration::from_millis(beat.ttl_ms) / 2,
     }
 }
 

@@ -33,8 +33,8 @@ pub struct Statistics {
     pub members: usize,
     /// The resources of the group.
     pub resources: usize,
-    /// The resources of the group that no member holds, or whose work keeps failing on their holder. The coordinator
-    /// also counts those of a member that has been silent for its TTL and is waited for.
+    /// The resources of the group that no member holds, whose work keeps failing on their holder, or
+    /// whose holder has been silent for its TTL and is waited for.
     pub unserved: usize,
     /// The resources that the plan assigns to this member.
     pub assigned: usize,

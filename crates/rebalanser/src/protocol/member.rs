@@ -9,6 +9,7 @@ mod outcome;
 mod pending;
 mod rejections;
 mod settle;
+mod silent;
 #[cfg(test)]
 mod tests;
 mod wish;

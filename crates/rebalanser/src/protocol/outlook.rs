@@ -45,7 +45,7 @@ impl View {
 
     /// Whether a member holds the resource and its work does not keep failing there.
     ///
-    /// A crashed member counts until it is evicted; see [`Group::silent`](crate::Group::silent).
+    /// A crashed member counts until the others have seen it silent for its TTL; see [`Group::silent`](crate::Group::silent).
     #[must_use]
     pub fn is_served(&self, resource: &str) -> bool {
         let holder = self.holder(resource);
@@ -70,7 +70,7 @@ impl View {
 
     pub(super) fn holder(&self, resource: &str) -> Option<Life> {
         let holder = self.locks.get(resource)?.value.holder;
-        holder.filter(|life| self.lives(*life))
+        holder.filter(|life| self.lives(*life) && !self.silent.contains_key(life))
     }
 
     fn plan_for(&self, seats: &[Seat]) -> Shares {
@@ -78,8 +78,24 @@ impl View {
         let weights: Weights = resources
             .map(|(name, seen)| (name.clone(), seen.value.weight))
             .collect();
+        let mut current = self.plan();
+        // What a silent member has not taken yet can go to others.
+        for (life, member) in self
+            .silent
+            .keys()
+            .filter_map(|life| Some((life, self.name_of(*life)?)))
+        {
+            let holds = |name: &Name| {
+                self.locks
+                    .get(name)
+                    .is_some_and(|lock| lock.value.holder == Some(*life))
+            };
+            for name in self.share_of(member).filter(|name| !holds(name)) {
+                current.remove(name);
+            }
+        }
         if self.charter.as_ref().is_some_and(|c| c.value.paused) {
-            return adopt(seats, &weights, &self.plan());
+            return adopt(seats, &weights, &current);
         }
         let failing = self
             .failing
@@ -87,9 +103,9 @@ impl View {
             .filter(|name| weights.contains_key(*name));
         let released: Released<'_> = failing.map(|name| (name, self.released_by(name))).collect();
         if released.is_empty() {
-            return plan(seats, &weights, &self.plan());
+            return plan(seats, &weights, &current);
         }
-        plan_around(seats, &weights, &self.plan(), &released)
+        plan_around(seats, &weights, &current, &released)
     }
 
     fn seats(&self) -> Vec<Seat> {
@@ -99,7 +115,7 @@ impl View {
             let for_good = card.leaving && card.grace_ms == 0;
             let door = if for_good || self.drained.contains(name) {
                 Door::Out
-            } else if card.leaving || card.life.is_none() {
+            } else if card.leaving || card.life.is_none_or(|life| self.silent.contains_key(&life)) {
                 Door::Shut
             } else {
                 Door::Open

@@ -104,6 +104,13 @@ pub(crate) struct Floor {
     pub token: u64,
 }
 
+/// A member that is waited for has been silent for its TTL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Silent {
+    /// The revision of its last heartbeat.
+    pub beat: u64,
+}
+
 /// Work on a resource keeps failing on one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Failing {
@@ -273,6 +280,7 @@ pub(crate) enum Place {
     Drain(Name),
     Stopped(Name),
     Failing(Life, Name),
+    Silent(Life),
     Floor,
     Lead,
     Charter,
@@ -334,6 +342,7 @@ impl Keys {
             Place::Failing(life, name) => {
                 return format!("{}s/failing/{life}-{}", self.root, encode(name)).into();
             }
+            Place::Silent(life) => return format!("{}s/silent/{life}", self.root).into(),
             Place::Floor => return format!("{}s/floor", self.root).into(),
             Place::Lead => return format!("{}s/lead", self.root).into(),
             Place::Charter => return format!("{}s/charter", self.root).into(),
@@ -362,6 +371,7 @@ impl Keys {
             "ready" => Some(Place::Ready(name)),
             "drain" => Some(Place::Drain(name)),
             "stopped" => Some(Place::Stopped(name)),
+            "silent" => Life::try_from(name.to_string()).ok().map(Place::Silent),
             "failing" => {
                 let (life, name) = name.split_once('-')?;
                 let life = Life::try_from(life.to_owned()).ok()?;

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::record::{
     Card, Charter, Failing, Floor, Keys, Lead, Life, Lock, Name, Place, Ready, Resource, Round,
-    StoredCard, Target, read,
+    Silent, StoredCard, Target, read,
 };
 
 /// A record and the write that left it.
@@ -64,6 +64,7 @@ pub struct View {
     /// The last round for which each member has stopped.
     pub(crate) stopped: Book<Round>,
     pub(crate) floor: Option<Seen<Floor>>,
+    pub(crate) silent: BTreeMap<Life, Seen<Silent>>,
     /// By resource, the lives on which its work keeps failing.
     pub(crate) failing: BTreeMap<Name, BTreeMap<Life, Seen<Failing>>>,
     /// When locks were deleted, for as long as an older version of one may still arrive. Such a version could name
@@ -164,7 +165,11 @@ impl View {
     /// How many resources are not [served](Self::is_served), without visiting each. A removed resource that is still
     /// stopping hides an unserved one for that long.
     pub(crate) fn unserved(&self) -> usize {
-        let held = self.lives.keys().filter_map(|life| self.held.get(life));
+        let held = self
+            .lives
+            .keys()
+            .filter(|life| !self.silent.contains_key(life))
+            .filter_map(|life| self.held.get(life));
         let held: usize = held.map(BTreeSet::len).sum();
         let fails = |name: &&Name| self.holder(name).is_some() && !self.is_served(name);
         let failing = self.failing.keys().filter(fails).count();
@@ -242,6 +247,10 @@ impl View {
             Place::Failing(life, name) => with(entry, |seen| {
                 self.failing.entry(name).or_default().insert(life, seen);
                 Touched::Gain
+            }),
+            Place::Silent(life) => with(entry, |seen| {
+                self.silent.insert(life, seen);
+                Touched::Loss
             }),
             Place::Floor => with(entry, |seen| {
                 replace(&mut self.floor, seen, Touched::Nothing)
@@ -346,6 +355,10 @@ impl View {
                 if marks.is_empty() {
                     self.failing.remove(name);
                 }
+                return Touched::Gain;
+            }
+            Place::Silent(life) => {
+                self.silent.remove(life);
                 return Touched::Gain;
             }
             Place::Floor => drop(self.floor.take_if(|floor| floor.revision <= revision)),

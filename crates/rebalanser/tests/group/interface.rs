@@ -62,6 +62,39 @@ async fn work_that_panics_or_fails_moves_and_the_statistics_show_it() {
     }
 }
 
+/// `forget` relies on this: a member with a long TTL is alive even if its next heartbeat takes more than ten seconds.
+#[tokio::test]
+async fn a_member_with_a_long_ttl_is_not_silent_between_its_heartbeats() {
+    use rebalanser::registry::Change;
+    let registry = Memory::new();
+    let group = Group::new(registry.clone(), "g");
+    let put = async |key: &str, value: &str| {
+        let changes = vec![Change::Put(
+            format!("rebalanser/g/{key}").into(),
+            value.as_bytes().into(),
+        )];
+        let compares = Vec::new();
+        registry
+            .submit(Op::Write { compares, changes })
+            .await
+            .unwrap();
+    };
+    let beat = || {
+        put(
+            "m/00000000000000aa",
+            r#"{"name":"ann","count":1,"ttl_ms":60000,"silence":"wait"}"#,
+        )
+    };
+    put("s/member/ann", r#"{"life":"aa","share":1}"#).await;
+    beat().await;
+    let next_beat = async {
+        tokio::time::sleep(Duration::from_secs(11)).await;
+        beat().await;
+    };
+    let (beating, silent, ()) = tokio::join!(group.is_beating("ann"), group.silent(), next_beat);
+    assert_eq!((beating, silent), (Ok(true), Ok(BTreeMap::new())));
+}
+
 struct Neglected(Memory);
 
 impl Registry for Neglected {

@@ -18,8 +18,9 @@ use crate::protocol::record::{self, Failing, Name, Place};
 pub(super) const FAILURES: u32 = 3;
 /// Work that ends sooner than this without reporting a result has failed.
 pub(super) const SHORT_RUN: Duration = Duration::from_secs(10);
-/// A failure after a run of this length starts a new count.
-const LONG_RUN: Duration = Duration::from_secs(120);
+/// A failure after a run of this length starts a new count. Linux gives up a TCP connection attempt after two minutes, and
+/// an unresponsive connection after about 15.
+const LONG_RUN: Duration = Duration::from_secs(20 * 60);
 /// The first backoff in TTLs, and how often it doubles.
 const BACKOFF_TTLS: u32 = 6;
 const DOUBLINGS: u32 = 6;

@@ -173,16 +173,6 @@ impl Member {
         }
     }
 
-    /// How many resources are not served. Only a watcher can count those of a silent member that is never evicted.
-    pub(crate) fn unserved(&self) -> usize {
-        let silent = self
-            .beats
-            .silent(self.now.short)
-            .filter(|_| self.is_watcher());
-        let held = silent.flat_map(|(life, _)| self.view.held_by(life));
-        self.view.unserved() + held.filter(|name| self.view.is_served(name)).count()
-    }
-
     /// Whether this member's own writes are applied. If they are not, the others' may not be either.
     fn is_heard(&self) -> bool {
         let since = self.now.long.saturating_sub(self.pen.renewed());

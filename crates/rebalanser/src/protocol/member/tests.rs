@@ -382,16 +382,23 @@ fn a_namesake_never_replaces_a_member_that_is_waited_for_unless_it_is_known_to_b
 }
 
 #[test]
-fn the_resources_of_a_silent_member_that_is_waited_for_count_as_unserved() {
-    let mut table = Table::of(4, 2, |mut config| {
+fn a_silent_member_that_is_waited_for_gets_nothing_new_and_its_resources_count_as_unserved() {
+    let mut table = Table::of(6, 3, |mut config| {
         config.silence = Silence::Wait;
         config
     });
-    for (connected, unserved) in [(false, 2), (true, 0)] {
-        table.connect(1, connected);
-        table.pass(TTL * 2);
-        assert_eq!(table.seats[0].core.unserved(), unserved);
-    }
+    table.connect(2, false);
+    // The plan still counts on the silent member.
+    table.put(&Place::Drain("m1".into()), b"{}");
+    table.pass(TTL + Duration::from_secs(2));
+    assert_eq!(table.counts(), [4, 0, 0]);
+    let view = table.seats[1].core.view();
+    assert_eq!((view.unserved(), view.cannot_move("m0").len()), (2, 4));
+    table.connect(2, true);
+    table.seats[2].core.handle(table.now, Input::Gap);
+    table.pass(TTL);
+    assert_eq!(table.counts(), [3, 0, 3]);
+    assert_eq!(table.seats[1].core.view().unserved(), 0);
 }
 
 #[test]

@@ -42,12 +42,13 @@ impl Room {
 type Source = fn(&mut Member) -> Option<Wish>;
 
 /// The kinds of writes of a member that has joined. They take turns, so that no backlog blocks another kind.
-const SOURCES: [Source; 10] = [
+const SOURCES: [Source; 11] = [
     Member::farewell,
     |member| member.gives(),
     |member| member.takes(),
     |member| member.tells(),
     |member| member.eviction(),
+    |member| member.silence_report(),
     Member::leadership,
     Member::housekeeping,
     Member::failure_report,
@@ -315,7 +316,8 @@ impl Member {
         for (name, want) in gives {
             let lock = self.view.locks.get(&name)?;
             let to = match want {
-                Want::Give(to) => to,
+                // A member that is waited for may be dead already, and would keep the lock. It takes the free one itself.
+                Want::Give(to) if self.config.silence != Silence::Wait => to,
                 _ => None,
             };
             let last = lock.value.token;

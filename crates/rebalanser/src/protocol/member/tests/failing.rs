@@ -92,7 +92,7 @@ fn a_failing_resource_stays_if_no_other_member_has_capacity_or_the_group_is_paus
 
 #[test]
 fn slow_failures_move_a_resource_and_quick_successes_do_not() {
-    for (fails, run, counts) in [(true, SECOND * 30, [2, 0]), (false, SECOND, [1, 1])] {
+    for (fails, run, counts) in [(true, SECOND * 135, [2, 0]), (false, SECOND, [1, 1])] {
         let mut table = Table::of(2, 2, |config| config);
         for _ in 0..3 {
             table.pass(run);
