@@ -55,11 +55,22 @@ struct Probed {
     /// The last response. A pinned client keeps it while the address is down, so that an outage changes no count.
     report: Option<Report>,
     has_failed: bool,
+    /// The number of servers in its registry, or 0 if that is unknown.
+    size: usize,
 }
 
 impl Probed {
     fn identity(&self) -> Option<Identity> {
         self.report?.identity
+    }
+
+    fn size(&self) -> Option<usize> {
+        let size = if self.report?.is_standalone {
+            1
+        } else {
+            self.size
+        };
+        (size > 0).then_some(size)
     }
 
     fn is_standalone(&self) -> bool {
@@ -81,6 +92,14 @@ impl Pinning {
         if let Some(probed) = self.targets.get_mut(target) {
             (probed.report, probed.has_failed) = (Some(report), false);
             self.first_response.get_or_insert(now);
+        }
+    }
+
+    /// Records the number of servers in the registry of `target`, for backends whose wiped servers can join each other.
+    #[cfg(any(test, feature = "log"))]
+    pub(crate) fn report_size(&mut self, target: &Target, size: usize) {
+        if let Some(probed) = self.targets.get_mut(target) {
+            probed.size = size;
         }
     }
 
@@ -140,9 +159,14 @@ impl Pinning {
         }
         match self.suspect() {
             Some(_) if !is_complete => Verdict::Pending,
-            Some(target) => Verdict::Refused(Refusal::Unreachable(format!(
-                "{target} reports a registry of one server while most addresses do not respond, so it may have \
+            Some((target, size)) => Verdict::Refused(Refusal::Unreachable(format!(
+                "{target} reports a registry of {} while most addresses do not respond, so it may have \
                  lost its data: {}; start the other servers, or remove their addresses from the list",
+                if size == 1 {
+                    "one server".to_owned()
+                } else {
+                    format!("{size} servers")
+                },
                 self.describe()
             ))),
             None => {
@@ -153,16 +177,19 @@ impl Pinning {
         }
     }
 
-    /// A standalone server that is outnumbered by silent addresses looks like a wiped server of a larger registry.
-    fn suspect(&self) -> Option<&Target> {
-        let (suspect, _) = self.targets.iter().find(|(_, it)| it.is_standalone())?;
+    /// A server whose whole registry is outnumbered by silent addresses looks like a wiped server of a larger one.
+    fn suspect(&self) -> Option<(&Target, usize)> {
         // A name often has an IPv6 address on which nothing listens; that is no further server.
         let family = |target: &Target| target.address.map(|address| address.is_ipv4());
-        let silent = self.targets.iter().filter(|(target, probed)| {
-            probed.report.is_none()
-                && (target.address.is_none() || family(target) == family(suspect))
-        });
-        (silent.count() > self.count(|probed| probed.report.is_some())).then_some(suspect)
+        let responding = self.count(|probed| probed.report.is_some());
+        self.targets.iter().find_map(|(suspect, probed)| {
+            let size = probed.size()?;
+            let silent = self.targets.iter().filter(|(target, probed)| {
+                probed.report.is_none()
+                    && (target.address.is_none() || family(target) == family(suspect))
+            });
+            (silent.count() > size.max(responding)).then_some((suspect, size))
+        })
     }
 
     /// Whether a connection that reported `identity` may be used, provided that the verdict is `Ready`.
@@ -311,6 +338,23 @@ mod tests {
         assert!(is_refused(&["A--"]));
         assert_eq!(after(&["a--"]).1, Verdict::Ready);
         assert_eq!(after(&["A-"]).1, Verdict::Ready);
+    }
+
+    #[test]
+    fn a_registry_is_not_trusted_while_more_addresses_are_silent_than_it_has_servers() {
+        for (reports, size, is_trusted) in
+            [("aa---", 2, false), ("aa---", 5, true), ("aa--", 2, true)]
+        {
+            let (mut pinning, now) = (Pinning::default(), Instant::now());
+            feed(&mut pinning, now, &".".repeat(reports.len()));
+            pinning.report_size(&target(0), size);
+            let verdict = feed(&mut pinning, now, reports);
+            assert_eq!(
+                verdict == Verdict::Ready,
+                is_trusted,
+                "{reports}, {size}: {verdict:?}"
+            );
+        }
     }
 
     #[test]

@@ -32,6 +32,8 @@ const LOG_DELAYS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(1
 pub(super) struct Formation {
     node: Arc<Node>,
     listens: SocketAddr,
+    /// With TLS, the host name that this server listens on, and the port. Its certificate may lack the IP address.
+    name: Option<String>,
     /// This server's address as the others know it, once it has reached itself there.
     own: Option<String>,
     /// No log is formed before this time.
@@ -40,9 +42,12 @@ pub(super) struct Formation {
 }
 
 impl Formation {
-    /// `is_new_address` means that the system chose the port, so that no log can be looking for it.
-    pub(super) fn new(node: Arc<Node>, listens: SocketAddr, is_new_address: bool) -> Self {
-        let wait = if is_new_address {
+    /// `listen` is the configured address, and `listens` the bound one.
+    pub(super) fn new(node: Arc<Node>, listens: SocketAddr, listen: &str) -> Self {
+        let is_named = node.tls.is_some() && listen.parse::<SocketAddr>().is_err();
+        let host = listen.rsplit_once(':').filter(|_| is_named);
+        // No log can be looking for a port that the system chose.
+        let wait = if listen.ends_with(":0") {
             Duration::ZERO
         } else {
             CLAIM_WAIT
@@ -51,6 +56,7 @@ impl Formation {
             gate: Gate::new(node.clone()),
             node,
             listens,
+            name: host.map(|(host, _)| format!("{host}:{}", listens.port())),
             own: None,
             not_before: Instant::now() + wait,
         }
@@ -111,29 +117,37 @@ impl Formation {
         }
     }
 
-    /// The first of `candidates` that leads to this server, or else the address that it listens on.
+    /// The first of `candidates` that leads to this server only, or else the address that it listens on.
     fn own_address<'a>(
         &mut self,
         views: &Views,
         candidates: impl Iterator<Item = &'a String>,
     ) -> Result<String, String> {
-        let mut pending = None;
+        let (mut pending, mut provisional) = (None, None);
         for address in candidates {
             let found = views
                 .contacts()
                 .filter(|(target, _)| target.server == *address);
             let (own, others): (Vec<_>, Vec<_>) =
                 found.partition(|(_, it)| it.greeting.id == self.node.id);
-            if let Some((target, _)) = own.first().filter(|_| self.own.is_none()) {
+            match own.first().filter(|_| self.own.is_none()) {
                 // A name for several servers cannot be the address of one.
-                let shared = target.address.filter(|_| !others.is_empty());
-                self.own = Some(shared.map_or_else(|| address.clone(), |it| it.to_string()));
+                Some((target, _)) if !others.is_empty() => {
+                    let name = self.name.clone().filter(|name| name != address);
+                    self.own = name.or_else(|| target.address.map(|it| it.to_string()));
+                }
+                // A silent address may turn out to be another server.
+                Some(_) if !silent(views, address).is_empty() => {
+                    provisional = provisional.or(Some(address))
+                }
+                Some(_) => self.own = Some(address.clone()),
+                None => {}
             }
             if own.is_empty() && others.is_empty() && views.is_connecting(address) {
                 pending = Some(address);
             }
         }
-        match (&self.own, pending) {
+        match (self.own.as_ref().or(provisional), pending) {
             (Some(own), _) => Ok(own.clone()),
             (None, Some(address)) => Err(format!("connecting to {address}")),
             (None, None) if self.listens.ip().is_unspecified() => Err(format!(
@@ -141,7 +155,10 @@ impl Formation {
                 self.listens,
                 unreachable(views, &self.node.join).join(", ")
             )),
-            (None, None) => Ok(self.listens.to_string()),
+            (None, None) => Ok(self
+                .name
+                .clone()
+                .unwrap_or_else(|| self.listens.to_string())),
         }
     }
 
@@ -176,6 +193,10 @@ impl Formation {
             return Err("a name in the join list leads to several servers; list each first server separately".to_owned());
         }
         let is_alone = members.len() == 1;
+        // A list with a separate name for each of several empty servers is complete, even if a name has a dead address.
+        if is_alone || members.len() < wanted.len() {
+            require_all_addresses(views, listed)?;
+        }
         let is_greeted = is_alone && lock(&node.state).old_greetings > 0;
         if Instant::now() < self.not_before + OLD_CLAIM_WAIT * u32::from(is_greeted) {
             return Err(
@@ -284,4 +305,58 @@ fn unreachable(views: &Views, addresses: &[String]) -> Vec<String> {
         is_down.then(|| format!("{address} ({error})"))
     };
     addresses.iter().filter_map(describe).collect()
+}
+
+/// Fails while a name may hide servers of an existing log.
+fn require_all_addresses(views: &Views, listed: &[String]) -> Result<(), String> {
+    for name in listed {
+        if let Some(address) = silent(views, name).first() {
+            return Err(format!(
+                "waiting for {name} ({address}), which may be a server of an existing log; \
+                 to form a new log, list each first server by an address of its own"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The IP addresses behind `name` that do not respond although another one does.
+fn silent(views: &Views, name: &str) -> Vec<SocketAddr> {
+    let behind = views.0.iter().filter(|(target, _)| target.server == name);
+    let behind =
+        behind.filter_map(|(target, view)| Some((target.address?, view.contact().is_some())));
+    silent_in_family(&behind.collect::<Vec<_>>())
+}
+
+/// Takes each address and whether it responds. A name often has an IPv6 address on which nothing listens, so only
+/// families with a response count.
+fn silent_in_family(addresses: &[(SocketAddr, bool)]) -> Vec<SocketAddr> {
+    let is_used = |is_ipv4| {
+        addresses
+            .iter()
+            .any(|(it, is_up)| *is_up && it.is_ipv4() == is_ipv4)
+    };
+    let silent = addresses
+        .iter()
+        .filter(|(it, is_up)| !is_up && is_used(it.is_ipv4()));
+    silent.map(|(address, _)| *address).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_from_one_address_of_a_name_does_not_cover_the_others_of_its_family() {
+        let [own, other, ipv6] =
+            ["127.0.0.1:1", "127.0.0.2:1", "[::1]:1"].map(|it| it.parse().unwrap());
+        assert_eq!(
+            silent_in_family(&[(own, true), (other, false), (ipv6, false)]),
+            [other]
+        );
+        assert_eq!(
+            silent_in_family(&[(own, true), (other, true), (ipv6, false)]),
+            []
+        );
+    }
 }

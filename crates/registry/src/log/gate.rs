@@ -21,6 +21,8 @@ const CLAIMED: &str = "claimed";
 const RECLAIM_WAIT: Duration = Duration::from_secs(10);
 /// A 0.1.0 server that wants to join greets once and then sends its request. One that looks for a peer keeps greeting.
 const OLD_GREETINGS: u32 = 3;
+/// A 0.1.0 server also keeps greeting while it waits for this one to form a log, but then requests to join within this time.
+const APPLICATION_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) struct Gate {
     node: Arc<Node>,
@@ -28,9 +30,17 @@ pub(super) struct Gate {
     /// Whether the data directory was empty at the start, or was claimed before.
     is_suspect: bool,
     was_claimed: bool,
+    /// When the current claim becomes established.
+    established: Option<Instant>,
 }
 
 impl Node {
+    /// Notes that a 0.1.0 server has requested to join.
+    pub(super) fn note_old_applicant(&self) {
+        let mut state = lock(&self.state);
+        state.has_applicants |= !state.is_claim_established;
+    }
+
     /// Notes if the caller belongs to another log that expects one of its servers at this address.
     pub(super) fn note_claim(&self, caller: Option<&Caller>) {
         let Some(caller) = caller else {
@@ -44,14 +54,17 @@ impl Node {
         if !is_claim || is_same_log || contains(&self.membership(), caller.id) {
             return;
         }
+        let addresses: Vec<_> = caller.servers.iter().map(|it| it.address.clone()).collect();
         // Only a server that is empty or alone can be the result of a lost disk.
         if voters(&self.membership()).len() <= 1 {
-            let addresses = caller.servers.iter().map(|it| it.address.clone());
-            lock(&self.state).claimants = addresses.collect();
+            lock(&self.state).claimants = addresses;
         } else if self.may_warn("claim") {
             let address = &caller.dialed;
             warn!(
-                "another log lists this server's address; run `rebalanser servers remove {address}` on that log"
+                other_log = addresses.join(","),
+                "another log lists this server's address {address}, and both logs may hand out the same resources; \
+                 if this log was formed by servers that lost their disks, stop all its servers, delete their data \
+                 directories, and start them with the other log's servers in --join"
             );
         }
     }
@@ -65,7 +78,9 @@ impl Gate {
             node,
             started: Instant::now(),
             was_claimed,
+            established: was_claimed.then(Instant::now),
         };
+        lock(&gate.node.state).is_claim_established = was_claimed;
         let refusal = gate.claim(&gate.node.membership());
         lock(&gate.node.state).refusal = refusal;
         gate
@@ -81,6 +96,9 @@ impl Gate {
         }
         let claim = self.claim(&membership);
         let is_claimed = claim.is_some();
+        let now = Instant::now();
+        self.established = is_claimed.then(|| self.established.unwrap_or(now + APPLICATION_WAIT));
+        lock(&self.node.state).is_claim_established = self.established.is_some_and(|at| at <= now);
         let refusal = claim.or_else(|| self.removal(&membership));
         lock(&self.node.state).refusal.clone_from(&refusal);
         let disk = self.node.disk.clone();
@@ -140,7 +158,7 @@ impl Gate {
                 && it.status().is_some_and(omits_us)
         });
         let why = "this server was removed from its log and serves nothing; \
-                   stop it, or start it with an empty data directory to add it again";
+                   stop it. To add it again, start it with an empty data directory and the log's current servers in --join";
         (is_removed && node.has_entries()).then(|| why.to_owned())
     }
 }

@@ -99,7 +99,7 @@ impl Member {
             );
         }
         let node = Arc::new(open(&settings.folder, settings.join, tls).await?);
-        let formation = Formation::new(node.clone(), address, settings.listen.ends_with(":0"));
+        let formation = Formation::new(node.clone(), address, &settings.listen);
         let mut timers = Timers::new(node.clone());
         // The first tick publishes the greeting, which the first connection needs.
         timers.tick().await;
@@ -215,9 +215,10 @@ async fn open(folder: &Path, join: Vec<String>, tls: Option<Tls>) -> Result<Node
     let opened = aside(move || {
         let (disk, id) = Disk::open(&file)?;
         let log: Option<u128> = disk.read("identity")?;
-        Ok((Machine::open(disk.clone())?, disk, id, log))
+        let recovered = disk.last_or_purged()?;
+        Ok((Machine::open(disk.clone())?, disk, id, log, recovered))
     });
-    let (machine, disk, id, log) = opened.await.map_err(|error| bad_folder(&error))?;
+    let (machine, disk, id, log, recovered) = opened.await.map_err(|error| bad_folder(&error))?;
     let caller = Caller {
         id,
         log,
@@ -240,6 +241,7 @@ async fn open(folder: &Path, join: Vec<String>, tls: Option<Tls>) -> Result<Node
         tls,
         join,
         log: log.map_or_else(OnceLock::new, OnceLock::from),
+        recovered,
         greeting: Default::default(),
         state: Default::default(),
         changing: Default::default(),

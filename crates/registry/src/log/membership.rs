@@ -185,7 +185,6 @@ impl Node {
 
     /// Adds a server as a learner, or records its new address.
     pub(super) async fn admit(&self, id: u64, address: String) -> Response {
-        lock(&self.state).has_applicants = true;
         if !self.leads() {
             return self.elsewhere();
         }
@@ -209,7 +208,7 @@ impl Node {
         if is_foreign || (greeting.formed && !contains(&membership, id)) {
             return Response::Failed(format!(
                 "{address} was removed from this log or has the data of another log; \
-                 start it with an empty data directory to add it"
+                 to add it, start it with an empty data directory and this log's servers in --join"
             ));
         }
         if self::address(&membership, id) == address {

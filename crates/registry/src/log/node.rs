@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use openraft::{BasicNode, Raft, StoredMembership};
+use openraft::{BasicNode, LogId, Raft, StoredMembership};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -33,6 +33,8 @@ pub(super) struct Node {
     pub(super) join: Vec<String>,
     /// The log's identity, once it is stored on this server's disk.
     pub(super) log: OnceLock<u128>,
+    /// The last entry that was on the disk at startup.
+    pub(super) recovered: Option<LogId<u64>>,
     /// The response to pings, which [`super::timers`] keeps current.
     pub(super) greeting: watch::Sender<Greeting>,
     pub(super) state: Mutex<State>,
@@ -53,8 +55,10 @@ pub(super) struct State {
     pub(super) claimants: Vec<String>,
     /// Greetings from 0.1.0 servers, which do not reveal whom they are looking for.
     pub(super) old_greetings: u32,
-    /// Whether any server has requested to join since this one started.
+    /// Whether a 0.1.0 server has requested to join, which explains its greetings.
     pub(super) has_applicants: bool,
+    /// Whether a claim has lasted too long for a request to join to explain it.
+    pub(super) is_claim_established: bool,
     /// See [`Greeting::wanted`].
     pub(super) wanted: Vec<String>,
     /// What forming or joining waits for.

@@ -43,7 +43,12 @@ impl Node {
                     Response::Failed("the two servers belong to different logs".to_owned())
                 }
                 Request::Watch { prefix, after } => return self.watch(stream, prefix, after).await,
-                Request::Join { id, address } => self.admit(id, address).await,
+                Request::Join { id, address } => {
+                    if peer.is_none() {
+                        self.note_old_applicant();
+                    }
+                    self.admit(id, address).await
+                }
                 // A request is forwarded at most once.
                 Request::Submit(op) => self.submit(op, peer.is_none()).await,
                 Request::Remove(address) if self.leads() => self.remove(&address).await,
@@ -130,6 +135,7 @@ impl Node {
             if is_read {
                 let confirmed = self.raft.ensure_linearizable().await;
                 confirmed.map_err(|error| error.to_string())?;
+                self.replayed().await?;
                 return Ok(self.replica.apply(&op));
             }
             let written = self.raft.client_write(op).await;
@@ -149,6 +155,17 @@ impl Node {
             // Another server may have the entry and become the leader.
             Err(why) => Response::Failed(why),
         }
+    }
+
+    /// Waits until the state contains every write that this server may have acknowledged before it restarted.
+    ///
+    /// A restarted leader resumes its term with the state of its last snapshot and without its commit index, so
+    /// openraft's read barrier passes too early. Log ids are ordered by term first: if the recovered entry was
+    /// truncated, any entry of a later leader ends the wait.
+    async fn replayed(&self) -> Result<(), String> {
+        let mut metrics = self.raft.metrics();
+        let replayed = metrics.wait_for(|it| it.last_applied >= self.recovered);
+        replayed.await.map(drop).map_err(|error| error.to_string())
     }
 
     async fn forward(&self, request: &Request) -> Response {

@@ -176,6 +176,9 @@ impl Router {
         let targets: Vec<Target> = listed().map(|(target, _)| target.clone()).collect();
         state.pinning.set_targets(&targets);
         for (target, view) in listed() {
+            if let Some(status) = view.contact().and_then(|contact| contact.status()) {
+                state.pinning.report_size(target, status.servers.len());
+            }
             match view.contact().and_then(|contact| report(contact)) {
                 Some(report) => state.pinning.report(now, target, report),
                 None if matches!(view, View::Connecting) => {}

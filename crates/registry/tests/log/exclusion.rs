@@ -139,3 +139,18 @@ async fn a_server_that_moves_is_not_merged_into_another_log() {
     assert_eq!(keys(&Log::new([second.clone()])).await, ["k2"]);
     assert_eq!(other.members(), [second]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_client_refuses_a_log_that_is_outnumbered_by_silent_addresses() {
+    let ((first, address, _first), folder) = (single().await, TempDir::new().expect("a folder"));
+    let second = member("127.0.0.1:0", std::slice::from_ref(&address), folder.path()).await;
+    until_size(&first, 2, 0).await;
+    until_size(&second, 2, 0).await;
+    let mut addresses = three_addresses();
+    addresses.extend([address, second.address().to_string()]);
+    let result = put(&Log::new(addresses), "k".to_owned()).await;
+    assert!(
+        matches!(&result, Err(Error::Refused(why)) if why.to_string().contains("2 servers")),
+        "{result:?}"
+    );
+}

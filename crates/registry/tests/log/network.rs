@@ -197,3 +197,26 @@ async fn a_client_and_its_watch_leave_a_server_that_stops_responding() {
         "{notice:?}"
     );
 }
+
+/// The leader resumes its term, and commits its entries again in steps while it searches its followers' logs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_restarts_at_once_serves_no_stale_read() {
+    let (mut trio, _relays) = relayed(Duration::from_millis(60)).await;
+    let mut writers = tokio::task::JoinSet::new();
+    let log = trio.log();
+    for writer in 0..32 {
+        let log = log.clone();
+        writers.spawn(async move {
+            for at in 0..50 {
+                written(&log, &format!("k{writer}/{at}")).await;
+            }
+        });
+    }
+    writers.join_all().await;
+    let leader = trio.leader().await;
+    let address = trio.member(leader).address().to_string();
+    trio.end(leader).await;
+    let folder = trio.folder.path().join(leader.to_string());
+    let _restarted = member(&address, &trio.addresses, &folder).await;
+    assert_eq!(keys(&Log::new([address])).await.len(), 1600);
+}

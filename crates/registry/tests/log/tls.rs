@@ -135,3 +135,25 @@ fn incomplete_files_are_refused() {
     let why = open_log("logs://a:1", &Tls::default()).expect_err("no certificate");
     assert!(why.to_string().contains("give cert and key"), "{why}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn servers_whose_certificates_have_only_names_are_known_by_their_listen_names() {
+    let authority = Authority::new("ours");
+    let (mut servers, mut addresses) = (Vec::new(), Vec::new());
+    for name in ["a", "b"] {
+        let settings = Settings {
+            listen: "localhost:0".to_owned(),
+            join: addresses.clone(),
+            folder: authority.folder.path().join(name),
+        };
+        let server = Member::start_with_tls(settings, authority.issue(name, "localhost"));
+        let server = server.await.expect("a server");
+        addresses.push(format!("localhost:{}", server.address().port()));
+        servers.push(server);
+    }
+    until_size(&servers[1], 2, 0).await;
+    let mut members = servers[1].members();
+    members.sort();
+    addresses.sort();
+    assert_eq!(members, addresses);
+}
