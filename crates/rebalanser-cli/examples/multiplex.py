@@ -29,7 +29,7 @@ async def supervise(resource, token, stop):
     response = {"type": "stopped", "resource": resource, "token": token}
     try:
         await work(resource, token, stop)
-    except Exception as error:
+    except (Exception, asyncio.CancelledError) as error:  # Awaiting a cancelled task raises the latter.
         response["error"] = repr(error)
     del running[resource, token]
     # Another member may start as soon as this line is written, so nothing may use the resource afterwards.

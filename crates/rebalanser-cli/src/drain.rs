@@ -59,17 +59,10 @@ pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure
         return Ok(ExitCode::SUCCESS);
     }
     group.drain(member).await.map_err(explain)?;
-    let mut result = check(&group, member).await;
-    if let Some(limit) = drain.wait {
-        // Registry errors, as during a leader change, are retried until the timeout.
-        let poll = async {
-            while matches!(result, Ok(Some(Progress::Waiting(_))) | Err(_)) {
-                sleep(POLL_INTERVAL).await;
-                result = check(&group, member).await;
-            }
-        };
-        let _ = timeout(limit, poll).await;
-    }
+    let result = match drain.wait {
+        Some(limit) => wait(&group, member, limit).await,
+        None => check(&group, member).await,
+    };
     match result {
         Ok(Some(progress)) => report(drain, &progress, json),
         Ok(None) => Err(Failure::other(format!(
@@ -80,6 +73,33 @@ pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure
             explain(error).text
         ))),
     }
+}
+
+/// Like [`check`], but repeats it until the drain is done or blocked, or until `limit` has passed.
+async fn wait(
+    group: &Group,
+    member: &str,
+    limit: Duration,
+) -> Result<Option<Progress>, registry::Error> {
+    let deadline = sleep(limit);
+    // This is the result if the time is too short to find the silent members.
+    let mut result = group.view().await.map(|view| {
+        let is_drained = view.drained.contains(member);
+        is_drained.then(|| Progress::of(&view, &Silent::new(), member))
+    });
+    // Registry errors, as during a leader change, are retried until the timeout.
+    let poll = async {
+        result = check(group, member).await;
+        while matches!(result, Ok(Some(Progress::Waiting(_))) | Err(_)) {
+            sleep(POLL_INTERVAL).await;
+            result = check(group, member).await;
+        }
+    };
+    tokio::select! {
+        () = poll => {}
+        () = deadline => {}
+    }
+    result
 }
 
 /// The state of the drain, or `None` if it was undone.
@@ -197,7 +217,7 @@ fn blocker(
     member: &str,
     remaining: &BTreeSet<Name>,
 ) -> Option<Obstacle> {
-    let mut present = view
+    let present = view
         .cards
         .iter()
         .filter(|(_, card)| card.value.life.is_some());
@@ -212,9 +232,31 @@ fn blocker(
         return obstacle("member_silent", &message, remaining);
     }
     let unmovable: BTreeSet<Name> = view.cannot_move(member).into_iter().collect();
-    if !present.any(|(name, card)| !card.value.leaving && !view.drained.contains(name)) {
-        let message = "there is no other member that is not drained or leaving; start one";
-        return obstacle("no_other_member", message, &unmovable);
+    let available: Vec<&Name> = present
+        .filter(|(name, card)| {
+            !card.value.leaving && !view.drained.contains(*name) && !silent.contains_key(*name)
+        })
+        .map(|(name, _)| name)
+        .collect();
+    if available.is_empty() {
+        let message = "there is no other member that is not drained, leaving or silent; start one";
+        // The plan may still count on a silent member.
+        let mut stuck = unmovable;
+        if silent.keys().any(|name| **name != *member) {
+            let exists = |name: &&Name| view.resources.contains_key(*name);
+            stuck.extend(remaining.iter().filter(exists).cloned());
+        }
+        return obstacle("no_other_member", message, &stuck);
+    }
+    let fails_elsewhere = |name: &&Name| {
+        let fails_on = |other: &&Name| view.failing_on(name).any(|on| on == *other);
+        available.iter().all(fails_on)
+    };
+    let failing = unmovable.iter().filter(fails_elsewhere).cloned().collect();
+    let message =
+        "their command keeps failing on every other member; see the logs there, or start a member";
+    if let Some(obstacle) = obstacle("fails_elsewhere", message, &failing) {
+        return Some(obstacle);
     }
     let message = "no other member has capacity for them; start a member, or raise --max-resources";
     obstacle("no_capacity", message, &unmovable)

@@ -6,6 +6,7 @@
 
 mod ledger;
 mod protocol;
+mod suspects;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,12 +56,15 @@ pub(crate) async fn supervise(
     let mut backoff = MIN_BACKOFF;
     while supervisor.events.is_some() {
         let started = Instant::now();
-        match template.start_piped().await {
+        let crashed = match template.start_piped().await {
             Ok((guarded, stream)) => supervisor.run(Child::new(guarded, stream)).await,
-            Err(error) => error!(%error, "cannot start the command"),
-        }
+            Err(error) => {
+                error!(%error, "cannot start the command");
+                Instant::now()
+            }
+        };
         // The member restarts these resources under new tokens, or moves them if they keep failing.
-        supervisor.ledger.fail_all();
+        supervisor.ledger.release_after_crash(crashed);
         if started.elapsed() > STABLE {
             backoff = MIN_BACKOFF;
         }
@@ -138,8 +142,8 @@ impl Supervisor {
         }
     }
 
-    /// Returns when the child and all its descendants are dead.
-    async fn run(&mut self, mut child: Child) {
+    /// Returns when the child and all its descendants are dead, with the time at which it stopped working.
+    async fn run(&mut self, mut child: Child) -> Instant {
         let mut next_tick = self.tick(&mut child).await;
         let code = loop {
             // A child that is being killed gets nothing new.
@@ -174,7 +178,9 @@ impl Supervisor {
             }
         };
         self.log_exit(code, child.guarded.time_left().is_zero());
+        let ended = child.closed.map_or_else(Instant::now, |(closed, _)| closed);
         child.guarded.finish(code).await;
+        ended
     }
 
     /// Renews the deadline and ends a child that cannot be used. Returns when to do so again.
@@ -183,6 +189,7 @@ impl Supervisor {
         if !child.unwritten.is_empty() && now > child.progress + self.timeouts.ttl {
             child.close("it has not read its standard input for a whole TTL");
         }
+        self.ledger.admit_suspects(now);
         // A child without resources also needs a deadline, in case this process is killed.
         let most_urgent = self.ledger.most_urgent();
         let mut deadline = most_urgent.map_or(now + self.timeouts.ttl, |work| work.ends_by());

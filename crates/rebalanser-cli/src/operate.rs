@@ -1,8 +1,9 @@
 //! Subcommands that change a group.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
-use rebalanser::Strategy;
+use rebalanser::{Group, Strategy};
 use registry::{Error, Refusal};
 use serde_json::{Value, json};
 
@@ -81,7 +82,7 @@ async fn remove(place: &Place, resources: &[String]) -> Result<Done, Failure> {
 
 async fn forget(place: &Place, member: &str, force: bool) -> Result<Done, Failure> {
     let group = group(place)?;
-    if !force && group.is_beating(member).await.map_err(explain)? {
+    if !force && is_beating(&group, member).await.map_err(explain)? {
         return Err(Failure::other(format!(
             "{member} is alive, so other members would start resources that it still uses; stop it, or use `rebalanser drain`"
         )));
@@ -91,6 +92,18 @@ async fn forget(place: &Place, member: &str, force: bool) -> Result<Done, Failur
     }
     let text = format!("{member} was removed; other members take over its resources");
     Ok((text, json!({ "member": member, "gone": true })))
+}
+
+/// Reports a long wait, which can last half the member's TTL.
+async fn is_beating(group: &Group, member: &str) -> Result<bool, Error> {
+    let mut listening = std::pin::pin!(group.is_beating(member));
+    if let Ok(result) = tokio::time::timeout(Duration::from_millis(1_500), &mut listening).await {
+        return result;
+    }
+    out::complain(out::plain(&format!(
+        "waiting up to half the TTL of {member} for a heartbeat; --force skips this check"
+    )));
+    listening.await
 }
 
 async fn set_strategy(place: &Place, strategy: Strategy) -> Result<Done, Failure> {

@@ -1,5 +1,6 @@
 //! Registries by address, as people write them on a command line.
 
+use std::net::Ipv6Addr;
 use std::sync::Arc;
 
 use thiserror::Error;
@@ -65,7 +66,7 @@ pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
     let Some((scheme, rest)) = url.split_once("://") else {
         return Err(match url.starts_with("memory") {
             true => UrlError::Memory,
-            false => UrlError::Unknown(without_login(url)),
+            false => UrlError::Unknown(redacted(url)),
         });
     };
     if matches!(scheme, "etcd" | "http" | "zookeeper") && *tls != Tls::default() {
@@ -83,7 +84,7 @@ pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
         }
         "zookeepers" | "zookeeper+tls" | "zookeeper+ssl" => Err(UrlError::ZooKeeperWithTls),
         "memory" => Err(UrlError::Memory),
-        _ => Err(UrlError::Unknown(without_login(url))),
+        _ => Err(UrlError::Unknown(redacted(url))),
     }
 }
 
@@ -95,6 +96,29 @@ pub fn without_login(url: &str) -> String {
         (None, Some((_, servers))) => servers.to_owned(),
         (_, None) => url.to_owned(),
     }
+}
+
+/// An invalid address for an error message. Its login may be anywhere, so this omits all that follows a user's colon.
+fn redacted(url: &str) -> String {
+    let is_scheme = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || c == '+');
+    let scheme = url
+        .split_once("://")
+        .filter(|(scheme, _)| is_scheme(scheme));
+    let start = scheme.map_or(0, |(scheme, _)| scheme.len() + "://".len());
+    match url[start..].find(':') {
+        Some(colon) => format!("{}:…", &url[..start + colon]),
+        None => url.to_owned(),
+    }
+}
+
+/// Whether the text is `HOST:PORT`. Only an IPv6 address, with or without brackets and a zone, may contain colons.
+fn is_server(server: &str) -> bool {
+    server.rsplit_once(':').is_some_and(|(host, port)| {
+        let address = host.trim_start_matches('[').split([']', '%']).next();
+        let is_ipv6 = address.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
+        let is_host = !host.is_empty() && !host.contains('/') && (is_ipv6 || !host.contains(':'));
+        is_host && port.parse::<u16>().is_ok()
+    })
 }
 
 /// Splits off the node that ends a ZooKeeper address, as in `a:2181,b:2181/app`. A password may hold slashes, too.
@@ -126,16 +150,14 @@ fn parts(url: &str, scheme: &'static str, rest: &str) -> Result<Parts, UrlError>
         .filter(|server| !server.is_empty())
         .collect();
     if servers.is_empty() {
-        return Err(UrlError::NoServer(without_login(url), scheme));
+        return Err(UrlError::NoServer(redacted(url), scheme));
     }
-    let is_server = |server: &str| {
-        let split = server.rsplit_once(':');
-        split.is_some_and(|(host, port)| {
-            !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
-        })
-    };
     match servers.iter().find(|server| !is_server(server)) {
-        Some(bad) => Err(UrlError::Server(bad.clone())),
+        // A password may contain commas and `@`, so a part of it may look like a server.
+        Some(bad) if user.is_some() || !bad.contains(':') && url.matches(':').count() > 1 => {
+            Err(UrlError::Server(redacted(url)))
+        }
+        Some(bad) => Err(UrlError::Server(redacted(bad))),
         None => Ok(Parts { user, servers }),
     }
 }
@@ -151,7 +173,7 @@ fn log(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
 #[cfg(feature = "log")]
 pub fn open_log(url: &str, tls: &Tls) -> Result<crate::log::Log, UrlError> {
     let Some((scheme @ ("log" | "logs"), rest)) = url.split_once("://") else {
-        return Err(UrlError::NoServer(without_login(url), "log"));
+        return Err(UrlError::NoServer(redacted(url), "log"));
     };
     match parts(url, "log", rest)? {
         Parts { user: Some(_), .. } => Err(UrlError::NoUsers),
@@ -231,6 +253,27 @@ mod tests {
     fn a_zookeeper_address_may_end_in_a_node() {
         assert_eq!(chroot("u:p/q@a:1,b:2/x/y"), ("u:p/q@a:1,b:2", "/x/y"));
         assert_eq!(chroot("a:1"), ("a:1", ""));
+    }
+
+    #[test]
+    fn a_mistyped_address_is_rejected_without_showing_its_password() {
+        for url in [
+            "etcd://root:secret",
+            "etcd://root:secret/a:1",
+            "root:secret@etcd://a:1",
+            "etcd://root:secret%40a:1",
+            "etcd://root:p@secret",
+            "etcd://root:1,secret",
+            "etcd://a:1@root:secret",
+            "root:secret",
+            "ectd://root:secret",
+        ] {
+            let error = open(url).err().unwrap().to_string();
+            assert!(!error.contains("secret"), "{error}");
+        }
+        for server in ["[::1]:1", "::1:1", "[fe80::1%eth0]:1", "a_b.c:1"] {
+            assert!(is_server(server), "{server}");
+        }
     }
 
     #[test]

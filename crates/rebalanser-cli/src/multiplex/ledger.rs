@@ -6,20 +6,24 @@ use rebalanser::{Event, Work};
 use tokio::time::Instant;
 
 use super::protocol::Request;
+use super::suspects::{Suspects, WINDOW};
 use crate::guarded::time_left;
 
 /// Requests are encoded in batches of about this size, as late as possible, so that the time in a stop is current.
 const BATCH_BYTES: usize = 4096;
 
 /// A resource's name and token.
-type Key = (String, u64);
+pub(super) type Key = (String, u64);
 
-/// Both queues are subsets of `held`, so a child that reads nothing cannot make them grow.
+/// All queues are subsets of `held`, so a child that reads nothing cannot make them grow.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     held: BTreeMap<Key, Work>,
     unsent_starts: BTreeSet<Key>,
     unsent_stops: BTreeSet<Key>,
+    /// When the child got each start.
+    sent: BTreeMap<Key, Instant>,
+    suspects: Suspects,
 }
 
 impl Ledger {
@@ -32,7 +36,11 @@ impl Ledger {
                 if work.is_stopped() {
                     return None;
                 }
-                self.unsent_starts.insert(key.clone());
+                if self.suspects.crashes.contains_key(&key.0) {
+                    self.suspects.waiting.insert(key.clone());
+                } else {
+                    self.unsent_starts.insert(key.clone());
+                }
                 self.held.insert(key, work);
                 Some(deadline)
             }
@@ -40,7 +48,7 @@ impl Ledger {
                 resource, token, ..
             } => {
                 let key = (resource.to_string(), token);
-                if self.unsent_starts.remove(&key) {
+                if self.unsent_starts.remove(&key) || self.suspects.waiting.remove(&key) {
                     self.held.remove(&key);
                 }
                 let deadline = self.held.get(&key)?.ends_by();
@@ -69,6 +77,7 @@ impl Ledger {
                     self.held.remove(&key);
                     continue;
                 }
+                self.sent.insert(key.clone(), Instant::now());
                 let (resource, token) = (&key.0, key.1);
                 Request::Start { resource, token }.line()
             } else {
@@ -82,19 +91,52 @@ impl Ledger {
     /// Takes back a resource that the child has stopped. `None` if it does not hold the resource under this token.
     pub(super) fn take(&mut self, resource: &str, token: u64) -> Option<Work> {
         let key = (resource.to_owned(), token);
-        if self.unsent_starts.contains(&key) {
-            return None;
-        }
+        self.sent.remove(&key)?;
+        self.suspects.crashes.remove(resource);
         self.unsent_stops.remove(&key);
         self.held.remove(&key)
     }
 
-    /// Releases every resource, after the child has died.
-    pub(super) fn fail_all(&mut self) {
-        for work in std::mem::take(self).held.into_values() {
-            if !work.is_stopped() {
-                work.mark_failed();
+    /// Queues the starts of suspects that are due.
+    pub(super) fn admit_suspects(&mut self, now: Instant) {
+        let last_start = self.sent.values().max().copied();
+        self.unsent_starts
+            .extend(self.suspects.next_wave(now, last_start));
+    }
+
+    /// Releases the resources of a dead child that failed at `crashed`.
+    ///
+    /// If it ran some resources for a while and crashed just after it got others, only those have failed. Otherwise
+    /// the child itself may be broken, and all have failed.
+    pub(super) fn release_after_crash(&mut self, crashed: Instant) {
+        let Self {
+            held,
+            sent,
+            suspects,
+            ..
+        } = std::mem::take(self);
+        let is_recent = |start: &Instant| crashed.saturating_duration_since(*start) < WINDOW;
+        let recent = sent.values().filter(|start| is_recent(start)).count();
+        let is_isolated = 0 < recent && recent < sent.len();
+        let (mut crashes, mut unstarted) = (BTreeMap::new(), Vec::new());
+        for (key, work) in held.into_iter().filter(|(_, work)| !work.is_stopped()) {
+            let before = suspects.crashes.get(&key.0).copied().unwrap_or(0);
+            let was_recent = sent.get(&key).map(is_recent);
+            match was_recent {
+                Some(true) => drop(crashes.insert(key.0, before + 1)),
+                None if before > 0 && recent > 0 => drop(crashes.insert(key.0, before)),
+                _ => {}
             }
+            match was_recent {
+                Some(false) if is_isolated => work.mark_completed(),
+                // No child has seen this token, so the next one can have it.
+                None if is_isolated => unstarted.push(work),
+                _ => work.mark_failed(),
+            }
+        }
+        self.suspects = Suspects::new(crashes);
+        for work in unstarted {
+            self.apply(Event::Start(work));
         }
     }
 

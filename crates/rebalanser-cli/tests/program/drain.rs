@@ -4,6 +4,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::Place;
+use super::monitoring::metric;
 
 const SLEEP: [&str; 2] = ["sleep", "300"];
 
@@ -58,7 +59,8 @@ fn a_drain_fails_until_other_members_have_capacity() {
 fn a_drain_fails_if_a_member_that_it_depends_on_is_silent() {
     let place = Place::new();
     place.says(&["add", "q1", "q2"]);
-    let ann = place.member("ann", &["--silence", "wait"], &SLEEP);
+    let http = testkit::free_address().to_string();
+    let ann = place.member("ann", &["--silence", "wait", "--http", &http], &SLEEP);
     place.wait("ann has both", || place.holds(&["ann"]) == [2]);
     let bob = place.member("bob", &["--silence", "wait"], &SLEEP);
     place.wait("they share", || place.holds(&["ann", "bob"]) == [1, 1]);
@@ -68,7 +70,44 @@ fn a_drain_fails_if_a_member_that_it_depends_on_is_silent() {
         error.contains("bob is silent and runs with --silence wait"),
         "{error}"
     );
+    place.wait("bob's silence is recorded", || {
+        metric(&http, "group_resources_unserved") == 1.0
+    });
+    place.says(&["drain", "--undo", "bob"]);
+    let error = place.fails(&["drain", "ann"]);
+    assert!(error.contains("there is no other member"), "{error}");
     ann.signal(Signal::KILL);
     let error = place.fails(&["drain", "ann"]);
     assert!(error.contains("the group has no coordinator"), "{error}");
+}
+
+#[test]
+fn a_drain_names_a_resource_that_fails_on_all_other_members() {
+    let place = Place::new();
+    place.says(&["add", "q1"]);
+    let _bob = place.member("bob", &[], &["false"]);
+    place.wait("it fails on bob", || {
+        place.status()["resources"][0]["failing_on"][0] == "bob"
+    });
+    let _ann = place.member("ann", &[], &SLEEP);
+    place.wait_for_members(2);
+    place.wait("ann has it", || place.holds(&["ann"]) == [1]);
+    let output = place.ask(&["drain", "ann", "--json"]);
+    let result: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(result["remaining"]["reason"], "fails_elsewhere");
+}
+
+#[test]
+fn the_wait_for_a_heartbeat_ends_with_the_timeout_of_drain_and_is_reported_by_forget() {
+    let place = Place::new();
+    place.says(&["add", "q1"]);
+    let ann = place.member("ann", &["--silence", "wait", "--ttl", "6s"], &SLEEP);
+    place.wait("ann has it", || place.holds(&["ann"]) == [1]);
+    ann.signal(Signal::KILL);
+    // Only a drain that outlasts its timeout can find that ann is silent.
+    let error = place.fails(&["drain", "ann", "--wait=100ms"]);
+    assert!(!error.contains("heartbeats"), "{error}");
+    let output = place.ask(&["forget", "ann"]);
+    assert!(output.status.success());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("for a heartbeat"));
 }

@@ -22,7 +22,7 @@ fn get(address: &str, path: &str) -> (u16, String) {
     (head[9..12].parse().expect("a status"), body.to_owned())
 }
 
-fn metric(address: &str, name: &str) -> f64 {
+pub(super) fn metric(address: &str, name: &str) -> f64 {
     let (metrics, prefix) = (
         get(address, "/metrics").1,
         format!("rebalanser_{name}{{group=\"orders\"}} "),

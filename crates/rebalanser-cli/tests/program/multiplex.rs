@@ -181,6 +181,64 @@ fn a_restarted_member_waits_for_the_child_of_its_killed_predecessor() {
     place.assert_no_doubles();
 }
 
+#[test]
+fn only_the_resource_that_crashes_the_child_keeps_failing() {
+    let place = Place::new();
+    place.says(&["add", "a", "poison", "z"]);
+    let script = "while read -r line; do case $line in *poison*) exit 1;; esac; done";
+    let _ann = place.member("ann", &["--multiplex"], &["sh", "-c", script]);
+    place.wait("the poison keeps failing", || {
+        place.status()["resources"][1]["failing_on"][0] == "ann"
+    });
+    for healthy in [0, 2] {
+        assert_eq!(
+            place.status()["resources"][healthy]["failing_on"],
+            json!([])
+        );
+    }
+}
+
+#[test]
+fn all_resources_keep_failing_if_the_child_always_crashes() {
+    let cases = ["exit 1", "read -r line", "read -r line; sleep 1.5"].map(|script| {
+        let place = Place::new();
+        place.says(&["add", "a", "b", "c"]);
+        (
+            place.member("ann", &["--multiplex"], &["sh", "-c", script]),
+            place,
+        )
+    });
+    for (_, place) in &cases {
+        place.wait("all keep failing", || {
+            let status = place.status();
+            (0..3).all(|at| status["resources"][at]["failing_on"][0] == "ann")
+        });
+    }
+}
+
+#[test]
+fn the_python_example_reports_cancelled_work() {
+    let Some(python) = testkit::program("PYTHON", "python3") else {
+        return;
+    };
+    let source = include_str!("../../examples/multiplex.py")
+        .replace("await asyncio.sleep(1)", "raise asyncio.CancelledError");
+    let place = Place::new();
+    place.says(&["add", "a"]);
+    let _ann = place.member(
+        "ann",
+        &["--multiplex"],
+        &[
+            python.to_str().expect("a path"),
+            "-c",
+            &source.replace("{resource", "{ resource"),
+        ],
+    );
+    place.wait("the failure is logged", || {
+        place.logs().contains("CancelledError()")
+    });
+}
+
 fn add_many(place: &Place, count: usize, length: usize) {
     let list = place.folder.path().join("list");
     let names: String = (0..count).map(|at| format!("ü\"{at:0length$}\n")).collect();
