@@ -113,7 +113,7 @@ fn promtool_accepts_the_metrics_and_the_manual_lists_them() {
         );
     }
     let rules = manual
-        .split("```yaml\n")
+        .split("```yml\n")
         .nth(1)
         .and_then(|rest| rest.split("```").next());
     let rules = rules.expect("alert rules");
