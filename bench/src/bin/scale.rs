@@ -56,7 +56,7 @@ enum Part {
     Runs,
 }
 
-/// What the agent's seal and head, UDP and IP add to a packet (docs/wire.md).
+/// What the agent's seal and head, UDP and IP add to a packet (docs/internals/wire.md).
 const ENVELOPE: u64 = 71 + 8 + 20;
 const SECOND: Duration = Duration::from_secs(1);
 /// How long a calm fleet is listened to.

@@ -5,7 +5,7 @@
 //! `cluster/port.rs` (its seal in `seal.rs` and `keyring.rs`, then `packet.rs`, then `gate.rs`, which
 //! lets each in at most once); a stream is `outbound.rs` towards others and `inbound.rs` from them.
 //! Every queue, table, length and number of connections has a bound; what goes beyond is dropped,
-//! counted by [`Reason`] and said once an hour. `docs/wire.md` has the bytes and what is promised.
+//! counted by [`Reason`] and said once an hour. `docs/internals/wire.md` has the bytes and what is promised.
 //! Does not know what a message says.
 
 mod address;

@@ -44,8 +44,11 @@ fn root() -> PathBuf {
 
 /// README.md and all of docs/, by name.
 fn pages() -> Vec<(String, String)> {
-    let docs = fs::read_dir(root().join("docs")).expect("the pages");
-    let docs = docs.map(|entry| entry.expect("an entry").path());
+    let entries = |folder: PathBuf| {
+        let entries = fs::read_dir(folder).into_iter().flatten();
+        entries.map(|entry| entry.expect("an entry").path())
+    };
+    let docs = entries(root().join("docs")).flat_map(|path| entries(path.clone()).chain([path]));
     let mut paths: Vec<PathBuf> = docs
         .chain([root().join("README.md")])
         .filter(|path| path.extension().is_some_and(|kind| kind == "md"))

@@ -3,7 +3,7 @@
 //! A member that dies stops owning targets, the store syncs with the live members, and their
 //! messages share packets. Anything about targets goes to the node as an [`Effect`]. Drive it like
 //! every core: feed inputs, [`Cluster::poll`] until `None`, wait until [`Cluster::deadline`]. The
-//! rules are in docs/ownership.md and docs/freshness.md. Does not know definitions, statuses or the
+//! rules are in docs/internals/ownership.md and docs/internals/freshness.md. Does not know definitions, statuses or the
 //! schedule.
 
 mod assignments;

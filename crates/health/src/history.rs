@@ -2,7 +2,7 @@
 //!
 //! Drive it with [`History::new`], [`History::handle`], [`History::poll`] until `None`, and
 //! [`History::deadline`]. A target's owner records (`record.rs`) into a file (`shelf.rs`), its standbys
-//! keep copies (`replication.rs`), and a read joins all of them (`query.rs`). See `docs/history.md`.
+//! keep copies (`replication.rs`), and a read joins all of them (`query.rs`). See `docs/internals/history.md`.
 //! Does not know files, sockets or how owners are chosen.
 
 mod block;

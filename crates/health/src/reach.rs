@@ -3,7 +3,7 @@
 //! The one place where a version token is held against what a node has: agent and simulator both
 //! ask [`View::reach`]. A write is shown once its number was seen and is on disk here, by itself,
 //! through one that came after it, or because all that its origin wrote was closed; the rows of
-//! the same view are then not older than it (docs/freshness.md). Does not know what was
+//! the same view are then not older than it (docs/internals/freshness.md). Does not know what was
 //! written.
 
 use base::Version;

@@ -1,7 +1,7 @@
 //! Who is in the cluster, and who has stopped answering.
 //!
 //! SWIM with suspicion (Das, Gupta, Motivala 2002) and Lifeguard (Dadgar, Phillips, Currey 2017);
-//! what we add and why stands in `docs/membership.md`.
+//! what we add and why stands in `docs/internals/membership.md`.
 //! Pure: no sockets, clocks or threads. Start reading at [`Membership::handle`].
 //! Does not know about checks or the store.
 

@@ -3,7 +3,7 @@
 
     rebalanser run --group orders --multiplex -- python3 multiplex.py
 
-Replace `work` with your own code. The protocol is described in docs/rebalanser-program.md.
+Replace `work` with your own code. The protocol is described in docs/rebalanser/program.md.
 """
 import asyncio
 import json

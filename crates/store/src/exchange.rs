@@ -4,7 +4,7 @@
 //! one with more sends every live entry that the other's vector does not cover, then those that
 //! arrived meanwhile, then a *marker* with its own vector. The receiver adopts that vector only if
 //! every part arrived. Advancing it with each part, as Scuttlebutt does (van Renesse 2008), would
-//! lose writes here: see docs/store.md.
+//! lose writes here: see docs/internals/store.md.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -76,7 +76,7 @@ pub(super) const REBALANSER: Product = Product {
         ("rebalanser-log.service", UNITS),
         ("rebalanser@.service", UNITS),
         ("debian/copyright", REBALANSER_DOCS),
-        ("../../docs/rebalanser-install.md", REBALANSER_DOCS),
+        ("../../docs/rebalanser/install.md", REBALANSER_DOCS),
     ],
     generated: &[],
     image_files: &[],

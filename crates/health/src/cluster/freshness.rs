@@ -1,6 +1,6 @@
 //! Publishes this node's watermarks, and accepts and relays those of others.
 //!
-//! See `docs/freshness.md`. Does not know how a watermark is computed (`rounds.rs`) or who reads
+//! See `docs/internals/freshness.md`. Does not know how a watermark is computed (`rounds.rs`) or who reads
 //! it.
 
 use base::{Duration, NodeId, Origin, Rng, Time, Version};

@@ -2,7 +2,7 @@
 //!
 //! A watermark is accepted once this node has the owner's writes up to its version and a matching
 //! assignment checksum. Until then it is pending and the previous one stays valid. Each hop adds to
-//! its age, so clocks are never compared (docs/freshness.md). Does not know targets or the wire.
+//! its age, so clocks are never compared (docs/internals/freshness.md). Does not know targets or the wire.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

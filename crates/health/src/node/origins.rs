@@ -3,7 +3,7 @@
 //! The store knows only origins, one per process lifetime. Each node therefore publishes:
 //!
 //! - The origins of its data directory. When the node is forgotten, this list becomes a request to
-//!   all nodes to retire them (`docs/store.md`).
+//!   all nodes to retire them (`docs/internals/store.md`).
 //! - Its last status write under each earlier origin. A watermark names only the current origin, so
 //!   receivers also wait for these writes.
 //!

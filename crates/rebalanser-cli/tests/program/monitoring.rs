@@ -143,7 +143,7 @@ fn promtool_accepts_the_metrics_and_the_manual_lists_them() {
 fn manual() -> String {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/rebalanser-program.md"
+        "/../../docs/rebalanser/program.md"
     );
     fs::read_to_string(path).expect("the manual")
 }

@@ -2,7 +2,7 @@
 //!
 //! Each is for a rule of the marks whose absence shows only within a second or two: which writes must
 //! have come, of which targets a mark holds, from when on. All promises hold on them, too.
-//! Source: `docs/freshness.md`.
+//! Source: `docs/internals/freshness.md`.
 
 use std::sync::Arc;
 
