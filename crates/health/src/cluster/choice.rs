@@ -2,7 +2,7 @@
 //!
 //! The revision in effect stays as long as a live node's file matches it. A file rolled out by
 //! restarts therefore takes effect with the last node, and one stray or outdated file changes
-//! nothing. `docs/reference/config.md` has a table of cases. Does not know how revisions travel or who writes
+//! nothing. `docs/guides/cluster.md` has a table of cases. Does not know how revisions travel or who writes
 //! them.
 
 use super::reading::Said;

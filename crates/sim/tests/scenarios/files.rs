@@ -1,5 +1,5 @@
 //! Which config file counts, and who a node is, on ordinary days: what operators do to files and
-//! nodes surprises nobody. The table in `docs/reference/config.md` has the same situations.
+//! nodes surprises nobody. The table in `docs/guides/cluster.md` has the same situations.
 
 use sim::fleet::rollout::Rollout;
 
