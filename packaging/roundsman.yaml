@@ -1,10 +1,10 @@
-# What this node checks, and how. `systemctl reload roundsman` puts a change in effect;
-# `roundsman validate /etc/roundsman/roundsman.yaml` names every mistake.
+# Check this file with `roundsman validate /etc/roundsman/roundsman.yaml`,
+# and apply changes with `systemctl reload roundsman`.
 
 api:
-  # The page and the API, for this machine alone. 0.0.0.0:7717 opens them to others.
+  # The address of the web UI and the API. Use 0.0.0.0:7717 to accept remote connections.
   listen: "127.0.0.1:7717"
-  # What commands show that change something: roundsman reload --token-file /etc/roundsman/token
+  # The API token for write commands, as in: roundsman reload --token-file /etc/roundsman/token
   token_file: /etc/roundsman/token
 
 defaults: { interval: 10s, timeout: 2s, fall: 3, rise: 2 }
