@@ -1,8 +1,8 @@
-//! A worker that stands still for too long, and a ledger that refuses what it writes afterwards. Run it with
-//! `cargo run -p rebalanser --example fencing`.
+//! A worker stalls beyond its TTL, and a ledger rejects its later writes by their fencing token.
+//! Run it with `cargo run -p rebalanser --example fencing`.
 //!
-//! In SQL the same is one more condition: `UPDATE ledger SET …, token = $1 WHERE id = $2 AND token <= $1`, and a worker whose
-//! update changes no row ends its work.
+//! In SQL, this takes one more condition: `UPDATE ledger SET …, token = $1 WHERE id = $2 AND token
+//! <= $1`. A worker stops if its update changes no row.
 #![expect(clippy::print_stdout, reason = "it shows what happens")]
 
 use std::error::Error;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use rebalanser::{Group, Work};
 
-/// What the workers write to. It remembers the largest token that it has seen, and that is all it takes.
+/// The shared resource. For fencing, it only needs to store the largest token that it has seen.
 #[derive(Clone, Default)]
 struct Ledger(Arc<Mutex<u64>>);
 
@@ -32,7 +32,8 @@ impl Ledger {
     }
 }
 
-/// Blocks its thread and never looks whether it is to stop, like a process that a debugger or a hypervisor holds.
+/// Blocks its thread without checking for a stop request, like a process that a debugger or
+/// hypervisor has paused.
 #[expect(clippy::disallowed_methods, reason = "standing still is the point")]
 fn stands_still(work: &Work, ledger: &Ledger) {
     let _ = ledger.write("ann", work.token());

@@ -1,6 +1,7 @@
-//! How many resources change their owner when a member comes or goes, beside the fewest possible and beside the round-robin
-//! that Rebalanser for .NET and kazoo's `SetPartitioner` deal by, which also stop all others; and how long planning takes. Run it with
-//! `cargo run -p rebalanser --example moves`.
+//! Prints how many resources move when a member joins or leaves, and how long planning takes. It
+//! compares the moves with the minimum and with round-robin assignment, which Rebalanser for .NET
+//! and kazoo's `SetPartitioner` use; those also stop all other resources. Run it with `cargo run -p
+//! rebalanser --example moves`.
 #![expect(clippy::print_stdout, reason = "it prints a table")]
 
 use rebalanser::protocol::plan::{Door, Seat, Shares, Weights, plan};
@@ -16,7 +17,7 @@ fn seats(members: impl Iterator<Item = usize>) -> Vec<Seat> {
     members.map(seat).collect()
 }
 
-/// The resources dealt one by one, in the order of their names.
+/// Assigns the resources in turn, in the order of their names.
 fn round_robin(seats: &[Seat], weights: &Weights) -> Shares {
     let dealt = weights.keys().zip(seats.iter().cycle());
     dealt

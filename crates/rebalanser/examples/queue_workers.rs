@@ -1,8 +1,8 @@
-//! Three workers share ten queues; a fourth joins, and one leaves. Run it with
-//! `cargo run -p rebalanser --example queue_workers`.
+//! Three workers share ten queues; a fourth joins, and one leaves. Run it with `cargo run -p
+//! rebalanser --example queue_workers`.
 //!
-//! Here the workers are tasks and the registry is in memory. Processes do the same with a `Group::new` on a registry that all
-//! of them reach.
+//! Here the workers are tasks and the registry is in memory. Separate processes use `Group::new`
+//! with a shared registry instead.
 #![expect(clippy::print_stdout, reason = "it shows what happens")]
 
 use std::collections::BTreeMap;
@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use rebalanser::{Group, Member, Work};
 
-/// Who consumes which queue, for the table below.
+/// The consumer of each queue, for the printed table.
 type Desks = Arc<Mutex<BTreeMap<String, String>>>;
 
-/// Works on one queue until it is told to stop.
+/// Works on one queue until it is asked to stop.
 async fn consume(worker: String, queue: Work, desks: Desks) {
     if let Ok(mut desks) = desks.lock() {
         desks.insert(queue.resource().to_owned(), worker);

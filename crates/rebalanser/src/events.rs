@@ -1,4 +1,4 @@
-//! The explicit form: what happens to a member's resources, one event after the other.
+//! The event API, an alternative to passing a function to [`crate::Group::join`].
 
 use std::sync::Arc;
 
@@ -9,32 +9,33 @@ use crate::lease::Lease;
 use crate::protocol::{Input, Name};
 use crate::{Preparation, Work};
 
-/// What a member's user is told.
+/// A change in the resources that are assigned to a member.
 #[derive(Debug)]
 pub enum Event {
-    /// A resource comes here soon; only told if [`crate::Config::prepares`].
+    /// A resource will soon move to this member. Sent only if [`crate::Config::prepares`] is set.
     Prepare(Preparation),
-    /// It comes not after all.
+    /// A resource announced by [`Event::Prepare`] will not move to this member.
     Aborted(Name),
-    /// Work on a resource may begin. It is held until every clone of [`Work`] is dropped.
+    /// Work on a resource may start. The member holds the resource until every clone of the
+    /// [`Work`] is dropped.
     ///
     /// Events wait in a queue, so check [`Work::is_stopped`] before the first use.
     Start(Work),
-    /// Work on a resource must end: drop its [`Work`] once nothing touches the resource any more.
+    /// Work on a resource must stop. Drop its [`Work`] once the resource is no longer in use.
     Stop {
-        /// Which.
+        /// The resource's name.
         resource: Name,
         /// The token of the [`Work`].
         token: u64,
-        /// When others may take over.
+        /// The time at which other members may take over.
         by: Instant,
     },
 }
 
-/// The events of one member.
+/// The event stream of one member.
 ///
-/// Dropping them makes the member leave its group, as dropping the [`Member`](crate::Member) does: each [`Work`] is
-/// stopped, and its resource is handed over once it is dropped.
+/// Dropping it makes the member leave its group, as dropping the [`Member`](crate::Member) does:
+/// each [`Work`] is stopped, and its resource is handed over once it is dropped.
 #[derive(Debug)]
 pub struct Events {
     pub(crate) queue: mpsc::UnboundedReceiver<Event>,
@@ -42,7 +43,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// Waits for the next event; `None` once the member is out of its group.
+    /// Waits for the next event. Returns `None` once the member has left its group.
     pub async fn next(&mut self) -> Option<Event> {
         self.queue.recv().await
     }

@@ -1,4 +1,4 @@
-//! A group on a registry, and its members as a user holds them.
+//! The public handles for a group and its members.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::protocol::{self, Birth, Ending, Input, Life, Name, OTHER_GROUP, Reque
 use crate::statistics::{Monitor, Published, Statistics};
 use crate::{Config, ConfigError, Event, Events, Work};
 
-/// Members that share resources, on one registry.
+/// A named set of resources in a registry, and the members that share them.
 #[derive(Clone)]
 pub struct Group {
     pub(crate) registry: Arc<dyn Registry>,
@@ -24,7 +24,7 @@ pub struct Group {
 }
 
 impl Group {
-    /// The group of this name on a registry that other processes reach, too.
+    /// Returns a handle for the group with this name in `registry`.
     pub fn new(registry: impl Registry, name: &str) -> Self {
         Self {
             failover: registry.failover(),
@@ -34,7 +34,7 @@ impl Group {
         }
     }
 
-    /// A group inside this process, for tests and first steps: no other process shares anything with it.
+    /// Creates a group that exists only in this process, for tests and experiments.
     #[must_use]
     pub fn in_memory(name: &str) -> Self {
         let mut group = Self::new(Memory::new(), name);
@@ -42,16 +42,18 @@ impl Group {
         group
     }
 
-    /// The same on servers that replace a failed one faster or more slowly than [`Registry::failover`] says.
+    /// Overrides [`Registry::failover`], for servers that elect a leader faster or more slowly than
+    /// by default.
     #[must_use]
     pub const fn with_failover(mut self, failover: Duration) -> Self {
         self.failover = failover;
         self
     }
 
-    /// The settings of a member of this group, to be changed and given to [`Self::join_with`].
+    /// Returns the default member settings for this group, for use with [`Self::join_with`].
     ///
-    /// Its TTL lets work continue while the registry elects a leader: 10 s, and 20 s on ZooKeeper.
+    /// The TTL is long enough for work to continue during a leader election: 10 s, or 20 s on
+    /// ZooKeeper.
     #[must_use]
     pub fn config(&self) -> Config {
         let ttl = Timing::shortest_ttl(self.failover, Duration::from_secs(10));
@@ -69,15 +71,19 @@ impl Group {
         self.join_with(self.config(), work)
     }
 
-    /// Joins the group. `work` is called for each resource that this member gets, beside each other.
+    /// Joins the group, and calls `work` concurrently for each resource that is assigned to this
+    /// member.
     ///
-    /// The function works on one resource until [`Work::stopped`], cleans up and returns. If it goes on until
-    /// [`Work::ends_by`], it is dropped at its next `await`. If it panics or returns early, it is called again after a
-    /// pause, with a new token; if it keeps failing, the resource moves to another member ([`Work::mark_failed`]). Code that blocks belongs on a thread of its own ([`tokio::task::spawn_blocking`]), which
-    /// keeps a clone of the [`Work`] as long as it runs.
+    /// The function should use its resource until [`Work::stopped`] completes, then clean up and
+    /// return. If it is still running at [`Work::ends_by`], it is cancelled at its next `await`. If
+    /// it panics or returns early, it is called again after a delay, with a new token. If it keeps
+    /// failing, the resource moves to another member ([`Work::mark_failed`]). Run blocking code
+    /// with [`tokio::task::spawn_blocking`], and keep a clone of the [`Work`] there until that code
+    /// ends.
     ///
-    /// Comes back at once; the member joins as soon as the registry answers. Call it within a tokio runtime.
-    /// A `config` of another group is an error.
+    /// This method returns immediately; the member joins as soon as the registry responds. It must
+    /// be called within a Tokio runtime. It fails if `config` is invalid or belongs to another
+    /// group.
     pub fn join_with<F, W>(&self, config: Config, work: F) -> Result<Member, ConfigError>
     where
         F: Fn(Work) -> W + Send + Sync + 'static,
@@ -107,7 +113,7 @@ impl Group {
         Ok(member)
     }
 
-    /// Joins the group, and tells what happens to resources one event after the other.
+    /// Joins the group, and reports changes to this member's resources as a stream of events.
     pub fn events(&self, config: Config) -> Result<(Member, Events), ConfigError> {
         let (ttl, failover) = (config.ttl, self.failover);
         let core = protocol::Member::with_failover(config.clone(), birth(), failover)?;
@@ -150,7 +156,7 @@ fn ttl_warning(config: &Config, failover: Duration) -> Option<String> {
     ))
 }
 
-/// One call of the user's function, which ends in time if it ever awaits.
+/// Runs one call of the user's function, and cancels it at an `await` once it is overdue.
 async fn one<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resource: Work) {
     /// Records a panic of the user's function as a failure.
     struct Held(Work);
@@ -193,10 +199,10 @@ impl fmt::Debug for Group {
     }
 }
 
-/// This process's place in a group.
+/// This process's membership in a group.
 ///
-/// Dropped, it leaves the group in the background. A process that ends without [`Member::leave`] looks like a crashed one:
-/// its resources wait for its time to live.
+/// Dropping it leaves the group in the background. A process that exits without [`Member::leave`]
+/// is treated as crashed: its resources are not served until its TTL expires.
 #[derive(Debug)]
 pub struct Member {
     name: Name,
@@ -204,48 +210,49 @@ pub struct Member {
 }
 
 impl Member {
-    /// What it is called in the group.
+    /// Returns the member's name in the group.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether it is in the group, and the registry has confirmed that lately.
+    /// Returns whether the member is in the group and holds a valid lease.
     #[must_use]
     pub fn is_present(&self) -> bool {
         self.statistics().ready
     }
 
-    /// The member's state and counters.
+    /// Returns the member's state and counters.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         self.monitor.statistics()
     }
 
-    /// A handle for reading [`Self::statistics`] elsewhere, such as in a health endpoint.
+    /// Returns a handle for reading [`Self::statistics`] elsewhere, such as in a health endpoint.
     #[must_use]
     pub fn monitor(&self) -> Monitor {
         self.monitor.clone()
     }
 
-    /// Like [`Config::replaces`], for a life that turns out to be over only after this member was started.
+    /// Like [`Config::replaces`], for a session whose end is confirmed after this member has
+    /// started.
     pub fn replace(&self, life: Life) {
         self.monitor.lease.notify(Request::Replace(life).into());
     }
 
-    /// Waits until it is in the group, or can never be.
+    /// Waits until the member has joined. Returns the reason if it ends instead.
     pub async fn joined(&self) -> Result<(), Ending> {
         let ended = self.wait(|now| now.ready || now.ended.is_some()).await;
         ended.map_or(Ok(()), Err)
     }
 
-    /// Hands every resource over to the others, and goes.
+    /// Hands all resources over to other members and leaves the group.
     pub async fn leave(self) -> Ending {
         self.monitor.lease.notify(Input::Leave.into());
         self.ended().await
     }
 
-    /// Waits until it is out of the group, and says why.
+    /// Waits until the member has left the group, and returns the reason.
     pub async fn ended(&self) -> Ending {
         let ended = self.wait(|now| now.ended.is_some()).await;
         ended.unwrap_or(Ending::Left)

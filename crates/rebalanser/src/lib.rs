@@ -1,4 +1,5 @@
-//! Several processes share queues, shards or jobs: evenly, with the fewest moves, and no resource is ever used by two at once.
+//! Distributes queues, shards or jobs evenly among a group of processes, with one owner per
+//! resource and as few moves as possible.
 //!
 //! ```
 //! use rebalanser::Group;
@@ -15,19 +16,20 @@
 //! # Ok(()) }
 //! ```
 //!
-//! [`Group::in_memory`] is for tests and first steps; [`Group::new`] takes a [`registry::Registry`] that several processes reach.
-//! The function is called for each resource that this member gets, and each call works on one resource until it is told to
-//! stop. Whoever wants to prepare for resources, or to see each step, takes the [`Events`] instead.
+//! Use [`Group::in_memory`] for tests and experiments. To share resources between processes, pass a
+//! [`registry::Registry`] to [`Group::new`]. Your function is called once for each resource that is
+//! assigned to this member, and runs until it is asked to stop. To prepare for resources in advance
+//! or handle each step yourself, use [`Events`] instead.
 //!
-//! # Between processes
+//! # Registries
 //!
-//! | feature | address for [`registry::open`] | |
+//! | Feature | URL for [`registry::open`] | Notes |
 //! |---|---|---|
-//! | `log` | `log://HOST:7440,…` | kept by `rebalanser serve`, or inside your own processes by `registry::log::Member` |
-//! | `etcd` | `etcd://HOST:2379,…` | building it takes `protoc` |
-//! | `zookeeper` | `zookeeper://HOST:2181,…` | 3.6 or newer |
+//! | `log` | `log://HOST:7440,…` | Served by `rebalanser serve`, or embedded with `registry::log::Member` |
+//! | `etcd` | `etcd://HOST:2379,…` | Requires `protoc` at build time |
+//! | `zookeeper` | `zookeeper://HOST:2181,…` | Requires ZooKeeper 3.6 or later |
 //!
-//! None is on by default.
+//! No feature is enabled by default.
 //!
 //! ```no_run
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -41,22 +43,26 @@
 //!
 //! # Guarantees
 //!
-//! 1. **No two members work on one resource at once**, from the call of your function until it returns, as long as process
-//!    pauses and the time to stop stay within [`Config::stop_budget`]. With [`Silence::Wait`] this always holds.
-//! 2. **Tokens always rise.** A resource that refuses tokens below the largest it has seen is safe from a process that was
-//!    paused for an hour and then resumes. See [`Work::token`].
-//! 3. **Every resource is served, evenly**, once the registry responds. After a crash this takes [`Config::ttl`], 1.5 s and
-//!    about ten round trips to the registry, plus two per 60 resources. Work that keeps failing on one member moves to another ([`Work::mark_failed`]).
+//! 1. **No two members work on one resource at once**, from the call of your function until it
+//!    returns, as long as process pauses and the time to stop stay within [`Config::stop_budget`].
+//!    With [`Silence::Wait`] this always holds.
+//! 2. **Fencing tokens always increase.** A resource that rejects tokens below the largest it has
+//!    seen is safe from a process that resumes after a pause of any length. See [`Work::token`].
+//! 3. **Every resource is served, and the load is even**, once the registry responds. After a crash
+//!    this takes [`Config::ttl`], 1.5 s and about ten round trips to the registry, plus two per 60
+//!    resources. Work that keeps failing on one member moves to another ([`Work::mark_failed`]).
 //!
-//! A garbage collector, a suspend or the migration of a virtual machine can pause a process beyond the budget. No library can
-//! keep the first guarantee then, because the process does not know that it was paused; tokens cover that case.
+//! A garbage collector, a suspend or the migration of a virtual machine can pause a process beyond
+//! the stop budget. No library can keep the first guarantee then, because the process cannot detect
+//! the pause in time; tokens cover that case.
 //!
-//! [`Member::statistics`] provides what health checks and metrics need.
+//! [`Member::statistics`] provides data for health checks and metrics.
 //!
 //! # When not to use it
 //!
-//! For work that may well be done twice, a queue with redelivery is simpler. For thousands of changes of owner a second, take
-//! a partitioned log. The registry must be reachable: when it is gone for longer than the time to live, work stops.
+//! - If work may safely be done twice, a queue with redelivery is simpler.
+//! - For thousands of ownership changes per second, use a partitioned log.
+//! - If the registry is unreachable for longer than the TTL, all work stops.
 
 mod clock;
 mod driver;

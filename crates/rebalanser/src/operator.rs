@@ -1,4 +1,5 @@
-//! What operators do to a group: what it shares, who gets nothing, and who is gone.
+//! Administrative operations on a group: adding and removing resources, draining, pausing and
+//! removing members.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,14 +12,14 @@ use crate::protocol::record::{self, Beat, Charter, Keys, Place, Resource};
 use crate::protocol::{Life, Name, View};
 use crate::{Ending, Group, Silence, Strategy};
 
-/// How often a write is tried again that others were faster than.
+/// The number of attempts for a write that conflicts with concurrent writes.
 const TRIES: u32 = 20;
-/// So many resources are written at once.
+/// The number of resources per write.
 const AT_ONCE: usize = 60;
 /// The longest that [`Group::silent`] waits for one member's heartbeat, and for any heartbeat at all.
 const WAIT_FOR_ONE: Duration = Duration::from_secs(10);
 const WAIT_FOR_ANY: Duration = Duration::from_secs(30);
-/// How often beats are looked at.
+/// The interval at which heartbeats are polled.
 const LOOK: Duration = Duration::from_millis(200);
 
 impl Group {
@@ -26,7 +27,8 @@ impl Group {
         Keys::new(&self.name)
     }
 
-    /// The group as its registry has it now. Refused if it speaks another version of the protocol.
+    /// Reads the group's current state from the registry. Fails if the group uses another protocol
+    /// version.
     pub async fn view(&self) -> Result<View, Error> {
         let keys = self.keys();
         let prefix = keys.shared();
@@ -43,12 +45,14 @@ impl Group {
         }
     }
 
-    /// The members that are listed but send no heartbeats, with their silence policies.
+    /// Returns the members that are listed but send no heartbeats, with their silence policies.
     ///
-    /// Heartbeats carry no time, because clocks may differ. This therefore watches them until they change, which takes a
-    /// moment in a live group. A member is silent if it sends none for half its TTL. If one member is alive, only members
-    /// with [`Silence::Wait`] are checked, because it evicts the others after their TTL. The wait is at most 10 s, or 30 s
-    /// if no member sends a heartbeat; a member with a longer TTL is silent only if the group has recorded that.
+    /// Heartbeats carry no timestamp, because clocks may differ. This method therefore polls them
+    /// until they change, which takes a moment in a live group. A member is silent if it sends none
+    /// for half its TTL. If any member is alive, only members with [`Silence::Wait`] are checked,
+    /// because the live member evicts the others after their TTL. The wait is at most 10 s, or 30 s
+    /// if no member sends a heartbeat; a member with a longer TTL is silent only if the group has
+    /// recorded that.
     pub async fn silent(&self) -> Result<BTreeMap<Name, Silence>, Error> {
         let view = self.view().await?;
         let first = self.beats().await?;
@@ -80,7 +84,7 @@ impl Group {
         }
     }
 
-    /// Whether a member gives a sign of life within half its time to live: the question to ask before
+    /// Returns whether the member sends a heartbeat within half its TTL. Check this before you call
     /// [`Self::declare_gone`].
     pub async fn is_beating(&self, member: &str) -> Result<bool, Error> {
         let view = self.view().await?;
@@ -119,7 +123,7 @@ impl Group {
         Ok(beats.collect())
     }
 
-    /// Adds resources of equal weight; those that are there stay as they are.
+    /// Adds resources with the default weight. Existing resources are not changed.
     pub async fn add<R: AsRef<str>>(
         &self,
         resources: impl IntoIterator<Item = R>,
@@ -139,7 +143,7 @@ impl Group {
         self.set(resources).await
     }
 
-    /// The same as [`Self::upsert`].
+    /// An alias for [`Self::upsert`].
     #[doc(alias = "set_weights")]
     pub async fn set<R: AsRef<str>>(
         &self,
@@ -159,7 +163,7 @@ impl Group {
         self.write(changes?).await
     }
 
-    /// Removes resources; whoever works on one stops.
+    /// Removes resources. Work on them is stopped.
     pub async fn remove<R: AsRef<str>>(
         &self,
         resources: impl IntoIterator<Item = R>,
@@ -196,33 +200,39 @@ impl Group {
         Ok(changes.len())
     }
 
-    /// Has a member give all its resources to others, and get none until [`Self::undrain`].
+    /// Moves all resources off a member, and assigns it none until [`Self::undrain`].
     ///
-    /// The member keeps working on resources that no other member can take; [`View::cannot_move`] lists them.
+    /// The member keeps working on resources that no other member can take; [`View::cannot_move`]
+    /// lists them.
     pub async fn drain(&self, member: &str) -> Result<(), Error> {
         let key = self.keys().at(&Place::Drain(member.into()));
         let put = Change::Put(key, b"{}"[..].into());
         self.write(vec![put]).await.map(drop)
     }
 
-    /// Lets a drained member have resources again.
+    /// Makes a drained member eligible for resources again.
     pub async fn undrain(&self, member: &str) -> Result<(), Error> {
         let key = self.keys().at(&Place::Drain(member.into()));
         self.write(vec![Change::Delete(key)]).await.map(drop)
     }
 
-    /// While paused, only what has no owner is given to somebody; nothing else moves. False if nobody ever joined the group.
+    /// Pauses or resumes rebalancing. During a pause, only resources without an owner are assigned.
+    ///
+    /// Returns `false` if no member has ever joined the group.
     pub async fn pause(&self, paused: bool) -> Result<bool, Error> {
         self.charter(|charter| charter.paused = paused).await
     }
 
-    /// Has the coordinator plan now, though nothing has changed. False if nobody ever joined the group.
+    /// Makes the coordinator compute a new plan now. Returns `false` if no member has ever joined
+    /// the group.
     pub async fn rebalance(&self) -> Result<bool, Error> {
         self.charter(|_| {}).await
     }
 
-    /// Has members that join from now on hand resources over in another way. False, and nothing is changed, while the
-    /// group has members; the caller starts none meanwhile. A group that nobody ever joined takes its first member's.
+    /// Changes the strategy of a group that has no members. Do not start members during the call.
+    ///
+    /// Returns `false` and changes nothing if the group has members. A new group uses the strategy
+    /// of its first member.
     pub async fn set_strategy(&self, strategy: Strategy) -> Result<bool, Error> {
         let (keys, view) = (self.keys(), self.view().await?);
         if view.cards.values().any(|card| card.value.life.is_some()) {
@@ -236,9 +246,11 @@ impl Group {
         Ok(true)
     }
 
-    /// Declares a silent member gone, so that others take over: also one that would be waited for.
+    /// Removes a silent member, even one with [`Silence::Wait`], so that others take over its
+    /// resources.
     ///
-    /// The caller vouches that it doesn't work any more. False if there is no such member.
+    /// The caller must ensure that the member's work has stopped. Returns `false` if there is no
+    /// such member.
     pub async fn declare_gone(&self, member: &str) -> Result<bool, Error> {
         let keys = self.keys();
         let place = keys.at(&Place::Card(member.into()));
@@ -251,12 +263,12 @@ impl Group {
         .await
     }
 
-    /// What the coordinator would plan now; nothing is changed.
+    /// Returns the plan that the coordinator would compute now, without applying it.
     pub async fn dry_run(&self) -> Result<Shares, Error> {
         Ok(self.view().await?.next_plan())
     }
 
-    /// Writes the charter again, which all members notice.
+    /// Rewrites the group's settings record, which all members watch.
     async fn charter(&self, change: impl Fn(&mut Charter)) -> Result<bool, Error> {
         let place = self.keys().at(&Place::Charter);
         self.alter(|view| {
@@ -268,7 +280,8 @@ impl Group {
         .await
     }
 
-    /// Makes changes that hang on one record, which `changes` finds in the group as it is; again if somebody was faster.
+    /// Writes the changes that `changes` derives from the current view, conditional on one record.
+    /// Retries after a conflict.
     async fn alter(
         &self,
         changes: impl Fn(&View) -> Option<(Revision, Key, Vec<Change>)>,

@@ -1,21 +1,23 @@
-//! The protocol: what a member decides, without sockets, clocks or tasks.
+//! The group protocol as a pure state machine, without sockets, clocks or tasks.
 //!
-//! [`Member`] takes what has happened and the time, and says what is to be done; [`crate::Group::join`] drives it on a real
-//! registry, a simulator may drive it on a bad one. Start reading at [`Member::handle`].
+//! [`Member`] receives inputs with the current time and returns the actions to perform.
+//! [`crate::Group::join`] drives it against a real registry, and a simulator can drive it against a
+//! faulty one. Start reading at [`Member::handle`].
 //!
-//! **Leases are timed by writes.** Every write of a member compares its own beat with what it last left there and writes
-//! it anew. Work ends a stop budget and a hundredth before the time to live has passed since the last acknowledged write was
-//! *sent*; others take over once they have seen the same beat stand still for the whole time to live by their own clock.
-//! The registry's clock and its leases play no part.
+//! **Leases are renewed by writes.** Every write of a member checks that its heartbeat record is
+//! unchanged, and updates it. The lease is measured from the time at which the last acknowledged
+//! write was *sent*, and work is stopped a stop budget plus 1 % before the TTL ends. Other members
+//! take over once they have seen the heartbeat unchanged for a whole TTL on their own clocks. The
+//! registry's clock and leases are not used.
 //!
-//! | write | compares besides the own beat |
+//! | Write | Conditions besides the member's own heartbeat |
 //! |---|---|
-//! | join | its name as read; a life begins with its beat, and joins once that stands |
-//! | evict a member | its beat, as it stood still |
-//! | take a resource | its lock as read, and that its last holder is gone; for a new lock, the resource as read |
-//! | delete a lock | the lock as read, that its holder is gone, and that its resource is absent |
-//! | release a resource | its lock as it was taken; only after work on it has stopped |
-//! | plan | the coordinator's epoch and the plan as read |
+//! | join | The name's record is unchanged. A session writes its first heartbeat before it joins. |
+//! | evict a member | That member's heartbeat is unchanged. |
+//! | acquire a resource | The lock is unchanged and its last holder is gone. For a new lock, the resource's record is unchanged. |
+//! | delete a lock | The lock is unchanged, its holder is gone, and its resource is absent. |
+//! | release a resource | The lock is unchanged since it was acquired. Sent only after the work has stopped. |
+//! | plan | The coordinator's epoch and the plan are unchanged. |
 
 mod beats;
 mod config;
@@ -43,20 +45,20 @@ pub use say::{Ending, Said};
 pub(crate) use timing::Timing;
 pub use view::{Seen, View};
 
-/// A moment on two clocks of one machine, each since the member's start.
+/// The time since the member's start, read from two clocks.
 ///
-/// Clocks are wrong in two ways: time services slew some, and suspended machines stop others. Where being late is dangerous
-/// the longer time counts, where being early is, the shorter.
+/// NTP slews some clocks, and a suspend stops others. The protocol uses the longer time where
+/// acting late is unsafe, and the shorter time where acting early is unsafe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
-    /// At least as much as has really passed. All deadlines are on this clock.
+    /// An upper bound on the elapsed time. All deadlines use this clock.
     pub long: Duration,
-    /// At most as much as has really passed.
+    /// A lower bound on the elapsed time.
     pub short: Duration,
 }
 
 impl From<Duration> for Now {
-    /// One clock that can be trusted.
+    /// Uses one trusted clock for both bounds.
     fn from(since_start: Duration) -> Self {
         Self {
             long: since_start,
@@ -65,37 +67,37 @@ impl From<Duration> for Now {
     }
 }
 
-/// Names a request to the registry, so that its answer finds back.
+/// Identifies a registry request, so that its response can be matched to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What became of a request.
+/// The outcome of a registry request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The registry's reply.
     Reply(Reply),
-    /// Certainly not carried out, and why.
+    /// The request was not applied. Contains the reason.
     Failed(String),
-    /// Carried out, or not, or still to be.
+    /// The request may have been applied, or may still be applied later.
     Unknown,
 }
 
-/// What can happen to a member.
+/// An input for [`Member::handle`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The deadline has come.
+    /// The time returned by [`Member::deadline`] has been reached.
     Tick,
-    /// The registry answered, or won't.
+    /// A registry request has completed or timed out.
     Answered(Ticket, Answer),
-    /// The watch told this.
+    /// The watch delivered these events.
     Events(Vec<Event>),
     /// The watch has ended, and events may be missing.
     Gap,
-    /// The user is ready for a resource that it was told to prepare.
+    /// The application has finished preparing a resource after [`Output::Prepare`].
     Prepared(Name),
-    /// Work on a resource under this token has ended, told so or by itself.
+    /// The work on this resource with this token has ended, on request or by itself.
     Stopped(Name, u64),
-    /// Give everything to others, then go.
+    /// Hand over all resources and leave the group.
     Leave,
 }
 
@@ -109,59 +111,60 @@ pub enum Request {
     Completed(Name, u64),
     /// Stop this work, because it has seen its lease expire.
     Expire(Name, u64),
-    /// This life of the member's name is certainly over; see [`Config::replaces`].
+    /// This earlier session with the member's name has ended; see [`Config::replaces`].
     Replace(Life),
 }
 
-/// What a member wants done.
+/// An action that the caller of [`Member::poll`] must perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Ask the registry, and hand the answer back.
+    /// Send this request to the registry, and return the outcome as [`Input::Answered`].
     Submit(Ticket, Op),
-    /// Watch this prefix after this revision, instead of what was watched before.
+    /// Replace the current watch with one for this prefix, starting after this revision.
     Watch(Key, Revision),
-    /// Get ready for a resource, which another member still uses; then say [`Input::Prepared`].
+    /// Prepare for a resource that another member still holds, then send [`Input::Prepared`].
     Prepare(Name),
-    /// The resource that was prepared for comes not.
+    /// The prepared resource is no longer assigned to this member.
     Aborted(Name),
-    /// Begin to work on a resource.
+    /// Start work on a resource.
     Start {
-        /// Which.
+        /// The resource's name.
         resource: Name,
-        /// Larger than that of every earlier start of work on this resource, by anybody.
+        /// The fencing token, which is larger than any earlier token for this resource.
         token: u64,
     },
-    /// End the work on a resource; then say [`Input::Stopped`].
+    /// Stop the work on a resource, then send [`Input::Stopped`].
     Stop {
-        /// Which.
+        /// The resource's name.
         resource: Name,
-        /// Under which token it works.
+        /// The work's fencing token.
         token: u64,
-        /// When others may take over though it hasn't ended.
+        /// The time at which other members may take over, even if the work has not ended.
         by: Duration,
     },
-    /// All work must have ended by then, unless a later one is told.
+    /// All work must end by this time, unless a later `Until` extends it.
     Until(Duration),
-    /// Work hasn't ended in time, and the resource goes to others.
+    /// The work did not stop in time, and its resource is released to other members.
     Abandoned {
-        /// Which.
+        /// The resource's name.
         resource: Name,
-        /// Under which token it works.
+        /// The work's fencing token.
         token: u64,
     },
-    /// For logs.
+    /// Log this event.
     Say(Said),
-    /// The process must end at once: its work hasn't, and others take over.
+    /// Exit the process immediately, because work is still running while other members take over.
     Exit,
-    /// The member is out of the group and does nothing more.
+    /// The member has left the group and produces no further output.
     Ended(Ending),
 }
 
-/// What differs from start to start.
+/// The values that differ for each start of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Birth {
-    /// Random, also from machine to machine.
+    /// A random seed, which must also differ between machines.
     pub seed: u64,
-    /// Microseconds since the Unix epoch; tokens begin there, so that they rise even if a registry is wiped.
+    /// Microseconds since the Unix epoch. Tokens start at this value, so that they increase even if
+    /// the registry is wiped.
     pub wall_micros: u64,
 }

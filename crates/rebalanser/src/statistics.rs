@@ -8,39 +8,40 @@ use tokio::sync::watch;
 use crate::lease::Lease;
 use crate::protocol::{self, Ending};
 
-/// A snapshot of one member. The figures about its group are as the member last saw them, at most a second ago while the
+/// A snapshot of one member's state. The values for the group are at most a second old while the
 /// registry is reachable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Statistics {
     /// Whether the member is in the group and holds a valid lease, so that it may work.
     pub ready: bool,
-    /// Whether it has joined. It stays joined while the registry is unreachable.
+    /// Whether the member has joined. This stays true while the registry is unreachable.
     pub joined: bool,
     /// Whether it is handing its resources over in order to leave.
     pub leaving: bool,
     /// Whether an operator has drained it.
     pub drained: bool,
-    /// Whether it plans for the group.
+    /// Whether the member is the group's coordinator.
     pub coordinator: bool,
-    /// Why it is out of the group for good, if it is.
+    /// The reason why the member has permanently left the group, if it has.
     pub ended: Option<Ending>,
     /// The time since its event loop last ran. A healthy loop runs at least once a second.
     pub since_last_turn: Duration,
     /// The time until its work must stop, unless the registry confirms another write.
     pub lease_remaining: Duration,
-    /// The members of the group.
+    /// The number of members in the group.
     pub members: usize,
-    /// The resources of the group.
+    /// The number of resources in the group.
     pub resources: usize,
-    /// The resources of the group that no member holds, whose work keeps failing on their holder, or
-    /// whose holder has been silent for its TTL and is waited for.
+    /// The number of resources in the group that have no holder, that keep failing on their holder,
+    /// or whose holder uses [`Silence::Wait`](crate::Silence::Wait) and has been silent for its
+    /// TTL.
     pub unserved: usize,
-    /// The resources that the plan assigns to this member.
+    /// The number of resources that the plan assigns to this member.
     pub assigned: usize,
-    /// The resources on which this member works, including work that is stopping.
+    /// The number of resources on which this member works, including work that is stopping.
     pub running: usize,
-    /// The resources whose work keeps failing on this member, or did until they were moved away.
+    /// The number of resources that keep failing on this member, or did until they were moved away.
     pub failing: usize,
     /// How often work was started.
     pub starts: u64,
@@ -52,17 +53,17 @@ pub struct Statistics {
     pub lease_expirations: u64,
     /// How often the member found that it was evicted, or that the registry had lost writes.
     pub evictions: u64,
-    /// The requests sent to the registry.
+    /// The number of requests sent to the registry.
     pub registry_requests: u64,
-    /// The requests that ended in an error.
+    /// The number of registry requests that failed.
     pub registry_errors: u64,
-    /// The latest error, until the registry next confirms a write.
+    /// The latest registry error. Cleared when the registry next confirms a write.
     pub last_error: Option<String>,
     /// Problems that an operator should fix, such as a TTL that is too short or an etcd without compaction.
     pub warnings: Vec<String>,
 }
 
-/// What the driver publishes. Times are on the member's longer clock.
+/// The state that the driver publishes. Times are on the member's longer clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Published {
     pub(crate) statistics: Statistics,
@@ -94,7 +95,7 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// The member's current statistics.
+    /// Returns the member's current statistics.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
         let published = self.published.borrow().clone();

@@ -9,10 +9,11 @@ use crate::driver::Message;
 use crate::lease::{Lease, Stop};
 use crate::protocol::{Input, Name, Request};
 
-/// The right to use one resource, until it is stopped.
+/// The exclusive right to use one resource.
 ///
-/// **The resource goes to others once the last clone of this is dropped** after it was stopped. If it is dropped earlier,
-/// the work is started again under a new token. So keep it exactly as long as you use the resource.
+/// **Keep this value exactly as long as you use the resource.** After a stop request, the resource
+/// moves to another member as soon as the last clone is dropped. If the last clone is dropped
+/// before a stop request, the work is restarted with a new token.
 #[derive(Clone)]
 pub struct Work {
     token: u64,
@@ -54,31 +55,33 @@ impl Work {
         }
     }
 
-    /// Which resource.
+    /// Returns the resource's name.
     #[must_use]
     pub fn resource(&self) -> &str {
         &self.held.resource
     }
 
-    /// The fencing token: larger than that of every earlier start of work on this resource, by any member.
+    /// Returns the fencing token, which is larger than any earlier token for this resource on any
+    /// member.
     ///
-    /// Send it along with each write to the resource, and let the resource refuse tokens below the largest it has seen. Then
-    /// nothing harmful comes from a process that stood still for so long that others took over.
+    /// Send it with each write to the resource, and have the resource reject tokens below the
+    /// largest it has seen. This blocks the writes of a process that resumes after another member
+    /// has taken over.
     #[must_use]
     pub const fn token(&self) -> u64 {
         self.token
     }
 
-    /// The moment by which work must have ended. It moves on while the registry answers.
+    /// Returns the deadline by which the work must have ended. It advances with each lease renewal.
     #[must_use]
     pub fn ends_by(&self) -> Instant {
         let lease = self.held.lease.check();
         self.stop.by.get().map_or(lease, |by| lease.min(*by))
     }
 
-    /// Whether the work must stop. Once true, it stays true.
+    /// Returns whether the work must stop. Once true, it stays true.
     ///
-    /// This reads the clock, so it is right even if the member's runtime is blocked.
+    /// This reads the clock, so it is correct even if the member's runtime is blocked.
     #[must_use]
     pub fn is_stopped(&self) -> bool {
         self.held.lease.check();
@@ -125,7 +128,10 @@ impl fmt::Debug for Work {
     }
 }
 
-/// A resource that comes here soon. Its owner goes on working until [`Preparation::ready`] is called, for a while.
+/// Advance notice that a resource will move to this member.
+///
+/// The current owner keeps working until [`Preparation::ready`] is called, or until
+/// [`Config::prepare_budget`](crate::Config::prepare_budget) has passed.
 #[derive(Debug)]
 pub struct Preparation {
     pub(crate) resource: Name,
@@ -133,13 +139,13 @@ pub struct Preparation {
 }
 
 impl Preparation {
-    /// Which resource.
+    /// Returns the resource's name.
     #[must_use]
     pub fn resource(&self) -> &str {
         &self.resource
     }
 
-    /// Work on it could begin at once.
+    /// Reports that this member is ready to start work on the resource.
     pub fn ready(self) {
         self.lease.notify(Input::Prepared(self.resource).into());
     }

@@ -40,7 +40,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 type Check = (&'static str, Needs, fn(Arc<Subject>) -> Task);
 
-/// What a check needs beyond two clients.
+/// The setup that a check needs in addition to two clients.
 #[derive(Clone, Copy)]
 enum Needs {
     Nothing,
@@ -74,7 +74,7 @@ const CHECKS: &[Check] = checks![
     Tcp faults::a_missing_server_is_unreachable,
 ];
 
-/// A registry to test, and the ways in which the suite may disturb it.
+/// The conformance suite for one registry, with its optional fault injection.
 pub struct Suite {
     clients: Clients,
     restart: Option<Box<dyn Fn() -> Task + Send + Sync>>,
@@ -101,7 +101,7 @@ pub struct Report {
     pub failed: Vec<(&'static str, String)>,
 }
 
-/// What the checks work with.
+/// The clients and controls that a check uses.
 struct Subject {
     /// Connects through `link`, if there is one.
     registry: Arc<dyn Registry>,

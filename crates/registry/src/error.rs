@@ -1,29 +1,30 @@
-//! Why a request failed, told apart by what the caller must assume.
+//! Request errors, classified by whether the request may have been applied.
 
 use thiserror::Error;
 
-/// A request that was not answered.
+/// The error of a failed registry request.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Error {
-    /// Nothing was changed, and nothing will be.
+    /// The request was not applied and never will be.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The write was applied, or was not, or is still to be applied: seconds later, when a paused server wakes.
-    /// Only a later write that compares the same keys settles it.
+    /// The write may have been applied, or may still be applied seconds later when a paused server
+    /// resumes. Only a later write that compares the same keys determines the outcome.
     #[error("outcome unknown: {0}")]
     Unknown(String),
 }
 
-/// Why a request was certainly not carried out.
+/// The reason why a request was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
-    /// The request can never succeed: too large, a key named twice, an empty key.
+    /// The request can never succeed, for example because it is too large or has a duplicate or
+    /// empty key.
     #[error("the registry takes no such request: {0}")]
     Invalid(String),
-    /// The registry wants other credentials, or gives these no such right.
+    /// Authentication failed, or the user lacks a permission.
     #[error("the registry denies access: {0}")]
     Denied(String),
-    /// No server could be asked; it is worth trying again.
+    /// No server is reachable. A retry may succeed.
     #[error("the registry can't be reached: {0}")]
     Unreachable(String),
     /// A server responds but cannot be used: a certificate is wrong or missing, only one side uses TLS, or the

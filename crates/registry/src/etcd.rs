@@ -1,6 +1,7 @@
-//! A registry on etcd.
+//! The etcd backend.
 //!
-//! Keys and revisions are etcd's own, so `etcdctl get --prefix rebalanser/` shows what groups keep there.
+//! Keys and revisions are etcd's own, so `etcdctl get --prefix rebalanser/` shows the stored
+//! records.
 
 mod connection;
 mod growth;
@@ -17,7 +18,7 @@ use self::growth::Growth;
 use crate::pool::{Pool, REQUEST_TIMEOUT};
 use crate::{Answer, Identity, Key, Op, Registry, Reply, Revision, Tls, Watch, identity};
 
-/// A registry on etcd servers. Clones share their connections.
+/// A registry backed by etcd. Clones share their connections.
 #[derive(Clone)]
 pub struct Etcd {
     pool: Arc<Pool<Connector>>,
@@ -27,12 +28,12 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Uses these servers, as `HOST:PORT`; nothing is connected yet.
+    /// Creates a client for these servers, given as `HOST:PORT`. It connects on first use.
     pub fn new(servers: impl IntoIterator<Item = String>) -> Self {
         Self::with_user(servers, None)
     }
 
-    /// As [`Self::new`], with a user and password.
+    /// Like [`Self::new`], with a user and password.
     pub fn with_user(
         servers: impl IntoIterator<Item = String>,
         user: Option<(String, String)>,
@@ -40,7 +41,8 @@ impl Etcd {
         Self::with_tls(servers, user, None)
     }
 
-    /// As [`Self::with_user`], over encrypted connections. Each request reports a file that cannot be used.
+    /// Like [`Self::with_user`], with TLS. If a file in `tls` is unusable, each request returns an
+    /// error.
     pub fn with_tls(
         servers: impl IntoIterator<Item = String>,
         user: Option<(String, String)>,

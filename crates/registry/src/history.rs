@@ -1,4 +1,4 @@
-//! The last events, so that a watch goes on where it stopped.
+//! A buffer of recent events, from which watches resume.
 
 use std::collections::VecDeque;
 
@@ -7,11 +7,11 @@ use crate::{Event, Revision};
 /// Large values would otherwise let the history grow to gigabytes.
 const MAX_BYTES: usize = 64 << 20;
 
-/// A bounded past. Pure; who asks for more than it keeps is told so and reads again.
+/// A bounded buffer of recent events. A watcher that needs older events must read the keys again.
 #[derive(Clone, Debug)]
 pub struct History {
     events: VecDeque<Event>,
-    /// Everything after this revision is here.
+    /// The buffer holds all events after this revision.
     after: Revision,
     most: usize,
     /// The size of all keys and values in `events`.
@@ -19,7 +19,8 @@ pub struct History {
 }
 
 impl History {
-    /// Keeps the last `most` events after revision `after`, or fewer if they exceed 64 MiB.
+    /// Creates a buffer for the last `most` events after revision `after`. It keeps fewer if they
+    /// exceed 64 MiB.
     pub const fn new(after: Revision, most: usize) -> Self {
         Self {
             events: VecDeque::new(),
@@ -29,7 +30,7 @@ impl History {
         }
     }
 
-    /// Adds what one write did.
+    /// Appends the events of one write.
     pub fn push(&mut self, events: Vec<Event>) {
         self.bytes += events.iter().map(size).sum::<usize>();
         self.events.extend(events);
@@ -48,7 +49,8 @@ impl History {
         }
     }
 
-    /// What happened to keys that begin with `prefix` after a revision; nothing if that is too long ago.
+    /// Returns the events after revision `after` for keys that start with `prefix`, or `None` if
+    /// some were already discarded.
     pub fn since(&self, prefix: &str, after: Revision) -> Option<Vec<Event>> {
         if after < self.after {
             return None;

@@ -1,14 +1,14 @@
-//! Which registry one talks to.
+//! The identity that distinguishes one registry from another.
 
 use std::fmt;
 
 use crate::{Change, Compare, Error, Op, Registry, Reply};
 
-/// A random id that a registry keeps as long as it keeps its keys.
+/// The random id of a registry. It changes only if the registry loses its data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity(pub u128);
 
-/// Where it stands, beside everybody's keys.
+/// The key that stores the identity.
 pub(crate) const KEY: &str = "rebalanser/identity";
 
 impl fmt::Display for Identity {
@@ -23,7 +23,7 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// Reads the id, or gives the registry one.
+/// Reads the identity, and creates it if it is missing.
 pub(crate) async fn stored<R: Registry + ?Sized>(registry: &R) -> Result<Identity, Error> {
     let mut random = [0; 16];
     getrandom::fill(&mut random)

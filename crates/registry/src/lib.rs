@@ -1,9 +1,9 @@
-//! A registry: keys with values, in one order that everybody agrees on.
+//! A linearizable key-value store with conditional writes and resumable watches.
 //!
-//! A [`Registry`] takes one kind of write, "if these keys stand as I last saw them, change those", tells
-//! whoever watches what was written, and says plainly when it does not know whether a write happened.
-//! [`State::apply`] is all of its meaning; [`Memory`] keeps a state in this process, the other backends
-//! behave alike on etcd, on ZooKeeper and on an ordered log of their own.
+//! A [`Registry`] has one kind of write: apply these changes if these keys are unchanged. Watches
+//! deliver every change in order, and errors distinguish a rejected request from one with an
+//! unknown outcome. [`State::apply`] defines the semantics. [`Memory`] implements them within one
+//! process, and the other backends implement them on etcd, ZooKeeper and an embedded Raft log.
 //!
 //! ```
 //! use registry::{Change, Compare, Memory, Op, Registry, Reply};
@@ -22,7 +22,7 @@
 //! To add a backend, implement [`Registry`] and [`WatchSource`], and test it with the module `conformance`, which
 //! the feature of that name enables.
 //!
-//! It knows nothing of groups, members or resources.
+//! This crate does not depend on rebalanser's groups, members or resources.
 
 #[cfg(feature = "conformance")]
 pub mod conformance;
@@ -81,37 +81,42 @@ pub use watch::{Notice, Source as WatchSource, Watch};
 #[cfg(feature = "zookeeper")]
 pub use zookeeper::ZooKeeper;
 
-/// What a request to a registry ends in.
+/// The future returned by a registry request.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
-/// An ordered set of keys that several processes share; all backends behave alike.
+/// A key-value store with totally ordered writes, shared by several processes. All backends have
+/// the same semantics.
 ///
-/// Every request ends within a time that the backend bounds. Dropping its future leaves the outcome
-/// unknown, as [`Error::Unknown`] does.
+/// Every request completes within a timeout that the backend sets. If its future is dropped, the
+/// outcome is unknown, as with [`Error::Unknown`].
 pub trait Registry: Send + Sync + 'static {
-    /// Carries out `op`. Reads are as strict as writes: they show every write that was answered before.
+    /// Executes `op`. Reads are linearizable: they reflect every write that was acknowledged before
+    /// them.
     fn submit(&self, op: Op) -> Answer<'_, Reply>;
 
-    /// Tells every event whose key begins with `prefix` and whose revision is above `after`.
+    /// Watches the keys that start with `prefix`, for events after the revision `after`.
     ///
-    /// Take `after` from a read of the same prefix, and nothing is missed. A lost connection is
-    /// mended, and telling goes on where it stopped.
+    /// To miss no event, take `after` from a read of the same prefix. After a lost connection, the
+    /// watch reconnects and resumes where it stopped.
     fn watch(&self, prefix: Key, after: Revision) -> Watch;
 
-    /// How long it may answer nothing while it replaces a failed server, with its usual settings.
+    /// Returns how long the registry may be unavailable during a leader election, with default
+    /// server settings.
     fn failover(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Which registry this is: another one than before if it was wiped meanwhile.
+    /// Returns the registry's identity, which changes when the registry is wiped.
     ///
-    /// It is a random value in a key of its own, written by whoever asks first. A registry that was restored from a
-    /// backup has a new identity on etcd only; elsewhere its revisions have gone back.
+    /// The identity is a random value in a dedicated key, created on first use. After a restore
+    /// from a backup, only etcd has a new identity; other backends keep theirs, and their revisions
+    /// decrease.
     fn identity(&self) -> Answer<'_, Identity> {
         Box::pin(identity::stored(self))
     }
 
-    /// Problems that an operator should fix before they stop work, such as an etcd that is never compacted.
+    /// Returns problems that an operator should fix before they stop work, such as an etcd that is
+    /// never compacted.
     ///
     /// Each is one sentence that names the remedy. Members call this about once a minute.
     fn warnings(&self) -> Answer<'_, Vec<String>> {

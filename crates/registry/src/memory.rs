@@ -1,28 +1,28 @@
-//! A registry inside this process: for tests, and for trying things out.
+//! The in-memory backend, for tests and experiments.
 
 use crate::replica::Replica;
 use crate::{Answer, Error, Key, Op, Registry, Reply, Revision, State, Watch};
 
-/// A registry that several tasks share and no other process sees. Clones are the same registry.
+/// An in-memory registry, visible only in this process. Clones share the same data.
 #[derive(Clone, Debug)]
 pub struct Memory {
     replica: Replica,
 }
 
 impl Memory {
-    /// An empty registry.
+    /// Creates an empty registry.
     pub fn new() -> Self {
         Self::restored(State::new())
     }
 
-    /// A registry that holds what another once held, as after a restored backup.
+    /// Creates a registry from a [backup](Self::backup).
     pub fn restored(state: State) -> Self {
         Self {
             replica: Replica::new(state),
         }
     }
 
-    /// What it holds now.
+    /// Returns a copy of the current contents.
     pub fn backup(&self) -> State {
         self.replica.state()
     }

@@ -1,17 +1,18 @@
-//! What can be asked of a registry, and what it says.
+//! Registry requests, responses and events.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::Refusal;
 
-/// Text with `/` between its parts; whoever builds keys from users' names encodes them first.
+/// A key, with `/` between its segments. Encode user-supplied names before you use them in a key.
 pub type Key = Arc<str>;
 
-/// What stands at a key.
+/// The value of a key.
 pub type Value = Arc<[u8]>;
 
-/// The place of a write in the registry's one order; rises strictly, with gaps.
+/// The position of a write in the registry's total order. Revisions increase strictly, but may have
+/// gaps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(
     any(feature = "log", feature = "zookeeper"),
@@ -19,113 +20,114 @@ pub type Value = Arc<[u8]>;
 )]
 pub struct Revision(pub u64);
 
-/// A key, what stands there, and since when.
+/// A key with its value and revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     any(feature = "log", feature = "zookeeper"),
     derive(serde::Serialize, serde::Deserialize)
 )]
 pub struct Entry {
-    /// Where it stands.
+    /// The key.
     pub key: Key,
-    /// What was written last.
+    /// The current value.
     pub value: Value,
-    /// Of that last write.
+    /// The revision of the key's last write.
     pub revision: Revision,
 }
 
-/// What must hold for a write to be applied.
+/// A condition that must hold for a write to be applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     any(feature = "log", feature = "zookeeper"),
     derive(serde::Serialize, serde::Deserialize)
 )]
 pub enum Compare {
-    /// Nothing stands at the key.
+    /// The key does not exist.
     Absent(Key),
     /// The key's last write has this revision.
     Unchanged(Key, Revision),
 }
 
-/// One key written or removed.
+/// A change to one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     any(feature = "log", feature = "zookeeper"),
     derive(serde::Serialize, serde::Deserialize)
 )]
 pub enum Change {
-    /// The value replaces whatever stands at the key.
+    /// Creates the key or replaces its value.
     Put(Key, Value),
-    /// The key is removed; if nothing stands there, that is no error and no event.
+    /// Deletes the key. Deleting a missing key succeeds and produces no event.
     Delete(Key),
 }
 
-/// A request.
+/// A registry request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     any(feature = "log", feature = "zookeeper"),
     derive(serde::Serialize, serde::Deserialize)
 )]
 pub enum Op {
-    /// All changes at once if every comparison holds, else none.
+    /// Applies all changes atomically if every comparison holds, and otherwise applies none.
     Write {
-        /// What must hold.
+        /// The conditions of the write.
         compares: Vec<Compare>,
-        /// What is done then; no key twice.
+        /// The changes to apply. Each key may appear only once.
         changes: Vec<Change>,
     },
-    /// Every entry whose key begins with the prefix, as they stood together at one revision.
+    /// Reads all entries whose keys start with a prefix, at a single revision.
     Read {
-        /// Beginning of the keys.
+        /// The key prefix.
         prefix: Key,
     },
 }
 
-/// The answer to an [`Op`].
+/// The response to an [`Op`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     any(feature = "log", feature = "zookeeper"),
     derive(serde::Serialize, serde::Deserialize)
 )]
 pub enum Reply {
-    /// All changes were applied, with this revision; with the latest if there was nothing to change.
+    /// All changes were applied at this revision. If the write changed nothing, this is the latest
+    /// revision.
     Written(Revision),
     /// A comparison failed, and nothing was changed.
     Refused {
-        /// The registry's latest when it compared.
+        /// The registry's revision at the time of the comparison.
         revision: Revision,
-        /// What stands at each compared key, in the order of the comparisons.
+        /// The current entry of each compared key, in the order of the comparisons.
         present: Vec<Option<Entry>>,
     },
-    /// What was read, in the order of the keys.
+    /// The result of a read.
     Entries {
-        /// A watch after this revision misses nothing.
+        /// The revision of the read. A watch that starts after it misses no event.
         revision: Revision,
-        /// All there is.
+        /// The matching entries, sorted by key.
         entries: Vec<Entry>,
     },
 }
 
-/// A change that has happened.
+/// A change that has been applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(
     any(feature = "log", feature = "zookeeper"),
     derive(serde::Serialize, serde::Deserialize)
 )]
 pub enum Event {
-    /// This stands at the key now.
+    /// A key was created or updated.
     Put(Entry),
-    /// Nothing stands at the key any more.
+    /// A key was deleted.
     Deleted {
-        /// Where something stood.
+        /// The deleted key.
         key: Key,
-        /// Of the write that removed it.
+        /// The revision of the deletion.
         revision: Revision,
     },
 }
 
 impl Compare {
-    /// The key that is compared.
+    /// Returns the key that is compared.
     pub const fn key(&self) -> &Key {
         match self {
             Self::Absent(key) | Self::Unchanged(key, _) => key,
@@ -134,7 +136,7 @@ impl Compare {
 }
 
 impl Change {
-    /// The key that is changed.
+    /// Returns the key that is changed.
     pub const fn key(&self) -> &Key {
         match self {
             Self::Put(key, _) | Self::Delete(key) => key,
@@ -150,7 +152,7 @@ impl Change {
 }
 
 impl Event {
-    /// The key that changed.
+    /// Returns the key that changed.
     pub const fn key(&self) -> &Key {
         match self {
             Self::Put(entry) => &entry.key,
@@ -158,7 +160,7 @@ impl Event {
         }
     }
 
-    /// Of the write that did it; events of one write share it.
+    /// Returns the revision of the write. All events of one write have the same revision.
     pub const fn revision(&self) -> Revision {
         match self {
             Self::Put(entry) => entry.revision,
@@ -168,12 +170,15 @@ impl Event {
 }
 
 impl Op {
-    /// At most so many comparisons, and so many changes, in one write: etcd's default.
+    /// The maximum number of comparisons, and of changes, in one write. This is etcd's default
+    /// limit.
     pub const MAX_CHANGES: usize = 128;
-    /// At most so many bytes of keys and values in one write: what ZooKeeper takes, which stores changes twice.
+    /// The maximum total size of the keys and values in one write. The limit comes from ZooKeeper,
+    /// where each change is stored twice.
     pub const MAX_BYTES: usize = 400 * 1024;
 
-    /// Whether any registry would take it. Every backend asks this before it sends anything.
+    /// Validates the request against the limits that all backends share. Every backend calls this
+    /// before it sends a request.
     pub fn check(&self) -> Result<(), Refusal> {
         let Self::Write { compares, changes } = self else {
             return Ok(());

@@ -1,6 +1,7 @@
-//! What a registry holds, and what an operation does to it.
+//! The contents of a registry and the semantics of its operations.
 //!
-//! Pure: the registry in memory, the ordered log and simulations apply the same function. Start at [`State::apply`].
+//! This module is pure. The in-memory backend, the embedded log and the simulator all use
+//! [`State::apply`].
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,7 +17,7 @@ pub struct State {
 }
 
 impl State {
-    /// Nothing, at revision 0.
+    /// Creates an empty state at revision 0.
     pub const fn new() -> Self {
         Self {
             revision: Revision(0),
@@ -24,12 +25,13 @@ impl State {
         }
     }
 
-    /// Of the last write that was applied.
+    /// Returns the revision of the last applied write.
     pub const fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// Carries out one operation, and says what has happened. `op` has passed [`Op::check`].
+    /// Applies one operation, and returns its reply and events. `op` must have passed
+    /// [`Op::check`].
     pub fn apply(&mut self, op: &Op) -> (Reply, Vec<Event>) {
         match op {
             Op::Read { prefix } => (self.read(prefix), Vec::new()),
@@ -58,7 +60,7 @@ impl State {
         }
     }
 
-    /// The entries whose keys begin with `prefix`, in order.
+    /// Returns the entries whose keys start with `prefix`, sorted by key.
     pub fn entries<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Entry> {
         self.entries
             .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))

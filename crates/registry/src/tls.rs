@@ -1,19 +1,22 @@
-//! The files that an encrypted connection takes.
+//! TLS settings.
 
 #[cfg(any(feature = "etcd", feature = "log"))]
 pub(crate) mod trust;
 
 use std::path::PathBuf;
 
-/// With what a registry's servers and this client show each other who they are; the names are `etcdctl`'s.
+/// The certificate files for TLS connections to a registry. The fields are named after `etcdctl`'s
+/// flags.
 ///
-/// The files are read again for each connection, so that a renewed certificate is used without a restart.
+/// The files are read for each new connection, so a renewed certificate needs no restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// The authorities that may vouch for servers, as PEM. Default: those that this machine trusts.
+    /// The PEM file with the CA certificates that verify the servers. Default: the system's trust
+    /// store.
     pub cacert: Option<PathBuf>,
-    /// This client's certificate, as PEM, for servers that want one. It needs [`Self::key`].
+    /// The PEM file with the client certificate, for servers that require one. Requires
+    /// [`Self::key`].
     pub cert: Option<PathBuf>,
-    /// The certificate's key, as PEM, without a password.
+    /// The PEM file with the certificate's unencrypted private key.
     pub key: Option<PathBuf>,
 }

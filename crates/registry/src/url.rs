@@ -1,4 +1,4 @@
-//! Registries by address, as people write them on a command line.
+//! Parses registry URLs and opens the matching backend.
 
 use std::net::Ipv6Addr;
 use std::sync::Arc;
@@ -7,61 +7,63 @@ use thiserror::Error;
 
 use crate::{Registry, Tls};
 
-/// An address that names no registry this program can use.
+/// The reason why a registry URL cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum UrlError {
-    /// It has no scheme, or another one.
+    /// The scheme is missing or unknown.
     #[error(
         "{0:?} is no registry; write log://HOST:PORT,…, etcd://HOST:PORT,… (etcds:// with TLS) or zookeeper://HOST:PORT,…"
     )]
     Unknown(String),
-    /// It names no server.
+    /// The URL lists no server.
     #[error("{0:?} names no server; write {1}://HOST:PORT,HOST:PORT,…")]
     NoServer(String, &'static str),
-    /// A server without a port, or with something behind it.
+    /// A server address is not of the form `HOST:PORT`.
     #[error("{0:?} is no HOST:PORT")]
     Server(String),
-    /// A log has no logins.
+    /// The URL has a login, which the embedded log does not support.
     #[error("a log knows no users: write log://HOST:PORT,… without a name before the servers")]
     NoUsers,
-    /// Files for encryption were given for a registry that is spoken to in plain text.
+    /// TLS files were specified for a scheme without TLS.
     #[error(
         "{0}:// is not encrypted, so it takes no cacert, cert or key; for etcd with TLS write etcds://, otherwise leave them out"
     )]
     Plain(String),
-    /// ZooKeeper's secure port can't be used.
+    /// TLS was requested for ZooKeeper, which this crate does not support.
     #[error(
         "ZooKeeper is spoken to in plain text only; let a tunnel such as stunnel speak TLS to its secure port, and write zookeeper:// with the tunnel's address"
     )]
     ZooKeeperWithTls,
-    /// A file for encryption can't be used.
+    /// A certificate or key file is missing or unusable.
     #[error("{0}")]
     Tls(String),
-    /// The program was built without it.
+    /// The backend's feature was not enabled at build time.
     #[error("this program was built without {0}; build it with `--features {0}`")]
     NotBuilt(&'static str),
-    /// Two processes would each have a registry of their own.
+    /// The URL names an in-memory registry, which processes cannot share.
     #[error(
         "a registry in memory is seen by one process only, so each would get everything; take log://, etcd:// or zookeeper://"
     )]
     Memory,
 }
 
-/// What stands in an address.
+/// The parts of a URL.
 #[derive(Debug, PartialEq, Eq)]
 struct Parts {
     user: Option<(String, String)>,
     servers: Vec<String>,
 }
 
-/// The registry at an address such as `etcd://user:password@host:2379,host:2379`. Nothing is connected yet.
+/// Opens the registry at a URL such as `etcd://user:password@host:2379,host:2379`. The client
+/// connects on first use.
 ///
-/// `etcds://` is etcd with TLS. `https://host:2379,https://host:2379` is the same, as it stands in `etcdctl`'s settings.
+/// `etcds://` selects etcd with TLS. The form that `etcdctl` uses,
+/// `https://host:2379,https://host:2379`, is equivalent.
 pub fn open(url: &str) -> Result<Arc<dyn Registry>, UrlError> {
     open_with(url, &Tls::default())
 }
 
-/// As [`open`], with files of its own for encrypted connections.
+/// Like [`open`], with the given TLS files.
 pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
     let Some((scheme, rest)) = url.split_once("://") else {
         return Err(match url.starts_with("memory") {
@@ -88,7 +90,7 @@ pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
     }
 }
 
-/// An address without its user and password, for messages and logs.
+/// Returns the URL without its user and password, for messages and logs.
 #[must_use]
 pub fn without_login(url: &str) -> String {
     match (url.split_once("://"), url.rsplit_once('@')) {
@@ -98,7 +100,8 @@ pub fn without_login(url: &str) -> String {
     }
 }
 
-/// An invalid address for an error message. Its login may be anywhere, so this omits all that follows a user's colon.
+/// Redacts an invalid URL for an error message. Its login may be anywhere, so this omits all text
+/// after a user's colon.
 fn redacted(url: &str) -> String {
     let is_scheme = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || c == '+');
     let scheme = url
@@ -121,7 +124,8 @@ fn is_server(server: &str) -> bool {
     })
 }
 
-/// Splits off the node that ends a ZooKeeper address, as in `a:2181,b:2181/app`. A password may hold slashes, too.
+/// Splits off the chroot of a ZooKeeper URL, as in `a:2181,b:2181/app`. A password may also contain
+/// slashes.
 fn chroot(rest: &str) -> (&str, &str) {
     let servers = rest.rfind('@').unwrap_or(0);
     let last = servers + rest[servers..].rfind(',').unwrap_or(0);
@@ -129,7 +133,7 @@ fn chroot(rest: &str) -> (&str, &str) {
     rest.split_at(node)
 }
 
-/// Web addresses name their scheme each.
+/// Removes the scheme that `http://` and `https://` URLs repeat for each server.
 fn bare(rest: &str, scheme: &str) -> String {
     let servers = rest.split(',').map(str::trim);
     let servers = servers.map(|server| server.strip_prefix(scheme).unwrap_or(server));

@@ -7,13 +7,14 @@ use crate::{Event, Revision};
 /// One message of a watch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// What has happened, in the order of revisions; never a part of a write.
+    /// Events in revision order. The events of one write are never split across notices.
     Events(Vec<Event>),
-    /// Events were lost, or may have been: read again, and watch after what the read says.
+    /// Events may have been lost. Read the keys again, and start a new watch after the revision of
+    /// that read.
     Gap,
 }
 
-/// Events as they happen. Ends after [`Notice::Gap`]; dropping it ends it, too.
+/// A stream of changes. It ends after [`Notice::Gap`], or when it is dropped.
 pub struct Watch {
     source: Box<dyn Source>,
     after: Revision,
@@ -30,7 +31,7 @@ pub trait Source: Send {
 }
 
 impl Watch {
-    /// A watch whose `source` delivers the events after revision `after`.
+    /// Creates a watch whose `source` delivers the events after revision `after`.
     pub fn new(source: impl Source + 'static, after: Revision) -> Self {
         Self {
             source: Box::new(source),
@@ -39,7 +40,8 @@ impl Watch {
         }
     }
 
-    /// Waits for the next notice; `None` once events were lost. Dropping the future loses nothing.
+    /// Waits for the next notice. Returns `None` after a [`Notice::Gap`]. This method is cancel
+    /// safe.
     pub async fn next(&mut self) -> Option<Notice> {
         if self.ended {
             return None;
@@ -54,7 +56,7 @@ impl Watch {
         Some(notice)
     }
 
-    /// The last revision that was told; another watch may go on after it.
+    /// Returns the last delivered revision, after which another watch can resume.
     pub const fn after(&self) -> Revision {
         self.after
     }

@@ -1,16 +1,17 @@
-//! A registry on ZooKeeper.
+//! The ZooKeeper backend.
 //!
-//! ZooKeeper compares versions that begin anew with each node, reads from servers that may be behind, and its watches
-//! say only that something happened. So every write leaves, in the same transaction, a record of what it did in the log of
-//! each folder that it touched. Whoever watches reads those records in order, misses none, and knows when some are gone.
+//! ZooKeeper's versions restart when a node is created again, its reads may be stale, and its
+//! watches report only that something changed. Every write therefore also appends a record of its
+//! changes to the log of each affected folder, in the same transaction. Watches read those records
+//! in order, and detect when some have been deleted.
 //!
-//! | node | holds |
+//! | Node | Content |
 //! |---|---|
-//! | `/rebalanser/clock` | nothing; written with every write and before every read, which proves that a majority is there |
-//! | `/rebalanser/identity` | 16 random bytes that distinguish this ensemble from others |
-//! | `/rebalanser/keys/FOLDER` | nothing; written when one of its keys is deleted, so that versions are compared within one life |
-//! | `/rebalanser/keys/FOLDER/NAME` | the value of the key `FOLDER/NAME` |
-//! | `/rebalanser/log/FOLDER/NUMBER` | what one write did in this folder; the last thousand or so |
+//! | `/rebalanser/clock` | Empty. Written with every write and before every read, which proves that the server has a quorum. |
+//! | `/rebalanser/identity` | 16 random bytes that distinguish this ensemble from others. |
+//! | `/rebalanser/keys/FOLDER` | Empty. Written when one of its keys is deleted, so that a comparison detects a key that was created again. |
+//! | `/rebalanser/keys/FOLDER/NAME` | The value of the key `FOLDER/NAME`. |
+//! | `/rebalanser/log/FOLDER/NUMBER` | The changes of one write in this folder. About the last 1,000 are kept. |
 //!
 //! Revisions are ZooKeeper's transaction ids.
 
@@ -28,19 +29,20 @@ use self::session::Connector;
 use crate::pool::{Pool, REQUEST_TIMEOUT};
 use crate::{Answer, Key, Op, Registry, Reply, Revision, Watch};
 
-/// A registry on ZooKeeper servers. Clones share their session.
+/// A registry backed by ZooKeeper. Clones share their session.
 #[derive(Clone)]
 pub struct ZooKeeper {
     pool: Arc<Pool<Connector>>,
 }
 
 impl ZooKeeper {
-    /// Uses these servers, as `HOST:PORT`; nothing is connected yet.
+    /// Creates a client for these servers, given as `HOST:PORT`. It connects on first use.
     pub fn new(servers: impl IntoIterator<Item = String>) -> Self {
         Self::with_user(servers, None)
     }
 
-    /// As [`Self::new`], with a user and password of ZooKeeper's scheme `digest`. What is written is then this user's only.
+    /// Like [`Self::new`], with a user and password for ZooKeeper's `digest` scheme. Only that user
+    /// can access the nodes that the client creates.
     pub fn with_user(
         servers: impl IntoIterator<Item = String>,
         user: Option<(String, String)>,
@@ -48,7 +50,8 @@ impl ZooKeeper {
         Self::below(servers, user, "")
     }
 
-    /// As [`Self::with_user`], with everything below a node such as `/app`: ZooKeeper's chroot. It is made if it is missing.
+    /// Like [`Self::with_user`], with a chroot such as `/app`. The chroot node is created if it is
+    /// missing.
     pub fn below(
         servers: impl IntoIterator<Item = String>,
         user: Option<(String, String)>,

@@ -1,4 +1,4 @@
-//! What a member is told when it starts.
+//! The settings of a member, and their validation.
 
 use std::time::Duration;
 
@@ -7,140 +7,156 @@ use thiserror::Error;
 
 use super::record::{Life, NAME, Name};
 
-/// How resources change hands. All members of a group must have the same.
+/// How resources move between members. All members of a group must use the same strategy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Strategy {
-    /// Each resource by itself: only what moves stops, and its next owner prepares before that.
+    /// Resources move individually. Only the moving resources stop, and the next owner can prepare
+    /// first.
     #[default]
     Handover,
-    /// Every change stops all work; each member starts again once all that it shall have is free.
+    /// Every change stops all work. Each member restarts once all of its new resources are free.
     ///
-    /// For resources that must not be spread over two plans, such as parts of one ordered stream.
+    /// Use this if a member must not work on resources from two plans, such as parts of one ordered
+    /// stream.
     ResourceBarrier,
-    /// Every change stops all work; nobody starts again before everybody has stopped.
+    /// Every change stops all work. No member restarts until all members have stopped.
     GlobalBarrier,
 }
 
-/// What becomes of the resources of a member that falls silent, or doesn't stop in time.
+/// What happens to the resources of a member that stops sending heartbeats or does not stop its
+/// work in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Silence {
-    /// Others take over after the time to live.
+    /// Other members take over after the TTL.
     ///
-    /// Price: if the process stood still for longer than its margin and then goes on, two work on one resource until the
-    /// older one notices. The fencing token lets the resource refuse it.
+    /// If the process resumes after a pause longer than its stop budget, two members work on one
+    /// resource until the old owner notices. The resource can reject the old owner by its fencing
+    /// token.
     #[default]
     Fence,
-    /// Nobody takes over until the member continues, a successor vouches for its end ([`Config::replaces`]) or an
-    /// operator declares it gone. A second process with the same name waits too.
+    /// No member takes over until this one resumes, a successor confirms that it has ended
+    /// ([`Config::replaces`]), or an operator declares it gone. A second process with the same name
+    /// also waits.
     ///
-    /// Price: the resources of a dead machine stay unserved for as long as that takes.
+    /// The resources of a failed machine are not served in the meantime.
     Wait,
-    /// As [`Silence::Fence`], and the member's process ends rather than work past its time.
+    /// Like [`Silence::Fence`], but the process exits if any work is still running at its deadline.
     ///
-    /// Price: one stop that hangs ends the work on all resources of the process.
+    /// One stop that hangs therefore ends the work on all resources of the process.
     Exit,
 }
 
-/// Settings of a member. Start from [`Config::new`] and change what you need.
+/// The settings of a member. Start from the defaults in [`Config::new`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// The group whose resources are shared.
     pub group: Name,
-    /// What the member is called. Unique in the group. Without a name it takes a random one.
+    /// The member's name, which must be unique in the group. Default: a random name.
     ///
-    /// A fixed name lets [`Self::grace`] work, and is what operators drain and look for.
+    /// [`Self::grace`] requires a fixed name, and operators use the name to find and drain the
+    /// member.
     pub name: Option<Name>,
-    /// How long a member may be silent before its resources go to others. Default 10 s; [`Group::config`](crate::Group::config) gives 20 s on ZooKeeper.
+    /// How long a member may go without a heartbeat before other members take over its resources.
+    /// Default: 10 s; [`Group::config`](crate::Group::config) uses 20 s on ZooKeeper.
     ///
-    /// For work to continue while the registry elects a leader it must be at least 7 s on etcd and the embedded log, and
-    /// 20 s on ZooKeeper. A shorter one is logged as a warning; one within the failover time itself is refused.
+    /// For work to continue during a leader election, the TTL must be at least 7 s on etcd and the
+    /// embedded log, and 20 s on ZooKeeper. A shorter TTL logs a warning, and one that does not
+    /// exceed the failover time is rejected.
     pub ttl: Duration,
-    /// What of that is kept for work to stop in, and for pauses of the process. Default: a fifth of the time to live.
+    /// The part of the TTL that is reserved for stopping work and for process pauses. Default: a
+    /// fifth of the TTL.
     pub stop_budget: Duration,
-    /// How long work may take to stop when its resource moves and the registry answers. Default: the time to live.
+    /// How long work may take to stop during a handover, while the lease is still being renewed.
+    /// Default: the TTL.
     pub stop_timeout: Option<Duration>,
-    /// What becomes of the resources when this member falls silent.
+    /// What happens to this member's resources if it stops sending heartbeats.
     pub silence: Silence,
-    /// How resources change hands.
+    /// How resources move between members.
     pub strategy: Strategy,
-    /// This member's share of the load, beside others' shares. Default 1; with 2 it gets twice as much as one with 1.
+    /// This member's relative share of the load. A member with 2 gets twice as much as one with 1.
+    /// Default: 1.
     pub share: u32,
-    /// The most resources that this member takes; see [`Self::with_max_resources`].
+    /// The maximum number of resources for this member; see [`Self::with_max_resources`].
     #[doc(alias = "max_resources")]
     pub most: Option<u32>,
-    /// How long its resources wait for it when it goes, so that a restart moves nothing. Default zero: they are given away.
+    /// How long this member's resources stay reserved after it leaves, so that a restart moves
+    /// nothing. Default: zero, which reassigns them immediately.
     ///
-    /// Wants a fixed [`Self::name`]. Nobody serves the resources meanwhile.
+    /// Requires a fixed [`Self::name`]. The resources are not served in the meantime.
     pub grace: Duration,
-    /// The process that this member is, in words of its own. Others find it in [`record::Card::process`](super::record::Card::process).
+    /// An application-defined identifier of this process. Other members can read it from
+    /// [`record::Card::process`](super::record::Card::process).
     pub process: Option<Name>,
-    /// A life under the same [`Self::name`] that is certainly over, though others don't know yet. This member takes its place
-    /// at once instead of after the time to live, and nothing moves.
+    /// An earlier session with the same [`Self::name`] that is known to have ended. This member
+    /// replaces it immediately instead of after the TTL, and no resources move.
     ///
-    /// The caller vouches that nothing of that life works any more.
+    /// The caller must ensure that all work of that session has stopped.
     pub replaces: Option<Life>,
-    /// How long the coordinator waits for more newcomers before it plans. Default 200 ms.
+    /// How long the coordinator waits for further members to join before it plans. Default: 200 ms.
     ///
-    /// Resources that have lost their owner don't wait.
+    /// Resources that have lost their owner are reassigned without this delay.
     pub debounce: Duration,
-    /// At most so many resources are on their way from one living member to another. Default 1,000.
+    /// The maximum number of concurrent handovers between live members. Default: 1,000.
     pub moves_at_once: u32,
-    /// Whether this member is told of resources before it gets them, and says when it is ready. Default no.
+    /// Whether this member receives [`Event::Prepare`](crate::Event::Prepare) before it gets a
+    /// resource. Default: `false`.
     pub prepares: bool,
-    /// How long an owner goes on working while the next one prepares. Default 30 s.
+    /// How long an owner keeps working while the next owner prepares. Default: 30 s.
     pub prepare_budget: Duration,
-    /// Whether a group that nobody has seen before stays closed for a time to live. Default yes.
+    /// Whether a group that is new in its registry waits one TTL before work starts. Default:
+    /// `true`.
     ///
-    /// A registry that was wiped looks like a new one, while members of before may still work. Say no where that can't
-    /// be, as in tests. See [`Self::with_startup_delay`].
+    /// A wiped registry looks like a new one, but earlier members may still be working. Disable the
+    /// delay only where that cannot happen, as in tests. See [`Self::with_startup_delay`].
     #[doc(alias = "startup_delay")]
     pub wary: bool,
-    /// A rule that is broken on purpose.
+    /// A defect to inject in tests.
     #[doc(hidden)]
     pub defect: Option<Defect>,
 }
 
-/// Defects of the protocol, so that tests can show which promise each would break.
+/// Injectable protocol defects, with which tests show that each invariant can fail.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Defect {
-    /// Work may go on until a time to live after the *answer* to the last write; nothing is kept for stopping.
+    /// The lease is measured from the *response* to the last write, and no time is reserved for
+    /// stopping.
     NoMargin,
-    /// Who leaves says farewell first and stops then.
+    /// A member leaves the group before it stops its work.
     FarewellFirst,
-    /// A resource's lock goes with the resource.
+    /// A lock is deleted with its resource.
     LockGoesWithResource,
-    /// "I have stopped" carries no round.
+    /// A member's report that it has stopped carries no round.
     StoppedWithoutRound,
     /// Work that ended by itself is never started again.
     EndedStaysEnded,
-    /// No beats while something stops.
+    /// No heartbeats are sent while work is stopping.
     StopHoldsBeats,
-    /// What was taken is started, whatever the plan says by then.
+    /// An acquired resource is started without checking the plan again.
     NoSecondLook,
-    /// A take that is refused ends the whole life.
+    /// A rejected acquisition ends the session.
     RefusalEndsLife,
-    /// Who doesn't know whether it has joined joins once more, under another name.
+    /// After a join with unknown outcome, the member joins again under another name.
     JoinsAgain,
-    /// The first beat joins, too, so that a join may pass that was given up a life ago.
+    /// The first heartbeat also joins, so a join from an abandoned session may be applied.
     JoinsAtOnce,
-    /// Evicts whatever the beat says by then.
+    /// An eviction does not compare the heartbeat.
     EvictsUnseen,
-    /// Evicts also after a time in which its own writes were not acknowledged.
+    /// A member evicts others even after a period in which its own writes were not acknowledged.
     EvictsAfterSilence,
-    /// Takes a lock whether its holder lives or not.
+    /// A lock is acquired even if its holder is alive.
     TakesFromLiving,
-    /// Takes a lock as it was once read, whoever has it now.
+    /// A lock is acquired without checking that it is unchanged.
     TakesUnseen,
-    /// Own writes do not compare the own beat.
+    /// Writes do not compare the member's own heartbeat.
     WritesUnguarded,
-    /// Starts what it holds, as far as it knows, though it may have given it away.
+    /// A member starts a resource that it may have released.
     StartsInDoubt,
-    /// Gives a resource away before work on it has stopped.
+    /// A resource is released before its work has stopped.
     ReleasesEarly,
-    /// Starts again under the same token.
+    /// Work is restarted with the same token.
     TokenTwice,
     /// Locks are deleted without raising the token floor.
     FloorStays,
@@ -148,47 +164,49 @@ pub enum Defect {
     NamesakeTakesOver,
 }
 
-/// A [`Config`] that can't work.
+/// The reason why a [`Config`] is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConfigError {
-    /// Nothing would be left to work in.
+    /// The stop budget leaves too little of the TTL for work.
     #[error(
         "stop_budget is {budget:?}, more than half of the time to live of {ttl:?}: raise ttl, or stop faster"
     )]
     NoTimeToWork {
-        /// As given.
+        /// The configured stop budget.
         budget: Duration,
-        /// As given.
+        /// The configured TTL.
         ttl: Duration,
     },
-    /// The registry is not that fast.
+    /// The TTL is below the supported minimum.
     #[error("ttl is {0:?}; below 100 ms every hiccup of the registry would stop all work")]
     ShortTtl(Duration),
-    /// Every failure of one of the registry's servers would stop all work.
+    /// The TTL is so short that every failover of the registry would stop all work.
     #[error(
         "ttl is {ttl:?}, but this registry may take {failover:?} to replace a failed server, and every member would stop its work: raise ttl, or say with Group::with_failover that yours is faster"
     )]
     WithinFailover {
-        /// As given.
+        /// The configured TTL.
         ttl: Duration,
-        /// The registry's.
+        /// The registry's failover time.
         failover: Duration,
     },
     /// A name is empty or too long, or [`Config::group`] is not the name of the group that is joined.
     #[error("{}", name_error(what, *bytes))]
     Name {
-        /// Which name.
+        /// The setting that holds the name.
         what: &'static str,
-        /// Its length.
+        /// The name's length in bytes.
         bytes: usize,
     },
-    /// Nobody would know who has come back.
+    /// [`Config::grace`] is set without a fixed name, so a returning member could not be
+    /// recognized.
     #[error("grace needs a name that stays the same across restarts: set Config::name")]
     GraceWithoutName,
-    /// Nobody could tell whether it has come back.
+    /// [`Silence::Wait`] is set without a fixed name, so a returning member could not be
+    /// recognized.
     #[error("Silence::Wait needs a name that stays the same across restarts: set Config::name")]
     WaitWithoutName,
-    /// It would get nothing.
+    /// [`Config::share`] is zero.
     #[error("share is 0; to get nothing, don't join")]
     NoShare,
 }
@@ -204,7 +222,7 @@ fn name_error(what: &str, bytes: usize) -> String {
 }
 
 impl Config {
-    /// The defaults for a group.
+    /// Returns the default settings for a member of `group`.
     #[must_use]
     pub fn new(group: &str) -> Self {
         Self {
@@ -229,7 +247,7 @@ impl Config {
         }
     }
 
-    /// The same with another time to live, of which a fifth is kept for stopping.
+    /// Sets the TTL, and sets the stop budget to a fifth of it.
     #[must_use]
     pub const fn with_ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
@@ -237,7 +255,7 @@ impl Config {
         self
     }
 
-    /// The same under a fixed name.
+    /// Sets a fixed member name.
     #[must_use]
     pub fn named(mut self, name: &str) -> Self {
         self.name = Some(name.into());

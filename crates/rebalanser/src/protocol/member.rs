@@ -1,4 +1,4 @@
-//! One member of a group, pure.
+//! The state machine of one member.
 
 mod barrier;
 mod collect;
@@ -35,7 +35,8 @@ use pending::Pending;
 use rejections::Rejections;
 use settle::{End, Work};
 
-/// A member of a group: what it holds, whom it watches, and what it plans if it coordinates.
+/// The state machine of one member: its resources, the heartbeats that it watches and, on the
+/// coordinator, the plan.
 #[derive(Debug)]
 pub struct Member {
     config: Config,
@@ -43,14 +44,15 @@ pub struct Member {
     keys: Keys,
     name: Name,
     life: Life,
-    /// The latest earlier lives of this process. A restored registry may list one under its name.
+    /// The latest earlier sessions of this process. A restored registry may list one under its
+    /// name.
     past_lives: VecDeque<Life>,
     birth: Birth,
     now: Now,
     phase: Phase,
-    /// By when the work of the last life must have ended.
+    /// The deadline for the work of the previous session.
     over: Duration,
-    /// Since when it wants to go.
+    /// When the member was asked to leave.
     leaving: Option<Duration>,
     view: View,
     pen: Pen,
@@ -62,25 +64,25 @@ pub struct Member {
     lead: Lead,
     look: Look,
     sync: Sync,
-    /// No write before this: the last one failed.
+    /// The earliest time for the next write, after a failed one.
     rests: Duration,
     complained: Option<Duration>,
     tickets: u64,
     outputs: VecDeque<Output>,
 }
 
-/// How often a registry that refuses is talked about.
+/// The minimum interval between log messages about registry errors.
 const COMPLAINS: Duration = Duration::from_secs(10);
 const PAST_LIVES: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Not in the group yet. Who was taken for dead joins only after a time to live, and watches the others until then: should
-    /// one crash meanwhile, its time runs already.
+    /// Not in the group yet. An evicted member rejoins only after a TTL. It watches the others
+    /// meanwhile, so that it detects a crash without further delay.
     Entering { after: Duration },
     /// In the group.
     Present,
-    /// Out of it for good.
+    /// Has left permanently.
     Gone,
 }
 
@@ -95,7 +97,7 @@ struct Sync {
 }
 
 impl Member {
-    /// A member that joins its group as soon as the registry answers.
+    /// Creates a member that joins its group as soon as the registry responds.
     pub fn new(config: Config, birth: Birth) -> Result<Self, ConfigError> {
         Self::with_failover(config, birth, Duration::ZERO)
     }
@@ -157,7 +159,8 @@ impl Member {
         Ok(member)
     }
 
-    /// Takes in what has happened. Never fails, never waits.
+    /// Processes an input. This never fails or blocks; fetch the resulting actions with
+    /// [`Self::poll`].
     pub fn handle(&mut self, now: impl Into<Now>, input: Input) {
         self.now = now.into();
         if self.phase == Phase::Gone {
@@ -175,7 +178,7 @@ impl Member {
         self.go_on();
     }
 
-    /// Like [`Self::handle`].
+    /// Like [`Self::handle`], for a [`Request`].
     pub fn request(&mut self, now: impl Into<Now>, request: Request) {
         self.now = now.into();
         if self.phase == Phase::Gone {
@@ -190,12 +193,13 @@ impl Member {
         self.go_on();
     }
 
-    /// What is to be done next; call it until there is nothing.
+    /// Returns the next action to perform. Call it until it returns `None`.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When [`Input::Tick`] is due, on the longer clock; never at once again.
+    /// Returns when the next [`Input::Tick`] is due, on the longer clock. The time is always in the
+    /// future.
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
         if self.phase == Phase::Gone {
@@ -214,32 +218,32 @@ impl Member {
         Some(soonest.max(self.now.long + Duration::from_millis(1)))
     }
 
-    /// What it is called.
+    /// Returns the member's name.
     #[must_use]
     pub const fn name(&self) -> &Name {
         &self.name
     }
 
-    /// The life it is in.
+    /// Returns the member's current session.
     #[must_use]
     pub const fn life(&self) -> Life {
         self.life
     }
 
-    /// The group as it sees it.
+    /// Returns the member's view of the group.
     #[must_use]
     pub const fn view(&self) -> &View {
         &self.view
     }
 
-    /// Whether it plans for the group, as far as it knows.
+    /// Returns whether the member is the coordinator in its own view.
     #[must_use]
     pub fn is_coordinator(&self) -> bool {
         let lead = self.view.lead.as_ref();
         self.phase == Phase::Present && lead.is_some_and(|lead| lead.value.life == self.life)
     }
 
-    /// Whether it is in the group and may work.
+    /// Returns whether the member is in the group and may work.
     #[must_use]
     pub fn may_work(&self) -> bool {
         self.phase == Phase::Present && self.now.long < self.stops_at()
@@ -258,7 +262,8 @@ impl Member {
         self.leaving.is_some()
     }
 
-    /// The round of the last plan that it follows, with the strategies that stop everybody.
+    /// Returns the round of the latest plan that the member follows. Only the barrier strategies
+    /// use rounds.
     #[must_use]
     pub const fn round(&self) -> u64 {
         self.stage.round()
@@ -288,7 +293,7 @@ impl Member {
         self.outputs.push_back(Output::Say(said));
     }
 
-    /// Says why the registry refuses, now and then: it may do so many times a second.
+    /// Logs a registry error, rate-limited because errors may occur many times a second.
     fn complain(&mut self, why: String) {
         let now = self.now.long;
         if self.complained.is_none_or(|at| now >= at + COMPLAINS) {
@@ -297,7 +302,7 @@ impl Member {
         }
     }
 
-    /// When work has to be told to stop, unless a write passes before.
+    /// When work must be asked to stop, unless a write is acknowledged first.
     pub(crate) fn stops_at(&self) -> Duration {
         let margin = match self.config.defect {
             Some(super::Defect::NoMargin) => Duration::ZERO,
@@ -306,7 +311,7 @@ impl Member {
         self.pen.until().saturating_sub(margin)
     }
 
-    /// The life is over: all work stops, and nothing is taken for a time to live.
+    /// Ends the session: all work stops, and no resource is acquired for a TTL.
     fn lose(&mut self, went_back: bool) {
         let rests = self.config.ttl;
         if self.phase == Phase::Present {
@@ -349,14 +354,15 @@ impl Member {
         self.phase = Phase::Entering { after };
     }
 
-    /// When everything is read though the watch goes on: a registry that was restored may tell less than it knows. Not all
-    /// members at once.
+    /// The time of the next periodic full read, staggered across members. A restored registry may
+    /// omit events from a watch.
     fn reads_again(&self) -> Duration {
         let often = u32::try_from(self.life.0 % 5).expect("below 5");
         self.sync.read + self.config.ttl * (6 + often)
     }
 
-    /// Reads everything that is watched: when the watch has ended, the coordinator hasn't been heard of, or it is time again.
+    /// Reads all watched keys when the watch has ended, the coordinator is silent, or the periodic
+    /// read is due.
     fn read_along(&mut self) {
         let now = self.now.long;
         if self.sync.pending.timeout().is_some_and(|at| now < at) {
@@ -418,7 +424,7 @@ impl Member {
         }
     }
 
-    /// Everything that is watched, as it stood at one revision.
+    /// Applies a snapshot of all watched keys.
     fn read(&mut self, answer: Answer, known: Revision) {
         let Answer::Reply(Reply::Entries { revision, entries }) = answer else {
             if let Answer::Failed(why) = answer {
@@ -455,7 +461,8 @@ impl Member {
         self.heed(most);
     }
 
-    /// Why this member can't agree with its group: then it goes before it does anything.
+    /// Returns an incompatibility with the group, which makes the member leave before it does any
+    /// work.
     fn disagreement(&self) -> Option<Ending> {
         let charter = &self.view.charter.as_ref()?.value;
         let ours = super::record::VERSION;
@@ -474,7 +481,7 @@ impl Member {
         self.outputs.push_back(Output::Ended(ending));
     }
 
-    /// Who wants to go and can't say so goes without a word once nothing works any more.
+    /// Ends a leaving member that cannot reach the registry, once all its work has stopped.
     fn end_without_registry(&mut self) {
         let Some(since) = self.leaving.filter(|_| self.work.is_idle()) else {
             return;
@@ -493,7 +500,7 @@ impl Member {
         }
     }
 
-    /// Watches the clock for those who work.
+    /// Enforces the lease on running work.
     fn keep_time(&mut self) {
         let may_work = self.may_work();
         if self.phase == Phase::Present && self.work.notice(may_work) {
@@ -511,7 +518,7 @@ impl Member {
         }
     }
 
-    /// By when the work that goes on must have ended, unless a write passes before.
+    /// The deadline for running work, unless a write is acknowledged first.
     fn works_until(&self) -> Duration {
         match self.phase {
             Phase::Present => self.pen.until(),
@@ -537,7 +544,7 @@ impl std::fmt::Display for Strategy {
     }
 }
 
-/// The next random life: SplitMix64 (Steele, Lea, Flood 2014).
+/// Returns the next random session id, using SplitMix64 (Steele, Lea, Flood 2014).
 fn draw(birth: &mut Birth) -> Life {
     birth.seed = birth.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mut z = birth.seed;

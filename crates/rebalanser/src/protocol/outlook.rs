@@ -9,7 +9,7 @@ use super::record::{Card, Life, Name};
 use super::view::Seen;
 
 impl View {
-    /// Who shall have what.
+    /// Returns the current plan: the planned owner of each resource.
     #[must_use]
     pub fn plan(&self) -> Shares {
         let owner = |(name, seen): (&Name, &Seen<_>)| {
@@ -19,7 +19,7 @@ impl View {
         self.targets.iter().map(owner).collect()
     }
 
-    /// What a coordinator would plan now.
+    /// Returns the plan that a coordinator would compute now.
     #[must_use]
     pub fn next_plan(&self) -> Shares {
         self.plan_for(&self.seats())

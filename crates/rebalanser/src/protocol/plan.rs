@@ -1,43 +1,45 @@
-//! Who shall have what: even, with the fewest moves.
+//! Computes an even assignment of resources to members with the fewest moves.
 //!
-//! If all resources weigh the same, the plan is exact: each member gets its share, rounded up or down, and no plan as even
-//! moves fewer. Otherwise what has no owner goes to the least loaded, heaviest first, and then single resources move
-//! from the most to the least loaded until nobody has more than a twentieth above its share or no move helps.
+//! If all resources have the same weight, the plan is optimal: each member gets its share, rounded
+//! up or down, and no equally even plan moves fewer resources. Otherwise, unowned resources go to
+//! the least loaded member, heaviest first. Single resources then move from the most loaded to the
+//! least loaded member, until no member is more than 5 % above its share or no move helps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::record::Name;
 
-/// A member as a plan sees it.
+/// A member as an input to the planner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seat {
-    /// Its name.
+    /// The member's name.
     pub name: Name,
-    /// Its share of the load, beside others' shares.
+    /// The member's relative share of the load.
     pub share: u32,
-    /// It gets no more resources than this.
+    /// The maximum number of resources for the member.
     pub most: Option<u32>,
-    /// What it may get and keep.
+    /// Whether the member may gain or lose resources.
     pub door: Door,
 }
 
-/// Which way resources may pass.
+/// Whether a member may gain or lose resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Door {
-    /// It gets and gives.
+    /// The member may gain and lose resources.
     Open,
-    /// It keeps what it has, as long as it is away.
+    /// The member is absent, and keeps its resources without gaining any.
     Shut,
-    /// It only gives.
+    /// The member may only lose resources.
     Out,
 }
 
-/// What each resource weighs, by name.
+/// The weight of each resource, by resource name.
 pub type Weights = BTreeMap<Name, u32>;
-/// Who has each resource, by name.
+/// The owner of each resource, by resource name.
 pub type Shares = BTreeMap<Name, Name>;
 
-/// The next plan after `current`; resources that nobody may take keep their owner, or have none.
+/// Computes the plan that follows `current`. A resource that no member can take keeps its owner or
+/// stays unassigned.
 #[must_use]
 pub fn plan(seats: &[Seat], weights: &Weights, current: &Shares) -> Shares {
     let mut table = Table::new(seats, weights, current);
@@ -55,7 +57,7 @@ pub fn plan(seats: &[Seat], weights: &Weights, current: &Shares) -> Shares {
     table.shares(seats, current)
 }
 
-/// The resources that have no owner who may keep them, each given to somebody; nothing else moves.
+/// Assigns the resources that have no eligible owner, and moves no others.
 #[must_use]
 pub fn adopt(seats: &[Seat], weights: &Weights, current: &Shares) -> Shares {
     let mut table = Table::new(seats, weights, current);
@@ -70,14 +72,15 @@ struct Item<'a> {
     weight: u64,
 }
 
-/// Everything by number, so that a thousand members with ten thousand resources take milliseconds.
+/// Members and resources by index, so that planning for 1,000 members and 10,000 resources takes
+/// milliseconds.
 struct Table<'a> {
     items: Vec<Item<'a>>,
-    /// Seats that may get something.
+    /// The seats that may gain resources.
     open: Vec<usize>,
     share: Vec<u64>,
     most: Vec<usize>,
-    /// What each seat has, in order.
+    /// The resources of each seat, in order.
     has: Vec<Vec<usize>>,
     load: Vec<u64>,
     orphans: Vec<usize>,
@@ -120,7 +123,7 @@ impl<'a> Table<'a> {
         self.load[to] += self.items[item].weight;
     }
 
-    /// Everybody's quota; who has more gives the rest to who has less.
+    /// Moves resources from the seats above their quota to those below it.
     fn even_out(&mut self) {
         let quotas = self.quotas();
         for (&seat, &quota) in self.open.iter().zip(&quotas) {
@@ -137,7 +140,8 @@ impl<'a> Table<'a> {
         self.orphans = orphans.collect();
     }
 
-    /// How many resources each open seat gets, as its share says; those who have more now get what doesn't divide.
+    /// The number of resources for each open seat, by share. The remainder goes to the seats that
+    /// currently have the most.
     fn quotas(&self) -> Vec<usize> {
         let kept: usize = self.open.iter().map(|&seat| self.has[seat].len()).sum();
         let mut left = kept + self.orphans.len();
@@ -197,7 +201,7 @@ impl<'a> Table<'a> {
         open.map(|&seat| (self.pressure(seat), seat)).collect()
     }
 
-    /// What has no owner, heaviest first, to whoever has the least.
+    /// Assigns unowned resources to the least loaded seat, heaviest first.
     fn place_by_weight(&mut self) {
         let mut orphans = std::mem::take(&mut self.orphans);
         orphans.sort_by_key(|&item| (std::cmp::Reverse(self.items[item].weight), item));
@@ -215,7 +219,8 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Single moves from the most to the least loaded, while somebody has clearly too much.
+    /// Moves single resources from the most to the least loaded seat while one is clearly
+    /// overloaded.
     fn level(&mut self) {
         let mut shares: u64 = self.open.iter().map(|&seat| self.share[seat]).sum();
         let mut load: u64 = self.open.iter().map(|&seat| self.load[seat]).sum();
@@ -248,7 +253,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// The heaviest resource of `from` with which `to` stays clearly below what `from` has now.
+    /// The heaviest resource of `from` that leaves `to` clearly below the current load of `from`.
     fn best_move(&self, from: usize, to: usize, high: u64) -> Option<usize> {
         let after = |item: usize| {
             let load = self.load[to] + self.items[item].weight;
@@ -265,7 +270,8 @@ impl<'a> Table<'a> {
             .map(|(at, _)| at)
     }
 
-    /// By name again; what nobody may take stays with whom it was, within that member's bound.
+    /// Converts indices back to names. A resource that no member can take stays with its owner, up
+    /// to that member's limit.
     fn shares(&self, seats: &[Seat], current: &Shares) -> Shares {
         let mut shares = Shares::new();
         for (seat, has) in seats.iter().zip(&self.has) {

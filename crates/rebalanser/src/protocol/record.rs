@@ -1,7 +1,8 @@
-//! What stands in the registry: keys, and values as JSON that people can read there.
+//! The keys and JSON records that a group stores in the registry.
 //!
-//! Under `rebalanser/GROUP/`: `m/LIFE` are the beats, which only a few members look at; everything under
-//! `s/` is watched by all. Unknown fields are skipped, so that newer members may add some.
+//! All keys are under `rebalanser/GROUP/`. `m/LIFE` holds the heartbeat of each session, and only a
+//! few members read those. All members watch the keys under `s/`. Unknown fields are ignored, so
+//! that newer members can add fields.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,13 +14,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{Silence, Strategy};
 
-/// What people call a member or a resource.
+/// The name of a member or a resource.
 pub type Name = Arc<str>;
 
-/// How many bytes a name may have.
+/// The valid lengths of a name, in bytes.
 pub(crate) const NAME: std::ops::RangeInclusive<usize> = 1..=1024;
 
-/// One life of a member: a random number, never used again.
+/// The id of one session of a member: a random number that is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Life(pub u64);
@@ -50,40 +51,41 @@ impl TryFrom<String> for Life {
     }
 }
 
-/// A member's sign of life, written anew with each of its writes.
+/// A member's heartbeat, which is updated by each of its writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beat {
-    /// Whose.
+    /// The member's name.
     #[serde(with = "text")]
     pub name: Name,
-    /// Counts this life's writes, those of unknown outcome too.
+    /// The number of writes in this session, including those with unknown outcome.
     pub count: u64,
-    /// How long this record must stand still until others may take the member for dead.
+    /// How long this record must stay unchanged before other members may evict the member.
     pub ttl_ms: u64,
-    /// Whether others may do so at all.
+    /// The member's silence policy, which determines whether it may be evicted.
     pub silence: Silence,
 }
 
-/// What everybody knows of a member. It comes and goes with its life's first and last beat.
+/// The member record, which all members watch. It is created when a session joins and removed when
+/// it leaves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Card {
-    /// The life that has the name; none while it is away and its resources wait for it.
+    /// The session that holds the name, or `None` during the grace period of an absent member.
     pub life: Option<Life>,
-    /// Its share of the load, beside others' shares.
+    /// The member's relative share of the load.
     pub share: u32,
-    /// It never has more resources than this.
+    /// The maximum number of resources for the member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub most: Option<u32>,
-    /// It wants its resources to be given to others, and then to go.
+    /// Whether the member is handing its resources over in order to leave.
     #[serde(default, skip_serializing_if = "is_default")]
     pub leaving: bool,
-    /// Its resources wait for so long when it goes.
+    /// How long the member's resources stay reserved after it leaves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub grace_ms: u64,
-    /// Who holds a resource that this member is to get waits until it is ready for it.
+    /// Whether the current owner of a resource waits for this member to prepare.
     #[serde(default, skip_serializing_if = "is_default")]
     pub prepares: bool,
-    /// Which process it is, for the next one of its name.
+    /// An identifier of the process, for a successor with the same name.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "maybe_text")]
     pub process: Option<Name>,
 }
@@ -118,15 +120,15 @@ pub(crate) struct Failing {
     pub release: bool,
 }
 
-/// Something that one member at a time may use.
+/// A resource, which only one member may use at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resource {
-    /// How much load it is, beside others.
+    /// The resource's relative load.
     #[serde(default = "one")]
     pub weight: u32,
 }
 
-/// Who shall have a resource.
+/// The planned owner of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
     /// The member's name.
@@ -137,51 +139,52 @@ pub struct Target {
 /// The right to use a resource. It outlives a removed resource until its holder has released it or is gone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lock {
-    /// The life that holds it.
+    /// The session that holds the lock.
     pub holder: Option<Life>,
-    /// Rises with every start of work on the resource.
+    /// The fencing token, which increases with every start of work on the resource.
     pub token: u64,
-    /// How often in a row the holder's work had ended by itself before this start.
+    /// The number of consecutive times that the holder's work ended by itself before this start.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restarts: u32,
 }
 
-/// Who is ready for a resource that another still holds.
+/// Records that the next owner has prepared for a resource that another member still holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ready {
-    /// Who.
+    /// The next owner's session.
     pub life: Life,
     /// The revision of the [`Target`] that it prepared for.
     pub target: u64,
 }
 
-/// Who plans.
+/// The coordinator record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lead {
-    /// Rises with every change of the coordinator.
+    /// A number that increases with every change of coordinator.
     pub epoch: u64,
-    /// The coordinator.
+    /// The coordinator's session.
     pub life: Life,
 }
 
-/// What all members of a group must agree on.
+/// The group's settings, on which all members must agree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Charter {
-    /// Of the protocol.
+    /// The protocol version.
     pub version: u32,
-    /// How resources change hands.
+    /// How resources move between members.
     pub strategy: Strategy,
-    /// No lock is taken before this is so. A registry that was wiped looks like a new one, while members of before may
-    /// still work for a time to live.
+    /// Whether the startup delay has passed, so that locks may be acquired. A wiped registry looks
+    /// like a new one, but earlier members may still work for a TTL.
     pub open: bool,
-    /// Nothing moves but what has no owner.
+    /// Whether rebalancing is paused, so that only unowned resources are assigned.
     #[serde(default, skip_serializing_if = "is_default")]
     pub paused: bool,
 }
 
 impl Charter {
-    /// Another version may write it in any form. What can't be read is a closed group of the version that it names, or of
-    /// version 0: taken for absent, it would have a newcomer try to write its own without end.
+    /// Another version may use any format. An unreadable record counts as a closed group of the
+    /// version that it names, or of version 0. If it counted as absent, a new member would try to
+    /// create it forever.
     pub(crate) fn read(value: &[u8]) -> Self {
         read(value).unwrap_or_else(|| {
             let named = read::<serde_json::Value>(value)
@@ -196,17 +199,17 @@ impl Charter {
     }
 }
 
-/// A numbered plan, for the strategies that stop everybody.
+/// The number of a plan, for the barrier strategies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Round {
-    /// Rises with every plan.
+    /// A number that increases with every plan.
     pub number: u64,
 }
 
-/// The protocol's version; members of another one are refused.
+/// The protocol version. A member cannot join a group that uses another version.
 pub const VERSION: u32 = 1;
 
-/// Names as plain text.
+/// Serializes a name as a string.
 mod text {
     use serde::{Deserialize, Deserializer, Serializer};
 
@@ -221,7 +224,7 @@ mod text {
     }
 }
 
-/// The same where there may be none.
+/// Serializes an optional name as a string.
 mod maybe_text {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -246,30 +249,30 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// The bytes of a record.
+/// Encodes a record.
 pub(crate) fn write(record: &impl Serialize) -> Value {
     let text =
         serde_json::to_vec(record).expect("records have text for keys and no fallible parts");
     text.into()
 }
 
-/// The record in these bytes, unless somebody else wrote them.
+/// Decodes a record, or returns `None` for foreign data.
 pub(crate) fn read<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
     serde_json::from_slice(value).ok()
 }
 
-/// A span in whole milliseconds, as records have it.
+/// Converts a duration to whole milliseconds, the unit used in records.
 pub(crate) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Where a group's records stand.
+/// Builds the registry keys of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keys {
     root: String,
 }
 
-/// What a key is for.
+/// The kind of record that a key holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     Card(Name),
@@ -288,7 +291,7 @@ pub(crate) enum Place {
 }
 
 impl Keys {
-    /// The keys of a group.
+    /// Returns the key builder for `group`.
     #[must_use]
     pub fn new(group: &str) -> Self {
         Self {
@@ -296,25 +299,25 @@ impl Keys {
         }
     }
 
-    /// Where all beats begin.
+    /// Returns the prefix of all heartbeats.
     #[must_use]
     pub fn beats(&self) -> Key {
         format!("{}m/", self.root).into()
     }
 
-    /// Where everything begins that all members watch.
+    /// Returns the prefix that all members watch.
     #[must_use]
     pub fn shared(&self) -> Key {
         format!("{}s/", self.root).into()
     }
 
-    /// Where a resource is listed; its value may be `{}`.
+    /// Returns the key of a resource's record. Its value may be `{}`.
     #[must_use]
     pub fn resource(&self, name: &str) -> Key {
         self.at(&Place::Resource(name.into()))
     }
 
-    /// Where a resource's lock stands.
+    /// Returns the key of a resource's lock.
     #[must_use]
     pub fn lock(&self, name: &str) -> Key {
         self.at(&Place::Lock(name.into()))
@@ -324,7 +327,7 @@ impl Keys {
         format!("{}m/{life}", self.root).into()
     }
 
-    /// The life whose beat stands at a key.
+    /// Returns the session to which a heartbeat key belongs.
     pub(crate) fn life(&self, key: &str) -> Option<Life> {
         let text = key.strip_prefix(&self.root)?.strip_prefix("m/")?;
         u64::from_str_radix(text, 16).ok().map(Life)
@@ -382,7 +385,8 @@ impl Keys {
     }
 }
 
-/// Letters, digits and `-_.~` as they are, all else as `%XX`; a dot in front too, since ZooKeeper takes no `.` and `..`.
+/// Percent-encodes all bytes except letters, digits and `-_.~`. A leading dot is also encoded,
+/// because ZooKeeper rejects `.` and `..`.
 fn encode(name: &str) -> String {
     use fmt::Write as _;
     let mut key = String::with_capacity(name.len());

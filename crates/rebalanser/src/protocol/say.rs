@@ -1,50 +1,52 @@
-//! What a member tells people: enough to explain a run from the logs alone.
+//! The events that a member logs. They are sufficient to reconstruct a run from the logs.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::record::{Life, Name};
 
-/// One thing worth a line in a log.
+/// An event that a member logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Said {
-    /// It is in the group.
+    /// The member joined the group with this session.
     Joined(Life),
-    /// Its name belongs to a member that lives; it waits.
+    /// A live member has this member's name, so this member waits.
     NameTaken(Name, Life),
-    /// It was evicted, or the registry went back in time. It stops everything and comes back after its time to live.
+    /// The member was evicted, or the registry lost writes. The member stops all work and rejoins
+    /// after its TTL.
     Lost {
-        /// The registry is behind what it had answered before.
+        /// Whether the registry's revision is lower than one that it returned before.
         went_back: bool,
-        /// How long it stays away.
+        /// The delay before the member rejoins.
         rests: Duration,
     },
-    /// The group is new on this registry, and closed for so long.
+    /// The group is new in this registry, and work starts after this delay.
     Closed(Duration),
-    /// It holds a resource now, under this token; who held it last.
+    /// The member acquired a resource. Contains the resource, the token and the previous holder.
     Took(Name, u64, Option<Life>),
-    /// It gave a resource away.
+    /// The member released a resource.
     Gave(Name, Option<Life>),
-    /// It removed a member that had fallen silent.
+    /// The member evicted a silent member.
     Evicted(Name, Life),
-    /// It plans from now on.
+    /// The member became the coordinator with this epoch.
     Leads(u64),
-    /// So many resources were given to somebody, of which so many had another owner.
+    /// The coordinator wrote a new plan.
     Planned {
-        /// All that changed.
+        /// The number of changed assignments.
         changed: usize,
-        /// What moves from one member to another.
+        /// The number of resources that move from one member to another.
         moved: usize,
     },
-    /// No write has passed for so long; all work stops.
+    /// No write has been acknowledged for this long, so all work stops.
     Silent(Duration),
-    /// Work stands again after that.
+    /// The registry acknowledged a write again, so work resumes.
     Heard,
-    /// The registry refuses.
+    /// A registry request failed with this error.
     Trouble(String),
-    /// Work on a resource goes on after it was told to stop, for so long.
+    /// The work on a resource is still running this long after the stop request.
     Overdue(Name, Duration),
-    /// Work on a resource has ended by itself, so often in a row; how long until it is started again.
+    /// Work ended by itself. Contains the resource, the number of consecutive exits and the delay
+    /// before the restart.
     Ended(Name, u32, Duration),
 }
 
@@ -98,30 +100,30 @@ impl fmt::Display for Said {
     }
 }
 
-/// Why a member is out of its group for good.
+/// The reason why a member has permanently left its group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ending {
-    /// It was told to leave.
+    /// The member left on request.
     #[error("left the group")]
     Left,
-    /// The group speaks another version of the protocol.
+    /// The group uses another protocol version.
     #[error(
         "the group speaks version {theirs} of the protocol, this member {ours}; upgrade the older side"
     )]
     OtherVersion {
-        /// The group's.
+        /// The group's version.
         theirs: u32,
-        /// This member's.
+        /// This member's version.
         ours: u32,
     },
-    /// The group hands resources over in another way.
+    /// The group uses another strategy.
     #[error(
         "the group's strategy is {theirs}, this member's {ours}; all members need the same, and `rebalanser strategy` changes it while the group has none"
     )]
     OtherStrategy {
-        /// The group's.
+        /// The group's strategy.
         theirs: String,
-        /// This member's.
+        /// This member's strategy.
         ours: String,
     },
 }

@@ -1,7 +1,8 @@
-//! What a member knows of its group: everything that all members watch.
+//! A member's local copy of the keys that all members watch.
 //!
-//! Entries come by reading, by events and by answers to own writes, in any order. The later revision wins; and an answer that
-//! is older than what the watch has told by now says nothing, or it would bring back what was deleted since.
+//! Entries arrive from reads, watch events and responses to the member's own writes, in any order.
+//! The later revision wins. A response that is older than the watch is ignored, because it could
+//! restore a deleted entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,51 +14,51 @@ use super::record::{
     Silent, StoredCard, Target, read,
 };
 
-/// A record and the write that left it.
+/// A record with the revision of its last write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen<T> {
     /// The record.
     pub value: T,
-    /// Of its last write.
+    /// The revision of its last write.
     pub revision: Revision,
 }
 
 type Book<T> = BTreeMap<Name, Seen<T>>;
 
-/// Whom a change concerns besides those it names.
+/// Whether a change requires the coordinator to plan again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Touched {
-    /// Nobody.
+    /// It does not.
     #[default]
     Nothing,
-    /// The coordinator, if moves wait for others to end.
+    /// Only if moves are waiting for other moves to finish.
     Lock,
-    /// The coordinator: there is more to share, or there are more to share it.
+    /// There are new resources or members.
     Gain,
-    /// The coordinator: something may have lost its owner.
+    /// A resource may have lost its owner.
     Loss,
 }
 
-/// One group as one member sees it.
+/// A snapshot of a group's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    /// What all agree on.
+    /// The group's settings.
     pub charter: Option<Seen<Charter>>,
-    /// Who plans.
+    /// The coordinator.
     pub lead: Option<Seen<Lead>>,
-    /// The last plan of the strategies that stop everybody.
+    /// The number of the latest plan, for the barrier strategies.
     pub round: Option<Seen<Round>>,
-    /// Members by name.
+    /// The members, by name.
     pub cards: Book<Card>,
-    /// What is shared.
+    /// The resources, by name.
     pub resources: Book<Resource>,
-    /// Who shall have it.
+    /// The planned owner of each resource.
     pub targets: Book<Target>,
-    /// Who has it.
+    /// The lock of each resource, which names its current holder.
     pub locks: Book<Lock>,
-    /// Who is ready for it.
+    /// The member that has prepared for each resource.
     pub(crate) ready: Book<Ready>,
-    /// Members that an operator wants emptied.
+    /// The names of the drained members.
     pub drained: BTreeSet<Name>,
     /// When each of those was drained.
     pub(crate) drained_at: BTreeMap<Name, Revision>,
@@ -65,7 +66,7 @@ pub struct View {
     pub(crate) stopped: Book<Round>,
     pub(crate) floor: Option<Seen<Floor>>,
     pub(crate) silent: BTreeMap<Life, Seen<Silent>>,
-    /// By resource, the lives on which its work keeps failing.
+    /// The sessions on which each resource keeps failing.
     pub(crate) failing: BTreeMap<Name, BTreeMap<Life, Seen<Failing>>>,
     /// When locks were deleted, for as long as an older version of one may still arrive. Such a version could name
     /// this member as the holder.
@@ -75,12 +76,12 @@ pub struct View {
     /// Targets by member, and locks by holder.
     shares: BTreeMap<Name, BTreeSet<Name>>,
     held: BTreeMap<Life, BTreeSet<Name>>,
-    /// Up to here nothing is missing.
+    /// The view is complete up to this revision.
     told: Revision,
 }
 
 impl View {
-    /// A view of what was read.
+    /// Builds a view from the entries of a registry read.
     #[must_use]
     pub fn of(keys: &Keys, entries: &[Entry]) -> Self {
         let mut view = Self::default();
@@ -90,7 +91,7 @@ impl View {
         view
     }
 
-    /// Takes over what was read at `revision`, and keeps what was written since.
+    /// Applies a snapshot taken at `revision`, and keeps later writes.
     pub(crate) fn renew(&mut self, keys: &Keys, entries: &[Entry], revision: Revision) {
         let old = std::mem::replace(self, Self::of(keys, entries));
         self.told = revision;
@@ -136,24 +137,24 @@ impl View {
         self.told
     }
 
-    /// Whether a life is in the group, as far as is known.
+    /// Returns whether a session is in the group.
     #[must_use]
     pub fn lives(&self, life: Life) -> bool {
         self.lives.contains_key(&life)
     }
 
-    /// What a life is called.
+    /// Returns the member name of a session.
     #[must_use]
     pub fn name_of(&self, life: Life) -> Option<&Name> {
         self.lives.get(&life)
     }
 
-    /// The living members' lives, in an order that all agree on.
+    /// The sessions of the live members, in the same order on every member.
     pub(crate) fn ranks(&self) -> impl Iterator<Item = Life> {
         self.lives.keys().copied()
     }
 
-    /// What a member shall have.
+    /// Returns the resources that the plan assigns to a member.
     pub fn share_of(&self, name: &str) -> impl Iterator<Item = &Name> {
         self.shares.get(name).into_iter().flatten()
     }
@@ -176,12 +177,12 @@ impl View {
         self.resources.len().saturating_sub(held - failing)
     }
 
-    /// What a life holds.
+    /// Returns the resources whose locks a session holds.
     pub fn held_by(&self, life: Life) -> impl Iterator<Item = &Name> {
         self.held.get(&life).into_iter().flatten()
     }
 
-    /// Takes an event in.
+    /// Applies a watch event.
     pub(crate) fn note(&mut self, keys: &Keys, event: &Event) -> Touched {
         self.told = self.told.max(event.revision());
         match event {
@@ -193,7 +194,7 @@ impl View {
         }
     }
 
-    /// Takes in what the answer to a write says of a key, as it stood at `revision`.
+    /// Applies the state of a key at `revision`, taken from the response to a write.
     pub(crate) fn learn(
         &mut self,
         keys: &Keys,
@@ -211,7 +212,7 @@ impl View {
         }
     }
 
-    /// Takes one entry in; one that can't be read counts as none, unless it is the charter.
+    /// Applies one entry. An unreadable entry counts as absent, unless it is the charter.
     fn put(&mut self, keys: &Keys, entry: &Entry) -> Touched {
         let Some(place) = keys.place(&entry.key) else {
             return Touched::Nothing;
@@ -375,7 +376,7 @@ fn with<T: DeserializeOwned>(entry: &Entry, put: impl FnOnce(Seen<T>) -> Touched
     read(&entry.value).map_or(Touched::Nothing, |value| put(Seen { value, revision }))
 }
 
-/// Whether the record was newer than the one there, and that one.
+/// Inserts the record if it is newer. Returns whether it was, and the previous record.
 fn insert<T>(book: &mut Book<T>, name: Name, seen: Seen<T>) -> (bool, Option<Seen<T>>) {
     let known = book.get(&name).map(|known| known.revision);
     if known.is_some_and(|known| known >= seen.revision) {

@@ -22,14 +22,14 @@ const RETRY: Duration = Duration::from_millis(50);
 /// After this long without a response, later requests try another server of the same rank.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// A registry kept by the servers of a log. Clones share their connections.
+/// A registry backed by the embedded log. Clones share their connections.
 #[derive(Clone)]
 pub struct Log {
     router: Arc<Router>,
 }
 
 impl Log {
-    /// Uses the log that has these servers, as `HOST:PORT`. Nothing is connected yet.
+    /// Creates a client for these servers, given as `HOST:PORT`. It connects on first use.
     ///
     /// All addresses must belong to one log; otherwise requests fail with [`Refusal::Handshake`].
     pub fn new(members: impl IntoIterator<Item = String>) -> Self {
@@ -44,7 +44,8 @@ impl Log {
         Ok(Self { router })
     }
 
-    /// The log's servers, sorted by address. Works without a quorum; no server is the leader then.
+    /// Returns the log's servers, sorted by address. This works without a quorum, but then reports
+    /// no leader.
     pub async fn servers(&self) -> Result<Vec<Server>, Error> {
         // The read makes it likely that a working log has a leader to report, and gives it time to elect one.
         match self.submit(identity::read()).await {
@@ -64,9 +65,10 @@ impl Log {
         Ok(statistics::servers(status))
     }
 
-    /// Removes a server from the log for good. `address` is [`Server::address`].
+    /// Permanently removes a server from the log. `address` is [`Server::address`].
     ///
-    /// Fails with [`Refusal::Invalid`] if there is no such server, or if the log would lose its quorum.
+    /// Fails with [`Refusal::Invalid`] if there is no such server, or if the log would lose its
+    /// quorum.
     pub async fn remove_server(&self, address: &str) -> Result<(), Error> {
         match self.call(&Request::Remove(address.to_owned())).await?.0 {
             Response::Removed => Ok(()),

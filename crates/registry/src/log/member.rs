@@ -24,30 +24,32 @@ use crate::Tls;
 
 const FILE: &str = "log.redb";
 
-/// How a member is started.
+/// The settings of a log server.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Where it listens, as `HOST:PORT`; port 0 takes a free one.
+    /// The listen address, as `HOST:PORT`. Port 0 selects a free port.
     pub listen: String,
-    /// Members to form a log with, or any member of one that exists. All first members are given the same
-    /// addresses, their own among them; none makes a log of one, which others may join.
+    /// The addresses of all initial servers, or of any server in an existing log.
+    ///
+    /// All initial servers must have the same list, including their own addresses. An empty list
+    /// creates a single-server log, which others can join.
     pub join: Vec<String>,
-    /// Its folder; whoever starts it again gives the same one.
+    /// The data directory. Use the same one when you restart the server.
     pub folder: PathBuf,
 }
 
-/// Why a member did not start.
+/// The reason why a log server could not start.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// The address is taken, or not this machine's.
+    /// The listen address is in use or does not belong to this machine.
     #[error("can't listen on {0}: {1}")]
     Listen(String, std::io::Error),
-    /// Others would not know where to find it.
+    /// The server listens on a wildcard address, and no entry of [`Settings::join`] leads to it.
     #[error(
         "{0} is no address that others can reach: listen on one, or name it among the first members (--join HOST:PORT)"
     )]
     Nowhere(SocketAddr),
-    /// The folder can't be used.
+    /// The data directory is unusable.
     #[error("can't use {folder}: {1}", folder = .0.display())]
     Folder(PathBuf, String),
     /// The consensus engine did not start.
@@ -55,7 +57,7 @@ pub enum StartError {
     Engine(String),
 }
 
-/// A running member. Dropping it stops it as a crash would; its disk stays as it is.
+/// A running log server. Dropping it stops it abruptly, as a crash would, and keeps its data.
 #[derive(Debug)]
 pub struct Member {
     address: SocketAddr,
@@ -117,12 +119,12 @@ impl Member {
         })
     }
 
-    /// Where it listens.
+    /// Returns the listen address.
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Addresses of all members, as far as this one knows.
+    /// Returns the addresses of all servers that this server knows.
     pub fn members(&self) -> Vec<String> {
         let metrics = self.node.raft.metrics();
         let metrics = metrics.borrow();
@@ -133,7 +135,7 @@ impl Member {
             .collect()
     }
 
-    /// The server's current state and counters.
+    /// Returns the server's current state and counters.
     pub fn statistics(&self) -> Statistics {
         Statistics::of(&self.node, &self.file)
     }
@@ -147,7 +149,7 @@ impl Member {
             .await;
     }
 
-    /// The address of the member that leads, once that is another one than `before`.
+    /// Waits until a server other than `before` is the leader, and returns its address.
     pub async fn leader(&self, before: &str) -> String {
         let mut metrics = self.node.raft.metrics();
         loop {
@@ -174,7 +176,7 @@ impl Member {
         }
     }
 
-    /// Waits until its engine has ended by itself, as when the disk is full, and says why.
+    /// Waits until the consensus engine fails, for example on a full disk, and returns the error.
     pub async fn failed(&self) -> String {
         let mut metrics = self.node.raft.metrics();
         let ended = metrics.wait_for(|metrics| metrics.running_state.is_err());
@@ -184,7 +186,7 @@ impl Member {
         }
     }
 
-    /// Stops it and closes its file.
+    /// Stops the server and closes its data file.
     pub async fn stop(mut self) {
         for task in self.tasks.drain(..) {
             task.abort();

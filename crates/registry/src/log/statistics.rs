@@ -1,4 +1,4 @@
-//! What a log reports about itself to operators.
+//! The state and counters that a log server reports.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ pub struct Server {
     pub address: String,
     /// Whether it counts for the quorum. Otherwise it is a learner: it is catching up, or was replaced.
     pub is_voter: bool,
-    /// Whether it leads. No server does if the reporting server has no quorum.
+    /// Whether it is the leader. False for all servers if the reporting server has no quorum.
     pub is_leader: bool,
     /// Whether the reporting server reaches it.
     pub is_reachable: bool,
@@ -32,7 +32,7 @@ pub struct Statistics {
     pub is_ready: bool,
     /// Whether it is the leader and has a quorum.
     pub is_leader: bool,
-    /// Why it is not a member of a working log, with the remedy.
+    /// The reason why it is not part of a working log, with the remedy.
     pub problem: Option<String>,
     /// The log's servers, sorted by address.
     pub servers: Vec<Server>,
