@@ -9,14 +9,15 @@ use rebalanser::{Silence, Strategy};
 use registry::Tls;
 use tracing_subscriber::filter::Targets;
 
-/// Distributes queues, shards or jobs among a group of machines, and runs your command for each on one machine at a time.
+/// Distributes queues, shards or jobs among a group of machines, and runs your command for each of
+/// them on exactly one machine.
 #[derive(Debug, Parser)]
 #[command(name = "rebalanser", version, max_term_width = 100)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) verb: Verb,
 
-    /// The filter for logs on standard error: a level, or TARGET=LEVEL,…
+    /// Log filter: a level such as `debug`, or TARGET=LEVEL,… Logs go to standard error
     #[arg(long, global = true, value_name = "FILTER", env = "REBALANSER_LOG")]
     pub(crate) log: Option<Targets>,
 
@@ -24,7 +25,7 @@ pub(crate) struct Arguments {
     #[arg(long, global = true)]
     pub(crate) json: bool,
 
-    /// The format of log lines.
+    /// Log format
     #[arg(long, global = true, value_enum, default_value_t)]
     pub(crate) log_format: LogFormat,
 }
@@ -39,7 +40,8 @@ pub(crate) enum LogFormat {
 /// A group and its registry.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Place {
-    /// The group's registry: log://HOST:PORT,… (`rebalanser serve`), etcd://…, logs://… or etcds://… (with TLS), or zookeeper://…
+    /// The registry's URL: log://HOST:PORT,… (see `rebalanser serve`), etcd://… or zookeeper://…;
+    /// use logs://… or etcds://… for TLS
     #[arg(
         long,
         value_name = "URL",
@@ -53,16 +55,16 @@ pub(crate) struct Place {
     #[arg(long, short, value_name = "NAME", env = "REBALANSER_GROUP")]
     pub(crate) group: String,
 
-    /// With TLS: the CA certificate that verifies the servers, as PEM [env: ETCDCTL_CACERT]
-    /// [default: the system's trust store]
+    /// CA certificate (PEM) that verifies the servers, for TLS [env: ETCDCTL_CACERT] [default: the
+    /// system's trust store]
     #[arg(long, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
 
-    /// With TLS: this client's certificate, if the servers require one [env: ETCDCTL_CERT]
+    /// Client certificate (PEM), for TLS servers that require one [env: ETCDCTL_CERT]
     #[arg(long, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
 
-    /// With TLS: the key of that certificate [env: ETCDCTL_KEY]
+    /// Private key (PEM) of the client certificate [env: ETCDCTL_KEY]
     #[arg(long, value_name = "FILE")]
     pub(crate) key: Option<PathBuf>,
 }
@@ -103,7 +105,7 @@ pub(crate) struct Http {
 pub(crate) enum Verb {
     /// Join a group and run a command for each resource that is assigned to this member
     Run(Box<Run>),
-    /// Run a server of the embedded log, a registry of one, three or five such servers
+    /// Run a server of the embedded log, the built-in registry (use one, three or five servers)
     Serve(Serve),
     /// List or remove the servers of an embedded log
     Servers(Servers),
@@ -119,8 +121,9 @@ pub(crate) enum Verb {
     },
     /// Move all resources off a member, and assign it none until `drain --undo`
     ///
-    /// Exits with 1 if the drain cannot finish, for example because no other member has capacity. The member then stays
-    /// marked as drained and keeps working on the resources that cannot move.
+    /// Exits with status 1 if the drain cannot finish, for example because no other member has
+    /// capacity. The member then stays marked as drained and keeps working on the resources that
+    /// cannot move.
     Drain(Drain),
     #[command(flatten)]
     Operate(Operate),
@@ -151,7 +154,7 @@ pub(crate) enum Operate {
     Add {
         #[command(flatten)]
         place: Place,
-        /// Resource names; - reads them from standard input, one per line
+        /// Resource names, or `-` to read one name per line from standard input
         #[arg(required = true)]
         resources: Vec<String>,
         /// The relative load of each resource; also applies to resources that already exist
@@ -162,7 +165,7 @@ pub(crate) enum Operate {
     Remove {
         #[command(flatten)]
         place: Place,
-        /// Resource names; - reads them from standard input, one per line
+        /// Resource names, or `-` to read one name per line from standard input
         #[arg(required = true)]
         resources: Vec<String>,
     },
@@ -183,7 +186,8 @@ pub(crate) enum Operate {
     },
     /// Remove a silent member, so that other members take over its resources
     ///
-    /// First make sure that none of its commands is running. Only members with `--silence wait` need this.
+    /// First make sure that none of its commands is running. This is needed only for members that
+    /// run with `--silence wait`.
     Forget {
         #[command(flatten)]
         place: Place,
@@ -212,11 +216,12 @@ pub(crate) struct Drain {
     /// The member's name
     pub(crate) member: String,
 
-    /// Let the member get resources again
+    /// Undo the drain, so that the member is assigned resources again
     #[arg(long)]
     pub(crate) undo: bool,
 
-    /// Wait until the member holds no resources, and exit with 1 if that takes longer than TIME [default TIME: 5m]
+    /// Wait until the member holds no resources, and exit with status 1 if that takes longer than
+    /// TIME [default TIME: 5m]
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "5m")]
     #[arg(value_parser = humantime::parse_duration, conflicts_with = "undo")]
     pub(crate) wait: Option<Duration>,
@@ -232,12 +237,13 @@ pub(crate) struct Run {
     #[arg(long)]
     pub(crate) name: Option<String>,
 
-    /// How long a member may send no heartbeat before its resources move. It must outlast a failover of the registry
-    /// [default: 10s, with ZooKeeper 20s]
+    /// How long a member may go without a heartbeat before its resources move. Must be longer than
+    /// a failover of the registry [default: 10s, or 20s with ZooKeeper]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) ttl: Option<Duration>,
 
-    /// The part of the TTL in which commands stop when the registry is unreachable [default: a fifth]
+    /// The part of the TTL that is reserved for stopping commands when the registry is unreachable
+    /// [default: a fifth of the TTL]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) stop_budget: Option<Duration>,
 
@@ -269,19 +275,21 @@ pub(crate) struct Run {
     #[arg(long)]
     pub(crate) multiplex: bool,
 
-    /// Give the command the registry's URL with its user and password, in REBALANSER_REGISTRY
+    /// Pass the registry's URL to the command in REBALANSER_REGISTRY, including the user and
+    /// password
     #[arg(long)]
     pub(crate) pass_registry_login: bool,
 
-    /// How long this member's resources stay reserved after it exits, so that a restart moves nothing; needs --name
+    /// How long this member's resources stay reserved after it exits, so that a restart moves
+    /// nothing; requires --name
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
     pub(crate) grace: Duration,
 
-    /// Also run one of the log servers in --registry log://…, on this address
+    /// Also run a log server on this address, which must be one of those in --registry log://…
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) serve: Option<String>,
 
-    /// With --serve: the log server's data directory; keep it across restarts
+    /// The data directory of the log server started by --serve; keep it across restarts
     #[arg(
         long,
         alias = "data-dir",
@@ -304,18 +312,20 @@ pub(crate) struct Run {
     pub(crate) command: Vec<OsString>,
 }
 
-/// One member of the registry that needs nothing else.
+/// The arguments of `serve`.
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// The address to listen on; other servers must reach it there, or at an address in --join
+    /// The address to listen on. Other servers must be able to reach this server at this address or
+    /// at one in --join
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7440")]
     pub(crate) listen: String,
 
-    /// For a new log, all its first servers, including this one; for a running log, any of its servers
+    /// To create a log, list all its initial servers, including this one. To join a running log,
+    /// list any of its servers
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) join: Vec<String>,
 
-    /// The data directory; give the same one after a restart
+    /// The data directory; keep it across restarts
     #[arg(
         long,
         alias = "data-dir",
@@ -334,11 +344,12 @@ pub(crate) struct Serve {
 /// Mutual TLS for the embedded log.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct LogTls {
-    /// Use mutual TLS, and accept only certificates from this authority (PEM)
+    /// Enable mutual TLS, and accept only certificates issued by this CA (PEM)
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
 
-    /// This process's certificate (PEM); a server also presents it to its peers as a client
+    /// The certificate (PEM) of this process; a server also uses it as its client certificate for
+    /// peers
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
 
@@ -377,23 +388,24 @@ pub(crate) struct Servers {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServersVerb {
-    /// Show each server's address, role and reachability, and the leader (the default)
+    /// List the servers with their address, role, leadership and reachability (the default)
     List,
-    /// Remove a server for good; refused if the log would lose its quorum
+    /// Permanently remove a server, unless the log would lose its quorum
     Remove {
-        /// Its address, as `rebalanser servers` shows it
+        /// The server's address, as listed by `rebalanser servers`
         address: String,
     },
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 pub(crate) enum OnSilence {
-    /// Other members take over after the TTL; tokens protect a resource from a process that resumes later
+    /// Other members take over after the TTL; fencing tokens protect a resource from a process that
+    /// resumes later
     #[default]
     Fence,
-    /// No member takes over until this one returns, or until `rebalanser forget`
+    /// No member takes over until this one returns or is removed with `rebalanser forget`
     Wait,
-    /// Like fence, and this program exits if work continues past its deadline
+    /// Like `fence`, but this process also exits if work continues past its deadline
     Exit,
 }
 

@@ -34,7 +34,7 @@ async fn run(template: Arc<Template>, work: Work, counters: Arc<Counters>) {
         Ok(child) => child,
         Err(error) => {
             work.mark_failed();
-            return error!(resource, %error, "cannot start the command");
+            return error!(event = "command_start_failed", resource, %error, "cannot start the command");
         }
     };
     let started = Instant::now();
@@ -46,7 +46,7 @@ async fn run(template: Arc<Template>, work: Work, counters: Arc<Counters>) {
             report = child.next() => match report {
                 Report::Started(pid) => {
                     counters.started();
-                    info!(resource, token, pid, "started");
+                    info!(event = "command_started", resource, token, pid, "started");
                 }
                 Report::Exited(code) => break code,
             },
@@ -75,16 +75,19 @@ fn log_exit(work: &Work, is_stopping: bool, code: Option<u8>, counters: &Counter
         (true, Some(KILLED)) => {
             counters.killed();
             warn!(
-                resource,
-                token, "the command did not stop in time and was killed"
+                event = "command_killed",
+                resource, token, "the command did not stop in time and was killed"
             );
         }
-        (true, Some(code)) => info!(resource, token, code, "stopped"),
-        (false, Some(0)) => info!(resource, token, "the command exited and will be restarted"),
+        (true, Some(code)) => info!(event = "command_stopped", resource, token, code, "stopped"),
+        (false, Some(0)) => info!(
+            event = "command_exited",
+            resource, token, "the command exited and will be restarted"
+        ),
         (false, Some(code)) => {
             warn!(
-                resource,
-                token, code, "the command failed and will be restarted"
+                event = "command_failed",
+                resource, token, code, "the command failed and will be restarted"
             );
         }
     }

@@ -53,7 +53,7 @@ pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure
         let document = json!({ "member": member, "drained": false });
         out::result(
             json,
-            &format!("{member} can get resources again"),
+            &format!("{member} can be assigned resources again"),
             &document,
         );
         return Ok(ExitCode::SUCCESS);

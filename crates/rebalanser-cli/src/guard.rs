@@ -1,8 +1,10 @@
-//! The process between `run` and a command. It ends the command in time, whatever happens to `run`.
+//! The process between `run` and a command. It enforces the command's deadline, even if `run` is
+//! killed or paused.
 //!
-//! `run` writes deadlines and the request to stop to the guard's standard input; the end of that input means that `run`
-//! is gone. The guard adopts the command's orphans and exits only after all of them, so its exit proves that nothing
-//! uses the resource any more. The side of `run` is in [`crate::guarded`].
+//! `run` writes deadlines and the stop request to the guard's standard input; the end of that input
+//! means that `run` is gone. The guard adopts the command's orphans and exits only after all of
+//! them, so its exit proves that nothing uses the resource any more. The other side is in
+//! [`crate::guarded`].
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Read, Write, stdin, stdout};
@@ -97,7 +99,7 @@ pub(crate) fn guard(
 /// Replaces this process with the command, which the kernel kills if its guard dies.
 pub(crate) fn exec(command: &[OsString]) -> Result<ExitCode, Failure> {
     let Some((program, arguments)) = command.split_first() else {
-        return Err(Failure::input("no command was given"));
+        return Err(Failure::input("no command was specified"));
     };
     #[cfg(target_os = "linux")]
     let _ = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
@@ -199,7 +201,7 @@ fn terminate_orphans(terminated: &mut Vec<Pid>) {
 
 /// The command and the orphans that the guard has adopted.
 fn children() -> Vec<Pid> {
-    // The ids in the `/proc` of another PID namespace would name other processes here.
+    // The ids in the `/proc` of another PID namespace would refer to other processes here.
     if !crate::processes::are_visible() {
         return Vec::new();
     }

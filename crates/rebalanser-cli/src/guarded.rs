@@ -179,7 +179,10 @@ impl Guarded {
             return;
         }
         let pid = self.guard.as_raw_pid();
-        warn!(pid, "a guard has died; killing its command");
+        warn!(
+            event = "guard_died",
+            pid, "a guard has died; killing its command"
+        );
         let (mark, group) = (self.mark, self.command);
         if let Some(group) = group {
             let _ = kill_process_group(group, Signal::KILL);

@@ -1,8 +1,8 @@
-//! The program `rebalanser`: a group of machines runs one process per resource, each resource in one place.
+//! The `rebalanser` program, which runs one process per resource on a group of machines.
 //!
-//! Start reading at [`perform`], which has one arm for each subcommand. [`child`] runs one process for each resource, and
-//! [`multiplex`] one for all. A [`guard`] process ends each of them in time, whatever happens to this program. The library
-//! decides which member gets which resource.
+//! Start reading at [`perform`], which has one arm for each subcommand. [`child`] runs one process
+//! for each resource, and [`multiplex`] one for all. A [`guard`] process enforces each command's
+//! deadline, even if this program is killed or paused. The library assigns resources to members.
 
 mod arguments;
 mod child;
@@ -96,7 +96,7 @@ fn perform(arguments: &Arguments) -> Result<ExitCode, Failure> {
 }
 
 fn runtime() -> Result<Runtime, Failure> {
-    let failure = |error| Failure::other(format!("cannot start: {error}"));
+    let failure = |error| Failure::other(format!("cannot start the runtime: {error}"));
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(failure)?;

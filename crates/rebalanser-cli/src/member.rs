@@ -1,4 +1,5 @@
-//! The member that `run` is: it joins, supervises commands until a signal arrives, and leaves.
+//! The member behind `run`: it joins the group, supervises commands until a signal arrives, and
+//! leaves.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -55,7 +56,10 @@ pub(crate) async fn run(
             () = signals.next() => true,
         };
     if is_signaled {
-        info!("leaving the group; a second signal exits at once");
+        info!(
+            event = "member_leaving",
+            "leaving the group; send a second signal to exit immediately"
+        );
     }
     leave(member, supervisor, &mut signals).await
 }
@@ -73,7 +77,7 @@ async fn leave(
             (other, Ok(())) => Err(Failure::other(other)),
         },
         () = signals.next() => {
-            warn!("exiting now; other members treat this as a crash");
+            warn!(event = "forced_exit", "exiting immediately; other members will treat this as a crash");
             Ok(ExitCode::from(1))
         }
     }
@@ -105,6 +109,7 @@ async fn join(
     let registry = registry::without_login(&run.place.registry);
     // `cargo xtask timeline` matches this message.
     info!(
+        event = "member_joining",
         member = member.name(),
         group = run.place.group,
         registry,
@@ -116,7 +121,10 @@ async fn join(
             _ = member.joined() => break,
             life = predecessor.gone(known) => life,
         };
-        info!("the previous process with this name is gone; replacing it");
+        info!(
+            event = "predecessor_replaced",
+            "the previous process with this name is gone; replacing it"
+        );
         member.replace(life);
         known = Some(life);
     }
@@ -152,10 +160,12 @@ fn variables(run: &Run, member: &str) -> Vec<(OsString, OsString)> {
 fn explain(error: ConfigError, group: &Group) -> Failure {
     Failure::input(match error {
         ConfigError::GraceWithoutName | ConfigError::WaitWithoutName => {
-            "--grace and --silence wait need a --name that is the same after a restart".to_owned()
+            "--grace and --silence wait require a --name that stays the same across restarts"
+                .to_owned()
         }
         ConfigError::WithinFailover { ttl, failover } => format!(
-            "--ttl {ttl:?} is too short: this registry may take {failover:?} to replace a failed server, and every member would stop its work; use {:?}",
+            "--ttl {ttl:?} is too short: a failover of this registry may take \
+                 {failover:?}, which would stop all work; use {:?}",
             group.config().ttl
         ),
         other => other.to_string(),

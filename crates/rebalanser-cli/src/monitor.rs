@@ -1,7 +1,8 @@
 //! The HTTP endpoints `/healthz`, `/readyz` and `/metrics`.
 //!
-//! The server runs on its own thread, so it still responds when the main runtime is stuck, and a scrape never delays a
-//! heartbeat. It does not know what it reports on: a [`Source`] provides that. Start reading at [`Monitor::start`].
+//! The server runs on its own thread, so it still responds when the main runtime is stuck, and a
+//! scrape never delays a heartbeat. A [`Source`] provides the content. Start reading at
+//! [`Monitor::start`].
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -61,7 +62,8 @@ impl Monitor {
         if let Some(address) = address.filter(|address| !address.is_empty()) {
             monitor.listen(address).map_err(|error| {
                 Failure::other(format!(
-                    "cannot listen on {address}: {error}; give --http a free HOST:PORT of this machine"
+                    "cannot listen on {address}: {error}; set --http to a free HOST:PORT \
+                         on this machine"
                 ))
             })?;
         }
@@ -82,7 +84,7 @@ impl Monitor {
             _ => std::net::TcpListener::bind(address)?,
         };
         listener.set_nonblocking(true)?;
-        info!(address = %listener.local_addr()?, "serving /healthz, /readyz and /metrics");
+        info!(event = "http_listening", address = %listener.local_addr()?, "serving /healthz, /readyz and /metrics");
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build()?;
         let listener = {
@@ -101,7 +103,7 @@ impl Monitor {
             let stream = match listener.accept().await {
                 Ok((stream, _)) => stream,
                 Err(error) => {
-                    debug!(%error, "cannot accept an HTTP connection");
+                    debug!(event = "http_accept_failed", %error, "cannot accept an HTTP connection");
                     sleep(ACCEPT_DELAY).await;
                     continue;
                 }
@@ -129,7 +131,7 @@ impl Monitor {
             .max_buf_size(MAX_HEADER_BYTES)
             .serve_connection(TokioIo::new(stream), service);
         if let Ok(Err(error)) = timeout(CONNECTION_TIMEOUT, connection).await {
-            debug!(%error, "HTTP connection failed");
+            debug!(event = "http_connection_failed", %error, "HTTP connection failed");
         }
     }
 

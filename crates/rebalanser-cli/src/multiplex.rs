@@ -59,7 +59,7 @@ pub(crate) async fn supervise(
         let crashed = match template.start_piped().await {
             Ok((guarded, stream)) => supervisor.run(Child::new(guarded, stream)).await,
             Err(error) => {
-                error!(%error, "cannot start the command");
+                error!(event = "command_start_failed", %error, "cannot start the command");
                 Instant::now()
             }
         };
@@ -171,7 +171,7 @@ impl Supervisor {
                 report = child.guarded.next() => match report {
                     Report::Started(pid) => {
                         self.counters.started();
-                        info!(pid, "started");
+                        info!(event = "command_started", pid, "started");
                     }
                     Report::Exited(code) => break code,
                 },
@@ -196,7 +196,10 @@ impl Supervisor {
         if let Some((closed, reason)) = child.closed {
             deadline = deadline.min(closed + EXIT_GRACE + self.timeouts.stop);
             if now >= closed + EXIT_GRACE && !std::mem::replace(&mut child.is_terminated, true) {
-                warn!(reason, "sending SIGTERM to the command");
+                warn!(
+                    event = "command_terminating",
+                    reason, "sending SIGTERM to the command"
+                );
                 child.guarded.terminate().await;
             }
         }
@@ -240,12 +243,15 @@ impl Supervisor {
         };
         let error = error.map(|error| format!("{:.1024}", error.to_string()));
         if work.is_stopped() {
-            info!(resource, token, error, "stopped");
+            info!(
+                event = "resource_stopped",
+                resource, token, error, "stopped"
+            );
         } else {
             work.mark_failed();
             warn!(
-                resource,
-                token, error, "the work failed and will be restarted"
+                event = "resource_failed",
+                resource, token, error, "the work failed and will be restarted"
             );
         }
     }
@@ -259,8 +265,10 @@ impl Supervisor {
         if self.logged.0 < limit {
             self.logged.0 += 1;
             warn!(
+                event = "command_line_ignored",
                 reason,
-                "ignored a line from the command; its standard output is only for `stopped` messages"
+                "ignored a line from the command; it may write only `stopped` messages to \
+                     standard output"
             );
         }
     }
@@ -272,13 +280,16 @@ impl Supervisor {
             let overdue = self.ledger.most_urgent().filter(|work| work.is_stopped());
             let overdue = overdue.map(|work| work.resource());
             warn!(
-                overdue,
-                resources, "the command missed a deadline and was killed"
+                event = "command_killed",
+                overdue, resources, "the command missed a deadline and was killed"
             );
         } else if self.events.is_some() {
-            warn!(code, resources, "the command exited and will be restarted");
+            warn!(
+                event = "command_failed",
+                code, resources, "the command exited and will be restarted"
+            );
         } else {
-            info!(code, "the command exited");
+            info!(event = "command_exited", code, "the command exited");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Names of resources, from the command line or from a list as people save it.
+//! Reads resource names from the command line or from a text file in UTF-8 or UTF-16.
 
 use std::io::Read;
 
@@ -12,7 +12,8 @@ pub(crate) fn read(given: &[String]) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
     for name in given {
         if name != "-" {
-            // `$(cat list)` and `xargs` pass on what a Windows editor has added, and its empty lines.
+            // `$(cat list)` and `xargs` pass on the byte order mark, carriage returns and empty
+            // lines of a Windows file.
             let bare = name.trim_matches([BOM, '\r']);
             if name.is_empty() || !bare.is_empty() {
                 names.push(bare.to_owned());
@@ -30,7 +31,7 @@ pub(crate) fn read(given: &[String]) -> Result<Vec<String>, Failure> {
         .find(|name| name.len() > 1024 || name.is_empty());
     match long {
         Some(bad) => Err(Failure::input(format!(
-            "a resource name has {} bytes; the limits are 1 and 1024",
+            "invalid resource name: its length is {} bytes (allowed: 1 to 1024)",
             bad.len()
         ))),
         None => Ok(names),

@@ -89,7 +89,8 @@ fn readiness(statistics: &Statistics) -> Check {
         Some(error) => error,
         // It can read the group, so something else keeps it out.
         None if !statistics.joined && statistics.members > 0 => {
-            "another process may have its name, or it was evicted and waits for one TTL; see the log"
+            "another process may be using its name, or it was evicted and is waiting for \
+                 one TTL; see the log"
         }
         None => "waiting for the registry to respond",
     };
@@ -134,7 +135,7 @@ fn gauges(of: &Statistics) -> [(&'static str, &'static str, f64); 13] {
         ("leaving", "Whether the member is shutting down.", of.leaving.number()),
         ("lease_remaining_seconds", "Time until work must stop, unless the lease is renewed.", of.lease_remaining.number()),
         ("loop_idle_seconds", "Time since the member's event loop last ran.", of.since_last_turn.number()),
-        ("warnings", "Problems with the settings or the registry. The log has the texts.", of.warnings.len().number()),
+        ("warnings", "Number of problems with the settings or the registry. See the log for details.", of.warnings.len().number()),
         ("group_members", "Members of the group.", of.members.number()),
         ("group_resources", "Resources of the group.", of.resources.number()),
         ("group_resources_unserved", "Resources that no member holds, or that keep failing on their holder.", of.unserved.number()),

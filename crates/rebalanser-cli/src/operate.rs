@@ -84,7 +84,8 @@ async fn forget(place: &Place, member: &str, force: bool) -> Result<Done, Failur
     let group = group(place)?;
     if !force && is_beating(&group, member).await.map_err(explain)? {
         return Err(Failure::other(format!(
-            "{member} is alive, so other members would start resources that it still uses; stop it, or use `rebalanser drain`"
+            "{member} is alive, and removing it would let other members start resources \
+                 that it still uses; stop it, or use `rebalanser drain`"
         )));
     }
     if !group.declare_gone(member).await.map_err(explain)? {
@@ -111,7 +112,8 @@ async fn set_strategy(place: &Place, strategy: Strategy) -> Result<Done, Failure
     there(place, group.view().await.map(|view| view.charter.is_some()))?;
     if !group.set_strategy(strategy).await.map_err(explain)? {
         return Err(Failure::other(
-            "the group has members; stop them first, and `rebalanser forget` those that crashed",
+            "cannot change the strategy while the group has members; stop them first, and \
+                 remove crashed ones with `rebalanser forget`",
         ));
     }
     let text = format!("the group's strategy is {strategy}");
@@ -131,7 +133,7 @@ fn there(place: &Place, done: Result<bool, Error>) -> Result<(), Failure> {
 
 pub(crate) fn no_member(place: &Place, member: &str) -> Failure {
     Failure::other(format!(
-        "the group {} has no member {member}; `rebalanser status` lists them",
+        "the group {} has no member {member}; run `rebalanser status` to list the members",
         place.group
     ))
 }

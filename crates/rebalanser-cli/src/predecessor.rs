@@ -106,7 +106,10 @@ impl Identity {
                 && kill_process(process.pid, Signal::KILL).is_ok()
             {
                 let pid = process.pid.as_raw_pid();
-                warn!(pid, "killed a process that the previous run left behind");
+                warn!(
+                    event = "orphan_killed",
+                    pid, "killed a process that the previous run left behind"
+                );
             }
         }
         alive.is_empty()
@@ -185,14 +188,18 @@ impl Predecessor {
 fn report(member: &str, identity: Option<&Identity>) {
     match identity {
         Some(identity) => info!(
+            event = "predecessor_running",
             member,
             pid = identity.pid.as_raw_pid(),
             "waiting for the local process with this name, and its commands, to exit"
         ),
         None => warn!(
+            event = "predecessor_unknown",
             member,
-            "this name belongs to a process on another machine, in another container, of another user or from before a reboot. \
-            If that process is gone, the name is free after its TTL, or with --silence wait after `rebalanser forget`"
+            "this member's name is held by a process that cannot be inspected (another \
+                 machine, container or user, or before a reboot); if that process is gone, \
+                 the name is released after its TTL, or by `rebalanser forget` if it used \
+                 --silence wait"
         ),
     }
 }

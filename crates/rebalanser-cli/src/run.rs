@@ -45,6 +45,7 @@ fn prepare(run: &Run) -> Result<(), Failure> {
     find(&run.command[0])?;
     if cfg!(target_os = "linux") && !processes::are_visible() {
         warn!(
+            event = "proc_unavailable",
             "/proc is not mounted for this PID namespace, so processes that a command leaves behind cannot be found and killed"
         );
     }

@@ -75,8 +75,8 @@ pub(crate) async fn keep(serve: &Serve, server: Server, end: impl Future<Output 
         }
         member = loop {
             error!(
-                why,
-                "the registry has stopped here; it starts again in {delay:?}"
+                event = "log_server_failed",
+                why, "the log server failed; restarting it in {delay:?}"
             );
             report.set(Err(why));
             tokio::select! {
@@ -107,17 +107,21 @@ async fn open(serve: &Serve) -> Result<Member, String> {
         None => Member::start(settings).await,
     };
     let member = member.map_err(|error| error.to_string())?;
-    info!(address = %member.address(), folder = %serve.data.display(), "keeps a registry");
+    info!(event = "log_server_started", address = %member.address(), folder = %serve.data.display(), "log server started");
     Ok(member)
 }
 
 async fn log_leaders(member: &Member) {
     member.ready().await;
-    info!(members = member.members().join(","), "ready");
+    info!(
+        event = "log_server_ready",
+        members = member.members().join(","),
+        "ready"
+    );
     let mut leader = String::new();
     loop {
         leader = member.leader(&leader).await;
-        info!(leader, "a majority follows");
+        info!(event = "log_leader_changed", leader, "log leader changed");
     }
 }
 

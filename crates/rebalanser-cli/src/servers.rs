@@ -12,7 +12,8 @@ use crate::{Failure, out};
 pub(crate) async fn servers(servers: &Servers, json: bool) -> Result<ExitCode, Failure> {
     if !servers.registry.starts_with("log") {
         return Err(Failure::input(
-            "`servers` manages the embedded log; give --registry log://HOST:PORT,…, and use the tools of etcd or ZooKeeper for those",
+            "`servers` manages only the embedded log; specify --registry \
+                 log://HOST:PORT,…, or use the tools of etcd or ZooKeeper",
         ));
     }
     let log =
@@ -82,7 +83,7 @@ async fn remove(log: &Log, address: &str, json: bool) -> Result<ExitCode, Failur
         out::json(&json!({ "removed": address }));
     } else {
         out::say(format!(
-            "removed {}; stop that server if it still runs",
+            "removed {}; stop that server if it is still running",
             out::plain(address)
         ));
     }

@@ -1,5 +1,5 @@
-//! Log lines on their way to standard error. A reader that stalls must not keep a member from renewing its lease, so a
-//! thread of its own writes them, and what does not fit into its queue is dropped and counted.
+//! Writes log lines to standard error on a dedicated thread, so that a stalled reader cannot keep a
+//! member from renewing its lease. Lines that do not fit into the queue are dropped and counted.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -37,6 +37,7 @@ impl Spool {
                     && let lines @ 1.. = this.dropped.swap(0, SeqCst)
                 {
                     tracing::warn!(
+                        event = "log_lines_dropped",
                         lines,
                         "log lines were dropped: standard error was not being read"
                     );

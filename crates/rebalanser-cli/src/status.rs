@@ -179,7 +179,8 @@ impl Status {
             capacity.filter(|capacity| *capacity < needed && !self.members.is_empty())
         {
             lines.push(format!(
-                "members that are not drained have room for {capacity} of {needed} resources; start more members, or raise --max-resources"
+                "members that are not drained have capacity for {capacity} of {needed} \
+                     resources; start more members, or raise --max-resources"
             ));
         }
         for (name, _) in silent
@@ -187,7 +188,8 @@ impl Status {
             .filter(|(_, silence)| **silence == Silence::Wait)
         {
             lines.push(format!(
-                "{name} is silent, and its resources wait for it; `rebalanser forget` gives them to other members"
+                "{name} is silent, and its resources stay reserved for it; run \
+                     `rebalanser forget` to reassign them"
             ));
         }
         if !silent.is_empty() && silent.len() == self.members.len() {
@@ -264,7 +266,7 @@ impl Resource {
         if !self.failing_on.is_empty() {
             let members = out::list(&self.failing_on);
             return Some(format!(
-                "the command of {name} keeps failing on {members}; see the log there"
+                "the command of {name} keeps failing on {members}; see the logs there"
             ));
         }
         // Short jobs end up here, and so do failures on members of version 0.1.0, which report only this count.

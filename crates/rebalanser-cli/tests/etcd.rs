@@ -22,13 +22,13 @@ fn files_come_from_flags_or_from_etcdctls_variables() {
             said(url, &["--cacert", "/no/such/flag.pem"]),
         );
         assert!(
-            variable.contains("can't read /no/such/variable.pem"),
+            variable.contains("cannot read /no/such/variable.pem"),
             "{variable}"
         );
-        assert!(flag.contains("can't read /no/such/flag.pem"), "{flag}");
+        assert!(flag.contains("cannot read /no/such/flag.pem"), "{flag}");
     }
     let plain = said("etcd://127.0.0.1:1", &[]);
-    assert!(plain.contains("can't be reached"), "{plain}");
+    assert!(plain.contains("is unreachable"), "{plain}");
     let refused = said("etcd://127.0.0.1:1", &["--cacert", "/no/such/flag.pem"]);
-    assert!(refused.contains("write etcds://"), "{refused}");
+    assert!(refused.contains("use etcds://"), "{refused}");
 }

@@ -361,7 +361,7 @@ fn a_dead_member_is_not_shown_as_present() {
     place.wait("alice is missed", || {
         place
             .says(&["status"])
-            .contains("alice is silent, and its resources wait for it")
+            .contains("alice is silent, and its resources stay reserved")
     });
     assert!(place.says(&["status"]).contains("0 of them served"));
     place.says(&["forget", "alice"]);
@@ -449,14 +449,14 @@ fn what_cannot_work_is_refused_with_the_way_out() {
     for (arguments, why) in [
         (
             &["--registry", "memory:", "--", "true"][..],
-            "each would get everything",
+            "cannot be shared between processes",
         ),
         (
             &["--registry", "consul://a:1", "--", "true"],
-            "write log://HOST:PORT",
+            "expected log://HOST:PORT",
         ),
         (&["--ttl", "1s", "--", "true"], "--ttl 1s is too short"),
-        (&["--grace", "5s", "--", "true"], "need a --name"),
+        (&["--grace", "5s", "--", "true"], "require a --name"),
         (&["--", "no-such-program"], "no such executable file"),
         (
             &["--multiplex", "--", "echo", "-{resource}"],
@@ -485,11 +485,11 @@ fn work_behind_a_wrapper_script_has_its_time_to_stop_and_the_log_says_why() {
     let mut ann = place.member("ann", &[], &["sh", "-c", wrapper, work]);
     place.wait("both run", || place.read("up").len() == 2);
     place.fails(&["drain", "ann"]);
-    assert!(place.says(&["status"]).contains("room for 0 of 2"));
+    assert!(place.says(&["status"]).contains("capacity for 0 of 2"));
     ann.signal(Signal::TERM);
     assert!(ann.0.wait().expect("an end").success());
     assert_eq!(place.read("saved").len(), 2, "{}", place.logs());
-    assert!(place.logs().contains("why=\"this member leaves\""));
+    assert!(place.logs().contains("why=\"this member is leaving\""));
     let undone = place.says(&["drain", "--undo", "ann", "--json"]);
     let undone: Value = serde_json::from_str(&undone).expect("JSON");
     assert_eq!(undone["drained"], false);

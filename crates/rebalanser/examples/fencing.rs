@@ -3,7 +3,7 @@
 //!
 //! In SQL, this takes one more condition: `UPDATE ledger SET …, token = $1 WHERE id = $2 AND token
 //! <= $1`. A worker stops if its update changes no row.
-#![expect(clippy::print_stdout, reason = "it shows what happens")]
+#![expect(clippy::print_stdout, reason = "the example prints its progress")]
 
 use std::error::Error;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,7 +21,7 @@ impl Ledger {
         let mut largest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if token < *largest {
             return Err(format!(
-                "{worker} is refused: token {token}, but {largest} was here"
+                "rejected a write by {worker}: token {token} is older than {largest}"
             ));
         }
         if token > *largest {
@@ -34,12 +34,12 @@ impl Ledger {
 
 /// Blocks its thread without checking for a stop request, like a process that a debugger or
 /// hypervisor has paused.
-#[expect(clippy::disallowed_methods, reason = "standing still is the point")]
+#[expect(clippy::disallowed_methods, reason = "the example simulates a stall")]
 fn stands_still(work: &Work, ledger: &Ledger) {
     let _ = ledger.write("ann", work.token());
-    println!("ann stands still");
+    println!("ann stalls");
     thread::sleep(Duration::from_secs(3));
-    println!("ann goes on as if nothing had happened");
+    println!("ann resumes, unaware of the stall");
     if let Err(refusal) = ledger.write("ann", work.token()) {
         println!("{refusal}");
     }

@@ -55,7 +55,7 @@ fn planning(resources: u32, members: usize, heaviest: u32) {
 
 fn main() {
     println!(
-        "resources x members   one joins: fewest  ours  dealt   first leaves: fewest  ours  dealt"
+        "resources x members   one joins: fewest  ours  robin   first leaves: fewest  ours  robin"
     );
     for (resources, members) in [(6, 3), (60, 10), (200, 30), (1_000, 100), (10_000, 100)] {
         let weights: Weights = (0..resources)

@@ -3,7 +3,7 @@
 //!
 //! Here the workers are tasks and the registry is in memory. Separate processes use `Group::new`
 //! with a shared registry instead.
-#![expect(clippy::print_stdout, reason = "it shows what happens")]
+#![expect(clippy::print_stdout, reason = "the example prints its progress")]
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -38,7 +38,11 @@ fn join(group: &Group, name: &str, desks: &Desks) -> Result<Member, Box<dyn Erro
 async fn show(after: &str, desks: &Desks) {
     tokio::time::sleep(Duration::from_secs(1)).await;
     let mut queues: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (queue, worker) in desks.lock().expect("nobody panics with it").iter() {
+    for (queue, worker) in desks
+        .lock()
+        .expect("no task panics while holding the lock")
+        .iter()
+    {
         queues
             .entry(worker.clone())
             .or_default()
@@ -59,8 +63,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let _cat = join(&group, "cat", &desks)?;
     show("ann, ben and cat", &desks).await;
     let _dan = join(&group, "dan", &desks)?;
-    show("dan joins: two queues move, eight go on", &desks).await;
+    show(
+        "dan joins: two queues move, eight are not interrupted",
+        &desks,
+    )
+    .await;
     ann.leave().await;
-    show("ann leaves: only hers move", &desks).await;
+    show("ann leaves: only her queues move", &desks).await;
     Ok(())
 }

@@ -1,10 +1,10 @@
-//! The two clocks of a member: one that is never behind the true time, one that is never ahead of it.
+//! A member's two clocks: an upper and a lower bound on the elapsed time.
 
 use std::time::Duration;
 
 use crate::protocol::Now;
 
-/// Time since this was made.
+/// Measures the time since its creation.
 #[derive(Debug)]
 pub(crate) struct Clock {
     last: [Duration; 2],
@@ -19,7 +19,8 @@ impl Clock {
         }
     }
 
-    /// Adds the larger of two clocks' steps to the one time, the smaller to the other.
+    /// Advances the long time by the larger of the two clocks' steps, and the short time by the
+    /// smaller.
     pub(crate) fn now(&mut self) -> Now {
         let read = read();
         let steps = [0, 1].map(|at| read[at].saturating_sub(self.last[at]));
@@ -31,7 +32,7 @@ impl Clock {
     }
 }
 
-/// One clock that time services don't slew, and one that goes on while the machine is suspended.
+/// Reads one clock that NTP does not slew, and one that keeps running during a suspend.
 #[cfg(target_os = "linux")]
 fn read() -> [Duration; 2] {
     use rustix::time::{ClockId, clock_gettime};

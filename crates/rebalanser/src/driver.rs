@@ -1,4 +1,4 @@
-//! The loop that drives a member on a real registry: one core, one queue, one write at a time.
+//! The event loop that connects a member's state machine to a registry, with one write at a time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::work::{Preparation, Work};
 
 /// The loop runs at least this often, so that a monitor can distinguish an idle loop from a stuck one.
 const IDLE_TURN: Duration = Duration::from_millis(500);
-/// How often the registry is asked for its warnings, and how soon after an error.
+/// How often the registry's warnings are fetched, and how soon after an error.
 const WARNINGS_INTERVAL: Duration = Duration::from_secs(60);
 const WARNINGS_RETRY: Duration = Duration::from_secs(5);
 
@@ -77,7 +77,7 @@ impl Driver {
         }
     }
 
-    /// Drives the member until it is out of its group.
+    /// Drives the member until it has left its group.
     pub(crate) async fn run(mut self) {
         let mut warnings = JoinSet::new();
         let (name, published) = (self.core.name().clone(), self.published.clone());
@@ -108,7 +108,8 @@ impl Driver {
         let now = self.lease.now().long;
         let wait = self.core.deadline().map(|at| at.saturating_sub(now));
         let input = tokio::select! {
-            // Responses and timers come first: thousands of works that end must not delay the lease's renewal.
+            // Responses and timers come first: thousands of ending tasks must not delay the lease's
+            // renewal.
             biased;
             Some(answer) = self.answers.join_next(), if !self.answers.is_empty() => match answer {
                 Ok((ticket, answer)) => Input::Answered(ticket, self.answer(answer)),
@@ -210,7 +211,7 @@ impl Driver {
         }
     }
 
-    /// Changes the statistics without waking those who wait for the member to join or end.
+    /// Updates the statistics without waking tasks that wait for the member to join or end.
     fn count(&self, change: impl FnOnce(&mut Statistics)) {
         self.published.send_if_modified(|published| {
             change(&mut published.statistics);
@@ -235,7 +236,7 @@ impl Driver {
     }
 
     fn end(&self, ending: &Ending) {
-        tracing::info!(member = %self.core.name(), "{ending}");
+        tracing::info!(event = "member_ended", member = %self.core.name(), "{ending}");
         self.count(|statistics| statistics.ended = Some(ending.clone()));
     }
 }
@@ -267,10 +268,10 @@ async fn follow_warnings(
                 Err(_) => tokio::time::sleep(WARNINGS_RETRY).await,
             }
         };
-        // The texts contain figures that change, so only their number shows that one is new.
+        // The texts contain numbers that change, so only their count shows that a warning is new.
         if found.len() > known || round % 60 == 0 {
             for warning in &found {
-                tracing::warn!(%member, "{warning}");
+                tracing::warn!(event = "registry_warning", %member, "{warning}");
             }
         }
         known = found.len();

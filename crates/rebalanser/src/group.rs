@@ -103,7 +103,7 @@ impl Group {
                     },
                     Some(ended) = running.join_next(), if !running.is_empty() => {
                         if let Err(error) = ended {
-                            tracing::error!("work ended badly, and is started again: {error}");
+                            tracing::error!(event = "work_panicked", "work failed and will be restarted: {error}");
                         }
                     }
                 }
@@ -127,7 +127,7 @@ impl Group {
         let name = core.name().clone();
         let mut first = Published::default();
         if let Some(warning) = ttl_warning(&config, failover) {
-            tracing::warn!(member = %name, "{warning}");
+            tracing::warn!(event = "ttl_too_short", member = %name, "{warning}");
             first.statistics.warnings.push(warning);
         }
         let (to_driver, messages) = mpsc::unbounded_channel();
@@ -152,7 +152,9 @@ fn ttl_warning(config: &Config, failover: Duration) -> Option<String> {
     let (ttl, budget) = (config.ttl, config.stop_budget);
     let enough = Timing::shortest_ttl(failover, Duration::from_secs(1));
     Some(format!(
-        "a ttl of {ttl:?} with a stop budget of {budget:?} is too short for a leader change of this registry, which may take {failover:?}, and work may stop during one; use a ttl of at least {enough:?} with the default stop budget"
+        "a ttl of {ttl:?} with a stop budget of {budget:?} is too short for a leader \
+             change of this registry, which may take {failover:?}, so work may stop during \
+             one; use a ttl of at least {enough:?} with the default stop budget"
     ))
 }
 
@@ -176,14 +178,14 @@ async fn one<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resource: Wo
     tokio::select! {
         () = work(resource) => {}
         () = held.overdue() => {
-            tracing::warn!(resource = held.resource(), "work was told to stop and did not end in time; it is dropped");
+            tracing::warn!(event = "work_cancelled", resource = held.resource(), "work did not stop in time and was cancelled");
         }
     }
 }
 
 fn birth() -> Birth {
     let mut seed = [0; 8];
-    getrandom::fill(&mut seed).expect("the system gives random bytes");
+    getrandom::fill(&mut seed).expect("the operating system provides random bytes");
     let wall = UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO).as_micros();
     Birth {
         seed: u64::from_le_bytes(seed),

@@ -1,6 +1,6 @@
-//! A member's log: who worked on what since when, under which token, and why it had to stop.
+//! Logs a member's events: when work starts and ends, with which token, and why it had to stop.
 //!
-//! `cargo xtask timeline` goes by the messages and fields of the lines about work. Decides nothing.
+//! `cargo xtask timeline` reads the `work_*` events.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tracing::{info, warn};
 
 use crate::protocol::{Life, Member, Said};
 
-/// How often writes of unknown outcome are talked about.
+/// The minimum interval between log messages about writes with unknown outcome.
 const DOUBTS: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
@@ -18,78 +18,101 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// The core needs no reason for an unknown outcome, but people do: it may be a full etcd.
+    /// Logs the reason for an unknown outcome, such as a full etcd. The protocol ignores the
+    /// reason.
     pub(crate) fn unknown(&mut self, core: &Member, why: &str) {
         if self.doubted.is_none_or(|at| at.elapsed() >= DOUBTS) {
             self.doubted = Some(Instant::now());
-            warn!(member = %core.name(), "a write was not confirmed: {why}");
+            warn!(event = "write_unconfirmed", member = %core.name(), "a write was not confirmed: {why}");
         }
     }
 }
 
-/// Logs what the core says, as loud as it matters.
+/// Logs an event of the protocol at the appropriate level.
 pub(crate) fn said(core: &Member, said: &Said) {
-    let member = core.name();
+    let (event, member) = (event_name(said), core.name());
     let who = |life: &Option<Life>| match life.map(|life| (life, core.view().name_of(life))) {
         Some((_, Some(name))) => name.to_string(),
         Some((life, None)) => life.to_string(),
-        None => "nobody".to_owned(),
+        None => "none".to_owned(),
     };
     match said {
-        // The watch may show a take before its answer comes; the last holder is then no longer known.
+        // The watch may deliver an acquisition before its response, which hides the previous owner.
         Said::Took(name, token, from) if *from == Some(core.life()) => {
-            info!(%member, resource = &**name, "took {name}, token {token}");
+            info!(event, %member, resource = &**name, "acquired {name} with token {token}");
         }
         Said::Took(name, token, from) => {
-            info!(%member, resource = &**name, "took {name} from {}, token {token}", who(from));
+            let from = who(from);
+            info!(event, %member, resource = &**name, "acquired {name} with token {token} (previous owner: {from})");
         }
         Said::Evicted(name, life) if name.is_empty() => {
-            info!(%member, "{life} is silent and was evicted");
+            info!(event, %member, "evicted session {life} because its heartbeats stopped");
         }
-        Said::Gave(name, to) => info!(%member, resource = &**name, "gave {name} to {}", who(to)),
+        Said::Gave(name, to) => {
+            info!(event, %member, resource = &**name, "released {name} (next owner: {})", who(to));
+        }
         Said::Overdue(name, _) | Said::Ended(name, ..) => {
-            warn!(%member, resource = &**name, "{said}");
+            warn!(event, %member, resource = &**name, "{said}");
         }
         Said::NameTaken(..) | Said::Lost { .. } | Said::Silent(_) | Said::Trouble(_) => {
-            warn!(%member, "{said}");
+            warn!(event, %member, "{said}");
         }
         Said::Joined(_) if core.view().resources.is_empty() => {
-            info!(%member, "{said}; the group has no resources, so nothing runs until some are added");
+            info!(event, %member, "{said}; the group has no resources, so nothing runs until some are added");
         }
-        _ => info!(%member, "{said}"),
+        _ => info!(event, %member, "{said}"),
+    }
+}
+
+const fn event_name(said: &Said) -> &'static str {
+    match said {
+        Said::Joined(_) => "member_joined",
+        Said::NameTaken(..) => "name_in_use",
+        Said::Lost { .. } => "session_lost",
+        Said::Closed(_) => "startup_delayed",
+        Said::Took(..) => "resource_acquired",
+        Said::Gave(..) => "resource_released",
+        Said::Evicted(..) => "member_evicted",
+        Said::Leads(_) => "became_coordinator",
+        Said::Planned { .. } => "plan_written",
+        Said::Silent(_) => "lease_expired",
+        Said::Heard => "lease_restored",
+        Said::Trouble(_) => "member_problem",
+        Said::Overdue(..) => "work_overdue",
+        Said::Ended(..) => "work_restarting",
     }
 }
 
 pub(crate) fn starts(core: &Member, resource: &str, token: u64) {
-    info!(member = %core.name(), resource, token, "work starts");
+    info!(event = "work_started", member = %core.name(), resource, token, "work starts");
 }
 
 pub(crate) fn must_stop(core: &Member, resource: &str, token: u64) {
-    info!(member = %core.name(), resource, token, why = why(core, resource), "work must stop");
+    info!(event = "work_stopping", member = %core.name(), resource, token, why = why(core, resource), "work must stop");
 }
 
 pub(crate) fn has_ended(core: &Member, resource: &str, token: u64) {
-    info!(member = %core.name(), resource, token, "work has ended");
+    info!(event = "work_ended", member = %core.name(), resource, token, "work has ended");
 }
 
-/// Why work stops, from what the member knows at that moment.
+/// Derives the reason for a stop from the member's current state.
 fn why(core: &Member, resource: &str) -> String {
     let (view, name) = (core.view(), core.name());
     if !core.may_work() {
-        return "this member's lease is over".to_owned();
+        return "this member's lease has expired".to_owned();
     }
     if !view.resources.contains_key(resource) {
-        return "it was removed".to_owned();
+        return "the resource was removed".to_owned();
     }
     let cause = if core.is_leaving() {
-        "this member leaves"
+        "this member is leaving"
     } else if view.drained.contains(name) {
         "this member is drained"
     } else {
-        "the group is balanced anew"
+        "the group is rebalancing"
     };
     match view.targets.get(resource).map(|seen| &seen.value.to) {
-        Some(to) if to != name => format!("{cause}; it goes to {to}"),
+        Some(to) if to != name => format!("{cause}; the resource moves to {to}"),
         _ => cause.to_owned(),
     }
 }

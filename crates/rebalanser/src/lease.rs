@@ -22,10 +22,10 @@ const EXIT: i32 = 75;
 /// Sleeping does not count a suspended machine's time, so the watchdog reads the clock at least this often.
 const LONGEST_SLEEP: Duration = Duration::from_millis(200);
 
-/// One start of work: the resource and the token.
+/// Identifies one run of work by its resource and token.
 pub(crate) type Id = (Name, u64);
 
-/// The request to stop one work.
+/// The stop request for one run of work.
 #[derive(Debug, Default)]
 pub(crate) struct Stop {
     /// Set when the work must stop: the end of its stop timeout.
@@ -148,7 +148,7 @@ impl Lease {
             state.is_watched = started.is_ok();
             drop(state);
             if let Err(error) = started {
-                tracing::error!(%error, "cannot start the watchdog thread; a blocked runtime now delays stopping");
+                tracing::error!(event = "watchdog_start_failed", %error, "cannot start the watchdog thread; a blocked runtime now delays stopping");
             }
         }
         stop
@@ -236,7 +236,7 @@ impl Lease {
         // Logging may block on a full pipe or on a lock of the stuck thread, so it gets a moment on another thread.
         let member = self.member.clone();
         let _ = thread::Builder::new().spawn(move || {
-            tracing::error!(%member, "work has outlasted its deadline and other members may take over; exiting");
+            tracing::error!(event = "deadline_exit", %member, "work has outlasted its deadline and other members may take over; exiting");
         });
         #[expect(clippy::disallowed_methods, reason = "another thread writes the log")]
         thread::sleep(self.poll / 20);

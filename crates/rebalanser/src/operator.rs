@@ -153,7 +153,9 @@ impl Group {
         let put = |(name, weight): (R, u32)| {
             let bytes = name.as_ref().len();
             if !record::NAME.contains(&bytes) {
-                let why = format!("a resource's name has {bytes} bytes; it takes 1 to 1024");
+                let why = format!(
+                    "invalid resource name: its length is {bytes} bytes (allowed: 1 to 1024)"
+                );
                 return Err(Refusal::Invalid(why));
             }
             let key = keys.at(&Place::Resource(name.as_ref().into()));
@@ -297,7 +299,8 @@ impl Group {
             }
         }
         Err(Error::Unknown(format!(
-            "others changed the group {TRIES} times in a row; try again"
+            "the write conflicted with concurrent changes to the group {TRIES} times; try \
+                 again"
         )))
     }
 }
@@ -311,5 +314,5 @@ fn verdict_after(view: &View, life: Life, revision: Revision, beat: &Beat) -> Du
 }
 
 fn odd(reply: &Reply) -> Error {
-    Error::Unknown(format!("a read was answered with {reply:?}"))
+    Error::Unknown(format!("unexpected response to a read: {reply:?}"))
 }

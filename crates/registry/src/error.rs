@@ -19,13 +19,13 @@ pub enum Error {
 pub enum Refusal {
     /// The request can never succeed, for example because it is too large or has a duplicate or
     /// empty key.
-    #[error("the registry takes no such request: {0}")]
+    #[error("invalid request: {0}")]
     Invalid(String),
     /// Authentication failed, or the user lacks a permission.
-    #[error("the registry denies access: {0}")]
+    #[error("the registry denied access: {0}")]
     Denied(String),
     /// No server is reachable. A retry may succeed.
-    #[error("the registry can't be reached: {0}")]
+    #[error("the registry is unreachable: {0}")]
     Unreachable(String),
     /// A server responds but cannot be used: a certificate is wrong or missing, only one side uses TLS, or the
     /// addresses belong to different registries. An operator may fix this at any time, so retrying is useful.

@@ -109,7 +109,7 @@ impl Registry for Etcd {
                 .await?;
             let (key, tls) = (self.key().clone(), self.pool.backend.tls.as_ref());
             let mut growth = self.growth.lock().await;
-            // After a timeout, the earlier findings still stand.
+            // After a timeout, the earlier warnings remain.
             let _ = timeout(2 * REQUEST_TIMEOUT, growth.inspect(&link, tls, &key)).await;
             let warnings = self.pool.warnings().into_iter();
             Ok(warnings.chain(growth.warnings()).collect())

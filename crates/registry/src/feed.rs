@@ -1,4 +1,4 @@
-//! A watch that a task feeds: for registries that are asked over a network.
+//! A watch that a background task feeds, for the network backends.
 
 use std::pin::Pin;
 
@@ -10,14 +10,15 @@ use crate::{Event, Notice, Revision, Watch};
 /// How many notices may wait for the reader.
 const WAITING: usize = 16;
 
-/// Where the task puts what it hears.
+/// The task's sending end of the watch.
 pub(crate) struct Feed {
     notices: mpsc::Sender<Notice>,
 }
 
 struct Fed(mpsc::Receiver<Notice>);
 
-/// Starts `task`, which ends when the watch is dropped, and is told so by [`Feed`].
+/// Spawns `task` and returns its watch. The task ends when [`Feed`] reports that the watch was
+/// dropped.
 pub(crate) fn fed<T>(after: Revision, task: impl FnOnce(Feed) -> T) -> Watch
 where
     T: Future<Output = ()> + Send + 'static,
@@ -35,7 +36,7 @@ where
 }
 
 impl Feed {
-    /// Passes on what has happened, if anything has; false once nobody listens.
+    /// Sends the events, if there are any. Returns `false` once the watch has been dropped.
     pub(crate) async fn events(&self, events: Vec<Event>) -> bool {
         events.is_empty() || self.notices.send(Notice::Events(events)).await.is_ok()
     }
@@ -43,7 +44,7 @@ impl Feed {
 
 impl Source for Fed {
     fn next(&mut self) -> Pin<Box<dyn Future<Output = Notice> + Send + '_>> {
-        // The task ends when it can't go on from where it was.
+        // The task ends when it cannot resume from its last revision.
         Box::pin(async { self.0.recv().await.unwrap_or(Notice::Gap) })
     }
 }

@@ -38,7 +38,7 @@ impl History {
             let Some(revision) = self.events.front().map(Event::revision) else {
                 return;
             };
-            // A write is dropped whole.
+            // The events of one write are dropped together.
             while let Some(event) = self
                 .events
                 .pop_front_if(|event| event.revision() == revision)

@@ -26,13 +26,16 @@ impl fmt::Debug for Identity {
 /// Reads the identity, and creates it if it is missing.
 pub(crate) async fn stored<R: Registry + ?Sized>(registry: &R) -> Result<Identity, Error> {
     let mut random = [0; 16];
-    getrandom::fill(&mut random)
-        .map_err(|error| Error::Unknown(format!("the system gives no random bytes: {error}")))?;
+    getrandom::fill(&mut random).map_err(|error| {
+        Error::Unknown(format!(
+            "cannot get random bytes from the operating system: {error}"
+        ))
+    })?;
     let write = Op::Write {
         compares: vec![Compare::Absent(KEY.into())],
         changes: vec![Change::Put(KEY.into(), random[..].into())],
     };
-    // Two may ask at once, and an answer may be lost: what is read afterwards counts.
+    // Two clients may race, and a response may be lost, so the next read decides.
     let read = Op::Read { prefix: KEY.into() };
     for op in [read.clone(), write, read] {
         if let Reply::Entries { entries, .. } = registry.submit(op).await?
@@ -40,13 +43,14 @@ pub(crate) async fn stored<R: Registry + ?Sized>(registry: &R) -> Result<Identit
         {
             let bytes = <[u8; 16]>::try_from(&*entry.value).map_err(|_| {
                 Error::Unknown(format!(
-                    "the key {KEY} holds something else; is this registry shared?"
+                    "the key {KEY} does not contain a valid identity; check whether \
+                         another program writes to it"
                 ))
             })?;
             return Ok(Identity(u128::from_be_bytes(bytes)));
         }
     }
     Err(Error::Unknown(format!(
-        "the key {KEY} went as soon as it was written"
+        "the key {KEY} was deleted immediately after it was written"
     )))
 }

@@ -1,8 +1,8 @@
 //! Name resolution and TCP connections, shared by all backends.
 //!
-//! A lookup takes 5 s or more when a name server is down, which is longer than a request may take. Lookups
-//! therefore run on their own threads, one at a time per name, and requests use the cached result.
-//! Start reading at [`resolve`] and [`connect`]. Does not know about TLS or any registry protocol.
+//! A lookup takes 5 s or more when a name server is down, which is longer than a request may take.
+//! Lookups therefore run on their own threads, one at a time per name, and requests use the cached
+//! result. Start reading at [`resolve`] and [`connect`].
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};

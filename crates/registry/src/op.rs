@@ -186,7 +186,7 @@ impl Op {
         let most = compares.len().max(changes.len());
         if most > Self::MAX_CHANGES {
             return Err(Refusal::Invalid(format!(
-                "{most} keys in one write, at most {}; split it",
+                "too many keys in one write: {most} (limit: {}); split the write",
                 Self::MAX_CHANGES
             )));
         }
@@ -194,7 +194,7 @@ impl Op {
         let bytes: usize = changes.iter().map(Change::size).chain(compared).sum();
         if bytes > Self::MAX_BYTES {
             return Err(Refusal::Invalid(format!(
-                "{bytes} bytes in one write, at most {}; split it",
+                "the write is too large: {bytes} bytes (limit: {}); split the write",
                 Self::MAX_BYTES
             )));
         }
@@ -232,11 +232,8 @@ mod tests {
         let numbered = |count: usize| (0..count).map(|n| n.to_string());
         assert_eq!(put(numbered(128), 1).check(), Ok(()));
         for (bad, why) in [
-            (put(numbered(129), 1), "129 keys in one write, at most 128"),
-            (
-                put(numbered(100), 5000),
-                "bytes in one write, at most 409600",
-            ),
+            (put(numbered(129), 1), "in one write: 129 (limit: 128)"),
+            (put(numbered(100), 5000), "bytes (limit: 409600)"),
             (
                 put(["a".to_owned(), "a".to_owned()], 1),
                 "a is changed twice",

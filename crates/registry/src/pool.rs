@@ -1,8 +1,8 @@
 //! Sends requests to one verified server of etcd or ZooKeeper, and fails over to another.
 //!
-//! There is no long-lived task: waiting requests and watches drive [`state::State`], which starts short probes.
-//! A client therefore keeps working when the runtime that used it first is blocked or gone.
-//! Start reading at [`Pool::submit`]. Does not know either protocol.
+//! There is no long-lived task: waiting requests and watches drive [`state::State`], which starts
+//! short probes. A client therefore keeps working when the runtime that used it first is blocked or
+//! gone. Start reading at [`Pool::submit`].
 
 mod state;
 

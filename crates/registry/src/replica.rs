@@ -1,4 +1,4 @@
-//! A state that is written at one end and watched at the other.
+//! A shared registry state with watches.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,7 +11,7 @@ use crate::{Event, History, Key, Notice, Op, Reply, Revision, State};
 /// How many events a watch may fall behind.
 const PAST: usize = 65_536;
 
-/// Shared by whoever applies operations and whoever watches. Clones are the same state.
+/// The state, shared by writers and watchers. Clones refer to the same state.
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
     kept: Arc<Kept>,
@@ -20,7 +20,7 @@ pub(crate) struct Replica {
 #[derive(Debug)]
 struct Kept {
     now: Mutex<(State, History)>,
-    /// Wakes who watches.
+    /// Wakes the watchers.
     latest: watch::Sender<Revision>,
 }
 
@@ -68,7 +68,7 @@ impl Replica {
         self.lock().0.keys()
     }
 
-    /// Puts another state in its place; who watches from before it is told of a gap.
+    /// Replaces the state. Watches that are behind the new state receive a gap.
     #[cfg(feature = "log")]
     pub(crate) fn replace(&self, state: State) {
         let revision = state.revision();
@@ -100,7 +100,7 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Up to where everything was told.
+    /// The last delivered revision.
     #[cfg(feature = "log")]
     pub(crate) const fn after(&self) -> Revision {
         self.after

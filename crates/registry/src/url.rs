@@ -12,26 +12,32 @@ use crate::{Registry, Tls};
 pub enum UrlError {
     /// The scheme is missing or unknown.
     #[error(
-        "{0:?} is no registry; write log://HOST:PORT,…, etcd://HOST:PORT,… (etcds:// with TLS) or zookeeper://HOST:PORT,…"
+        "invalid registry URL {0:?}; expected log://HOST:PORT,…, etcd://HOST:PORT,… \
+             (etcds:// with TLS) or zookeeper://HOST:PORT,…"
     )]
     Unknown(String),
     /// The URL lists no server.
-    #[error("{0:?} names no server; write {1}://HOST:PORT,HOST:PORT,…")]
+    #[error("the registry URL {0:?} lists no server; expected {1}://HOST:PORT,HOST:PORT,…")]
     NoServer(String, &'static str),
     /// A server address is not of the form `HOST:PORT`.
-    #[error("{0:?} is no HOST:PORT")]
+    #[error("invalid server address {0:?}; expected HOST:PORT")]
     Server(String),
     /// The URL has a login, which the embedded log does not support.
-    #[error("a log knows no users: write log://HOST:PORT,… without a name before the servers")]
+    #[error(
+        "the embedded log does not support logins; use log://HOST:PORT,… without a user or \
+         password"
+    )]
     NoUsers,
     /// TLS files were specified for a scheme without TLS.
     #[error(
-        "{0}:// is not encrypted, so it takes no cacert, cert or key; for etcd with TLS write etcds://, otherwise leave them out"
+        "cacert, cert and key cannot be used with {0}://, which is not encrypted; remove \
+             them, or use etcds:// for etcd with TLS"
     )]
     Plain(String),
     /// TLS was requested for ZooKeeper, which this crate does not support.
     #[error(
-        "ZooKeeper is spoken to in plain text only; let a tunnel such as stunnel speak TLS to its secure port, and write zookeeper:// with the tunnel's address"
+        "TLS is not supported for ZooKeeper; connect to its secure port through a tunnel \
+             such as stunnel, and use zookeeper:// with the tunnel's address"
     )]
     ZooKeeperWithTls,
     /// A certificate or key file is missing or unusable.
@@ -42,7 +48,8 @@ pub enum UrlError {
     NotBuilt(&'static str),
     /// The URL names an in-memory registry, which processes cannot share.
     #[error(
-        "a registry in memory is seen by one process only, so each would get everything; take log://, etcd:// or zookeeper://"
+        "an in-memory registry cannot be shared between processes; use log://, etcd:// or \
+             zookeeper://"
     )]
     Memory,
 }
@@ -196,7 +203,7 @@ fn log(_: &str, _: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
 #[cfg(feature = "etcd")]
 fn etcd(parts: Parts, tls: Option<&Tls>) -> Result<Arc<dyn Registry>, UrlError> {
     if let Some(tls) = tls {
-        // Said now, not after the first request: a wrong path stays wrong.
+        // Fail now instead of at the first request, because a wrong path does not fix itself.
         crate::tls::trust::config(tls).map_err(UrlError::Tls)?;
     }
     Ok(Arc::new(crate::Etcd::with_tls(
@@ -293,14 +300,14 @@ mod tests {
     #[test]
     fn a_wrong_address_says_how_a_right_one_looks() {
         for (url, why) in [
-            ("127.0.0.1:2379", "write log://HOST:PORT"),
-            ("consul://a:1", "write log://HOST:PORT"),
-            ("etcd://", "names no server"),
-            ("etcd://a", "\"a\" is no HOST:PORT"),
-            ("etcd://a:1/x", "is no HOST:PORT"),
-            ("log://me:secret@a:1", "knows no users"),
-            ("memory:", "each would get everything"),
-            ("https://a:1,http://b:1", "is no HOST:PORT"),
+            ("127.0.0.1:2379", "expected log://HOST:PORT"),
+            ("consul://a:1", "expected log://HOST:PORT"),
+            ("etcd://", "lists no server"),
+            ("etcd://a", "invalid server address \"a\""),
+            ("etcd://a:1/x", "invalid server address"),
+            ("log://me:secret@a:1", "does not support logins"),
+            ("memory:", "cannot be shared between processes"),
+            ("https://a:1,http://b:1", "invalid server address"),
             ("zookeepers://a:2281", "a tunnel such as stunnel"),
         ] {
             let said = open(url)

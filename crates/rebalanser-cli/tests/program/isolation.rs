@@ -171,7 +171,7 @@ fn a_namesake_in_another_container_is_not_a_successor() {
             .expect("unshare"),
     );
     place.wait("the twin waits", || {
-        place.read("twin.log").contains("in another container")
+        place.read("twin.log").contains("cannot be inspected")
     });
     assert_eq!(place.status()["resources"][0]["token"], token);
 }

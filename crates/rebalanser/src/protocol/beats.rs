@@ -1,7 +1,8 @@
-//! Who has fallen silent: whose beat stands still for its whole time to live.
+//! Detects silent members: those whose heartbeat is unchanged for their whole TTL.
 //!
-//! Only registry revisions are compared, and only the observer's own clock counts, from its own first look. So stale reads and
-//! clocks of others can make it late, never early. While the observer can't write itself, nobody's silence counts.
+//! The observer compares only registry revisions, and measures time on its own clock from its own
+//! first read. Stale reads and other members' clocks can therefore delay detection, but never cause
+//! it early. While the observer's own writes fail, no member counts as silent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use registry::{Entry, Revision};
 use super::Silence;
 use super::record::{Beat, Keys, Life, Name, read};
 
-/// A beat that stands still.
+/// An unchanged heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Still {
     pub name: Name,
@@ -28,7 +29,7 @@ pub(crate) struct Beats {
 }
 
 impl Beats {
-    /// Takes in what stands there now, by the observer's clock.
+    /// Records the heartbeats that were read at `now`.
     pub(crate) fn looked(&mut self, keys: &Keys, now: Duration, entries: &[Entry]) {
         let before = std::mem::take(&mut self.seen);
         self.looked_at = now;
@@ -49,14 +50,15 @@ impl Beats {
         }
     }
 
-    /// The observer's own writes did not pass for a while: maybe nobody's do.
+    /// Restarts all TTLs, because the observer's own writes failed and other members' writes may
+    /// have too.
     pub(crate) fn start_again(&mut self, now: Duration) {
         for still in self.seen.values_mut() {
             still.since = now;
         }
     }
 
-    /// It was removed, or has moved: the next look tells.
+    /// Forgets a heartbeat that was removed or changed, until the next read.
     pub(crate) fn forget(&mut self, life: Life) {
         self.seen.remove(&life);
     }
@@ -65,7 +67,8 @@ impl Beats {
         self.seen.get(&life)
     }
 
-    /// Whether the last read found that a life had missed its heartbeat, which is due within a third of its TTL.
+    /// Whether the last read found that a session had missed its heartbeat, which is due within a
+    /// third of its TTL.
     pub(crate) fn has_stalled(&self, life: Life) -> bool {
         let stalled = |still: &Still| self.looked_at >= still.since + still.ttl * 2 / 5;
         self.get(life).is_some_and(stalled)
@@ -75,9 +78,10 @@ impl Beats {
         self.seen.values().map(|still| still.ttl).min()
     }
 
-    /// The lives that have been silent for their TTL, as far as a recent read shows.
+    /// The sessions that have been silent for their TTL, according to a recent read.
     ///
-    /// After a long time without a read everybody would seem silent. Those evictions would be refused, but cost n² writes.
+    /// After a long time without a read, all members would seem silent. Those evictions would be
+    /// rejected, but cost n² writes.
     pub(crate) fn silent(&self, now: Duration) -> impl Iterator<Item = (Life, &Still)> {
         let seen = self.seen.iter().map(|(life, still)| (*life, still));
         seen.filter(move |(life, still)| now >= still.since + still.ttl && self.has_stalled(*life))

@@ -169,7 +169,8 @@ pub enum Defect {
 pub enum ConfigError {
     /// The stop budget leaves too little of the TTL for work.
     #[error(
-        "stop_budget is {budget:?}, more than half of the time to live of {ttl:?}: raise ttl, or stop faster"
+        "stop_budget ({budget:?}) exceeds half of ttl ({ttl:?}); raise ttl or lower \
+             stop_budget"
     )]
     NoTimeToWork {
         /// The configured stop budget.
@@ -178,11 +179,13 @@ pub enum ConfigError {
         ttl: Duration,
     },
     /// The TTL is below the supported minimum.
-    #[error("ttl is {0:?}; below 100 ms every hiccup of the registry would stop all work")]
+    #[error("ttl is too short: {0:?} (minimum: 100 ms)")]
     ShortTtl(Duration),
     /// The TTL is so short that every failover of the registry would stop all work.
     #[error(
-        "ttl is {ttl:?}, but this registry may take {failover:?} to replace a failed server, and every member would stop its work: raise ttl, or say with Group::with_failover that yours is faster"
+        "ttl ({ttl:?}) must exceed the registry's failover time ({failover:?}), or every \
+             failover would stop all work; raise ttl, or call Group::with_failover if your \
+             registry is faster"
     )]
     WithinFailover {
         /// The configured TTL.
@@ -200,14 +203,14 @@ pub enum ConfigError {
     },
     /// [`Config::grace`] is set without a fixed name, so a returning member could not be
     /// recognized.
-    #[error("grace needs a name that stays the same across restarts: set Config::name")]
+    #[error("grace requires a name that stays the same across restarts; set Config::name")]
     GraceWithoutName,
     /// [`Silence::Wait`] is set without a fixed name, so a returning member could not be
     /// recognized.
-    #[error("Silence::Wait needs a name that stays the same across restarts: set Config::name")]
+    #[error("Silence::Wait requires a name that stays the same across restarts; set Config::name")]
     WaitWithoutName,
     /// [`Config::share`] is zero.
-    #[error("share is 0; to get nothing, don't join")]
+    #[error("share must be at least 1")]
     NoShare,
 }
 
@@ -216,9 +219,11 @@ pub(crate) const OTHER_GROUP: &str = "config's group";
 
 fn name_error(what: &str, bytes: usize) -> String {
     if what == OTHER_GROUP {
-        return "Config::group names another group than the one that is joined; start from this group's Group::config()".to_owned();
+        return "Config::group does not match the group being joined; start from this group's \
+             Group::config()"
+            .to_owned();
     }
-    format!("the {what} has {bytes} bytes; it takes 1 to 1024")
+    format!("invalid {what}: its length is {bytes} bytes (allowed: 1 to 1024)")
 }
 
 impl Config {

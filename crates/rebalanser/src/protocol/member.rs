@@ -410,7 +410,7 @@ impl Member {
         } else if self.look.is_awaited(ticket) {
             self.looked(ticket, answer);
         } else {
-            // A registry that can't be reached says so only after the question was given up.
+            // An unreachable registry reports its error only after the request has timed out here.
             if let Answer::Failed(why) = &answer
                 && !self.pen.knows(ticket)
             {
@@ -448,7 +448,7 @@ impl Member {
     }
 
     fn noted(&mut self, events: &[Event]) {
-        // What an old watch still tells may be of a registry that is no more.
+        // Remaining events of the old watch may come from a registry that has been replaced.
         if !self.sync.watching {
             return;
         }

@@ -1,4 +1,4 @@
-//! What follows from a view: the plan that holds, and the one that should.
+//! Queries on a view: the current plan, the next plan, and the state of each resource.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ impl View {
         self.plan_for(&self.seats())
     }
 
-    /// The resources of `member` that no other member could take if `member` were drained.
+    /// Returns the resources of `member` that no other member could take if `member` were drained.
     #[must_use]
     pub fn cannot_move(&self, member: &str) -> Vec<Name> {
         let mut seats = self.seats();
@@ -43,9 +43,10 @@ impl View {
         own.filter(stays).cloned().collect()
     }
 
-    /// Whether a member holds the resource and its work does not keep failing there.
+    /// Returns whether a member holds the resource and its work does not keep failing there.
     ///
-    /// A crashed member counts until the others have seen it silent for its TTL; see [`Group::silent`](crate::Group::silent).
+    /// A crashed member counts until the others have seen it silent for its TTL; see
+    /// [`Group::silent`](crate::Group::silent).
     #[must_use]
     pub fn is_served(&self, resource: &str) -> bool {
         let holder = self.holder(resource);
@@ -53,7 +54,8 @@ impl View {
         holder.is_some_and(|life| marks.is_none_or(|marks| !marks.contains_key(&life)))
     }
 
-    /// The members on which work on the resource keeps failing, or did until it was moved away.
+    /// Returns the members on which work on the resource keeps failing, or did until it was moved
+    /// away.
     pub fn failing_on(&self, resource: &str) -> impl Iterator<Item = &Name> {
         let marks = self.failing.get(resource).into_iter().flatten();
         marks.filter_map(|(life, _)| self.name_of(*life))
@@ -79,7 +81,7 @@ impl View {
             .map(|(name, seen)| (name.clone(), seen.value.weight))
             .collect();
         let mut current = self.plan();
-        // What a silent member has not taken yet can go to others.
+        // Resources that a silent member has not acquired yet can go to other members.
         for (life, member) in self
             .silent
             .keys()
@@ -111,7 +113,7 @@ impl View {
     fn seats(&self) -> Vec<Seat> {
         let seat = |(name, seen): (&Name, &Seen<Card>)| {
             let card = &seen.value;
-            // A member with a grace is expected back from the moment it begins to leave.
+            // A member with a grace period is expected back from the moment it begins to leave.
             let for_good = card.leaving && card.grace_ms == 0;
             let door = if for_good || self.drained.contains(name) {
                 Door::Out

@@ -1,8 +1,10 @@
-//! A life's writes: one at a time, each guarded by the one before, each a sign of life.
+//! Sequences a session's writes: one at a time, each conditional on the previous one, and each a
+//! heartbeat.
 //!
-//! Every write compares the life's own beat with what it last left there, and writes a new one. So a write of unknown
-//! outcome can't happen any more once a later one has passed; and who was evicted, or whose registry went back in time,
-//! learns it at its next write. The lease is counted from the *sending* of the last write that is known to have passed.
+//! Every write compares the session's heartbeat with the version it last wrote, and writes a new
+//! one. A write with unknown outcome therefore cannot be applied after a later one. A member that
+//! was evicted, or whose registry lost writes, detects that at its next write. The lease is
+//! measured from the time at which the last acknowledged write was *sent*.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,7 +14,7 @@ use registry::{Change, Compare, Entry, Key, Op, Reply, Revision};
 use super::record::{Beat, Failing, Keys, Life, Name, millis, read, write};
 use super::{Answer, Config, Defect, Ticket};
 
-/// What a write is for, so that its outcome can be told.
+/// The purpose of a write, which determines how its outcome is handled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Join,
@@ -31,7 +33,7 @@ pub(crate) enum Purpose {
     Farewell,
 }
 
-/// One write, asked for.
+/// A requested write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Wish {
     pub purpose: Purpose,
@@ -56,22 +58,23 @@ impl Wish {
     }
 }
 
-/// What an answer means.
+/// The interpretation of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// Nothing that anybody must know.
+    /// No action is needed.
     Nothing,
-    /// It may have happened, or may still.
+    /// The write may have been applied, or may still be.
     Doubt,
-    /// It was applied.
+    /// The write was applied.
     Passed(Wish, Revision),
-    /// It was not, since something else than the own beat was not as believed.
+    /// The write was rejected by a comparison other than the session's heartbeat.
     Refused(Wish, Revision, Vec<Option<Entry>>),
-    /// An earlier write had passed after all, one that is not remembered because it only renewed the lease.
+    /// An earlier write turned out to be applied. It only renewed the lease, so it was not
+    /// recorded.
     Settled,
-    /// The own beat is gone, or somebody else's: this life is over.
+    /// The session's heartbeat is missing or was overwritten, so the session has ended.
     Over { went_back: bool },
-    /// The registry will not or can't do it now.
+    /// The registry returned an error.
     Failed(Purpose, String),
 }
 
@@ -81,12 +84,12 @@ struct Sent {
     at: Duration,
     count: u64,
     wish: Wish,
-    /// The registry's latest revision that was known then.
+    /// The latest known revision when the write was sent.
     latest: Revision,
     awaited: bool,
 }
 
-/// So many writes that may still happen are remembered.
+/// The maximum number of recorded writes with unknown outcome.
 const REMEMBERED: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -96,10 +99,10 @@ pub(crate) struct Pen {
     config: Config,
     /// How long a response is awaited.
     timeout: Duration,
-    /// What the own last write left, and its count.
+    /// The revision and count of the session's last heartbeat.
     base: Option<(Revision, u64)>,
     count: u64,
-    /// When the last write was sent that is known to have passed.
+    /// When the last acknowledged write was sent.
     renewed: Duration,
     latest: Revision,
     sent: VecDeque<Sent>,
@@ -127,33 +130,33 @@ impl Pen {
         }
     }
 
-    /// Whether this is a write of its own.
+    /// Whether the ticket belongs to one of this session's writes.
     pub(crate) fn knows(&self, ticket: Ticket) -> bool {
         self.sent.iter().any(|sent| sent.ticket == ticket)
     }
 
-    /// Whether the registry has a beat of this life, as far as is known.
+    /// Whether the registry is known to have a heartbeat of this session.
     pub(crate) const fn is_begun(&self) -> bool {
         self.base.is_some()
     }
 
-    /// The registry has shown this revision: one that answers an earlier one from now on has lost writes.
+    /// Records a revision. If the registry later returns a lower one, it has lost writes.
     pub(crate) fn saw(&mut self, revision: Revision) {
         self.latest = self.latest.max(revision);
     }
 
-    /// Whether nothing is awaited.
+    /// Whether no response is pending.
     pub(crate) fn is_free(&self) -> bool {
         self.sent.back().is_none_or(|sent| !sent.awaited)
     }
 
-    /// Whether an earlier write may have happened, or may still.
+    /// Whether an earlier write has an unknown outcome.
     pub(crate) fn doubts(&self) -> bool {
         !self.sent.is_empty()
     }
 
-    /// Whether a write that may have happened gives this resource away. A farewell gives all, also what
-    /// others have given to this member since it was sent.
+    /// Whether a write with unknown outcome releases this resource. A leave releases all resources,
+    /// including those that were handed to this member after it was sent.
     pub(crate) fn may_have_given(&self, name: &Name) -> bool {
         let mut sent = self.sent.iter().map(|sent| &sent.wish.purpose);
         sent.any(|purpose| match purpose {
@@ -163,27 +166,27 @@ impl Pen {
         })
     }
 
-    /// When the last write was sent that is known to have passed.
+    /// When the last acknowledged write was sent.
     pub(crate) const fn renewed(&self) -> Duration {
         self.renewed
     }
 
-    /// By when all work must have ended, unless another write passes.
+    /// The deadline for all work, unless another write is acknowledged.
     pub(crate) fn until(&self) -> Duration {
         if self.config.defect == Some(Defect::NoMargin) {
             return self.renewed + self.config.ttl;
         }
-        // A hundredth for clocks of different speed.
+        // Allow 1 % for differences in clock rate.
         self.renewed + self.config.ttl - self.config.ttl / 100
     }
 
-    /// When the awaited answer is given up.
+    /// When the pending write times out.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let last = self.sent.back().filter(|sent| sent.awaited)?;
         Some(last.at + self.timeout)
     }
 
-    /// Gives up an answer that is overdue.
+    /// Times out an overdue write.
     pub(crate) fn tick(&mut self, now: Duration) {
         if self.deadline().is_some_and(|at| at <= now)
             && let Some(last) = self.sent.back_mut()
@@ -192,7 +195,7 @@ impl Pen {
         }
     }
 
-    /// The write that does what is wished and renews the lease.
+    /// Builds the write that applies `wish` and renews the lease.
     pub(crate) fn write(&mut self, now: Duration, ticket: Ticket, wish: Wish) -> Op {
         self.count += 1;
         let beat = Beat {
@@ -217,7 +220,8 @@ impl Pen {
         }
         changes.extend(wish.changes.iter().cloned());
         if self.sent.len() >= REMEMBERED {
-            // In doubt nothing but beats is written: only the first may say more.
+            // While an outcome is unknown, only heartbeats are sent, so only the first such write
+            // can contain more.
             self.sent.remove(1);
         }
         self.sent.push_back(Sent {
@@ -231,7 +235,7 @@ impl Pen {
         Op::Write { compares, changes }
     }
 
-    /// What the answer to one of the writes means.
+    /// Interprets the response to a write.
     pub(crate) fn answered(&mut self, now: Duration, ticket: Ticket, answer: Answer) -> Outcome {
         let Some(at) = self.sent.iter().position(|sent| sent.ticket == ticket) else {
             return Outcome::Nothing;
@@ -264,7 +268,7 @@ impl Pen {
         self.latest = self.latest.max(revision);
         let answer_counts = self.config.defect == Some(Defect::NoMargin);
         self.renewed = if answer_counts { now } else { sent.at };
-        // All others compare what this one has replaced.
+        // All other pending writes compare the heartbeat that this one has replaced.
         self.sent.clear();
         Outcome::Passed(sent.wish, revision)
     }

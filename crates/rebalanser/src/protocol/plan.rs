@@ -136,7 +136,7 @@ impl<'a> Table<'a> {
             let wants = quota - self.has[seat].len();
             self.has[seat].extend(orphans.by_ref().take(wants));
         }
-        // More than all together may have.
+        // There are more resources than the total capacity.
         self.orphans = orphans.collect();
     }
 
@@ -147,7 +147,7 @@ impl<'a> Table<'a> {
         let mut left = kept + self.orphans.len();
         let mut quotas = vec![0; self.open.len()];
         let mut asking: Vec<usize> = (0..self.open.len()).collect();
-        // Whoever is full gets no more, and the others share what is left.
+        // A full seat gets no more, and the other seats share the rest.
         while !asking.is_empty() {
             let shares: u128 = asking.iter().map(|&at| u128::from(self.share_of(at))).sum();
             let part = |at: usize| left as u128 * u128::from(self.share_of(at));
@@ -225,7 +225,7 @@ impl<'a> Table<'a> {
         let mut shares: u64 = self.open.iter().map(|&seat| self.share[seat]).sum();
         let mut load: u64 = self.open.iter().map(|&seat| self.load[seat]).sum();
         let mut seats = self.by_pressure();
-        // Who has one giant resource can't be helped; the others share the rest among themselves.
+        // A seat with one very heavy resource cannot be relieved; the other seats balance the rest.
         let mut stuck = BTreeSet::new();
         for _ in 0..self.items.len() + self.open.len() {
             let enough = load.saturating_mul(1_050_000) / shares.max(1);

@@ -252,7 +252,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// Encodes a record.
 pub(crate) fn write(record: &impl Serialize) -> Value {
     let text =
-        serde_json::to_vec(record).expect("records have text for keys and no fallible parts");
+        serde_json::to_vec(record).expect("records have string keys and serialize infallibly");
     text.into()
 }
 

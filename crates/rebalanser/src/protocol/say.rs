@@ -52,49 +52,63 @@ pub enum Said {
 
 impl fmt::Display for Said {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let or_nobody = |life: &Option<Life>| life.map_or("nobody".to_owned(), |l| l.to_string());
+        let or_none = |life: &Option<Life>| life.map_or("none".to_owned(), |l| l.to_string());
         match self {
-            Self::Joined(life) => write!(f, "joined as {life}"),
+            Self::Joined(life) => write!(f, "joined the group with session {life}"),
             Self::NameTaken(name, life) => write!(
                 f,
-                "the name {name} belongs to a living member ({life}); waiting until it is free: give each member its own"
+                "the name {name} is in use by a live member (session {life}); waiting \
+                     until it is free; each member needs a unique name"
             ),
             Self::Lost { went_back, rests } => {
                 let why = if *went_back {
                     "the registry has lost writes (wiped, or restored from a backup)"
                 } else {
-                    "others took this member for dead"
+                    "this member was evicted because its heartbeats stopped"
                 };
-                write!(f, "{why}; all work stops, back in {rests:?}")
+                write!(f, "{why}; stopping all work and rejoining in {rests:?}")
             }
             Self::Closed(span) => write!(
                 f,
-                "the group is new on this registry; it opens in {span:?}, in case the registry was wiped and members still work"
+                "the group is new on this registry; delaying work by {span:?} in case the \
+                     registry was wiped and earlier members are still working"
             ),
             Self::Took(name, token, from) => {
-                write!(f, "took {name} from {}, token {token}", or_nobody(from))
+                write!(
+                    f,
+                    "acquired {name} with token {token} (previous owner: {})",
+                    or_none(from)
+                )
             }
-            Self::Gave(name, to) => write!(f, "gave {name} to {}", or_nobody(to)),
-            Self::Evicted(name, life) => write!(f, "{name} ({life}) is silent and was evicted"),
-            Self::Leads(epoch) => write!(f, "coordinates from now on, epoch {epoch}"),
+            Self::Gave(name, to) => write!(f, "released {name} (next owner: {})", or_none(to)),
+            Self::Evicted(name, life) => write!(
+                f,
+                "evicted {name} (session {life}) because its heartbeats stopped"
+            ),
+            Self::Leads(epoch) => write!(f, "became the coordinator with epoch {epoch}"),
             Self::Planned { changed, moved } => {
-                write!(f, "planned anew: {changed} resources, {moved} of them move")
+                write!(
+                    f,
+                    "wrote a new plan: {changed} assignments changed, {moved} resources move"
+                )
             }
             Self::Silent(span) => write!(
                 f,
-                "the registry has confirmed nothing for {span:?}; all work stops before others take over"
+                "the registry has confirmed no write for {span:?}; stopping all work \
+                     before other members take over"
             ),
-            Self::Heard => f.write_str("the registry answers again; work goes on"),
+            Self::Heard => f.write_str("the registry is responding again; resuming work"),
             Self::Trouble(why) => f.write_str(why),
             Self::Overdue(name, span) => {
                 write!(
                     f,
-                    "work on {name} has not ended {span:?} after it was told to"
+                    "work on {name} is still running {span:?} after the stop request"
                 )
             }
             Self::Ended(name, times, wait) => write!(
                 f,
-                "work on {name} has ended by itself {times} times in a row; it starts again in {wait:?}"
+                "work on {name} has ended by itself {times} times in a row; restarting \
+                     it in {wait:?}"
             ),
         }
     }
@@ -108,7 +122,8 @@ pub enum Ending {
     Left,
     /// The group uses another protocol version.
     #[error(
-        "the group speaks version {theirs} of the protocol, this member {ours}; upgrade the older side"
+        "the group uses protocol version {theirs}, but this member uses {ours}; upgrade \
+             the older side"
     )]
     OtherVersion {
         /// The group's version.
@@ -118,7 +133,8 @@ pub enum Ending {
     },
     /// The group uses another strategy.
     #[error(
-        "the group's strategy is {theirs}, this member's {ours}; all members need the same, and `rebalanser strategy` changes it while the group has none"
+        "the group's strategy is {theirs}, but this member uses {ours}; use the same \
+             strategy, or stop all members and change it with `rebalanser strategy`"
     )]
     OtherStrategy {
         /// The group's strategy.

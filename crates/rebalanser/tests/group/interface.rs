@@ -30,7 +30,10 @@ async fn the_config_of_another_group_is_refused() {
     let registry = Memory::new();
     let [a, b] = ["a", "b"].map(|name| Group::new(registry.clone(), name));
     let error = a.join_with(b.config(), |_| async {}).unwrap_err();
-    assert!(error.to_string().contains("another group"), "{error}");
+    assert!(
+        error.to_string().contains("does not match the group"),
+        "{error}"
+    );
     assert!(b.view().await.unwrap().cards.is_empty());
 }
 

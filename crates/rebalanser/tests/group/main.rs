@@ -289,7 +289,7 @@ async fn the_time_to_live_outlasts_the_registrys_failover() {
         let group = Group::in_memory("orders").with_failover(failover);
         assert_eq!(group.config().ttl, Duration::from_secs(ttl));
         let refused = group.events(group.config().with_ttl(failover)).unwrap_err();
-        assert!(refused.to_string().contains("to replace a failed server"));
+        assert!(refused.to_string().contains("the registry's failover time"));
     }
 }
 

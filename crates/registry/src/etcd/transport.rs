@@ -68,7 +68,10 @@ pub(super) async fn dial(
     let why = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => return Ok(Box::pin(stream)),
         Ok(Err(error)) => trust::explain(&error, tls, PLAIN).unwrap_or_else(|| {
-            format!("it closed the connection during the TLS handshake ({error}); write {PLAIN} for a server without TLS")
+            format!(
+                "the server closed the connection during the TLS handshake ({error}); use \
+                 {PLAIN} for a server without TLS"
+            )
         }),
         Err(_) => {
             let why = format!("the TLS handshake timed out after {HANDSHAKE_TIMEOUT:?}");
@@ -135,7 +138,8 @@ impl Observed {
             (Err(error), Some(tls)) => trust::explain(error, tls, PLAIN),
             (Ok(_), Some(_)) => None,
             (_, None) => Some(
-                "it closed the connection without a response; write etcds:// or https:// for a server that requires TLS"
+                "the server closed the connection without a response; use etcds:// or \
+                     https:// for a server that requires TLS"
                     .to_owned(),
             ),
         };

@@ -1,4 +1,4 @@
-//! The log, the vote and the last snapshot of one member, in a crash-safe file.
+//! Stores a server's log, vote and last snapshot in a crash-safe file.
 
 use std::fmt::Debug;
 use std::io;
@@ -55,7 +55,8 @@ impl Disk {
             Some(FORMAT) => {}
             Some(newer) => {
                 return Err(format!(
-                    "was written by a newer version (format {newer}, not {FORMAT})"
+                    "the data was written by a newer version (format {newer}, expected \
+                         {FORMAT})"
                 )
                 .into());
             }

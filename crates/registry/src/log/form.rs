@@ -74,8 +74,8 @@ impl Formation {
             match (&refusal, &waiting) {
                 (None, None) => next_log = now + LOG_DELAYS[0],
                 _ if now < next_log => {}
-                (Some(refusal), _) => error!("{refusal}"),
-                (None, Some(waiting)) => warn!("{waiting}"),
+                (Some(refusal), _) => error!(event = "log_refusing_to_serve", "{refusal}"),
+                (None, Some(waiting)) => warn!(event = "log_waiting_to_join", "{waiting}"),
             }
             if now >= next_log {
                 next_log = now + LOG_DELAYS[1];
@@ -151,7 +151,8 @@ impl Formation {
             (Some(own), _) => Ok(own.clone()),
             (None, Some(address)) => Err(format!("connecting to {address}")),
             (None, None) if self.listens.ip().is_unspecified() => Err(format!(
-                "no address of the join list leads to this server, and others cannot reach it at {}; add the address at which they can ({})",
+                "no address in the join list resolves to this server, and other servers \
+                     cannot reach it at {}; add its reachable address to the list ({})",
                 self.listens,
                 unreachable(views, &self.node.join).join(", ")
             )),
@@ -182,7 +183,8 @@ impl Formation {
         for (target, contact) in views.contacts().filter(|(_, it)| it.greeting.id != node.id) {
             if contact.greeting.wanted != wanted {
                 return Err(format!(
-                    "{target} would form a log of {}, and this server one of {}; start all first servers with the same addresses",
+                    "the join lists differ: {target} has {}, but this server has {}; \
+                         start all initial servers with the same addresses",
                     contact.greeting.wanted.join(","),
                     wanted.join(",")
                 ));
@@ -190,7 +192,11 @@ impl Formation {
             members.insert(contact.greeting.id, BasicNode::new(&target.server));
         }
         if members.len() > wanted.len() {
-            return Err("a name in the join list leads to several servers; list each first server separately".to_owned());
+            return Err(
+                "a name in the join list resolves to several servers; list each initial \
+                 server separately"
+                    .to_owned(),
+            );
         }
         let is_alone = members.len() == 1;
         // A list with a separate name for each of several empty servers is complete, even if a name has a dead address.
@@ -209,7 +215,11 @@ impl Formation {
         // All first servers do this with the same members. For a late one it fails, because it has voted already.
         let formed = node.raft.initialize(members).await;
         formed.map_err(|error| format!("the log is being formed: {error}"))?;
-        info!(members = wanted.join(","), "formed a log");
+        info!(
+            event = "log_formed",
+            members = wanted.join(","),
+            "formed a new log"
+        );
         Ok(())
     }
 
@@ -273,7 +283,11 @@ impl Formation {
                 .and_then(joined)
             {
                 Ok(()) => {
-                    info!(through = address, "joined a log");
+                    info!(
+                        event = "log_joined",
+                        through = address,
+                        "joined an existing log"
+                    );
                     // The entry that admits this server is still on its way.
                     sleep(CLAIM_WAIT).await;
                     return Ok(());
@@ -312,8 +326,8 @@ fn require_all_addresses(views: &Views, listed: &[String]) -> Result<(), String>
     for name in listed {
         if let Some(address) = silent(views, name).first() {
             return Err(format!(
-                "waiting for {name} ({address}), which may be a server of an existing log; \
-                 to form a new log, list each first server by an address of its own"
+                "waiting for {name} ({address}), which may be a server of an existing \
+                     log; to form a new log, list each initial server by its own address"
             ));
         }
     }

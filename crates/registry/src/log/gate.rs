@@ -61,10 +61,12 @@ impl Node {
         } else if self.may_warn("claim") {
             let address = &caller.dialed;
             warn!(
+                event = "log_address_conflict",
                 other_log = addresses.join(","),
-                "another log lists this server's address {address}, and both logs may hand out the same resources; \
-                 if this log was formed by servers that lost their disks, stop all its servers, delete their data \
-                 directories, and start them with the other log's servers in --join"
+                "another log lists this server's address {address}, and both logs may \
+                     assign the same resources; if this log was formed by servers that lost \
+                     their disks, stop all its servers, delete their data directories, and \
+                     start them with the other log's servers in --join"
             );
         }
     }
@@ -157,8 +159,9 @@ impl Gate {
                 && is_ours(it.greeting.id, it.log)
                 && it.status().is_some_and(omits_us)
         });
-        let why = "this server was removed from its log and serves nothing; \
-                   stop it. To add it again, start it with an empty data directory and the log's current servers in --join";
+        let why = "this server was removed from its log and no longer serves requests; stop it, or \
+             add it again by starting it with an empty data directory and the log's current \
+             servers in --join";
         (is_removed && node.has_entries()).then(|| why.to_owned())
     }
 }

@@ -49,7 +49,7 @@ pub(super) async fn listen(listener: TcpListener, node: Arc<Node>) {
                 }
                 Err(error) => {
                     if node.may_warn("accept") {
-                        warn!(%error, "cannot accept connections");
+                        warn!(event = "log_accept_failed", %error, "cannot accept connections");
                     }
                     sleep(ACCEPT_DELAY).await;
                 }
@@ -61,14 +61,14 @@ pub(super) async fn listen(listener: TcpListener, node: Arc<Node>) {
 fn admit(connections: &mut JoinSet<()>, node: &Arc<Node>, from: SocketAddr, stream: Stream) {
     if connections.len() >= MAX_CONNECTIONS {
         if node.may_warn("connections") {
-            warn!(%from, "rejected a connection: the limit of {MAX_CONNECTIONS} is reached");
+            warn!(event = "log_connection_limit", %from, "rejected a connection: too many connections (limit: {MAX_CONNECTIONS})");
         }
         return;
     }
     let node = node.clone();
     connections.spawn(async move {
         if let Err(error) = node.serve(stream).await {
-            debug!(%from, %error, "a connection ended");
+            debug!(event = "log_connection_ended", %from, %error, "a connection ended");
         }
     });
 }
@@ -77,8 +77,8 @@ fn reject(node: &Node, from: SocketAddr, error: &io::Error) {
     count(&node.counters.failed_handshakes);
     // Other errors come from port probes and clients that exit.
     if error.kind() == io::ErrorKind::InvalidData && node.may_warn("handshake") {
-        warn!(%from, %error, "rejected a connection");
+        warn!(event = "log_connection_rejected", %from, %error, "rejected a connection");
     } else {
-        debug!(%from, %error, "a handshake failed");
+        debug!(event = "log_handshake_failed", %from, %error, "a handshake failed");
     }
 }

@@ -1,6 +1,7 @@
-//! What the log's entries do to this member's copy of the state.
+//! Applies log entries to this server's copy of the state.
 //!
-//! The state is in memory; a snapshot of it is on disk, and a restart applies again what came after.
+//! The state is in memory. A restart loads the last snapshot from disk and applies the later
+//! entries again.
 
 use std::io::Cursor;
 

@@ -42,18 +42,19 @@ pub struct Settings {
 #[derive(Debug, Error)]
 pub enum StartError {
     /// The listen address is in use or does not belong to this machine.
-    #[error("can't listen on {0}: {1}")]
+    #[error("cannot listen on {0}: {1}")]
     Listen(String, std::io::Error),
     /// The server listens on a wildcard address, and no entry of [`Settings::join`] leads to it.
     #[error(
-        "{0} is no address that others can reach: listen on one, or name it among the first members (--join HOST:PORT)"
+        "other servers cannot connect to the wildcard address {0}; listen on a specific \
+             address, or list this server's address in --join HOST:PORT"
     )]
     Nowhere(SocketAddr),
     /// The data directory is unusable.
-    #[error("can't use {folder}: {1}", folder = .0.display())]
+    #[error("cannot use {folder}: {1}", folder = .0.display())]
     Folder(PathBuf, String),
     /// The consensus engine did not start.
-    #[error("the log did not start: {0}")]
+    #[error("cannot start the log: {0}")]
     Engine(String),
 }
 
@@ -95,9 +96,10 @@ impl Member {
         }
         if tls.is_none() && !address.ip().to_canonical().is_loopback() {
             warn!(
+                event = "log_tls_disabled",
                 %address,
-                "listening beyond loopback without TLS: every host that reaches this port can read and change all \
-                 groups; give --cacert, --cert and --key"
+                "listening beyond loopback without TLS: every host that reaches this port \
+                     can read and change all groups; specify --cacert, --cert and --key"
             );
         }
         let node = Arc::new(open(&settings.folder, settings.join, tls).await?);
@@ -143,7 +145,7 @@ impl Member {
     /// Waits until a leader is known.
     pub async fn ready(&self) {
         let mut metrics = self.node.raft.metrics();
-        // An error means that the engine has stopped: nobody will be ready.
+        // An error means that the engine has stopped, so the server never becomes ready.
         let _ = metrics
             .wait_for(|metrics| metrics.current_leader.is_some())
             .await;
@@ -170,7 +172,7 @@ impl Member {
                 return leader;
             }
             if metrics.changed().await.is_err() {
-                // The engine has stopped, and `failed` says so.
+                // The engine has stopped, which `failed` reports.
                 std::future::pending::<()>().await;
             }
         }
@@ -182,7 +184,7 @@ impl Member {
         let ended = metrics.wait_for(|metrics| metrics.running_state.is_err());
         match ended.await.as_deref().map(|metrics| &metrics.running_state) {
             Ok(Err(fatal)) => fatal.to_string(),
-            Ok(Ok(_)) | Err(_) => "the engine has ended".to_owned(),
+            Ok(Ok(_)) | Err(_) => "the consensus engine has stopped".to_owned(),
         }
     }
 
@@ -195,7 +197,7 @@ impl Member {
         // The engine waits for its requests to other servers.
         self.node.links.maintain(&[]);
         if let Err(error) = self.node.raft.shutdown().await {
-            warn!(%error, "the log did not stop cleanly");
+            warn!(event = "log_stop_failed", %error, "the log did not stop cleanly");
         }
     }
 }

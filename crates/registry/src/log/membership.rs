@@ -52,7 +52,10 @@ pub(super) async fn maintain(node: Arc<Node>) {
                 && let Err(error) = node.change(change).await
                 && node.may_warn("membership")
             {
-                warn!(error, "a membership change failed and will be repeated");
+                warn!(
+                    event = "log_membership_change_failed",
+                    error, "a membership change failed and will be retried"
+                );
             }
         }
         report_unreachable(&node);
@@ -71,7 +74,10 @@ fn report_unreachable(node: &Node) {
             Some(view) if view.contact().is_none() => view.error(),
             _ => "another server is at this address now".to_owned(),
         };
-        warn!(address, error, "a server of the log is unreachable");
+        warn!(
+            event = "log_server_unreachable",
+            address, error, "a server of the log is unreachable"
+        );
     }
 }
 
@@ -140,8 +146,9 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
     }
     let replaced = replaced_voter(node, &voters)?;
     let description = format!(
-        "{0} is unreachable and missing from a complete join list, so it no longer votes; it votes again if it \
-         returns, and `rebalanser servers remove {0}` removes it for good",
+        "{0} is unreachable and missing from a complete join list, so it no longer votes; \
+             it votes again if it returns, or run `rebalanser servers remove {0}` to remove \
+             it permanently",
         address(membership, replaced)
     );
     change(Members::RemoveVoters([replaced].into()), true, description)
@@ -176,9 +183,17 @@ impl Node {
     async fn change(&self, change: Change) -> Result<(), String> {
         let changed = self.raft.change_membership(change.members, change.retain);
         match timeout(CHANGE_TIMEOUT, changed).await {
-            Ok(Ok(_)) => info!(change = change.description, "the log's membership changed"),
+            Ok(Ok(_)) => info!(
+                event = "log_membership_changed",
+                change = change.description,
+                "the log's membership changed"
+            ),
             Ok(Err(error)) => return Err(error.to_string()),
-            Err(_) => return Err(format!("no quorum committed it within {CHANGE_TIMEOUT:?}")),
+            Err(_) => {
+                return Err(format!(
+                    "no quorum committed the change within {CHANGE_TIMEOUT:?}"
+                ));
+            }
         }
         Ok(())
     }
@@ -196,7 +211,9 @@ impl Node {
         let greeting = match dialer.dial(None).await {
             Ok((_, greeting)) if greeting.id == id => greeting,
             Ok(_) => {
-                return Response::Failed(format!("the leader finds another server at {address}"));
+                return Response::Failed(format!(
+                    "the leader found a different server at {address}"
+                ));
             }
             Err(error) => {
                 return Response::Failed(format!("the leader cannot reach {address}: {error}"));

@@ -94,11 +94,11 @@ impl Node {
         if self.log.set(log).is_err() {
             return;
         }
-        info!(identity = %Identity(log), "this server belongs to a log");
+        info!(event = "log_identity_established", identity = %Identity(log), "the log's identity is established");
         let disk = self.disk.clone();
         // After a restart the identity is also found in the log's entries.
         if let Err(error) = aside(move || disk.keep("identity", &log)).await {
-            warn!(%error, "cannot store the log's identity");
+            warn!(event = "log_identity_write_failed", %error, "cannot store the log's identity");
         }
     }
 

@@ -38,7 +38,10 @@ impl Node {
                 }
                 _ if differ(peer.as_ref().and_then(|it| it.log), self.log()) => {
                     if self.may_warn("foreign") {
-                        warn!("rejected a request from a server of another log");
+                        warn!(
+                            event = "log_foreign_request",
+                            "rejected a request from a server of another log"
+                        );
                     }
                     Response::Failed("the two servers belong to different logs".to_owned())
                 }
@@ -192,8 +195,9 @@ impl Node {
                 Err(io::Error::other("the leader changed"))
             }
         };
-        result
-            .unwrap_or_else(|error| Response::Failed(format!("forwarding to the leader: {error}")))
+        result.unwrap_or_else(|error| {
+            Response::Failed(format!("cannot forward the request to the leader: {error}"))
+        })
     }
 
     /// Streams events from this server's copy of the state, for as long as the server is in contact with a quorum.

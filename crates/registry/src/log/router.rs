@@ -231,7 +231,9 @@ fn explain(views: &Views) -> Refusal {
         View::Connecting | View::Up(_) => None,
     };
     match views.0.iter().map(error).collect::<Option<Vec<_>>>() {
-        Some(errors) if errors.is_empty() => Refusal::Unreachable("no server was given".to_owned()),
+        Some(errors) if errors.is_empty() => {
+            Refusal::Unreachable("no server was specified".to_owned())
+        }
         Some(errors) if errors.contains(&io::ErrorKind::InvalidData) => Refusal::Handshake(why),
         _ => Refusal::Unreachable(why),
     }

@@ -146,7 +146,9 @@ impl Session {
         };
         let (mut stream, greeting) = dialer.dial(caller(&self.introduction, &dialer)).await?;
         if !is_acceptable(&greeting) {
-            return Err(io::Error::other("its leader belongs to another log"));
+            return Err(io::Error::other(
+                "the server's leader belongs to another log",
+            ));
         }
         wire::send(&mut stream, request).await?;
         wire::receive(&mut stream).await

@@ -95,7 +95,7 @@ pub(super) async fn accept(mut socket: TcpStream, tls: Option<&Tls>) -> io::Resu
             }
             Some(_) if first != [TLS_HANDSHAKE] => {
                 socket.write_all(&wire::TLS_REQUIRED).await?;
-                return Err(invalid("it connected without TLS"));
+                return Err(invalid("the client connected without TLS"));
             }
             Some(tls) => {
                 let acceptor = TlsAcceptor::from(Arc::new(server_config(tls).map_err(invalid)?));
@@ -120,7 +120,9 @@ async fn bounded<T>(handshake: impl Future<Output = io::Result<T>>) -> io::Resul
 /// Checks that a client's files are complete and usable.
 pub(super) fn check_client(tls: &Tls) -> Result<(), String> {
     if tls.cert.is_none() && tls.key.is_none() {
-        return Err("a log with TLS requires a client certificate; give cert and key".to_owned());
+        return Err(
+            "a log with TLS requires a client certificate; specify cert and key".to_owned(),
+        );
     }
     trust::config(tls).map(drop)
 }
@@ -145,7 +147,7 @@ fn server_files(tls: &Tls) -> Result<[&Path; 3], String> {
     let missing = files.iter().filter(|(_, file)| file.is_none());
     let missing: Vec<&str> = missing.map(|(name, _)| *name).collect();
     Err(format!(
-        "a server with TLS needs cacert, cert and key; missing: {}",
+        "a server with TLS requires cacert, cert and key; missing: {}",
         missing.join(", ")
     ))
 }

@@ -180,7 +180,8 @@ impl Response {
     }
 }
 
-pub(super) const NO_LEADER: &str = "it knows no leader; is a majority of the servers up?";
+pub(super) const NO_LEADER: &str =
+    "the server has no leader; check that a majority of the servers is running";
 
 /// Whether two identities are both known and differ.
 pub(super) fn differ(one: Option<u128>, other: Option<u128>) -> bool {
@@ -193,13 +194,16 @@ pub(super) async fn receive_hello(stream: &mut (impl AsyncRead + Unpin)) -> io::
     stream.read_exact(&mut theirs).await?;
     Err(invalid(match theirs {
         HELLO => return Ok(()),
-        TLS_REQUIRED => "it requires TLS; give cacert, cert and key".to_owned(),
-        [0x16, 0x03, ..] => "it uses TLS, but this server has no cacert, cert and key".to_owned(),
+        TLS_REQUIRED => "the server requires TLS; specify cacert, cert and key".to_owned(),
+        [0x16, 0x03, ..] => {
+            "the client uses TLS, but this server was started without cacert, cert and key"
+                .to_owned()
+        }
         _ if theirs[..7] == HELLO[..7] => format!(
-            "it uses version {} of the log protocol, and this program version {}",
+            "the peer uses version {} of the log protocol, but this program uses version {}",
             theirs[7], HELLO[7]
         ),
-        _ => "it is not a server of a rebalanser log".to_owned(),
+        _ => "the peer does not use the protocol of a rebalanser log".to_owned(),
     }))
 }
 

@@ -266,7 +266,9 @@ impl<C> State<C> {
                 Some(Refusal::Invalid(why)) => ((2, Refusal::Invalid), why),
                 Some(Refusal::Handshake(why)) => ((1, Refusal::Handshake), why),
                 Some(Refusal::Unreachable(why)) => (kind, why),
-                None if self.pinning.is_foreign(target) => (kind, "it belongs to another registry"),
+                None if self.pinning.is_foreign(target) => {
+                    (kind, "the server belongs to another registry")
+                }
                 None if target.address.is_none() => (kind, "the name lookup timed out"),
                 None => (kind, "no response, or no quorum"),
             };
@@ -274,7 +276,7 @@ impl<C> State<C> {
             reasons.push(format!("{target}: {why}"));
         }
         if reasons.is_empty() {
-            reasons.push("no server was given".to_owned());
+            reasons.push("no server was specified".to_owned());
         }
         kind.1(reasons.join("; "))
     }

@@ -1,6 +1,6 @@
 //! Loads TLS files, verifies servers, and explains handshake failures with their remedy.
 //!
-//! Start reading at [`config`]. Does not know about sockets or any registry protocol.
+//! Start reading at [`config`].
 
 use std::fmt;
 use std::path::Path;
@@ -22,10 +22,11 @@ use x509_parser::prelude::FromDer;
 
 use crate::Tls;
 
-/// What keys may be, also an authority's.
-const KINDS: &str = "take keys of ECDSA P-256 or P-384, RSA from 2048 bits, or Ed25519";
+/// The supported key types, which also apply to CAs.
+const KINDS: &str =
+    "supported key types are ECDSA P-256, ECDSA P-384, RSA with at least 2048 bits, and Ed25519";
 
-/// Reads the files as they are now. The error names the one that can't be used.
+/// Builds a client configuration from the current files. An error names the unusable file.
 pub(crate) fn config(tls: &Tls) -> Result<ClientConfig, String> {
     let provider = Arc::new(ring::default_provider());
     let verifier = Arc::new(Verifier::new(tls)?);
@@ -41,22 +42,23 @@ pub(crate) fn config(tls: &Tls) -> Result<ClientConfig, String> {
             let own = builder.with_client_auth_cert(chain, private(key)?);
             own.map_err(|error| match error {
                 Error::InconsistentKeys(_) => format!(
-                    "{} is not the key of the certificate in {}",
+                    "the key in {} does not match the certificate in {}",
                     key.display(),
                     cert.display()
                 ),
-                other => format!("{} can't be used: {other}; {KINDS}", key.display()),
+                other => format!("cannot use {}: {other}; {KINDS}", key.display()),
             })?
         }
         (Some(cert), None) => {
             return Err(format!(
-                "the certificate {} needs its key; give key, the same file if it holds both",
+                "the certificate {} requires a private key; specify key, which may be the \
+                     same file",
                 cert.display()
             ));
         }
         (None, Some(key)) => {
             return Err(format!(
-                "the key {} needs its certificate; give cert, the same file if it holds both",
+                "the key {} requires a certificate; specify cert, which may be the same file",
                 key.display()
             ));
         }
@@ -70,7 +72,7 @@ pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, 
     let found: Vec<CertificateDer<'static>> = read.map_err(|error| unread(file, &error))?;
     if found.is_empty() {
         return Err(format!(
-            "{} holds no certificate; it must be PEM, with a line -----BEGIN CERTIFICATE-----",
+            "{} contains no certificate; expected PEM with a line -----BEGIN CERTIFICATE-----",
             file.display()
         ));
     }
@@ -81,7 +83,8 @@ pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, 
 pub(crate) fn private(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
     PrivateKeyDer::from_pem_file(file).map_err(|error| match error {
         pem::Error::NoItemsFound => format!(
-            "{0} holds no key that can be used; `openssl pkey -in {0}` writes one as PEM and without a password",
+            "{0} contains no usable private key; convert it to unencrypted PEM with \
+                 `openssl pkey -in {0}`",
             file.display()
         ),
         other => unread(file, &other),
@@ -90,22 +93,22 @@ pub(crate) fn private(file: &Path) -> Result<PrivateKeyDer<'static>, String> {
 
 fn unread(file: &Path, error: &pem::Error) -> String {
     match error {
-        pem::Error::Io(error) => format!("can't read {}: {error}", file.display()),
-        other => format!("{} is no PEM file: {other}", file.display()),
+        pem::Error::Io(error) => format!("cannot read {}: {error}", file.display()),
+        other => format!("{} is not a valid PEM file: {other}", file.display()),
     }
 }
 
-/// rustls' own verification, with reasons, and with one exception: who is given a server's own certificate as
-/// `cacert` trusts that server, also if it is marked as an authority, as `openssl req -x509` marks it.
+/// Wraps rustls' verifier to explain its errors, with one exception: a server's own certificate is
+/// trusted if it is in `cacert`, even if it is marked as a CA, as by `openssl req -x509`.
 #[derive(Debug)]
 struct Verifier {
     usual: Arc<WebPkiServerVerifier>,
     given: Vec<CertificateDer<'static>>,
-    /// What the authorities are called in errors.
+    /// The source of the CA certificates, for error messages.
     place: String,
 }
 
-/// What is wrong with a server's certificate.
+/// The reason why a server's certificate was rejected.
 #[derive(Debug)]
 struct Fault(String);
 
@@ -122,7 +125,7 @@ impl Verifier {
         let (given, place) = match &tls.cacert {
             Some(file) => (certificates(file)?, file.display().to_string()),
             None => {
-                let place = "what this machine trusts".to_owned();
+                let place = "the system's trust store".to_owned();
                 (rustls_native_certs::load_native_certs().certs, place)
             }
         };
@@ -130,7 +133,8 @@ impl Verifier {
         roots.add_parsable_certificates(given.iter().cloned());
         if roots.is_empty() {
             return Err(format!(
-                "there is no authority in {place}; give cacert, the file with the one that your servers' certificates come from"
+                "no CA certificate found in {place}; set cacert to the CA that issued the \
+                     servers' certificates"
             ));
         }
         let provider = Arc::new(ring::default_provider());
@@ -142,7 +146,7 @@ impl Verifier {
         })
     }
 
-    /// What is wrong with a certificate that no authority had to vouch for, as it is in the file itself.
+    /// Checks the validity period and name of a certificate that is itself in `cacert`.
     fn own_fault(
         &self,
         leaf: &CertificateDer<'_>,
@@ -166,42 +170,51 @@ impl Verifier {
 
     fn explain(&self, error: &CertificateError, leaf: &CertificateDer<'_>, host: &str) -> String {
         let Ok((_, cert)) = X509Certificate::from_der(leaf) else {
-            return "its certificate can't be read".to_owned();
+            return "cannot parse the server's certificate".to_owned();
         };
-        // Also what `openssl x509 -req` makes without -extfile: version 1, which has no place for names.
+        // This includes the version 1 certificates that `openssl x509 -req` creates without
+        // -extfile.
         let names = names(&cert);
         if names.is_empty() {
             return format!(
-                "its certificate names no server; make one with subjectAltName for {host}"
+                "the server's certificate lists no host names; issue one with a \
+                     subjectAltName for {host}"
             );
         }
         match error {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 format!(
-                    "its certificate is for {}, not for {host}; ask it by such a name, or make a certificate that names {host}, too",
+                    "the server's certificate is valid for {}, not for {host}; connect \
+                         with one of those names, or issue a certificate that includes {host}",
                     names.join(", ")
                 )
             }
             CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-                format!("its certificate ended {}", cert.validity.not_after)
+                format!(
+                    "the server's certificate expired on {}",
+                    cert.validity.not_after
+                )
             }
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => format!(
-                "its certificate begins {}; is the clock right here?",
+                "the server's certificate is not valid before {}; check this machine's clock",
                 cert.validity.not_before
             ),
             CertificateError::UnknownIssuer | CertificateError::BadSignature => format!(
-                "its certificate comes from {:?}, and no such authority, with this key, is in {}; give the right one as cacert",
+                "the server's certificate was issued by {:?}, but no CA with that name \
+                     and key is in {}; set cacert to the issuing CA",
                 cert.issuer().to_string(),
                 self.place
             ),
             CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-                format!("its certificate is signed in a way that is not known here; {KINDS}")
+                format!("the server's certificate uses an unsupported signature algorithm; {KINDS}")
             }
             _ if cert.is_ca() => {
-                "its certificate is an authority's own (CA:TRUE); give this very certificate as cacert, or make one for the server".to_owned()
+                "the server's certificate is a CA certificate (CA:TRUE); set cacert to \
+                     that certificate, or issue a server certificate"
+                    .to_owned()
             }
-            other => format!("its certificate can't be used: {other}"),
+            other => format!("the server's certificate is invalid: {other}"),
         }
     }
 }
@@ -295,13 +308,13 @@ pub(crate) fn explain(error: &std::io::Error, tls: &Tls, plain: &str) -> Option<
         Error::InvalidCertificate(CertificateError::Other(OtherError(fault))) => fault.to_string(),
         Error::AlertReceived(alert) => refused(*alert, tls),
         Error::InvalidMessage(_) => {
-            format!("it does not speak TLS; write {plain} to connect without TLS")
+            format!("the server does not use TLS; use {plain} to connect without TLS")
         }
         other => other.to_string(),
     })
 }
 
-/// The server has refused this client.
+/// Explains an alert with which the server rejected this client.
 fn refused(alert: AlertDescription, tls: &Tls) -> String {
     use AlertDescription as A;
     let of_certificate = matches!(
@@ -317,12 +330,14 @@ fn refused(alert: AlertDescription, tls: &Tls) -> String {
     );
     match &tls.cert {
         None if of_certificate => {
-            "it wants a certificate of its clients; give cert and key".to_owned()
+            "the server requires a client certificate; specify cert and key".to_owned()
         }
         Some(cert) if of_certificate => format!(
-            "it refuses the certificate in {} ({alert:?}): that must come from an authority that the server trusts, be in force, and be made for clients",
+            "the server rejected the certificate in {} ({alert:?}); it must be issued by \
+                 a CA that the server trusts, be currently valid, and allow client \
+                 authentication",
             cert.display()
         ),
-        _ => format!("it refuses the connection: {alert:?}"),
+        _ => format!("the server rejected the connection: {alert:?}"),
     }
 }

@@ -1,4 +1,4 @@
-//! Reading whole folders, and following their logs.
+//! Reads whole folders and follows their logs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,26 +17,26 @@ use crate::feed::Feed;
 use crate::pool::Failure;
 use crate::{Entry, Event, Key, Reply, Revision};
 
-/// Logs are looked at so often without being told to, in case a server's word was lost with its connection.
+/// The polling interval for logs, in case a notification was lost with its connection.
 const LOOK: Duration = Duration::from_secs(3);
-/// So many records are read at once.
+/// The number of records per read.
 const AT_ONCE: u64 = 64;
 
-/// The logs of all folders that may have keys with a prefix, as one.
+/// The merged logs of all folders that may have keys with a prefix.
 struct Logs<'a> {
     prefix: &'a str,
-    /// Up to which number each log was read.
+    /// The next record number to read in each log.
     next: BTreeMap<String, u64>,
-    /// The server has applied everything up to here, since it has shown it.
+    /// The server is known to have applied all writes up to this revision.
     shown: Revision,
-    /// Read already, but another log may have something earlier.
+    /// Events that are held back because another log may have earlier ones.
     ahead: Vec<Event>,
 }
 
-/// Records that are gone.
+/// Required records have been deleted.
 struct Lost;
 
-/// Every entry whose key begins with `prefix`, as they stood together.
+/// Reads a consistent snapshot of all entries whose keys start with `prefix`.
 pub(super) async fn read(session: &Session, prefix: &str) -> Result<Reply, Failure> {
     let mut logs = Logs::from_now(session, prefix).await?;
     let mut entries = BTreeMap::new();
@@ -50,7 +50,8 @@ pub(super) async fn read(session: &Session, prefix: &str) -> Result<Reply, Failu
         logs.shown = logs.shown.max(latest);
         entries.extend(found.into_iter().map(|entry| (entry.key.clone(), entry)));
     }
-    // Keys were read one after the other, none later than this. What was written meanwhile stands in the logs.
+    // The keys were read one by one, none after this revision. The logs contain the writes made in
+    // the meantime.
     let revision = logs.shown;
     let Ok(events) = logs.advance(session).await? else {
         let why = "the registry changes faster than it can be read";
@@ -68,7 +69,8 @@ pub(super) async fn read(session: &Session, prefix: &str) -> Result<Reply, Failu
     })
 }
 
-/// The keys of one folder, each as it was at some time, and a revision that was reached after the last was read.
+/// Reads the keys of one folder, not atomically, and a revision that was reached after the last
+/// read.
 async fn keys_in(
     session: &Session,
     folder: &str,
@@ -107,7 +109,8 @@ async fn keys_in(
     Ok((entries, written.unwrap_or_default().max(deleted)))
 }
 
-/// Passes on what is written after a revision. Returns when events were lost, fails with the connection.
+/// Forwards the events after a revision. Returns when events were lost, and fails if the connection
+/// does.
 pub(super) async fn follow(
     session: &Session,
     prefix: &Key,
@@ -115,7 +118,7 @@ pub(super) async fn follow(
     feed: &Feed,
 ) -> Result<(), Failure> {
     let mut logs = Logs::from_now(session, prefix).await?;
-    // Only a registry that was set back is behind what was seen.
+    // Only a restored registry can be behind a revision that was already seen.
     if logs.shown < *after || logs.rewind(session, *after).await?.is_err() {
         return Ok(());
     }
@@ -136,7 +139,7 @@ pub(super) async fn follow(
 }
 
 impl<'a> Logs<'a> {
-    /// Begins behind the last record of each log.
+    /// Starts after the last record of each log.
     async fn from_now(session: &Session, prefix: &'a str) -> Result<Self, Failure> {
         let listed = async { Ok(session.client.get_children(names::LOGS).await?) };
         let (shown, (nodes, _)) = try_join(session.tick(), listed).await?;
@@ -150,7 +153,7 @@ impl<'a> Logs<'a> {
         Ok(logs)
     }
 
-    /// Folders that may have such keys, and whose logs were not read yet.
+    /// The matching folders whose logs have not been read yet.
     fn unknown(&self, nodes: &[String]) -> Vec<String> {
         let folders = nodes.iter().filter_map(|node| names::decode(node));
         let may_have =
@@ -160,9 +163,11 @@ impl<'a> Logs<'a> {
             .collect()
     }
 
-    /// Reads what is new in every log, and gives what is now certainly complete, in order.
+    /// Reads the new records of every log, and returns the events that are known to be complete, in
+    /// order.
     async fn advance(&mut self, session: &Session) -> Result<Result<Vec<Event>, Lost>, Failure> {
-        // The server had applied this much before the first log is looked at, so each is read at least as far.
+        // The server had applied this revision before the first log is read, so every log is read
+        // at least that far.
         let complete = self.shown;
         let (nodes, _) = session.client.get_children(names::LOGS).await?;
         for folder in self.unknown(&nodes) {
@@ -183,13 +188,14 @@ impl<'a> Logs<'a> {
         Ok(Ok(self.until(complete)))
     }
 
-    /// As [`Self::advance`], and reads only those logs that have grown, as the servers told.
+    /// Like [`Self::advance`], but reads only the logs for which a notification arrived.
     async fn hear(
         &mut self,
         session: &Session,
         watched: &mut Watched,
     ) -> Result<Result<Vec<Event>, Lost>, Failure> {
-        // A server tells what has happened before it shows anything later. So whatever was written up to here was told.
+        // A server sends notifications before it returns later data, so all writes up to here have
+        // been notified.
         let complete = self.shown;
         watched.hear();
         if std::mem::take(&mut watched.others) {
@@ -222,7 +228,7 @@ impl<'a> Logs<'a> {
         Ok(Ok(self.until(complete)))
     }
 
-    /// What was read up to a revision, in order.
+    /// Takes the buffered events up to a revision, in order.
     fn until(&mut self, complete: Revision) -> Vec<Event> {
         self.ahead.sort_by_key(Event::revision);
         let until = self
@@ -240,7 +246,7 @@ impl<'a> Logs<'a> {
         }
     }
 
-    /// Reads backwards what was written after a revision.
+    /// Reads the logs backwards to find the events after a revision.
     async fn rewind(
         &mut self,
         session: &Session,
@@ -265,15 +271,16 @@ impl<'a> Logs<'a> {
     }
 }
 
-/// What a server tells once: that this log has this record, or that there is another log.
+/// A one-time notification: a log has a new record, or there is a new log.
 type Word = Pin<Box<dyn Future<Output = Option<(String, u64)>> + Send>>;
 
-/// What the servers were asked to tell, so that a write costs each reader two requests, however many logs there are.
+/// The registered ZooKeeper watches. With them a write costs each reader two requests, regardless
+/// of the number of logs.
 struct Watched {
     words: FuturesUnordered<Word>,
-    /// Logs to be read, each at least up to here.
+    /// The logs to read, each at least up to this record.
     grown: BTreeMap<String, u64>,
-    /// There may be other logs.
+    /// Whether there may be new logs.
     others: bool,
 }
 
@@ -293,14 +300,14 @@ impl Watched {
         }
     }
 
-    /// Takes in what was told by now.
+    /// Collects the notifications that have arrived.
     fn hear(&mut self) {
         while let Some(Some(word)) = self.words.next().now_or_never() {
             self.told(word);
         }
     }
 
-    /// Until something is told. Looks by itself now and then.
+    /// Waits for a notification, and polls periodically.
     async fn wait(&mut self, session: &Session, logs: &Logs<'_>) -> Result<(), Failure> {
         if let Ok(Some(word)) = timeout(LOOK, self.words.next()).await {
             self.told(word);
@@ -320,11 +327,12 @@ struct Tail {
     folder: String,
     next: u64,
     events: Vec<Event>,
-    /// Tells the next record.
+    /// The notification for the next record.
     word: Word,
 }
 
-/// Reads a log from `next` to its end, which is at `end` or later. Nothing if records are gone.
+/// Reads a log from `next` to its end, which is at `end` or later. Returns nothing if records were
+/// deleted.
 async fn tail(
     session: &Session,
     folder: String,
@@ -335,7 +343,8 @@ async fn tail(
     loop {
         let record = names::record(&folder, end);
         let after = session.client.check_and_watch_stat(&record);
-        // The log's length comes with the same request: hand-overs are bursts of writes, and each would cost a round trip more.
+        // Fetch the log's length in the same request: handovers are bursts of writes, and each
+        // would cost another round trip.
         let nodes = (next..end).map(|number| names::record(&folder, number));
         let mut got = session.get(nodes.chain([names::log(&folder)])).await?;
         let head = head(got.pop().flatten());
@@ -354,12 +363,12 @@ async fn tail(
                 word: Box::pin(word.changed().map(|_| Some(told))),
             }));
         }
-        // Others write faster than one reads: as much as there is.
+        // Writers are faster than this reader, so return the records read so far.
         end = head.clamp(end + 1, end + AT_ONCE);
     }
 }
 
-/// How many records each of these logs has had.
+/// The number of records ever written to each of these logs.
 async fn heads(session: &Session, folders: Vec<String>) -> Result<BTreeMap<String, u64>, Failure> {
     let got = session
         .get(folders.iter().map(|folder| names::log(folder)))
@@ -396,7 +405,7 @@ pub(super) async fn exhausted(session: &Session) -> Result<Vec<String>, Failure>
         .collect())
 }
 
-/// What these records say, one list for each; nothing if one is gone.
+/// Reads the events of each record. Returns nothing if one was deleted.
 async fn records(
     session: &Session,
     folder: &str,

@@ -1,8 +1,9 @@
-//! Keys as ZooKeeper's nodes: one for everything up to the last `/`, one below it for the rest.
+//! Maps keys to ZooKeeper nodes: one node for the part up to the last `/`, and a child for the
+//! rest.
 //!
-//! Names of nodes take neither `/` nor what is not plain ASCII; such bytes become `~XX`.
+//! In node names, `/` becomes `,`, and other bytes that ZooKeeper rejects become `~XX`.
 
-/// Where all folders' logs stand.
+/// The parent node of all folders' logs.
 pub(super) const LOGS: &str = "/rebalanser/log";
 
 /// Splits a key into folder and name; the folder ends with the last `/`, if there is one.
@@ -10,29 +11,29 @@ pub(super) fn split(key: &str) -> (&str, &str) {
     key.split_at(key.rfind('/').map_or(0, |at| at + 1))
 }
 
-/// Where a key's value stands.
+/// The node that holds a key's value.
 pub(super) fn node(key: &str) -> String {
     let (folder, name) = split(key);
     format!("{}/{}", keys(folder), encode(name))
 }
 
-/// Where a folder's keys stand.
+/// The parent node of a folder's keys.
 pub(super) fn keys(folder: &str) -> String {
     format!("/rebalanser/keys/{}", encode(folder))
 }
 
-/// Where a folder's log stands.
+/// The parent node of a folder's log.
 pub(super) fn log(folder: &str) -> String {
     format!("/rebalanser/log/{}", encode(folder))
 }
 
-/// Where one record of it stands; ZooKeeper numbers them so.
+/// The node of one log record, in ZooKeeper's sequence number format.
 pub(super) fn record(folder: &str, number: u64) -> String {
     format!("{}/{number:010}", log(folder))
 }
 
 fn encode(name: &str) -> String {
-    // An empty name is no name, and ZooKeeper takes neither `.` nor `..`.
+    // ZooKeeper rejects empty names, `.` and `..`.
     if name.is_empty() {
         return "~".to_owned();
     }
@@ -50,7 +51,7 @@ fn encode(name: &str) -> String {
     node
 }
 
-/// The name of a node, unless somebody else made it.
+/// Decodes a node name, or returns `None` if another program created it.
 pub(super) fn decode(node: &str) -> Option<String> {
     if node == "~" {
         return Some(String::new());

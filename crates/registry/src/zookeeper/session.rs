@@ -77,7 +77,8 @@ impl Connector {
                 Err(Refusal::Denied("wrong user or password".to_owned()).into())
             }
             Err(Error::NoHosts) => Err(Failure::Unsent(
-                "no session; the server is down, has no quorum, or has reached maxClientCnxns"
+                "cannot open a session; the server is down, has no quorum, or has reached \
+                     maxClientCnxns"
                     .to_owned(),
             )),
             Err(error) => Err(Failure::Unsent(error.to_string())),
@@ -108,7 +109,7 @@ impl Connector {
         let identity = match (created.await, identity.await) {
             (_, Ok((bytes, _))) => <[u8; 16]>::try_from(bytes).map_err(|_| {
                 Refusal::Invalid(format!(
-                    "the node {IDENTITY} has foreign content; use a chroot"
+                    "the node {IDENTITY} contains another program's data; use a chroot"
                 ))
             })?,
             (Err(error), Err(Error::NoNode)) | (_, Err(error)) => return Err(error.into()),
@@ -180,7 +181,7 @@ impl Session {
         }
     }
 
-    /// What stands at these nodes, read one after the other; a few requests, however many nodes there are.
+    /// Reads these nodes in order, with many nodes per request.
     pub(super) async fn get(
         &self,
         nodes: impl IntoIterator<Item = String>,
@@ -204,7 +205,7 @@ impl Session {
                     MultiReadResult::Error { err: Error::NoNode } => None,
                     MultiReadResult::Error { err } => return Err(err.into()),
                     other => {
-                        let why = format!("a read was answered with {other:?}");
+                        let why = format!("unexpected response to a read: {other:?}");
                         return Err(Failure::Unknown(why));
                     }
                 });
@@ -213,7 +214,7 @@ impl Session {
         Ok(found)
     }
 
-    /// Writes to the clock: what is read afterwards is at least as new as the revision that this returns.
+    /// Writes to the clock node. Later reads are at least as new as the returned revision.
     pub(super) async fn tick(&self) -> Result<i64, Failure> {
         let stat = self.client.set_data("/rebalanser/clock", b"", None).await?;
         Ok(stat.mzxid)
@@ -221,14 +222,14 @@ impl Session {
 }
 
 impl From<Error> for Failure {
-    /// Errors do not tell sent from unsent; only what the server itself refused is certain.
+    /// Errors do not show whether a request was sent, so only a rejection by the server is certain.
     fn from(error: Error) -> Self {
         use Error as E;
         match error {
             E::NoAuth | E::AuthFailed | E::InvalidAcl => Refusal::Denied(error.to_string()).into(),
             E::QuotaExceeded => Refusal::Invalid(error.to_string()).into(),
             E::Unimplemented => {
-                let why = "this ZooKeeper is older than 3.6";
+                let why = "ZooKeeper 3.6 or later is required";
                 Refusal::Invalid(why.to_owned()).into()
             }
             E::Throttled | E::NotReadOnly | E::SessionMoved => Self::Unsent(error.to_string()),

@@ -1,4 +1,4 @@
-//! One write as one transaction.
+//! Executes a write as one ZooKeeper transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,7 +18,7 @@ const SWEEP_EVERY: u64 = 32;
 /// ZooKeeper's default `jute.maxbuffer`, less a margin. It closes the connection on a larger request.
 const MAX_REQUEST: usize = 1_000_000;
 
-/// What stood at the keys of a write just before it.
+/// The state of a write's keys just before the write.
 struct View {
     /// Versions of the folders: they change when a key is deleted.
     folders: BTreeMap<String, Option<i32>>,
@@ -41,7 +41,7 @@ pub(super) async fn write(
             .await
             .map_err(Failure::unsent)?;
         if !compares.iter().all(|compare| view.holds(compare)) {
-            // The server may be behind. After a write it is not.
+            // The server may be stale. A write brings it up to date.
             let Some(revision) = latest else {
                 latest = Some(tick().await?);
                 continue;
@@ -61,7 +61,7 @@ pub(super) async fn write(
             sweep(session, &view);
             match commit(session, &view, compares, changes).await {
                 Ok(revision) => return Ok(Reply::Written(at(revision))),
-                // Somebody was faster: look again.
+                // A concurrent write came first, so read again.
                 Err(MultiWriteError::OperationFailed {
                     source:
                         ZkError::NoNode | ZkError::NodeExists | ZkError::BadVersion | ZkError::NotEmpty,
@@ -101,7 +101,8 @@ fn check_size(session: &Session, compares: &[Compare], changes: &[Change]) -> Re
         .sum::<usize>();
     match bytes > MAX_REQUEST {
         true => Err(Refusal::Invalid(format!(
-            "the write takes {bytes} bytes on ZooKeeper, at most {MAX_REQUEST}; split it"
+            "the write is too large for ZooKeeper: {bytes} bytes (limit: {MAX_REQUEST}); \
+                 split the write"
         ))),
         false => Ok(()),
     }
@@ -123,7 +124,7 @@ impl View {
             .chain(changes.iter().map(Change::key))
             .collect();
         let names: BTreeSet<&str> = keys.iter().map(|key| names::split(key).0).collect();
-        // Folders first, so that a key which is deleted and made again in between shows.
+        // Read the folders first, to detect a key that is deleted and created again in between.
         let folders = names.iter().map(|folder| names::keys(folder));
         let logs = names.iter().map(|folder| names::log(folder));
         let nodes = folders
@@ -181,7 +182,7 @@ impl View {
     }
 }
 
-/// Everything at once, provided that all stands as it was seen.
+/// Applies all changes atomically, provided that the view is still current.
 async fn commit(
     session: &Session,
     view: &View,
@@ -190,7 +191,7 @@ async fn commit(
 ) -> Result<i64, MultiWriteError> {
     let mut multi = session.client.new_multi_writer();
     let plain = session.options(CreateMode::Persistent);
-    // The first: its result says which transaction this is.
+    // The result of this first operation contains the transaction id.
     multi.add_set_data("/rebalanser/clock", b"", None)?;
     for (folder, version) in &view.folders {
         multi.add_check_version(&names::keys(folder), version.unwrap_or(0))?;
@@ -219,7 +220,7 @@ async fn commit(
     for change in changes {
         let (key, node) = (change.key(), names::node(change.key()));
         let (folder, _) = names::split(key);
-        // Readers put in the revision, which nobody knows yet.
+        // Readers fill in the revision, which is not known yet.
         let revision = Revision(0);
         let event = match (change, view.found.get(key)) {
             (Change::Put(_, value), found) => {
@@ -251,7 +252,7 @@ async fn commit(
     let numbered = session.options(CreateMode::PersistentSequential);
     for (folder, events) in &done {
         let record = postcard::to_stdvec(events).map_err(|error| {
-            ZkError::UnexpectedError(format!("a record can't be written: {error}"))
+            ZkError::UnexpectedError(format!("cannot encode a record: {error}"))
         })?;
         multi.add_create(&format!("{}/", names::log(folder)), &record, &numbered)?;
     }
@@ -261,7 +262,7 @@ async fn commit(
             stat: Stat { mzxid, .. },
         }) => Ok(*mzxid),
         other => Err(ZkError::UnexpectedError(format!(
-            "a transaction was answered with {other:?}"
+            "unexpected response to a transaction: {other:?}"
         ))
         .into()),
     }

@@ -145,12 +145,12 @@ async fn etcd_is_used_over_tls_and_says_what_is_wrong_with_certificates() {
         refused(&address, &stranger),
     );
     let wanted = [
-        (said.0, r#"comes from "CN=Ours", and no such authority"#),
-        (said.1, "is for localhost, not for 127.0.0.1"),
-        (said.2, "write etcds:// or https://"),
+        (said.0, r#"issued by "CN=Ours", but no CA"#),
+        (said.1, "is valid for localhost, not for 127.0.0.1"),
+        (said.2, "use etcds:// or https://"),
         (
             said.3,
-            "wants a certificate of its clients; give cert and key",
+            "requires a client certificate; specify cert and key",
         ),
         (said.4, "stranger.pem"),
     ];
@@ -171,7 +171,7 @@ async fn etcd_is_used_over_tls_and_says_what_is_wrong_with_certificates() {
     files.issue(&ours, "server", &[], ExtendedKeyUsagePurpose::ServerAuth);
     let said = refused(&address, &mine).await;
     assert!(
-        said.contains("make one with subjectAltName for localhost"),
+        said.contains("issue one with a subjectAltName for localhost"),
         "{said}"
     );
 }
@@ -209,12 +209,12 @@ async fn a_servers_own_certificate_is_trust_enough() {
     let other = files.tls("other.pem", None);
     let said = tokio::join!(refused(&elsewhere, &trusted), refused(&address, &other));
     assert!(
-        said.0.contains("is for localhost, not for 127.0.0.1"),
+        said.0.contains("is valid for localhost, not for 127.0.0.1"),
         "{}",
         said.0
     );
     assert!(
-        said.1.contains("give this very certificate as cacert"),
+        said.1.contains("set cacert to that certificate"),
         "{}",
         said.1
     );
@@ -243,28 +243,28 @@ fn files_that_cannot_be_used_are_named_at_once() {
                 cacert: file("a.key"),
                 ..good.clone()
             },
-            "a.key holds no certificate",
+            "a.key contains no certificate",
         ),
         (
             Tls {
                 key: file("b.key"),
                 ..good.clone()
             },
-            "b.key is not the key of the certificate in",
+            "b.key does not match the certificate in",
         ),
         (
             Tls {
                 key: file("a.pem"),
                 ..good.clone()
             },
-            "holds no key that can be used; `openssl pkey",
+            "contains no usable private key; convert it",
         ),
         (
             Tls {
                 key: None,
                 ..good.clone()
             },
-            "needs its key",
+            "requires a private key",
         ),
     ];
     for (tls, why) in cases {

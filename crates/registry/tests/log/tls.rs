@@ -87,7 +87,7 @@ async fn only_holders_of_a_certificate_use_or_join_the_log() {
         ..stranger.clone()
     };
     assert_refused(&address, &Tls::default(), "requires TLS").await;
-    assert_refused(&address, &stranger, "no such authority").await;
+    assert_refused(&address, &stranger, "no CA with that name").await;
     assert_refused(&address, &trusting, "stranger.pem").await;
     let (intruder, _) = theirs.serve("c", &join, trusting).await;
     until_problem(&intruder, "stranger.pem").await;
@@ -133,7 +133,7 @@ fn incomplete_files_are_refused() {
     .expect_err("no authority");
     assert!(why.ends_with("missing: cacert"), "{why}");
     let why = open_log("logs://a:1", &Tls::default()).expect_err("no certificate");
-    assert!(why.to_string().contains("give cert and key"), "{why}");
+    assert!(why.to_string().contains("specify cert and key"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,9 @@
-//! The two strategies that stop everybody at each plan, as Rebalanser for .NET published them.
+//! The two barrier strategies, which stop all work at each plan, as published by Rebalanser for
+//! .NET.
 //!
-//! Every plan begins a round. A member first stops and releases everything; with the global barrier it says so and waits for all
-//! others; then it takes what it shall have, and starts only once it holds all of that.
+//! Every plan starts a round. A member first stops and releases all its resources. With the global
+//! barrier, it reports that and waits for all other members. It then acquires its new resources,
+//! and starts work only once it holds all of them.
 
 use super::{Member, Phase};
 use crate::protocol::{Defect, Strategy};
@@ -14,12 +16,12 @@ pub(super) struct Stage {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Step {
-    /// Everything stops and is released.
+    /// All resources are being stopped and released.
     #[default]
     Clearing,
-    /// The locks of the new plan are taken.
+    /// The locks of the new plan are being acquired.
     Taking,
-    /// All are held.
+    /// All locks are held.
     Working,
 }
 
@@ -34,7 +36,7 @@ impl Member {
         !matches!(self.config.strategy, Strategy::Handover)
     }
 
-    /// Whether everything is to be released before the new plan counts.
+    /// Whether all resources must be released before the new plan applies.
     pub(super) fn clears_for_round(&self) -> bool {
         self.has_rounds() && self.stage.step == Step::Clearing
     }
@@ -47,7 +49,7 @@ impl Member {
         !self.has_rounds() || self.stage.step == Step::Working
     }
 
-    /// Whether the others wait to hear that this member has stopped.
+    /// Whether other members are waiting for this member to report that it has stopped.
     pub(super) fn is_to_tell_stopped(&self) -> bool {
         self.config.strategy == Strategy::GlobalBarrier
             && self.stage.step == Step::Clearing

@@ -41,7 +41,7 @@ struct Mark {
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     streaks: BTreeMap<Name, Streak>,
-    /// What the registry should hold.
+    /// The marks that the registry should contain.
     marks: BTreeMap<Name, Mark>,
     /// Marks that the registry may not have in their current state.
     unwritten: BTreeSet<Name>,
@@ -57,7 +57,7 @@ impl Failures {
         self.marks.len()
     }
 
-    /// Marks belong to one life; the coordinator deletes those of earlier lives.
+    /// Marks belong to one session; the coordinator deletes those of earlier sessions.
     pub(super) fn reset(&mut self) {
         *self = Self {
             total: self.total,
@@ -130,7 +130,8 @@ impl Member {
         self.failures.unwritten.insert(name.clone());
         if mark.release {
             self.say(Said::Trouble(format!(
-                "work on {name} failed {count} times in a row on this member; if another member can take it, it moves there for {backoff:?}"
+                "work on {name} failed {count} times in a row on this member; moving it \
+                     to another member for {backoff:?} if one is available"
             )));
         }
     }

@@ -1,6 +1,7 @@
-//! What the coordinator does: it plans, forgets who stays away, and opens a new group.
+//! The coordinator's tasks: planning, removing absent members and opening a new group.
 //!
-//! The epoch in `lead` is compared by every write of a plan, so that of two who believe to coordinate only one can.
+//! Every write of a plan compares the epoch in `lead`. If two members both act as coordinator, only
+//! one can write.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -16,24 +17,24 @@ use crate::protocol::record::{self, Card, Life, Name, Place, Round, Target};
 use crate::protocol::view::{Seen, Touched};
 use crate::protocol::{Said, Strategy};
 
-/// How much later than the one before it each member tries to take the lead.
+/// The delay between successive members' attempts to become coordinator.
 const STAGGER: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lead {
-    /// When it plans.
+    /// When the next plan is due.
     due: Option<Duration>,
-    /// Since when nobody coordinates.
+    /// Since when there has been no coordinator.
     vacant: Option<Duration>,
-    /// What of the last plan is still to be written.
+    /// The assignments of the last plan that are not yet written.
     rest: VecDeque<(Name, Option<Name>)>,
-    /// Moves wait until others have ended.
+    /// Whether moves are waiting for other moves to finish.
     waits: bool,
     /// When the last write of its record was sent.
     renewed: Duration,
-    /// Since when each member is away.
+    /// Since when each member has been absent.
     away: BTreeMap<Name, (Revision, Duration)>,
-    /// Since when the group is closed, as seen from here.
+    /// When this member first saw the group closed.
     closed: Option<(Revision, Duration)>,
     /// The last epoch in which it coordinated.
     epoch: Option<u64>,
@@ -41,7 +42,7 @@ pub(super) struct Lead {
 }
 
 impl Member {
-    /// Something was learned that may need another plan.
+    /// Schedules a new plan if a change requires one.
     pub(super) fn heed(&mut self, touched: Touched) {
         let now = self.now.long;
         if touched != Touched::Nothing {
@@ -57,7 +58,7 @@ impl Member {
         self.lead.due = Some(self.lead.due.map_or(at, |due| due.min(at)));
     }
 
-    /// Becomes the coordinator, or shows that it still is.
+    /// Becomes the coordinator, or renews the coordinator record.
     pub(super) fn leadership(&mut self) -> Option<Wish> {
         if !self.is_coordinator() {
             return self.candidacy();
@@ -105,8 +106,9 @@ impl Member {
         due.into_iter().flatten().chain(away).min()
     }
 
-    /// Takes the lead if nobody has it, the first in rank at once; also from one that is silent and is waited for, so that the
-    /// others' resources are cared for. Should it still plan, the epoch holds it off.
+    /// Tries to become coordinator if there is none; the first member in rank tries immediately. It
+    /// also replaces a silent coordinator that is waited for, so that the other resources are still
+    /// planned. The epoch fences the old coordinator.
     fn candidacy(&mut self) -> Option<Wish> {
         let lead = self.view.lead.clone();
         let holder = lead.as_ref().map(|lead| lead.value.life);
@@ -137,7 +139,7 @@ impl Member {
         }
     }
 
-    /// Shows everybody that somebody coordinates.
+    /// Rewrites the coordinator record to show that the coordinator is alive.
     fn renewal(&self) -> Option<Wish> {
         let lead = self.view.lead.as_ref()?;
         let compares = vec![self.as_seen(&Place::Lead, Some(lead.revision))];
@@ -157,7 +159,7 @@ impl Member {
         }
     }
 
-    /// A group that is new on this registry opens once it has been seen closed for a time to live.
+    /// Opens a new group once it has been seen closed for a TTL.
     fn reopening(&mut self) -> Option<Wish> {
         let charter = self.view.charter.clone().filter(|c| !c.value.open);
         let Some(Seen { value, revision }) = charter else {
@@ -182,7 +184,7 @@ impl Member {
         })
     }
 
-    /// Who stays away for longer than its grace is forgotten.
+    /// Removes a member that has been absent for longer than its grace period.
     fn farewell_of_absent(&mut self) -> Option<Wish> {
         let now = self.now.long;
         let cards = self.view.cards.iter();
@@ -221,7 +223,7 @@ impl Member {
         self.plan_wish()
     }
 
-    /// Finds what has to change; the parts are written one after the other.
+    /// Computes the changed assignments, which are then written in batches.
     fn plan_anew(&mut self) {
         let current = self.view.plan();
         let next = self.view.next_plan();
@@ -252,7 +254,7 @@ impl Member {
         }
     }
 
-    /// How many resources a living member holds that another shall have.
+    /// How many resources are held by a live member but assigned to another.
     fn on_their_way(&self) -> usize {
         let moves = |(name, lock): &(&Name, &Seen<record::Lock>)| {
             let holder = lock.value.holder.and_then(|life| self.view.name_of(life));
@@ -262,7 +264,7 @@ impl Member {
         self.view.locks.iter().filter(moves).count()
     }
 
-    /// The next part of the plan.
+    /// The next batch of the plan.
     fn plan_wish(&mut self) -> Option<Wish> {
         let lead = self.view.lead.as_ref()?.revision;
         let mut wish = Wish {
@@ -293,7 +295,7 @@ impl Member {
         Some(wish)
     }
 
-    /// A part of the plan is written, or was refused and must be thought over.
+    /// Handles the outcome of a batch. After a rejection, the plan is computed again.
     pub(super) fn planned(&mut self, changes: Option<usize>) {
         match changes {
             Some(written) => {
@@ -308,7 +310,7 @@ impl Member {
         }
     }
 
-    /// Whether this member gives away what it has though nobody is to have it.
+    /// Whether this member releases its resources even if they have no next owner.
     pub(super) fn is_emptying(&self) -> bool {
         let Some(since) = self.leaving else {
             return false;

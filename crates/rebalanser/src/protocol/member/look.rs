@@ -1,8 +1,9 @@
 //! Reads the other members' heartbeats.
 //!
-//! Three members, the coordinator among them, watch the heartbeats. In a larger group the coordinator rewrites its record
-//! every second, which all members receive. When that record is late, everybody reads the heartbeats, so the TTLs of the
-//! three watchers start to run even if they failed together. The first three members that are still alive then evict them.
+//! Three members, including the coordinator, watch the heartbeats. In a larger group the
+//! coordinator rewrites its record every second, which all members receive. When that record is
+//! late, all members read the heartbeats, so the TTLs of the three watchers start to run even if
+//! they failed together. The first three members that are still alive then evict them.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ pub(super) struct Look {
     pending: Pending<()>,
     /// When the last read was sent.
     last: Option<Duration>,
-    /// The life that was last reported as holding this member's name.
+    /// The session that was last reported as holding this member's name.
     taken: Option<Life>,
     /// The revision of the coordinator's record, and when it was first seen.
     lead: Option<(Revision, Duration)>,
@@ -43,7 +44,7 @@ impl Member {
         Duration::from_secs(1).min(self.config.ttl / 5)
     }
 
-    /// The life that has this member's name.
+    /// The session that holds this member's name.
     pub(super) fn namesake(&self) -> Option<Life> {
         let life = self.view.cards.get(&self.name)?.value.life?;
         (life != self.life).then_some(life)

@@ -1,4 +1,4 @@
-//! What a member learns from the outcome of its writes.
+//! Handles the outcomes of a member's writes.
 
 use registry::{Change, Compare, Entry, Revision};
 
@@ -47,12 +47,16 @@ impl Member {
             .rejections
             .applied(is_heartbeat, self.now.long, self.config.ttl)
         {
-            self.complain("the registry confirms heartbeats, but larger writes keep timing out; sending smaller ones".to_owned());
+            self.complain(
+                "the registry confirms heartbeats, but larger writes keep timing out; \
+                 reducing the batch size"
+                    .to_owned(),
+            );
         }
     }
 
     fn renewed(&mut self) {
-        // What still stops from an earlier life has no longer for it.
+        // Work that is still stopping from an earlier session keeps its old deadline.
         if self.phase == Phase::Present && !self.work.is_idle() {
             self.outputs.push_back(Output::Until(self.pen.until()));
         }
@@ -75,7 +79,7 @@ impl Member {
         self.applied(wish.purpose == Purpose::Beat);
         let count = wish.changes.len();
         let mut touched = Touched::Nothing;
-        // What was written is known before the watch tells it.
+        // Apply the write to the view before the watch delivers it.
         for change in wish.changes {
             if let Change::Put(key, value) = change {
                 self.unsettle(&key);
@@ -116,7 +120,7 @@ impl Member {
         }
     }
 
-    /// Says which resources came here or went from here.
+    /// Logs the resources that a write acquired or released.
     fn say_took(&mut self, wish: &Wish) {
         let (Purpose::Take(names) | Purpose::Give(names)) = &wish.purpose else {
             return;
@@ -138,7 +142,8 @@ impl Member {
         }
     }
 
-    /// Something was not as believed: what stands there is taken over, and all is thought over.
+    /// Handles a failed comparison: updates the view from the response and re-evaluates the
+    /// affected resources.
     fn refused(&mut self, wish: &Wish, revision: Revision, present: Vec<Option<Entry>>) {
         let mut touched = Touched::Nothing;
         let mut holders_live = false;
@@ -170,7 +175,8 @@ impl Member {
         }
     }
 
-    /// A holder that is not known here lives after all: the view is behind, and will learn of it.
+    /// Re-evaluates resources. If a holder that the view lacks is alive, the view is stale and the
+    /// watch will update it.
     fn reconsider(&mut self, names: &[Name], holders_live: bool) {
         for name in names {
             if holders_live {

@@ -26,7 +26,7 @@ impl<T> Pending<T> {
         self.timeout
     }
 
-    /// What was noted with the oldest attempt that may still succeed.
+    /// The data stored with the oldest attempt that may still succeed.
     pub(super) fn oldest(&self) -> Option<&T> {
         self.attempts.front().map(|(_, note)| note)
     }

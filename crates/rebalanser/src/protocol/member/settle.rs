@@ -1,6 +1,7 @@
-//! What happens to each resource: prepare, take, start, stop, give.
+//! The lifecycle of each resource: prepare, acquire, start, stop, release.
 //!
-//! A resource is looked at whenever something about it has changed, and what it needs is found anew from what is known.
+//! A resource is re-evaluated whenever anything about it changes, and the next action is derived
+//! from the current view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,10 +13,11 @@ use super::{Member, Phase};
 use crate::protocol::record::{Life, Name, Place};
 use crate::protocol::{Defect, Output, Said, Silence, Strategy};
 
-/// So long what has stopped waits for what was told to stop at the same time: one write gives it all away.
+/// How long a stopped resource waits for others that were stopped with it, so that one write
+/// releases them all.
 const GATHERS: Duration = Duration::from_millis(2);
 
-/// What work reported when it ended.
+/// The result that work reported when it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Unreported,
@@ -23,18 +25,18 @@ pub(super) enum End {
     Completed,
 }
 
-/// What the user does about a resource.
+/// The state of the application's work on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Run {
-    /// Gets ready for it, or is; for this plan.
+    /// Preparing or prepared for the assignment with this revision.
     Prepares { target: Revision, ready: bool },
-    /// Works on it since then.
+    /// Running since the given time.
     Works { token: u64, since: Duration },
-    /// Was told to stop then.
+    /// Asked to stop at the given time.
     Stops { token: u64, since: Duration },
 }
 
-/// What the member wants to write about a resource.
+/// The pending write for a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Want {
     Take,
@@ -42,42 +44,42 @@ pub(super) enum Want {
     TellReady,
 }
 
-/// Whose a resource is to be.
+/// The planned owner of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Whose {
     Mine,
-    /// Nobody's who could take it: whoever works on it goes on.
+    /// No eligible member is assigned, so the current holder continues.
     Open,
-    /// This life's, or nobody's at all.
+    /// Another session is assigned, or the resource must be released without a next owner.
     Others(Option<Life>),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Work {
     runs: BTreeMap<Name, Run>,
-    /// Under which token each resource was last started here.
+    /// The token with which each resource was last started here.
     started: BTreeMap<Name, u64>,
     pub(super) wants: BTreeMap<Name, Want>,
-    /// Not to be started or taken before.
+    /// The earliest time at which each resource may be started or acquired.
     held_back: BTreeMap<Name, Duration>,
     /// How often in a row work ended by itself.
     ended: BTreeMap<Name, u32>,
-    /// Since when another shall have what is held here.
+    /// Since when each held resource has been assigned to another member.
     moves: BTreeMap<Name, Duration>,
-    /// To be looked at.
+    /// Resources to re-evaluate now.
     unsettled: BTreeSet<Name>,
     all_unsettled: bool,
-    /// To be looked at once the last write's outcome is known.
+    /// Resources to re-evaluate once the last write's outcome is known.
     doubted: BTreeSet<Name>,
-    /// To be looked at then.
+    /// Resources to re-evaluate at a given time.
     later: BTreeSet<(Duration, Name)>,
-    /// Until then nothing is given away.
+    /// No resource is released before this time.
     gathers: Option<Duration>,
     may_work: bool,
 }
 
 impl Work {
-    /// Nobody works and nobody stops.
+    /// Whether no work is running or stopping.
     pub(super) fn is_idle(&self) -> bool {
         let mut runs = self.runs.values();
         runs.all(|run| matches!(run, Run::Prepares { .. }))
@@ -88,7 +90,7 @@ impl Work {
         runs.any(|run| matches!(run, Run::Stops { .. }))
     }
 
-    /// Whether it has changed whether anybody may work.
+    /// Records whether the member may work, and returns whether that changed.
     pub(super) const fn notice(&mut self, may_work: bool) -> bool {
         let changed = self.may_work != may_work;
         self.may_work = may_work;
@@ -101,7 +103,7 @@ impl Work {
         later.into_iter().chain(gathers).min()
     }
 
-    /// Whether a write is better made in a moment.
+    /// Whether to delay a write briefly in order to batch releases.
     pub(super) fn gathers(&mut self, now: Duration) -> bool {
         let mut wants = self.wants.values();
         if !wants.any(|want| matches!(want, Want::Give(_))) || !self.stops_something() {
@@ -117,18 +119,18 @@ impl Work {
         self.ended.get(name).copied().unwrap_or(0)
     }
 
-    /// Nothing is taken or started there for a while.
+    /// Delays acquiring or starting the resource.
     pub(super) fn hold_back(&mut self, name: &Name, until: Duration) {
         self.held_back.insert(name.clone(), until);
         self.later.insert((until, name.clone()));
     }
 
-    /// Looks at the resource again then.
+    /// Schedules a re-evaluation of the resource.
     pub(super) fn wake_at(&mut self, at: Duration, name: &Name) {
         self.later.insert((at, name.clone()));
     }
 
-    /// How many entries it keeps about resources.
+    /// The number of per-resource entries in memory.
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
         let maps = [self.runs.len(), self.started.len(), self.wants.len()];
@@ -136,13 +138,13 @@ impl Work {
         maps.iter().chain(&more).sum::<usize>() + self.later.len()
     }
 
-    /// As if it had never worked on a resource that it holds.
+    /// Forgets that a held resource was started.
     #[cfg(test)]
     pub(super) fn forget_start(&mut self, name: &Name) {
         self.started.remove(name);
     }
 
-    /// No write is in doubt any more.
+    /// Re-evaluates the resources that waited for the outcome of a write.
     pub(super) fn doubt_ends(&mut self) {
         self.unsettled.append(&mut self.doubted);
     }
@@ -156,12 +158,12 @@ impl Work {
 }
 
 impl Member {
-    /// Everything is to be looked at again.
+    /// Re-evaluates all resources.
     pub(super) const fn settle_all(&mut self) {
         self.work.all_unsettled = true;
     }
 
-    /// What stands at this key has changed.
+    /// Re-evaluates the resource to which a changed key belongs.
     pub(super) fn unsettle(&mut self, key: &str) {
         match self.keys.place(key) {
             Some(
@@ -223,7 +225,7 @@ impl Member {
             self.work.ended.remove(name);
             self.work.held_back.remove(name);
         }
-        // A barrier releases everything for a moment, which says nothing about where the resource goes.
+        // A barrier briefly releases all resources, which does not mean that this one moves.
         let target = self.view.targets.get(name).map(|seen| &seen.value.to);
         if !held && (target != Some(&self.name) || !self.view.resources.contains_key(name)) {
             self.review_departed(name);
@@ -233,7 +235,7 @@ impl Member {
         }
     }
 
-    /// What is to be written about a resource on which nobody works here; starts the work if that is all it needs.
+    /// Returns the write that an idle resource needs, or starts its work if no write is needed.
     fn want(&mut self, name: &Name, held: bool, whose: Whose) -> Option<Want> {
         if self.phase != Phase::Present {
             return None;
@@ -283,14 +285,15 @@ impl Member {
         }
     }
 
-    /// Whether a token was given so long ago that the registry may have been restored since, and others
-    /// have worked under newer ones. Who takes or is given a resource starts at once.
+    /// Whether a token is so old that the registry may have been restored since, and other members
+    /// may have used newer tokens. Normally work starts as soon as a resource is acquired.
     fn is_of_the_past(&self, token: u64) -> bool {
         let age = self.next_token(token) - token;
         Duration::from_micros(age) > self.config.ttl
     }
 
-    /// The plan was made for an earlier life of this name, which had room for more. The next plan is waited for.
+    /// Whether the plan was made for an earlier session with a higher resource limit. The member
+    /// then waits for the next plan.
     fn is_planned_beyond_most(&self) -> bool {
         let beyond = |most: u32| self.view.share_of(&self.name).nth(most as usize);
         self.config.most.and_then(beyond).is_some()
@@ -329,7 +332,7 @@ impl Member {
         }
     }
 
-    /// Whether work that others shall have, or nobody, is to stop now.
+    /// Whether work on a resource that is no longer assigned to this member must stop now.
     fn is_due(&mut self, name: &Name, whose: Whose) -> bool {
         let Whose::Others(Some(life)) = whose else {
             self.work.moves.remove(name);
@@ -372,7 +375,8 @@ impl Member {
         self.may_work() && self.may_start_in_round()
     }
 
-    /// With whom a resource is that is to come here: it is prepared for, if the user wants that.
+    /// Prepares for an incoming resource that another member still holds, if the application uses
+    /// preparation.
     fn prepare(&mut self, name: &Name) -> Option<Want> {
         if !self.config.prepares || self.config.strategy != Strategy::Handover {
             return None;
@@ -436,7 +440,7 @@ impl Member {
         }
     }
 
-    /// Whether a stop is waited for no longer.
+    /// Whether work has exceeded its stop timeout and is abandoned.
     fn is_given_up(&mut self, name: &Name, token: u64, since: Duration) -> bool {
         let took = self.now.long.saturating_sub(since);
         if took < self.config.stop_timeout() {

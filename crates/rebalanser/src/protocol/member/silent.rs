@@ -1,7 +1,7 @@
 //! Records which members with [`Silence::Wait`] are silent.
 //!
-//! Such a member is never evicted. The record lets the plan give it nothing new, and lets everybody count its resources
-//! as unserved. It grants nothing: the member keeps its locks.
+//! Such a member is never evicted. The record stops the plan from assigning it new resources, and
+//! lets all members count its resources as unserved. The silent member keeps its locks.
 
 use registry::{Change, Compare};
 

@@ -358,7 +358,7 @@ fn the_second_member_of_one_name_waits_and_says_so() {
     let said = table.seats[1].said.iter().map(ToString::to_string);
     let said: Vec<String> = said.collect();
     assert_eq!(said.len(), 1, "{said:?}");
-    assert!(said[0].contains("give each member its own"), "{said:?}");
+    assert!(said[0].contains("needs a unique name"), "{said:?}");
 }
 
 #[test]

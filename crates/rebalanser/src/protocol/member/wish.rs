@@ -13,7 +13,7 @@ use crate::protocol::record::{
 };
 use crate::protocol::{Defect, Output, Silence};
 
-/// What fits into one write, whatever the registry.
+/// The capacity left in one write, within the limits of every backend.
 #[derive(Debug)]
 pub(super) struct Room {
     limit: usize,
@@ -74,7 +74,7 @@ impl Member {
             return None;
         }
         let now = self.now.long;
-        // Who enters waits for what it reads and sees, or for the rest after a failure.
+        // A joining member waits for its reads, or for the delay after a failure.
         if self.phase != Phase::Present && !self.pen.is_begun() {
             return Some(self.rests).filter(|at| *at > now);
         }
@@ -139,7 +139,7 @@ impl Member {
         (self.now.long >= self.beat_due()).then(|| Wish::new(Purpose::Beat))
     }
 
-    /// What stands at a place must be as it was seen.
+    /// A comparison that holds if the key is unchanged since it was seen.
     pub(super) fn as_seen(&self, place: &Place, revision: Option<Revision>) -> Compare {
         let key = self.keys.at(place);
         match revision {
@@ -162,8 +162,9 @@ impl Member {
         StoredCard { card, reads_floor }
     }
 
-    /// What a life writes before it is in the group. It begins with a beat, which the join compares as every later write does:
-    /// a join that was given up can't pass once the life is over, when both its name and its beat are free again.
+    /// The writes of a session before it has joined. The first is a heartbeat, which the join
+    /// compares like every later write. An abandoned join therefore cannot be applied after the
+    /// session has ended, when both its name and its heartbeat key are free again.
     fn entry(&mut self, after: Duration) -> Option<Wish> {
         if self.config.defect == Some(Defect::JoinsAgain) && self.pen.doubts() {
             self.live_again();
@@ -209,7 +210,7 @@ impl Member {
         silence == Some(Silence::Wait) && !self.is_over(life) && !broken
     }
 
-    /// Joins the group, under a name that is free or whose last bearer has fallen silent.
+    /// Joins the group, if the name is free or its previous holder is silent.
     fn join(&self) -> Option<Wish> {
         let place = Place::Card(self.name.clone());
         let seen = self.view.cards.get(&self.name).map(|card| card.revision);
@@ -250,7 +251,7 @@ impl Member {
         Some(wish)
     }
 
-    /// Goes, once nothing is left to give.
+    /// Leaves the group once all resources can be released.
     fn farewell(&mut self) -> Option<Wish> {
         self.leaving?;
         let early = self.config.defect == Some(Defect::FarewellFirst);
@@ -277,7 +278,7 @@ impl Member {
         })
     }
 
-    /// The card of a member that is no more: gone, or kept for its grace.
+    /// The changes that remove a departed member's record, or keep it for the grace period.
     fn absence(&self, name: &Name, card: &Card) -> Vec<Change> {
         let key = self.keys.at(&Place::Card(name.clone()));
         if card.grace_ms == 0 {
@@ -304,7 +305,8 @@ impl Member {
             .collect()
     }
 
-    /// A token above all earlier ones; the clock keeps it so if the registry forgets them.
+    /// Returns a token above all earlier ones. The clock ensures this even if the registry has lost
+    /// them.
     pub(super) fn next_token(&self, last: u64) -> u64 {
         let micros = u64::try_from(self.now.long.as_micros()).unwrap_or(u64::MAX);
         (last + 1).max(self.birth.wall_micros.saturating_add(micros))
@@ -316,12 +318,13 @@ impl Member {
         for (name, want) in gives {
             let lock = self.view.locks.get(&name)?;
             let to = match want {
-                // A member that is waited for may be dead already, and would keep the lock. It takes the free one itself.
+                // A member that is waited for may already be dead, and would keep the lock. It
+                // acquires the free lock itself.
                 Want::Give(to) if self.config.silence != Silence::Wait => to,
                 _ => None,
             };
             let last = lock.value.token;
-            // Who gets it starts under a new token, without a write of its own.
+            // The next owner starts with a new token, without a write of its own.
             let token = to.map_or(last, |_| self.next_token(last));
             let place = Place::Lock(name.clone());
             wish.compares
@@ -371,7 +374,7 @@ impl Member {
         (!wish.changes.is_empty()).then_some(wish)
     }
 
-    /// Says that it is ready for resources, or has stopped for a round.
+    /// Reports that the member has prepared for resources, or has stopped for a round.
     fn tells(&self) -> Option<Wish> {
         if self.is_to_tell_stopped() {
             let key = self.keys.at(&Place::Stopped(self.name.clone()));
@@ -401,7 +404,8 @@ impl Member {
         let mut room = Room::new((self.rejections.batch(self.now.long) / 2).max(1));
         let (mut lives, mut wish) = (Vec::new(), Wish::new(Purpose::Beat));
         for (life, still) in self.beats.silent(self.now.short) {
-            // A heartbeat without a card does no work: its life never joined, or its first write was applied late.
+            // A heartbeat without a member record has no work: its session never joined, or its
+            // first write was applied late.
             if life == self.life || (still.silence == Silence::Wait && self.view.lives(life)) {
                 continue;
             }
