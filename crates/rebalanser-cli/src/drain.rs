@@ -191,7 +191,7 @@ impl Progress {
     }
 }
 
-/// What the member holds, and what it is about to start because that is assigned to it.
+/// The resources that the member holds or is assigned.
 fn remaining(view: &View, member: &str) -> BTreeSet<Name> {
     let Some(life) = view.cards.get(member).and_then(|card| card.value.life) else {
         return BTreeSet::new();

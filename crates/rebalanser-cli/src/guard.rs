@@ -35,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the command's remaining processes are signaled.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What the guard's threads send to its main loop.
+/// A message from the guard's threads to its main loop.
 enum Message {
     /// The command may run until then.
     Until(Deadline),

@@ -39,7 +39,7 @@ pub(crate) struct Template {
     pub(crate) files: Option<u64>,
 }
 
-/// What [`Guarded::next`] reports.
+/// An event returned by [`Guarded::next`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Report {
     /// The command runs with this process id.

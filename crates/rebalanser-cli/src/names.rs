@@ -7,7 +7,7 @@ use crate::Failure;
 /// The byte order mark; lists that were joined have it in their middle, too.
 const BOM: char = '\u{feff}';
 
-/// The names that were given; `-` stands for those on standard input.
+/// Returns the given names, with `-` replaced by the names on standard input.
 pub(crate) fn read(given: &[String]) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
     for name in given {
@@ -38,7 +38,7 @@ pub(crate) fn read(given: &[String]) -> Result<Vec<String>, Failure> {
     }
 }
 
-/// One name a line; what editors and spreadsheets add is left out.
+/// Parses one name per line, without the extra characters that editors and spreadsheets add.
 fn list(bytes: &[u8]) -> Result<Vec<String>, Failure> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),

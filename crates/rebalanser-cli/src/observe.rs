@@ -11,7 +11,7 @@ use crate::monitor::{Check, Metrics, Sample, Source};
 /// The member's event loop runs at least once a second, even without a registry. It counts as stuck after this time.
 const STUCK: Duration = Duration::from_secs(10);
 
-/// What the supervisors of commands count.
+/// The counters that the command supervisors update.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     starts: AtomicU64,

@@ -8,9 +8,9 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// So many lines may wait: those of a few thousand commands that start at once.
+/// The queue's capacity, enough for a few thousand commands that start at once.
 const LINES: usize = 16_384;
-/// How long the program's end waits for the reader.
+/// How long the program waits for the reader before it exits.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Takes one line with each write, and never waits.

@@ -68,7 +68,7 @@ pub(crate) trait Backend: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
-/// What a failed request means.
+/// The classification of a failed request.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// It had no effect, and may succeed on another connection.

@@ -35,7 +35,7 @@ pub(super) struct Disk {
     database: Arc<Database>,
 }
 
-/// Any error of the file, and what was being done, is one to the engine: it stops the member.
+/// A storage error. The engine stops the server on any such error.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 impl Disk {
@@ -71,7 +71,7 @@ impl Disk {
         Ok((disk, id))
     }
 
-    /// What was kept under `name`.
+    /// Reads the value stored under `name`.
     pub(super) fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure> {
         let table = self.database.begin_read()?.open_table(ABOUT)?;
         let bytes = table.get(name)?;
@@ -133,7 +133,7 @@ impl Disk {
     }
 }
 
-/// Who was stopped just now may still be closing the file.
+/// Opens the file, waiting for a server that was just stopped to close it.
 fn create(path: &Path) -> Result<Database, DatabaseError> {
     let until = Instant::now() + Duration::from_secs(10);
     loop {
@@ -146,7 +146,7 @@ fn create(path: &Path) -> Result<Database, DatabaseError> {
     }
 }
 
-/// Runs what waits for the disk where it holds up nobody else.
+/// Runs blocking disk I/O outside the async runtime.
 pub(super) async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, AnyError> {

@@ -61,7 +61,7 @@ pub(super) struct State {
     pub(super) is_claim_established: bool,
     /// See [`Greeting::wanted`].
     pub(super) wanted: Vec<String>,
-    /// What forming or joining waits for.
+    /// The reason why forming or joining is waiting.
     pub(super) waiting: Option<String>,
     /// Why this server must not serve its log.
     pub(super) refusal: Option<String>,

@@ -236,7 +236,8 @@ impl<C> State<C> {
         }
     }
 
-    /// What a request that began to wait at `began` gets; `None` if it should keep waiting.
+    /// The connection or error for a request that began to wait at `began`, or `None` if it should
+    /// keep waiting.
     pub(super) fn outcome(&self, began: Instant) -> Option<Result<Arc<Link<C>>, Refusal>> {
         // A request that is held back can still go to the next server, unlike one that was sent.
         if let Some(current) = self.current.as_ref().filter(|_| !self.is_searching()) {
