@@ -1,8 +1,15 @@
-//! What README.md and docs/ print: their configs are valid, and their commands run as printed.
+//! Tests README.md and docs/: configs are valid, commands run, links resolve, and the reference is
+//! complete.
 //!
-//! The pages themselves are read, so new text is covered. Everything runs on a network of its own,
-//! where all ports are free and nothing outside is reached. There `cargo run … -- WORDS` and
-//! `target/release/roundsman WORDS` are the binary under test, and cargo does nothing else.
+//! Each `yaml` block is validated as a config. Each `sh` block that calls `roundsman` or requests a
+//! local node with `curl` is run. Use `yml` or `console` for blocks that must not be tested.
+//!
+//! Everything runs in a private network namespace, where all ports are free and no other host is
+//! reachable. There, `roundsman`, `target/release/roundsman` and `cargo run … --` all run the
+//! binary under test, and other cargo commands do nothing.
+
+#[path = "printed/reference.rs"]
+mod reference;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -13,7 +20,7 @@ use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
-/// What `cargo` is here.
+/// A replacement for `cargo`.
 const CARGO: &str = r#"#!/bin/sh
 [ "$1" = run ] || exit 0
 while [ "$1" != -- ]; do
@@ -26,13 +33,13 @@ exec roundsman "$@"
 "#;
 
 /// Waits for a node that was started in another terminal.
-const UNTIL_IT_ANSWERS: &str =
+const WAIT_FOR_NODE: &str =
     "timeout 60 sh -c 'until roundsman status >/dev/null 2>&1; do sleep 0.1; done'";
 
-/// A fenced block of a page.
+/// A fenced code block.
 #[derive(Debug)]
 struct Block {
-    /// "README.md:17".
+    /// A location that is also a valid file name, such as "docs-guides-alerts.md:17".
     at: String,
     language: String,
     text: String,
@@ -42,7 +49,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// README.md and all of docs/, by name.
+/// The path, relative to the repository, and the text of README.md and of each page in docs/.
 fn pages() -> Vec<(String, String)> {
     let entries = |folder: PathBuf| {
         let entries = fs::read_dir(folder).into_iter().flatten();
@@ -55,13 +62,15 @@ fn pages() -> Vec<(String, String)> {
         .collect();
     paths.sort();
     let name = |path: &Path| {
-        path.file_name()
-            .expect("a file")
-            .to_string_lossy()
-            .into_owned()
+        let relative = path.strip_prefix(root()).expect("a path in the repository");
+        relative.display().to_string()
     };
     let read = |path: PathBuf| (name(&path), fs::read_to_string(path).expect("a page"));
     paths.into_iter().map(read).collect()
+}
+
+fn page(path: &str) -> String {
+    fs::read_to_string(root().join(path)).expect(path)
 }
 
 fn blocks(page: &str, text: &str) -> Vec<Block> {
@@ -73,7 +82,7 @@ fn blocks(page: &str, text: &str) -> Vec<Block> {
             Some(language) => {
                 is_open = true;
                 blocks.push(Block {
-                    at: format!("{page}:{number}"),
+                    at: format!("{}:{number}", page.replace('/', "-")),
                     language: language.to_owned(),
                     text: String::new(),
                 });
@@ -89,7 +98,7 @@ fn blocks(page: &str, text: &str) -> Vec<Block> {
     blocks
 }
 
-/// Every `roundsman …` inside the text, with its place.
+/// Returns each inline `roundsman …` command with its location.
 fn mentions(page: &str, text: &str) -> Vec<(String, String)> {
     let in_line = |(line, number): (&str, u32)| {
         let spans = line.split('`').skip(1).step_by(2);
@@ -101,23 +110,28 @@ fn mentions(page: &str, text: &str) -> Vec<(String, String)> {
 }
 
 /// Whether a line calls the binary under test.
-fn is_ours(line: &str) -> bool {
+fn calls_roundsman(line: &str) -> bool {
     let through_cargo = line.contains("cargo ") && line.contains(" -- ") && !line.contains(" -p ");
     let mut words = line.split_whitespace();
     through_cargo || words.any(|word| word == "roundsman" || word.ends_with("/roundsman"))
 }
 
-/// Whether a line starts a node in the foreground.
-fn stays(line: &str) -> bool {
-    let line = line.replace("cargo run", "cargo");
-    is_ours(&line) && line.contains(" run ") && !line.ends_with(['&', '\\'])
+/// Whether a line sends a request to a node at the default address.
+fn calls_api(line: &str) -> bool {
+    line.contains("curl ") && line.contains("http://127.0.0.1:7717/")
 }
 
-/// A folder that looks like the project's, on a network of its own.
+/// Whether a line starts a node in the foreground.
+fn runs_in_foreground(line: &str) -> bool {
+    let line = line.replace("cargo run", "cargo");
+    calls_roundsman(&line) && line.contains(" run ") && !line.ends_with(['&', '\\'])
+}
+
+/// A directory that resembles a checkout, in which scripts run with a private network.
 struct Stage(TempDir);
 
 impl Stage {
-    /// None where the machine gives no network of its own.
+    /// Returns `None` if namespaces are unavailable.
     fn new() -> Option<Self> {
         let folder = tempfile::tempdir().expect("a directory");
         let at = |path: &str| folder.path().join(path);
@@ -131,10 +145,10 @@ impl Stage {
         let executable = fs::Permissions::from_mode(0o755);
         fs::set_permissions(at("bin/cargo"), executable).expect("a script");
         let stage = Self(folder);
-        if stage.run("true").status.success() {
+        if stage.run("command -v curl").status.success() {
             return Some(stage);
         }
-        testkit::skip("needs root, unshare and ip for a network of its own");
+        testkit::skip("needs curl, and root, unshare and ip to create a network namespace");
         None
     }
 
@@ -142,9 +156,9 @@ impl Stage {
         fs::write(self.0.path().join(name), text).expect("a file");
     }
 
-    /// Runs a script; whatever it leaves running ends with it.
+    /// Runs a script, and then kills any processes that it left running.
     fn run(&self, script: &str) -> Output {
-        // Secrets that configs name lie in /run.
+        // The configs refer to secrets in /run.
         let script = format!("ip link set lo up && mount -t tmpfs tmpfs /run || exit 77\n{script}");
         let path = std::env::var("PATH").unwrap_or_default();
         let bin = self.0.path().join("bin");
@@ -164,13 +178,13 @@ impl Stage {
     }
 }
 
-fn assert_well(output: &Output) {
+fn assert_success(output: &Output) {
     let (out, err) = (&output.stdout, &output.stderr);
     let (out, err) = (String::from_utf8_lossy(out), String::from_utf8_lossy(err));
     assert!(output.status.success(), "{}\n{out}\n{err}", output.status);
 }
 
-/// Files that a config names, each with a command that prints what could be in it.
+/// Returns the files that a config refers to, each with a command that prints valid content.
 fn files_of(config: &str) -> BTreeSet<(&str, &str)> {
     let named = [
         ("_file: ", "roundsman keygen"),
@@ -189,7 +203,7 @@ fn files_of(config: &str) -> BTreeSet<(&str, &str)> {
     files
 }
 
-/// Variables that a config names.
+/// Returns the variables that a config refers to.
 fn variables_of(config: &str) -> BTreeSet<&str> {
     let named = config.split("${").skip(1);
     named
@@ -198,10 +212,14 @@ fn variables_of(config: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-fn every_config_that_is_printed_is_valid() {
+fn documented_configs_are_valid() {
     let Some(stage) = Stage::new() else { return };
-    // Files of theirs may lie in /etc: this one is the test's own.
+    // The configs refer to files in /etc, so the test mounts a private copy.
     let mut script = "set -e\ncp -a /etc etc\nmount --bind etc /etc\n".to_owned();
+    let example =
+        rcgen::generate_simple_self_signed(["example".to_owned()]).expect("a certificate");
+    let pem = example.cert.pem() + &example.signing_key.serialize_pem();
+    stage.write("example.pem", &pem);
     let mut count = 0;
     for (page, text) in pages() {
         let configs = blocks(&page, &text);
@@ -210,6 +228,10 @@ fn every_config_that_is_printed_is_valid() {
             let file = format!("{}.yaml", block.at);
             stage.write(&file, &block.text);
             for (path, content) in files_of(&block.text) {
+                let is_pem = Path::new(path)
+                    .extension()
+                    .is_some_and(|kind| kind == "pem");
+                let content = if is_pem { "cat example.pem" } else { content };
                 let _ = writeln!(script, "mkdir -p $(dirname {path}); {content} > {path}");
             }
             for name in variables_of(&block.text) {
@@ -219,49 +241,53 @@ fn every_config_that_is_printed_is_valid() {
         }
     }
     assert!(count > 0);
-    assert_well(&stage.run(&script));
+    assert_success(&stage.run(&script));
 }
 
-/// In the order of the page, each in a shell of its own; a node that stays in the foreground goes on in
-/// "another terminal" until the page's end, and so does what is started with `&`.
+/// Runs each page's blocks in order, each in its own shell. Nodes keep running until the end of the
+/// page, as if they were in another terminal.
 #[test]
-fn every_block_of_commands_runs_as_printed() {
+fn documented_command_blocks_succeed() {
     let Some(stage) = Stage::new() else { return };
     let mut count = 0;
     for (page, text) in pages() {
         let mut script = "set -e\n".to_owned();
         let all = blocks(&page, &text);
-        let ours = all.iter().filter(|block| block.text.lines().any(is_ours));
+        let is_tested = |line: &str| calls_roundsman(line) || calls_api(line);
+        let ours = all.iter().filter(|block| block.text.lines().any(is_tested));
         for block in ours.filter(|block| block.language == "sh") {
             count += 1;
             let file = format!("{}.sh", block.at);
-            // What was started must still run at the end: it may have said only in its log that it can't.
+            // Background jobs must still be running: a failure to start may appear only in their
+            // log.
             let still = "for started in $(jobs -p); do kill -0 $started; done\n";
             stage.write(&file, &format!("{}{still}", block.text));
             let _ = writeln!(script, "echo {file} >&2");
-            let _ = match block.text.lines().any(stays) {
-                true => writeln!(script, "bash -eu {file} &\n{UNTIL_IT_ANSWERS}"),
+            let _ = match block.text.lines().any(runs_in_foreground) {
+                true => writeln!(script, "bash -eu {file} &\n{WAIT_FOR_NODE}"),
                 false => writeln!(script, "bash -eu {file}"),
             };
         }
-        assert_well(&stage.run(&script));
+        assert_success(&stage.run(&script));
     }
     assert!(count > 0);
 }
 
 #[test]
-fn what_is_printed_below_a_prompt_comes_out() {
+fn documented_output_matches() {
     let Some(stage) = Stage::new() else { return };
     let mut count = 0;
     for (page, text) in pages() {
         let all = blocks(&page, &text);
         for block in all.iter().filter(|block| block.text.starts_with("$ ")) {
             let sessions = block.text[2..].split("\n$ ");
-            for session in sessions.filter(|session| session.lines().next().is_some_and(is_ours)) {
+            for session in
+                sessions.filter(|session| session.lines().next().is_some_and(calls_roundsman))
+            {
                 count += 1;
                 let (command, shown) = session.split_once('\n').unwrap_or((session, ""));
                 let output = stage.run(command);
-                assert_well(&output);
+                assert_success(&output);
                 let out = String::from_utf8_lossy(&output.stdout);
                 assert_eq!(out.trim_end(), shown.trim_end(), "{}: {command}", block.at);
             }
@@ -270,9 +296,9 @@ fn what_is_printed_below_a_prompt_comes_out() {
     assert!(count > 0);
 }
 
-/// Commands inside sentences and tables are understood, by a program that has a node to ask.
+/// Runs each inline command against a node, and fails on usage errors.
 #[test]
-fn every_command_that_is_mentioned_is_understood() {
+fn inline_commands_have_valid_arguments() {
     let Some(stage) = Stage::new() else { return };
     let pages = pages();
     let readme = pages.iter().find(|(name, _)| name == "README.md");
@@ -288,9 +314,9 @@ fn every_command_that_is_mentioned_is_understood() {
     );
     let mut script = format!(
         "export ROUNDSMAN_TOKEN=t0k FILE=roundsman.yaml CONFIG=roundsman.yaml TARGET=shop NODE=n9 N=1\n\
-         roundsman run roundsman.yaml 2> log &\n{UNTIL_IT_ANSWERS}\n"
+         roundsman run roundsman.yaml 2> log &\n{WAIT_FOR_NODE}\n"
     );
-    // What `import` is shown with.
+    // The input of the `import` example.
     let gatus =
         "endpoints: [{ name: a, url: 'http://a.example', conditions: ['[STATUS] == 200'] }]";
     stage.write("config.yaml", gatus);
@@ -299,7 +325,7 @@ fn every_command_that_is_mentioned_is_understood() {
         if !seen.insert(command.clone()) {
             continue;
         }
-        // A word in capitals stands for one of the reader's own.
+        // Uppercase words are placeholders.
         let is_open = |word: &&str| word.len() > 1 && word.bytes().all(|b| b.is_ascii_uppercase());
         let (words, _) = command.split_once(" > ").unwrap_or((&command, ""));
         let words: Vec<String> = words
@@ -310,7 +336,8 @@ fn every_command_that_is_mentioned_is_understood() {
             })
             .collect();
         let words = words.join(" ");
-        // Exit 2 is a mistake in the words. A verb may be mentioned without what it needs.
+        // Exit status 2 is a usage error, but a page may mention a subcommand without its
+        // arguments.
         let _ = writeln!(
             script,
             "timeout 5 {words} > out 2> err < /dev/null\n\
@@ -322,14 +349,13 @@ fn every_command_that_is_mentioned_is_understood() {
     assert_eq!(String::from_utf8_lossy(&output.stdout), "");
 }
 
-/// The one promise that chance could break: more seeds than the printed one.
 #[test]
 #[ignore = "bulk seeds; part of the campaign"]
-fn the_printed_simulation_keeps_every_promise_with_ten_more_seeds() {
-    let pages = pages();
-    let lines = pages.iter().flat_map(|(_, text)| text.lines());
+fn documented_simulation_holds_its_invariants_with_ten_more_seeds() {
+    let readme = page("README.md");
+    let lines = readme.lines();
     let command = |line: &str| {
-        let words = line.strip_prefix("cargo run --release -- simulate ")?;
+        let words = line.strip_prefix("roundsman simulate ")?;
         Some(words.split(' ').map(str::to_owned).collect::<Vec<_>>())
     };
     let printed: Vec<Vec<String>> = lines.filter_map(command).collect();
@@ -342,7 +368,7 @@ fn the_printed_simulation_keeps_every_promise_with_ten_more_seeds() {
                 .arg("simulate")
                 .args(&words)
                 .args(["--seed", &seed]);
-            assert_well(&simulate.output().expect("it runs"));
+            assert_success(&simulate.output().expect("it runs"));
         }
     }
 }
