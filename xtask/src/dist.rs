@@ -1,8 +1,7 @@
-//! What people install: a program that needs nothing of the machine, a Debian package, a container.
+//! Builds the release artifacts: static binaries, Debian packages and container images.
 //!
-//! All of it lands in `target/dist`, with checksums. The program is linked with a static C library,
-//! so that it runs on any Linux of its architecture, and is tried in an empty root before it is
-//! packed. What is packed beside it lies in `packaging/`.
+//! They are written to `target/dist` with checksums. Each binary is tested in an empty root
+//! directory before it is packaged. The other packaged files come from `packaging/`.
 
 mod container;
 mod debian;
@@ -21,30 +20,31 @@ use crate::process::{cargo, read, root, run};
 use crate::tools;
 use product::{Product, REBALANSER, ROUNDSMAN};
 
-/// What is packed.
+/// Options of `cargo xtask dist`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Build nothing, and pack this statically linked roundsman
+    /// Package this static roundsman binary instead of building one
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Build nothing, and pack this statically linked rebalanser
+    /// Package this static rebalanser binary instead of building one
     #[arg(long, value_name = "FILE")]
     rebalanser: Option<PathBuf>,
 }
 
 const PRODUCTS: [Product; 2] = [ROUNDSMAN, REBALANSER];
 
-/// Off by default, because etcd's client needs `protoc`; the released program has every registry.
+/// These features are off by default because the etcd client needs `protoc`, but releases include
+/// all registries.
 const FEATURES: &str = "rebalanser-cli/etcd,rebalanser-cli/zookeeper";
 
-/// A C library of its own; and random bytes from the kernel itself, because a static program can't
-/// look up whether its library has them, and an empty root has no /dev/urandom.
+/// Links the C library statically, and calls `getrandom` directly: a static binary cannot look the
+/// symbol up at run time, and an empty root has no /dev/urandom.
 const FLAGS: [&str; 2] = [
     "'-Ctarget-feature=+crt-static'",
     "'--cfg=getrandom_backend=\"linux_getrandom\"'",
 ];
 
-/// Builds, tries and packs.
+/// Builds, tests and packages both programs.
 pub(crate) fn dist(options: &Options) -> Result<()> {
     let dist = root().join("target/dist");
     remove(&dist)?;
@@ -53,7 +53,7 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     if given.iter().all(|program| program.is_none()) {
         build(&dist)?;
     }
-    let version = Version::of_this()?;
+    let version = Version::current()?;
     let trials = [trial::roundsman, trial::rebalanser];
     let mut results = Vec::new();
     for ((product, given), trial) in PRODUCTS.iter().zip(given).zip(trials) {
@@ -67,9 +67,9 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
             container::pack(product, &program, &dist)?;
         }
     }
-    sum_up(&dist)?;
+    write_checksums(&dist)?;
     println!("{}", results.join("\n"));
-    println!("packed into {}:", dist.display());
+    println!("artifacts in {}:", dist.display());
     for file in files(&dist)? {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         let bytes = fs::metadata(&file)?.len();
@@ -78,17 +78,17 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// What the packages say of their age.
+/// The version information in the packages.
 #[derive(Clone, Debug)]
 struct Version {
-    /// As Cargo.toml has it.
+    /// The version in Cargo.toml.
     number: String,
-    /// When the last commit was made, in seconds since the epoch.
+    /// The time of the last commit, as a Unix timestamp.
     committed: u64,
 }
 
 impl Version {
-    fn of_this() -> Result<Self> {
+    fn current() -> Result<Self> {
         let metadata = cargo_metadata::MetadataCommand::new()
             .current_dir(root())
             .no_deps()
@@ -99,13 +99,19 @@ impl Version {
         time.args(["show", "-s", "--format=%ct"])
             .current_dir(root());
         Ok(Self {
-            number: ours.context("the package roundsman")?.version.to_string(),
-            committed: read(&mut time)?.trim().parse().context("a commit's time")?,
+            number: ours
+                .context("the package roundsman is missing from the workspace")?
+                .version
+                .to_string(),
+            committed: read(&mut time)?
+                .trim()
+                .parse()
+                .context("cannot parse the commit time")?,
         })
     }
 }
 
-/// Builds the programs with a C library of their own.
+/// Builds the static binaries.
 fn build(dist: &Path) -> Result<()> {
     for tool in tools::TOOLS
         .iter()
@@ -114,15 +120,15 @@ fn build(dist: &Path) -> Result<()> {
         tools::install(std::slice::from_ref(tool));
     }
     if !tools::has("protoc") {
-        bail!("etcd's client needs protoc: apt-get install protobuf-compiler libprotobuf-dev");
+        bail!("the etcd client needs protoc: apt-get install protobuf-compiler libprotobuf-dev");
     }
     let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
     let about = read(Command::new(rustc).arg("-vV"))?;
     let host = about.lines().find_map(|line| line.strip_prefix("host: "));
-    let host = host.context("`rustc -vV` names no host")?;
-    // Named as a target, so that build scripts and macros, which are loaded, are built as always.
+    let host = host.context("the output of `rustc -vV` contains no host")?;
+    // With an explicit target, the flags do not apply to build scripts and procedural macros.
     let flags = format!("target.{host}.rustflags=[{}]", FLAGS.join(", "));
-    // Symbols are for those who build; a panic names its line without them.
+    // Panic messages include the file and line even without symbols.
     let strip = "profile.release.strip=\"symbols\"";
     let mut build = cargo(&["build", "--release", "--locked", "--target", host]);
     build.args([
@@ -150,11 +156,11 @@ fn target_directory() -> Result<PathBuf> {
     Ok(metadata.target_directory.into())
 }
 
-/// Writes the checksums of all that people download, for `sha256sum --check`.
-fn sum_up(dist: &Path) -> Result<()> {
+/// Writes the checksums of all artifacts, for `sha256sum --check`.
+fn write_checksums(dist: &Path) -> Result<()> {
     let mut sum = Command::new("sha256sum");
     for file in files(dist)? {
-        sum.arg(file.file_name().context("a name")?);
+        sum.arg(file.file_name().context("path has no file name")?);
     }
     let sums = read(sum.current_dir(dist))?;
     Ok(fs::write(dist.join("SHA256SUMS"), sums)?)
@@ -168,10 +174,10 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Copies a file to where folders may be missing.
+/// Copies a file, creating its parent directories.
 fn put(from: &Path, to: &Path, mode: u32) -> Result<()> {
-    let copied = fs::copy(from, make_way(to)?);
-    copied.with_context(|| format!("can't copy {} to {}", from.display(), to.display()))?;
+    let copied = fs::copy(from, create_parent(to)?);
+    copied.with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))?;
     Ok(fs::set_permissions(to, fs::Permissions::from_mode(mode))?)
 }
 
@@ -179,20 +185,20 @@ fn put(from: &Path, to: &Path, mode: u32) -> Result<()> {
 fn put_all(product: &Product, files: &[(&str, &str)], tree: &Path) -> Result<()> {
     for (file, folder) in files {
         let from = product.source(file);
-        let name = from.file_name().context("a file name")?;
+        let name = from.file_name().context("path has no file name")?;
         put(&from, &tree.join(folder).join(name), 0o644)?;
     }
     Ok(())
 }
 
-/// Writes a file that everybody may read to where folders may be missing.
+/// Writes a world-readable file, creating its parent directories.
 fn write(to: &Path, text: impl AsRef<[u8]>) -> Result<()> {
-    fs::write(make_way(to)?, text).with_context(|| to.display().to_string())?;
+    fs::write(create_parent(to)?, text).with_context(|| to.display().to_string())?;
     Ok(fs::set_permissions(to, fs::Permissions::from_mode(0o644))?)
 }
 
-fn make_way(to: &Path) -> Result<&Path> {
-    let folder = to.parent().context("a folder")?;
+fn create_parent(to: &Path) -> Result<&Path> {
+    let folder = to.parent().context("path has no parent directory")?;
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     Ok(to)
 }
@@ -200,7 +206,7 @@ fn make_way(to: &Path) -> Result<&Path> {
 fn remove(folder: &Path) -> Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            bail!("can't empty {}: {error}", folder.display())
+            bail!("cannot remove {}: {error}", folder.display())
         }
         Ok(()) | Err(_) => Ok(()),
     }

@@ -1,4 +1,4 @@
-//! Every dependency has its reason beside it: a comment on its line or on the line above.
+//! Checks that a comment on the same or the previous line justifies each dependency.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::process::root;
 
-/// Fails when the root manifest names a dependency without saying why.
+/// Fails if a dependency in the root manifest has no comment.
 pub(crate) fn run() -> Result<()> {
     let text = fs::read_to_string(root().join("Cargo.toml")).context("Cargo.toml")?;
     let bare = without_reason(&text);
@@ -19,7 +19,7 @@ pub(crate) fn run() -> Result<()> {
     )
 }
 
-/// Names in `[workspace.dependencies]` that have no comment; our own crates need none.
+/// Returns the names in `[workspace.dependencies]` that have no comment. Local crates need none.
 fn without_reason(manifest: &str) -> Vec<&str> {
     let mut bare = Vec::new();
     let mut inside = false;
@@ -29,15 +29,16 @@ fn without_reason(manifest: &str) -> Vec<&str> {
             inside = line == "[workspace.dependencies]";
         } else if inside && !line.starts_with('#') {
             let named = line.split_once('=').map(|(name, _)| name.trim());
-            let said = above.starts_with('#') || has_comment(line) || line.contains("path = ");
-            bare.extend(named.filter(|_| !said));
+            let is_justified =
+                above.starts_with('#') || has_comment(line) || line.contains("path = ");
+            bare.extend(named.filter(|_| !is_justified));
         }
         above = line;
     }
     bare
 }
 
-/// Whether a `#` stands outside quotes.
+/// Whether the line has a `#` outside quotes.
 fn has_comment(line: &str) -> bool {
     let mut quoted = false;
     line.chars().any(|c| {
@@ -51,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dependency_without_a_comment_on_or_above_its_line_is_named() {
+    fn dependencies_without_a_comment_are_reported() {
         let manifest = r##"
 [workspace]
 members = ["a"]

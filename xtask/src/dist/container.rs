@@ -1,4 +1,4 @@
-//! A container of nothing but the program: as a folder to build from, and as an image to load.
+//! Creates a minimal container image, both as a build context and as an archive.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{Product, put, put_all, remove, write};
 use crate::process::{read, run};
 
-/// Who the node is in there; `nobody` on every machine.
+/// The user and group `nobody`.
 const NOBODY: &str = "65534:65534";
 
 /// Lays out the build context, and packs the same image as an archive for `docker load` and
@@ -39,29 +39,34 @@ pub(super) fn pack(product: &Product, program: &Path, dist: &Path) -> Result<()>
     remove(&image)
 }
 
-/// Adds `what` in `folder` to a tar archive, as `owner`'s and without the time of its making.
-fn archive(tar: &Path, folder: &Path, what: &str, owner: &str, way: &str) -> Result<()> {
-    let (user, group) = owner.split_once(':').context("an owner and a group")?;
+/// Adds `entry` from `folder` to a tar archive, with the given owner and no modification times.
+fn archive(tar: &Path, folder: &Path, entry: &str, owner: &str, operation: &str) -> Result<()> {
+    let (user, group) = owner
+        .split_once(':')
+        .context("the owner must be USER:GROUP")?;
     let mut command = Command::new("tar");
-    command.args([way, "--sort=name", "--mtime=@0", "--numeric-owner"]);
+    command.args([operation, "--sort=name", "--mtime=@0", "--numeric-owner"]);
     command.arg(format!("--owner={user}"));
     command.arg(format!("--group={group}"));
     command.arg("--file").arg(tar).arg("-C").arg(folder);
-    run(command.arg(what))
+    run(command.arg(entry))
 }
 
 fn sum(file: &Path) -> Result<String> {
     let said = read(Command::new("sha256sum").arg(file))?;
-    let sum = said.split_whitespace().next().context("a checksum")?;
+    let sum = said
+        .split_whitespace()
+        .next()
+        .context("sha256sum printed no checksum")?;
     Ok(format!("sha256:{sum}"))
 }
 
-/// The image's settings, as the recipe has them.
+/// Derives the image configuration from the Containerfile.
 fn configure(recipe: &str, layer: &str) -> Result<Value> {
     let said = |word: &str| {
         let mut lines = recipe.lines();
         let line = lines.find_map(|line| line.strip_prefix(word)?.strip_prefix(' '));
-        line.with_context(|| format!("{word} in the Containerfile"))
+        line.with_context(|| format!("the Containerfile has no {word} instruction"))
     };
     let list = |text: &str| serde_json::from_str::<Vec<String>>(text);
     let ports = said("EXPOSE")?.split(' ').map(|port| (port, json!({})));
@@ -86,7 +91,11 @@ fn configure(recipe: &str, layer: &str) -> Result<Value> {
         "rootfs": { "type": "layers", "diff_ids": [layer] },
     });
     if let Ok(health) = said("HEALTHCHECK") {
-        let command = list(health.strip_prefix("CMD ").context("a command")?)?;
+        let command = list(
+            health
+                .strip_prefix("CMD ")
+                .context("HEALTHCHECK must start with CMD")?,
+        )?;
         let test = [vec!["CMD".to_owned()], command].concat();
         image["config"]["Healthcheck"] = json!({ "Test": test });
     }
@@ -98,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_image_is_set_up_as_the_recipe_says() {
+    fn image_config_matches_the_containerfile() {
         let packaging = crate::process::root().join("packaging/container/Containerfile");
         let recipe = fs::read_to_string(packaging).unwrap();
         let image = configure(&recipe, "sha256:0").unwrap();

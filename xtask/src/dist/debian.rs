@@ -1,4 +1,4 @@
-//! The Debian package: its files, what dpkg is told of them, and its scripts.
+//! Builds a Debian package with its control files and maintainer scripts.
 
 use std::fs;
 use std::path::Path;
@@ -9,6 +9,9 @@ use anyhow::{Context, Result};
 use super::{Product, Version, files, put, put_all, remove, write};
 use crate::process::{read, run, works};
 
+/// Debian requires an address, and the project has none.
+const MAINTAINER: &str = "The roundsman authors <root@localhost>";
+
 /// Packs `program` with its packaging files into `dist`.
 pub(super) fn pack(
     product: &Product,
@@ -17,7 +20,7 @@ pub(super) fn pack(
     dist: &Path,
 ) -> Result<()> {
     if !works(Command::new("dpkg-deb").arg("--version")) {
-        println!("no Debian package: there is no dpkg-deb (apt-get install dpkg)");
+        println!("skipping the Debian package: dpkg-deb is not installed (apt-get install dpkg)");
         return Ok(());
     }
     let tree = dist.join("debian");
@@ -27,13 +30,13 @@ pub(super) fn pack(
     let name = format!("{}_{}_{architecture}.deb", product.name, number(version));
     let mut build = Command::new("dpkg-deb");
     build.args(["--root-owner-group", "-Zxz", "--build"]);
-    // The same commit gives the same package.
+    // Makes the package reproducible.
     build.env("SOURCE_DATE_EPOCH", version.committed.to_string());
     run(build.arg(&tree).arg(dist.join(name)))?;
     remove(&tree)
 }
 
-/// Later commits of one version are upgrades of earlier ones.
+/// Includes the commit time, so that dpkg treats later commits of one version as upgrades.
 fn number(version: &Version) -> String {
     format!("{}+git{}", version.number, version.committed)
 }
@@ -59,18 +62,18 @@ fn fill(tree: &Path, product: &Product, program: &Path, version: &Version) -> Re
     compress(&changelog)
 }
 
-/// One entry: what changed stands in the project's own changelog.
+/// A Debian changelog with one entry, which refers to the project's changelog.
 fn changes(product: &Product, version: &Version) -> Result<String> {
     let at = format!("@{}", version.committed);
     let date = read(Command::new("date").args(["-R", "-u", "-d", &at]))?;
-    let (name, maintainer, number) = (product.name, product.maintainer, number(version));
+    let (name, number) = (product.name, number(version));
     Ok(format!(
-        "{name} ({number}) unstable; urgency=medium\n\n  * See CHANGELOG.md in the sources.\n\n -- {maintainer}  {}\n",
+        "{name} ({number}) unstable; urgency=medium\n\n  * See CHANGELOG.md in the sources.\n\n -- {MAINTAINER}  {}\n",
         date.trim()
     ))
 }
 
-/// What dpkg reads.
+/// Writes the control files.
 fn describe(tree: &Path, product: &Product, version: &Version) -> Result<()> {
     let control = tree.join("DEBIAN");
     let size = read(
@@ -78,12 +81,15 @@ fn describe(tree: &Path, product: &Product, version: &Version) -> Result<()> {
             .args(["-ks", "--exclude=DEBIAN"])
             .arg(tree),
     )?;
-    let size = size.split_whitespace().next().context("a size")?;
+    let size = size
+        .split_whitespace()
+        .next()
+        .context("du printed no size")?;
     let template = fs::read_to_string(product.source("debian/control"))?;
     let text = template
         .replace("@VERSION@", &number(version))
         .replace("@ARCHITECTURE@", &architecture()?)
-        .replace("@MAINTAINER@", product.maintainer)
+        .replace("@MAINTAINER@", MAINTAINER)
         .replace("@SIZE@", size);
     let sums = "find . -type f ! -path './DEBIAN/*' -printf '%P\\0' | sort -z | xargs -0 md5sum";
     let sums = read(Command::new("sh").args(["-c", sums]).current_dir(tree))?;
@@ -106,7 +112,7 @@ mod tests {
     use super::*;
     use crate::dist::{REBALANSER, ROUNDSMAN};
 
-    /// dpkg with a folder as its machine; scripts are told so by `DPKG_ROOT`.
+    /// Runs dpkg with `machine` as its root, which the maintainer scripts receive in `DPKG_ROOT`.
     fn dpkg(machine: &Path, arguments: &[&str]) {
         let mut command = Command::new("dpkg");
         command.arg(format!("--root={}", machine.display()));
@@ -117,7 +123,7 @@ mod tests {
         assert!(output.status.success(), "{arguments:?}: {output:?}");
     }
 
-    /// The package of a program that answers every verb, committed at `committed`.
+    /// Packages a fake program that echoes its arguments, with the commit time `committed`.
     fn package(product: &Product, place: &Path, committed: u64) -> String {
         let program = place.join("program");
         write(&program, "#!/bin/sh\necho \"$@\"\n").unwrap();
@@ -176,11 +182,10 @@ mod tests {
         assert!(!config.exists() && !data.exists() && group.exists());
     }
 
-    /// As Debian's users expect it. Broken by: the config is no conffile; a removal takes the state.
     #[test]
-    fn an_upgrade_and_a_removal_keep_what_is_an_operators_and_a_purge_leaves_nothing() {
+    fn config_and_data_survive_upgrade_and_removal_but_not_purge() {
         if !works(Command::new("dpkg-deb").arg("--version")) {
-            return;
+            return testkit::skip("needs dpkg-deb");
         }
         let place = tempfile::tempdir().unwrap();
         let machine = empty_machine(place.path());

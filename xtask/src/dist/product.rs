@@ -1,4 +1,4 @@
-//! What distinguishes the packages of the two programs.
+//! The packaging settings of each program.
 
 use std::path::PathBuf;
 
@@ -13,7 +13,6 @@ pub(super) struct Product {
     pub(super) package: &'static str,
     /// The directory of its units and configuration, with `debian/` and `container/` in it.
     packaging: &'static str,
-    pub(super) maintainer: &'static str,
     /// Files of the Debian package: the source in `packaging`, and the directory it is installed in.
     pub(super) files: &'static [(&'static str, &'static str)],
     /// Files of the Debian package that the program prints: its arguments, and the installed path.
@@ -37,7 +36,6 @@ pub(super) const ROUNDSMAN: Product = Product {
     name: "roundsman",
     package: "roundsman",
     packaging: "packaging",
-    maintainer: "The roundsman project <roundsman@users.noreply.github.com>",
     files: &[
         ("roundsman.yaml", "etc/roundsman"),
         ("roundsman.service", UNITS),
@@ -68,8 +66,6 @@ pub(super) const REBALANSER: Product = Product {
     name: "rebalanser",
     package: "rebalanser-cli",
     packaging: "packaging/rebalanser",
-    // Debian requires an address, and the project has none.
-    maintainer: "The roundsman authors <root@localhost>",
     files: &[
         ("log.env", "etc/rebalanser"),
         ("group.env.example", "etc/rebalanser"),

@@ -1,4 +1,4 @@
-//! The program in a root of its own, with nothing else in it: as in a container from scratch.
+//! Smoke tests that run each binary in an empty root directory, as in a `FROM scratch` container.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -14,32 +14,34 @@ use tempfile::TempDir;
 use super::put;
 use crate::process::{read, works};
 
-/// What a container is given between SIGTERM and SIGKILL.
+/// The time that Docker allows between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
-/// How long a node without targets of others may take to answer.
+/// The time limit for a program to become ready.
 const START: Duration = Duration::from_secs(20);
 
-/// Runs a node as the first process of an empty root, as nobody, and stops it; what was seen.
+/// Starts and stops a node as PID 1 of an empty root, as `nobody`. Returns a summary.
 pub(super) fn roundsman(program: &Path) -> Result<String> {
     let version = read(Command::new(program).arg("--version"))?;
     let version = version.trim();
-    if !works(&mut alone(Path::new("/"), "/bin/true")) {
+    if !works(&mut isolated(Path::new("/"), "/bin/true")) {
         return Ok(format!(
-            "{version} runs; in an empty root it was not tried, which takes root and unshare (util-linux)"
+            "{version} runs; it was not tested in an empty root, which needs root and \
+                 unshare (util-linux)"
         ));
     }
     let place = empty_root(program)?;
     let [address, cluster] = [free_address()?, free_address()?];
-    let mut node = alone(place.path(), "/roundsman");
+    let mut node = isolated(place.path(), "/roundsman");
     node.args(["run", "--data-dir", "/data", "--log", "warn"])
         .args(["--listen", &address.to_string()])
-        // Among others it also needs random bytes, for keys and names.
+        // Cluster mode also exercises the random number source.
         .args(["--cluster-listen", &cluster.to_string()]);
     let mut node = Container(node.spawn()?);
-    answers(address)?;
+    wait_until_ready(address)?;
     let took = node.stop()?.as_millis();
     Ok(format!(
-        "{version}: as nobody and process 1 of an empty root it answers, and stops within {took} ms"
+        "{version}: as nobody and process 1 of an empty root, it serves the API and stops \
+             within {took} ms"
     ))
 }
 
@@ -48,14 +50,14 @@ pub(super) fn rebalanser(program: &Path) -> Result<String> {
     has_every_registry(program)?;
     let version = read(Command::new(program).arg("--version"))?;
     let version = version.trim();
-    if !works(&mut alone(Path::new("/"), "/bin/true")) {
+    if !works(&mut isolated(Path::new("/"), "/bin/true")) {
         return Ok(format!(
             "{version} runs; it was not tested in an empty root, which needs root and unshare (util-linux)"
         ));
     }
     let place = empty_root(program)?;
     let start = |arguments: String| -> Result<Container> {
-        let mut command = alone(place.path(), "/rebalanser");
+        let mut command = isolated(place.path(), "/rebalanser");
         command.args(["--log", "warn"]).args(arguments.split(' '));
         Ok(Container(command.spawn()?))
     };
@@ -63,7 +65,7 @@ pub(super) fn rebalanser(program: &Path) -> Result<String> {
     let mut server = start(format!(
         "serve --listen {log} --data /data/log --http {log_http}"
     ))?;
-    answers(log_http)?;
+    wait_until_ready(log_http)?;
     let group = format!("--group trial --registry log://{log}");
     read(Command::new(program).args(format!("add {group} one").split(' ')))?;
     // The root contains no other program, so the member's command is another server.
@@ -71,7 +73,7 @@ pub(super) fn rebalanser(program: &Path) -> Result<String> {
     let command =
         format!("/rebalanser serve --listen {inner} --data /data/one --http {inner_http}");
     let mut member = start(format!("run {group} -- {command} --log warn"))?;
-    answers(inner_http)?;
+    wait_until_ready(inner_http)?;
     let took = (member.stop()? + server.stop()?).as_millis();
     Ok(format!(
         "{version}: as nobody and process 1 of an empty root, it serves a log, runs a command, and stops within {took} ms"
@@ -93,18 +95,18 @@ fn has_every_registry(program: &Path) -> Result<()> {
     Ok(())
 }
 
-/// A folder with the program and room for its data, and nothing else.
+/// Creates a directory that contains only the program, a data directory, /dev/null and /proc.
 fn empty_root(program: &Path) -> Result<TempDir> {
     let place = tempfile::tempdir()?;
     let data = place.path().join("data");
-    let name = program.file_name().context("a file name")?;
+    let name = program.file_name().context("path has no file name")?;
     put(program, &place.path().join(name), 0o755)?;
     // Every container runtime provides these two. An empty file serves as the null device.
     let null = place.path().join("dev/null");
     super::write(&null, "")?;
     fs::create_dir(place.path().join("proc"))?;
     fs::create_dir(&data)?;
-    // The folder is this user's alone, and the node is nobody.
+    // The directory belongs to the current user, but the program runs as `nobody`.
     for path in [place.path(), &data, &null] {
         fs::set_permissions(path, fs::Permissions::from_mode(0o777))?;
     }
@@ -115,8 +117,8 @@ fn free_address() -> Result<SocketAddr> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }
 
-/// A program as the first process in `place`, as nobody.
-fn alone(place: &Path, program: &str) -> Command {
+/// A command that runs `program` as PID 1 with `place` as its root, as `nobody`.
+fn isolated(place: &Path, program: &str) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--pid", "--fork", "--setuid=65534", "--setgid=65534"]);
     command.arg("--mount-proc");
@@ -125,18 +127,18 @@ fn alone(place: &Path, program: &str) -> Command {
     command
 }
 
-fn answers(address: SocketAddr) -> Result<()> {
+fn wait_until_ready(address: SocketAddr) -> Result<()> {
     let until = Instant::now() + START;
     while Instant::now() < until {
-        if is_well(address).unwrap_or(false) {
+        if is_ready(address).unwrap_or(false) {
             return Ok(());
         }
         std::thread::sleep(Duration::from_millis(50));
     }
-    bail!("alone in an empty root it does not answer http://{address}/readyz within {START:?}")
+    bail!("http://{address}/readyz did not return 200 within {START:?} in an empty root")
 }
 
-fn is_well(address: SocketAddr) -> Result<bool> {
+fn is_ready(address: SocketAddr) -> Result<bool> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(START))?;
     stream.write_all(b"GET /readyz HTTP/1.1\r\nhost: trial\r\nconnection: close\r\n\r\n")?;
@@ -145,7 +147,7 @@ fn is_well(address: SocketAddr) -> Result<bool> {
     Ok(answer.starts_with("HTTP/1.1 200 "))
 }
 
-/// A program started by [`alone`]. It is killed if a trial fails.
+/// A program started by [`isolated`]. It is killed if the test fails.
 struct Container(Child);
 
 impl Container {
@@ -155,7 +157,7 @@ impl Container {
         signal(&self.0, "TERM")?;
         while began.elapsed() < GRACE {
             if let Some(status) = self.0.try_wait()? {
-                ensure!(status.success(), "the program ended with {status}");
+                ensure!(status.success(), "the program exited with {status}");
                 return Ok(began.elapsed());
             }
             std::thread::sleep(Duration::from_millis(5));
@@ -178,8 +180,11 @@ impl Drop for Container {
 fn signal(unshare: &Child, name: &str) -> Result<()> {
     let id = unshare.id();
     let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children"))?;
-    let node = children.split_whitespace().next().context("the node")?;
+    let node = children
+        .split_whitespace()
+        .next()
+        .context("unshare has no child process")?;
     let sent = Command::new("kill").args(["-s", name, node]).status()?;
-    ensure!(sent.success(), "can't send SIG{name} to {node}");
+    ensure!(sent.success(), "cannot send SIG{name} to {node}");
     Ok(())
 }
