@@ -433,7 +433,7 @@ fn a_member_says_why_it_waits_for_its_registry() {
         .spawn();
     let _member = Process(member.expect("the program"));
     let until = Instant::now() + Duration::from_secs(60);
-    let why = format!("can't be reached: {address}");
+    let why = format!("is unreachable: {address}");
     loop {
         let said = fs::read_to_string(folder.path().join("ann.log")).unwrap_or_default();
         if said.contains(&why) {
@@ -489,7 +489,12 @@ fn work_behind_a_wrapper_script_has_its_time_to_stop_and_the_log_says_why() {
     ann.signal(Signal::TERM);
     assert!(ann.0.wait().expect("an end").success());
     assert_eq!(place.read("saved").len(), 2, "{}", place.logs());
-    assert!(place.logs().contains("why=\"this member is leaving\""));
+    let logs = place.logs();
+    assert!(logs.contains("why=\"this member is leaving\""));
+    assert!(logs.contains("event=\"work_stopping\""), "{logs}");
+    for line in logs.lines().filter(|line| line.contains(" INFO ")) {
+        assert!(line.contains(" event=\""), "{line}");
+    }
     let undone = place.says(&["drain", "--undo", "ann", "--json"]);
     let undone: Value = serde_json::from_str(&undone).expect("JSON");
     assert_eq!(undone["drained"], false);

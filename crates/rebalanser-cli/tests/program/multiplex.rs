@@ -142,7 +142,7 @@ fn a_child_that_misses_a_deadline_crashes_or_closes_its_output_is_replaced() {
     }
     let logs = place.logs();
     assert!(
-        logs.contains("missed a deadline and was killed overdue=\"removed\""),
+        logs.contains("event=\"command_killed\" overdue=\"removed\""),
         "{logs}"
     );
     assert!(logs.contains("it closed its standard output"), "{logs}");

@@ -224,7 +224,7 @@ async fn any_text_names_a_resource_and_comes_back_as_it_was() {
     assert!(odd.iter().all(|name| view.resources.contains_key(*name)));
     for bad in [String::new(), "x".repeat(1025)] {
         let refused = group.add([&bad]).await.expect_err("no such name");
-        let why = format!("has {} bytes; it takes 1 to 1024", bad.len());
+        let why = format!("is {} bytes (allowed: 1 to 1024)", bad.len());
         assert!(refused.to_string().contains(&why), "{refused}");
     }
     member.leave().await;

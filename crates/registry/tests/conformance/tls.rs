@@ -63,7 +63,7 @@ async fn serve(files: &Folder, data: &Path) -> Result<(Server, u16), String> {
         &files.tls("ca.pem", None),
     )
     .await;
-    assert!(said.contains("write etcd:// or http://"), "{said}");
+    assert!(said.contains("use etcd:// or http://"), "{said}");
     let server = [format!("http://127.0.0.1:{port}")];
     let mut root = etcd_client::Client::connect(server, None)
         .await

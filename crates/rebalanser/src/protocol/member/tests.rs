@@ -335,7 +335,7 @@ fn members_of_another_version_or_strategy_end_with_the_reason() {
         (br#"{"version":2,"strategy":"unheard_of"}"#, "version 2"),
         (
             br#"{"version":1,"strategy":"global_barrier","open":true}"#,
-            "strategy is global_barrier, this member's handover",
+            "strategy is global_barrier, but this member uses handover",
         ),
     ] {
         let mut table = Table::new(&["a"], &[]);
