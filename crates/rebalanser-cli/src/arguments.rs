@@ -10,14 +10,14 @@ use registry::Tls;
 use tracing_subscriber::filter::Targets;
 
 /// Distributes queues, shards or jobs among a group of machines, and runs your command for each of
-/// them on exactly one machine.
+/// them on one machine at a time.
 #[derive(Debug, Parser)]
 #[command(name = "rebalanser", version, max_term_width = 100)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     pub(crate) verb: Verb,
 
-    /// Log filter: a level such as `debug`, or TARGET=LEVEL,… Logs go to standard error
+    /// Filter for the logs on standard error: a level such as `debug`, or TARGET=LEVEL,…
     #[arg(long, global = true, value_name = "FILTER", env = "REBALANSER_LOG")]
     pub(crate) log: Option<Targets>,
 
