@@ -5,6 +5,7 @@
 
 mod cluster;
 mod faults;
+mod golden;
 mod good;
 mod hostile;
 mod round_trip;

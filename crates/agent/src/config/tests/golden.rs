@@ -1,0 +1,28 @@
+//! Definitions are stored and replicated as bytes, so their encoding never changes.
+
+use std::fmt::Write;
+
+use super::*;
+
+#[test]
+fn every_released_probe_tag_keeps_its_bytes() {
+    let files = tempfile::tempdir().unwrap();
+    let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).unwrap();
+    let pem = made.cert.pem() + &made.signing_key.serialize_pem();
+    std::fs::write(files.path().join("pem"), pem).unwrap();
+    std::fs::write(files.path().join("token"), "t0ken").unwrap();
+    let env = |name: &str| match name {
+        "FILES" => Some(files.path().display().to_string()),
+        _ => env(name),
+    };
+    let config = parse("golden.yaml", include_str!("golden.yaml"), &env).unwrap();
+
+    let mut lines = String::new();
+    for target in &config.targets {
+        let bytes = health::encode_definition(target);
+        assert_eq!(health::decode_definition(&bytes).unwrap(), **target);
+        let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        writeln!(lines, "{} {hex}", target.name).unwrap();
+    }
+    assert_eq!(lines, include_str!("golden.hex"));
+}
