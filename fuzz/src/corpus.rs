@@ -3,11 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use agent::cluster::{Body, Frame, Front, Keyring, Packet, Seal};
 use base::{Duration, NodeId, Origin, Time, Wall, Way};
-use health::{
-    Config, Definition, Finding, Http, Input, Key, Node, Output, Probe, Probed, Reason, Rule, Write,
-};
+use health::ProbeSpec;
+use health::{Config, Definition, Finding, Input, Key, Node, Output, Probed, Reason, Rule, Write};
+use transport::{Body, Frame, Front, Keyring, Packet, Seal};
 
 /// One valid encoding.
 pub type Piece = Vec<u8>;
@@ -31,7 +30,7 @@ pub(crate) fn definitions() -> Vec<Piece> {
 pub(crate) fn web() -> Definition {
     Definition {
         name: "web".into(),
-        probe: Probe::Http(Box::new(Http::get("http://127.0.0.1/"))),
+        probe: ProbeSpec::http_get("http://127.0.0.1/"),
         interval: Duration::from_secs(10),
         timeout: Duration::from_secs(2),
         rule: Rule::default(),

@@ -1,7 +1,5 @@
 //! The text parsers: HTTP responses, JSON rules, configs, discovery lists and probe modules.
 
-use agent::{config, probe};
-
 use crate::Piece;
 
 fn seeds(texts: &[&str]) -> Vec<Piece> {
@@ -10,8 +8,8 @@ fn seeds(texts: &[&str]) -> Vec<Piece> {
 
 /// The result must not depend on how the network splits the bytes.
 pub(crate) fn http_response(bytes: &[u8]) {
-    let whole = probe::fuzz::response(bytes, usize::MAX);
-    assert_eq!(probe::fuzz::response(bytes, 1 + bytes.len() % 7), whole);
+    let whole = probes::fuzz::response(bytes, usize::MAX);
+    assert_eq!(probes::fuzz::response(bytes, 1 + bytes.len() % 7), whole);
 }
 
 pub(crate) fn http_responses() -> Vec<Piece> {
@@ -30,7 +28,7 @@ pub(crate) fn http_responses() -> Vec<Piece> {
 pub(crate) fn json_rule(bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes);
     let (path, body) = text.split_once('\n').unwrap_or((&text, "[]"));
-    probe::fuzz::json_rule(path, body.as_bytes()).is_some()
+    probes::fuzz::json_rule(path, body.as_bytes()).is_some()
 }
 
 pub(crate) fn json_rules() -> Vec<Piece> {
@@ -68,10 +66,14 @@ pub(crate) fn configs() -> Vec<Piece> {
 
 /// An accepted definition can be stored and displayed.
 pub(crate) fn api_target(bytes: &[u8]) -> bool {
-    let Ok(target) = config::parse_target("a", &String::from_utf8_lossy(bytes), &variable) else {
+    let Ok(target) = probes::target::parse_target("a", &String::from_utf8_lossy(bytes), &variable)
+    else {
         return false;
     };
-    let _ = (config::target_to_json(&target), target.probe.safe_address());
+    let _ = (
+        probes::target::target_to_json(&target),
+        probes::safe_address(&target.probe),
+    );
     assert!(health::decode_definition(&health::encode_definition(&target)).is_ok());
     true
 }
@@ -119,7 +121,7 @@ mod tests {
             }
         };
         check(http_responses(), |seed| {
-            probe::fuzz::response(seed, 1).is_some()
+            probes::fuzz::response(seed, 1).is_some()
         });
         check(json_rules(), json_rule);
         check(configs(), config);

@@ -1,9 +1,9 @@
 //! The decoders, each as a function of bytes.
 
-use agent::cluster::{Frame, Keyring, Packet, Seal, length};
 use base::wire::{Reader, Writer};
 use base::{NodeId, Origin, Time, Way};
 use health::{Config, Input, Key, Node, Record};
+use transport::{Frame, Keyring, Packet, Seal, length};
 
 use crate::corpus::{self, Piece};
 use crate::{meeting, parsers};

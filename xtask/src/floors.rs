@@ -15,32 +15,61 @@ const WORLD: &str = "roundsman-world";
 /// Test support, which every crate may have as a dev-dependency.
 const TESTKIT: &str = "roundsman-testkit";
 
+const BASE: &str = "roundsman-base";
+const HEALTH: &str = "roundsman-health";
+const READER: &str = "roundsman-config-reader";
+const NET: &str = "roundsman-net";
+const PROBES: &str = "roundsman-probes";
+const NOTIFY: &str = "roundsman-notify";
+const TRANSPORT: &str = "roundsman-transport";
+const DISCOVERY: &str = "roundsman-discovery";
+const CONFIG: &str = "roundsman-config";
+const IMPORT: &str = "roundsman-import";
+
 /// Each package of ours, and which of ours it may import.
-const ARROWS: [(&str, &[&str]); 19] = [
+const ARROWS: [(&str, &[&str]); 27] = [
     (TESTKIT, &[]),
-    ("roundsman-base", &[]),
-    (WORLD, &["roundsman-base"]),
-    ("roundsman-membership", &["roundsman-base"]),
-    ("roundsman-store", &["roundsman-base"]),
-    ("roundsman-ownership", &["roundsman-base"]),
+    (BASE, &[]),
+    (WORLD, &[BASE]),
+    ("roundsman-membership", &[BASE]),
+    ("roundsman-store", &[BASE]),
+    ("roundsman-ownership", &[BASE]),
     (
-        "roundsman-health",
+        HEALTH,
         &[
             "roundsman-membership",
             "roundsman-store",
             "roundsman-ownership",
-            "roundsman-base",
+            BASE,
         ],
     ),
-    ("roundsman-agent", &["roundsman-health", "roundsman-base"]),
+    (READER, &[HEALTH, BASE]),
+    (NET, &[READER, HEALTH, BASE]),
+    (PROBES, &[NET, READER, HEALTH, BASE]),
+    (NOTIFY, &[NET, READER, HEALTH, BASE]),
+    (TRANSPORT, &[NET, READER, BASE]),
+    (DISCOVERY, &[PROBES, NET, READER, HEALTH, BASE]),
+    (
+        CONFIG,
+        &[
+            DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
+        ],
+    ),
+    (IMPORT, &[CONFIG, DISCOVERY, PROBES, READER]),
+    (
+        "roundsman-agent",
+        &[
+            CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
+        ],
+    ),
     (
         "roundsman-sim",
         &[
-            "roundsman-health",
+            HEALTH,
             "roundsman-membership",
             "roundsman-store",
             WORLD,
-            "roundsman-base",
+            BASE,
             "rebalanser",
             "rebalanser-registry",
         ],
@@ -48,16 +77,22 @@ const ARROWS: [(&str, &[&str]); 19] = [
     (
         "roundsman",
         &[
+            IMPORT,
+            CONFIG,
+            PROBES,
+            TRANSPORT,
+            NET,
+            READER,
             "roundsman-agent",
             "roundsman-sim",
-            "roundsman-health",
+            HEALTH,
             WORLD,
-            "roundsman-base",
+            BASE,
         ],
     ),
     (
         "roundsman-kv",
-        &["roundsman-membership", "roundsman-store", "roundsman-base"],
+        &["roundsman-membership", "roundsman-store", BASE],
     ),
     (
         "roundsman-bench",
@@ -65,7 +100,7 @@ const ARROWS: [(&str, &[&str]); 19] = [
             TESTKIT,
             "roundsman-kv",
             "roundsman-agent",
-            "roundsman-health",
+            HEALTH,
             "roundsman-sim",
             "roundsman-membership",
             "roundsman-store",
@@ -73,7 +108,7 @@ const ARROWS: [(&str, &[&str]); 19] = [
             "rebalanser",
             "rebalanser-registry",
             WORLD,
-            "roundsman-base",
+            BASE,
         ],
     ),
     (
@@ -82,18 +117,20 @@ const ARROWS: [(&str, &[&str]); 19] = [
             "roundsman-membership",
             "roundsman-store",
             "rebalanser-registry",
-            "roundsman-base",
+            BASE,
         ],
     ),
     (
         "roundsman-fuzz",
         &[
-            "roundsman-agent",
-            "roundsman-health",
+            CONFIG,
+            PROBES,
+            TRANSPORT,
+            HEALTH,
             "roundsman-membership",
             "roundsman-store",
             WORLD,
-            "roundsman-base",
+            BASE,
         ],
     ),
     // Published alone: nothing of the house.
@@ -110,11 +147,11 @@ const ARROWS: [(&str, &[&str]); 19] = [
 /// Pure rooms: nothing from outside but these, and a `clippy.toml` that bans the rest.
 const CORES: [&str; 6] = [
     WORLD,
-    "roundsman-base",
+    BASE,
     "roundsman-membership",
     "roundsman-store",
     "roundsman-ownership",
-    "roundsman-health",
+    HEALTH,
 ];
 const CORES_MAY_USE: [&str; 1] = ["thiserror"];
 
@@ -278,7 +315,7 @@ mod tests {
 
     #[test]
     fn a_core_uses_thiserror_and_nothing_else_but_its_tests_may() {
-        let with = |to, kind| import("roundsman-base", to, kind).fault();
+        let with = |to, kind| import(BASE, to, kind).fault();
         assert_eq!(with("thiserror", DependencyKind::Normal), None);
         assert_eq!(with("proptest", DependencyKind::Development), None);
         assert!(with("tokio", DependencyKind::Normal).is_some());

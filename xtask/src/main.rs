@@ -14,8 +14,6 @@ mod check;
 mod dist;
 mod floors;
 mod fuzz;
-#[cfg(test)]
-mod guide;
 mod names;
 mod process;
 mod reasons;

@@ -11,7 +11,7 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 use base::{Duration, Time, Wall};
 use clap::Parser;
-use health::{Check, Config, Definition, Finding, Http, Input, Node, Output, Probe, Probed, Rule};
+use health::{Check, Config, Definition, Finding, Input, Node, Output, ProbeSpec, Probed, Rule};
 
 /// Outcomes per second of the pure core.
 #[derive(Debug, Parser)]
@@ -162,7 +162,7 @@ fn definition(index: u32) -> Arc<Definition> {
     let url = format!("http://{}/health", roundsman_bench::wire::address(index));
     Arc::new(Definition {
         name: format!("t{index}").into(),
-        probe: Probe::Http(Box::new(Http::get(&url))),
+        probe: ProbeSpec::http_get(&url),
         interval: INTERVAL,
         timeout: Duration::from_secs(2),
         rule: Rule::default(),

@@ -36,7 +36,6 @@ use tokio::sync::Semaphore;
 
 use crate::front::Front;
 
-pub(crate) use crate::text::{encode_segment, finding_name, rfc3339};
 pub(crate) use alerts::{quiet as held_back, quiet_in_a_word, warnings};
 pub(crate) use definition::to_json as definition_to_json;
 pub(crate) use detail::{Change, TargetDetails, missing};

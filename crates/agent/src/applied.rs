@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
-
-use crate::config::Discovery;
+use discovery::config::Discovery;
 
 /// A section, and the name of an item in it.
 type ItemKey = (Arc<str>, Arc<str>);

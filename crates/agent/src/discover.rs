@@ -5,27 +5,23 @@
 //! name; the others know the targets from the store, so the death of that node takes none away. What
 //! was found carries the label `discovered_by`. A list that can't be read changes nothing.
 
-mod files;
-mod records;
-mod service;
 mod write;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, Time};
+use config::shared::DISCOVER;
+use discovery::config::{Discovery, FOUND_BY, List};
+use discovery::source::dns::Names;
+use discovery::source::file::Files;
+use discovery::source::http::Service;
+use discovery::source::{Listing, env};
 use health::Definition;
 use health::owners::{Member, Standing, order};
 use tokio::task::JoinSet;
 
-use crate::config::shared::DISCOVER;
-use crate::config::{Discovery, FOUND_BY, Found, List};
 use crate::front::Front;
 use crate::meters::Listed;
-use files::Files;
-pub(crate) use files::is_like;
-use records::Names;
-use service::Service;
 use write::write;
 
 /// How often it is asked whether there is anything to do.
@@ -37,31 +33,10 @@ const SWEEP_AFTER: Duration = Duration::from_secs(20);
 /// Of so many targets that can't be checked the reason is told.
 const TOLD: usize = 5;
 
-fn env(name: &str) -> Option<String> {
-    std::env::var(name).ok()
-}
-
 /// The list by which a target was found.
 pub(crate) fn found_by(definition: &Definition) -> Option<&str> {
     let mut labels = definition.labels.iter();
     labels.find_map(|(key, value)| (**key == *FOUND_BY).then_some(&**value))
-}
-
-/// What a list has now.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Listing {
-    found: BTreeSet<Found>,
-    /// Not all of it could be read, and what the rest had is not known: nothing may be taken away.
-    is_partial: bool,
-}
-
-/// What came of looking at a list.
-#[derive(Debug)]
-struct Look {
-    /// `None`: as before.
-    listing: Option<Listing>,
-    /// What is wrong with it.
-    trouble: Option<String>,
 }
 
 /// Starts the thread that follows the lists of the config in effect; it ends with the process.

@@ -15,7 +15,8 @@ mod snapshot;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -25,10 +26,11 @@ use health::{Batch, Write};
 use redb::{ReadableDatabase, ReadableTableMetadata};
 use tokio::sync::oneshot;
 
-use self::file::RECORDS;
-pub use self::file::{OpenError, Store, open};
-pub use self::restore::{RestoreError, Restored, restore};
-pub use self::snapshot::{Snapshot, at_rest};
+use file::RECORDS;
+
+pub use file::{OpenError, Store, open};
+pub use restore::{RestoreError, Restored, restore};
+pub use snapshot::{Snapshot, at_rest};
 
 /// How soon a failed commit is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -66,7 +68,7 @@ pub struct DiskState {
     /// The last commit failed, and none has succeeded since.
     pub is_failing: AtomicBool,
     /// How many records the file holds.
-    pub records: crate::meters::Meter,
+    pub records: transport::traffic::Meter,
 }
 
 impl Disk {

@@ -17,35 +17,36 @@ mod sections;
 mod shortage;
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 
-use std::net::SocketAddr;
-
 use base::{Duration, Slot, Time, Way};
+use config::Config;
+use config_reader::error::ConfigError;
 use health::{
     Answer, Batch, Cause, Definition, Diff, Dropped, File, Finding, Input, Node, Output, Probed,
     Request,
 };
+use net::guard::Guard;
+use probes::{Finished, Job, Shared, Workers};
 use tokio::sync::oneshot;
+use transport::{Arrival, Transport};
 
-pub(crate) use self::courier::Courier;
-use self::prepare::{Defined, Outfit, Preparer};
-pub(crate) use self::reload::Fixed;
-use self::remember::Remembered;
-pub(crate) use self::sections::LocalFile;
-use self::sections::Sections;
-pub(crate) use self::shortage::Room;
-use self::shortage::Shortage;
-
-use crate::cluster::{Arrival, Transport};
-use crate::config::{Config, Fault};
 use crate::disk::Disk;
 use crate::front::{Ask, Asks, Front, Told};
 use crate::notices;
-use crate::probe::{Finished, Guard, Job, Shared, Workers};
+use prepare::{Defined, Outfit, Preparer};
+use remember::Remembered;
+use sections::Sections;
+use shortage::Shortage;
+
+pub(crate) use courier::Courier;
+pub(crate) use reload::Fixed;
+pub(crate) use sections::LocalFile;
+pub(crate) use shortage::Room;
 
 /// How often the driver wakes for the schedule at most: later costs punctuality, sooner CPU.
 pub(crate) const TICK: Duration = Duration::from_millis(4);
@@ -79,7 +80,7 @@ pub(crate) enum Message {
     /// SIGHUP.
     Reload,
     /// The config file was read again.
-    Reloaded(Result<Box<Config>, Vec<Fault>>),
+    Reloaded(Result<Box<Config>, Vec<ConfigError>>),
     /// The files of a target were read.
     Prepared(Slot, Arc<Definition>, Outfit),
     /// SIGTERM.
@@ -127,7 +128,7 @@ pub(crate) struct Driver {
     plan_at: Time,
     fixed: Fixed,
     shortage: Shortage,
-    reloading: Vec<oneshot::Sender<Result<Diff, Vec<Fault>>>>,
+    reloading: Vec<oneshot::Sender<Result<Diff, Vec<ConfigError>>>>,
     is_reloading: bool,
     /// Why the file is being read.
     cause: Option<Cause>,

@@ -7,13 +7,12 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU32, AtomicU64};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use base::{Duration, Slot, Time, Wall};
-use health::{Doubt, Finding, Findings, Outcome, Phases, Reason};
-
-pub use health::Past;
+use health::{Doubt, Finding, Findings, Outcome, Past, Phases, Reason};
 
 /// How many outcomes of each target are kept.
 pub const RECENT: usize = 24;

@@ -7,20 +7,25 @@ mod inbox;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
+use config::secured::Secured;
+use config::{Config, Metrics, Readers};
+use config_reader::error::ConfigError;
+use config_reader::secret::Secret;
 use health::alerting::{self, Board, Kind, Patterns, Silence, Subject, Warning};
 use health::{Account, Answer, Cause, Definition, Diff, Heartbeat, Missing, Row, View};
 use ipnet::IpNet;
+use net::clock::Clock;
+use probes::blackbox::Exporter;
+use probes::blackbox::modules::Modules;
 use tokio::sync::oneshot;
 
-pub use self::inbox::Inbox;
 use crate::applied::Applied;
-use crate::clock::Clock;
-use crate::config::{Config, Fault, Metrics, Modules, Readers};
 use crate::disk::Snapshot;
 use crate::events::Events;
 use crate::figures::Figures;
@@ -28,11 +33,10 @@ use crate::history::{Memory, Surroundings};
 use crate::latency::Latencies;
 use crate::log::Log;
 use crate::meters::Meters;
-use crate::probe::Exporter;
 use crate::pulse::{Life, Pulse};
-use crate::secret::Secret;
-use crate::secured::Secured;
 use crate::supervisor::Supervisor;
+
+pub use inbox::Inbox;
 
 /// Everything that API and page hold of the node.
 #[derive(Debug)]
@@ -158,7 +162,7 @@ pub enum Ask {
     /// Send a message to the node with this name.
     Post(Arc<str>, Vec<u8>),
     /// Read the config file again.
-    Reload(Cause, oneshot::Sender<Result<Diff, Vec<Fault>>>),
+    Reload(Cause, oneshot::Sender<Result<Diff, Vec<ConfigError>>>),
 }
 
 /// What the owner of a target knows of it, or why that can't be said.
@@ -359,7 +363,10 @@ impl Front {
 
     /// Reads the config file again; the old one stays in force on any fault. `is_forced`: what it
     /// says is to take effect on all nodes, changed or not.
-    pub async fn reload(&self, is_forced: bool) -> Result<Result<Diff, Vec<Fault>>, Unanswered> {
+    pub async fn reload(
+        &self,
+        is_forced: bool,
+    ) -> Result<Result<Diff, Vec<ConfigError>>, Unanswered> {
         let cause = match is_forced {
             true => Cause::Forced,
             false => Cause::Asked,
@@ -425,8 +432,8 @@ impl Front {
         if open.peek().is_none() {
             return false;
         }
-        let subject = Subject::of_row(&row.open(), now);
-        let patterns = Patterns(crate::alerts::fits);
+        let subject = Subject::of_row(&row.open(), now, probes::PROBE_KINDS);
+        let patterns = Patterns(notify::fits);
         open.any(|window| window.covers(&subject, Kind::Outage, now, patterns))
     }
 

@@ -18,8 +18,8 @@ use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
 use health::history::{Note, Past, Question, Ring, STALLED, Slice, Tally, mark_partial, reconcile};
 use health::{Row, View};
+use net::clock::Clock;
 
-use crate::clock::Clock;
 use inbox::{Command, Inbox};
 use keeper::Keeper;
 

@@ -29,8 +29,9 @@ use maud::{Markup, html};
 
 use crate::api::AppState;
 use crate::front::Front;
-pub(crate) use assets::is_asset;
 use layout::Frame;
+
+pub(crate) use assets::is_asset;
 pub(crate) use public::{PublicPage, public_name};
 
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \

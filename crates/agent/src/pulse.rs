@@ -2,11 +2,11 @@
 //!
 //! The driver writes, `/healthz`, `/readyz` and the page read. Does not know HTTP.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use base::{Duration, Time};
-
-use crate::meters::Meter;
+use transport::traffic::Meter;
 
 /// A loop that wakes every second and has not for so long stands still.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -16,17 +16,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 
 use base::Duration;
+use config::Config;
+use config_reader::error::ConfigError;
+use net::clock::Clock;
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
+use transport::Address;
 
-use self::boot::Boot;
-use self::limits::Limits;
-pub use self::signals::EarlySignals;
-use self::signals::Signals;
-use crate::clock::Clock;
-use crate::cluster::Address;
-use crate::config::{self, Config, Fault};
 use crate::disk::OpenError;
 use crate::driver::{Message, QUEUE, Queue};
 use crate::front::{Front, Identity, Settings};
@@ -34,6 +31,11 @@ use crate::log::Log;
 use crate::pulse::Life;
 use crate::supervisor::Supervisor;
 use crate::web;
+use boot::Boot;
+use limits::Limits;
+use signals::Signals;
+
+pub use signals::EarlySignals;
 
 /// How long a node that hands over may take until it has ended by itself.
 const LEAVE_WITHIN: Duration = Duration::from_secs(7);
@@ -75,7 +77,7 @@ impl RunOptions {
 pub enum RunError {
     /// The config has mistakes; exit 2.
     #[error("{} mistakes in the config", .0.len())]
-    Config(Vec<Fault>),
+    Config(Vec<ConfigError>),
     /// The node can't have its name or zone; exit 2.
     #[error("{0}; another name is given with --node")]
     Name(String),
@@ -96,7 +98,7 @@ pub enum RunError {
     Unnamed(SocketAddr),
     /// The cluster port can't be opened.
     #[error(transparent)]
-    Cluster(#[from] crate::cluster::OpenError),
+    Cluster(#[from] transport::OpenError),
     /// Another live node has this node's name.
     #[error(
         "the name '{name}' is taken: a live node at {at} has it, this one is at {mine}; give one of them another with --node"

@@ -6,13 +6,15 @@
 
 use std::ffi::OsStr;
 use std::io;
-#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use base::Duration;
+
+#[cfg(target_os = "linux")]
 
 /// How long a supervisor that reads nothing may hold up whoever speaks to it.
 const PATIENCE: Duration = Duration::from_millis(100);

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use agent::cluster::Address;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use health::State;
 use tracing_subscriber::filter::Targets;
+use transport::Address;
 
 /// Checks the health of servers and says what it found.
 ///

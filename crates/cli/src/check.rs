@@ -1,14 +1,15 @@
 //! `check`: one probe now, with its phases.
 
-use std::net::IpAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use agent::probe::{Shared, Trust, prepare, probe_once};
 use base::Wall;
-use health::{Definition, Dns, Finding, Grpc, Http, Icmp, Outcome, Phase, Probe, Rule, Tcp, Tls};
+use health::{Definition, Finding, Outcome, Phase, Rule};
+use net::guard::Trust;
+use probes::Probe;
+use probes::{Shared, prepare, probe_once};
 use serde_json::{Value, json};
 
 use crate::arguments::Check;
@@ -46,65 +47,17 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
 }
 
 fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {
-    let (scheme, rest) = url.split_once("://").unwrap_or_default();
     // What is printed, sent to a terminal or kept in a log must hold no password.
     let shown = health::redact::url(url);
     let refuse = |text: String| Err(Failure::Input(text));
-    let probe = match scheme {
-        "http" | "https" => Probe::Http(Box::new(Http::get(url))),
-        "tcp" if has_port(rest) => Probe::Tcp(Box::new(Tcp::connect(rest.trim_end_matches('/')))),
-        "tcp" => return refuse(format!("{shown}: write it as tcp://HOST:PORT")),
-        "tls" if !rest.is_empty() => {
-            let mut tcp = Tcp::connect(rest.trim_end_matches('/'));
-            tcp.tls = Some(Tls::default());
-            Probe::Tls(Box::new(tcp))
-        }
-        // grpc://HOST:PORT/SERVICE, or without a service for the whole server.
-        "grpc" | "grpcs" => {
-            let (address, service) = rest.split_once('/').unwrap_or((rest, ""));
-            if !has_port(address) {
-                return refuse(format!("{shown}: write it as {scheme}://HOST:PORT"));
-            }
-            let mut grpc = Grpc::check(address);
-            grpc.service = service.into();
-            grpc.tls = (scheme == "grpcs").then(Tls::default);
-            Probe::Grpc(Box::new(grpc))
-        }
-        // dns://SERVER/NAME, or a name alone for the machine's own servers.
-        "dns" => {
-            let rest = rest.trim_end_matches('/');
-            let (server, name) = match rest.split_once('/') {
-                Some((server, name)) => (Some(server), name),
-                None => (None, rest),
-            };
-            if name.is_empty() || name.contains([':', '/']) || name.parse::<IpAddr>().is_ok() {
-                return refuse(format!(
-                    "{shown}: write it as dns://SERVER/NAME or dns://NAME"
-                ));
-            }
-            let mut dns = Dns::ask(name);
-            dns.server = server.filter(|server| !server.is_empty()).map(Into::into);
-            Probe::Dns(Box::new(dns))
-        }
-        "icmp" => {
-            let host = rest.trim_end_matches('/');
-            if host.is_empty() || host.contains('/') {
-                return refuse(format!("{shown}: write it as icmp://HOST"));
-            }
-            Probe::Icmp(Box::new(Icmp::ping(host.trim_matches(['[', ']']))))
-        }
-        _ => {
-            return refuse(format!(
-                "{shown}: only http://, https://, tcp://, tls://, dns://, icmp://, grpc:// and grpcs:// can be checked"
-            ));
-        }
-    };
+    let probe =
+        Probe::from_url(url).map_err(|error| Failure::Input(format!("{shown}: {error}")))?;
     if timeout.is_zero() || timeout > Definition::INTERVAL_MAX {
         return refuse("--timeout: more than zero, at most a day".to_owned());
     }
     Ok(Definition {
         name: shown.into(),
-        probe,
+        probe: probe.spec(),
         interval: timeout.max(Definition::INTERVAL_MIN),
         timeout,
         rule: Rule::default(),
@@ -117,17 +70,11 @@ fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {
     })
 }
 
-/// Whether an address says a port.
-fn has_port(address: &str) -> bool {
-    let parts = address.trim_end_matches('/').rsplit_once(':');
-    parts.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
-}
-
 fn from_config(path: &Path, names: &[String]) -> Result<Vec<Arc<Definition>>, Failure> {
     if names.is_empty() && !path.exists() {
         return Err(Failure::Input(neither(&path.display().to_string())));
     }
-    let config = agent::config::load(path).map_err(Failure::Config)?;
+    let config = config::load(path).map_err(Failure::Config)?;
     let shown = path.display();
     if names.is_empty() {
         let text = format!("which target of {shown}? name at least one, or give a URL");
@@ -345,7 +292,7 @@ mod tests {
     fn a_password_in_a_url_is_asked_with_and_not_shown() {
         let url = "http://me:hunter2@127.0.0.1:9/?token=hunter2";
         let definition = from_url(url, Duration::from_secs(1)).unwrap();
-        assert_eq!(definition.probe.address(), url);
+        assert_eq!(Probe::of(&definition).address(), url);
         assert_eq!(&*definition.name, "http://***@127.0.0.1:9/?token=***");
     }
 

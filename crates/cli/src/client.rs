@@ -353,7 +353,7 @@ fn mistake(error: &Value) -> String {
 /// What the machine trusts, or the file that `SSL_CERT_FILE` names; read only where it is needed.
 fn trust(bases: &[String]) -> TlsConfig {
     let roots = match bases.iter().any(|base| base.starts_with("https://")) {
-        true => agent::machine_roots(),
+        true => net::tls::trust::machine_roots(),
         false => Vec::new(),
     };
     let roots: Vec<Certificate<'static>> = roots

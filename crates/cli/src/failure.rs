@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use agent::config::Fault;
+use config_reader::error::ConfigError;
 
 /// Why a verb could not do its work.
 #[derive(Debug)]
@@ -10,7 +10,7 @@ pub(crate) enum Failure {
     /// What the user gave is wrong: exit 2.
     Input(String),
     /// A config is wrong: exit 2, one line per fault.
-    Config(Vec<Fault>),
+    Config(Vec<ConfigError>),
     /// Anything else: exit 1.
     Other(String),
 }

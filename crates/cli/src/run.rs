@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use agent::import::Source;
 use agent::log::Log;
 use agent::{EarlySignals, RunError, RunOptions};
+use import::Source;
 
 use crate::arguments::{Origin, Run};
 use crate::failure::Failure;
@@ -40,7 +40,7 @@ fn failure(error: RunError) -> Failure {
 
 /// Reads a config and says what is wrong with it.
 pub(crate) fn validate(path: &Path) -> Result<ExitCode, Failure> {
-    let config = agent::config::load_unless_emptied(path).map_err(Failure::Config)?;
+    let config = config::load_unless_emptied(path).map_err(Failure::Config)?;
     agent::check(&config).map_err(failure)?;
     let targets = match config.targets.len() {
         1 => "1 target".to_owned(),
@@ -52,7 +52,7 @@ pub(crate) fn validate(path: &Path) -> Result<ExitCode, Failure> {
         }
     }
     out::say(format!("{}: valid, {targets}", path.display()));
-    for remark in config.remarks(agent::clock::Clock::start().wall()) {
+    for remark in config.remarks(net::clock::Clock::start().wall()) {
         out::say(remark);
     }
     Ok(ExitCode::SUCCESS)
@@ -66,7 +66,7 @@ pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<ExitCode, Failur
         Origin::Blackbox => Source::Blackbox,
         Origin::Prometheus => Source::Prometheus,
     };
-    let imported = agent::import::import(source, files).map_err(Failure::Config)?;
+    let imported = import::import(source, files).map_err(Failure::Config)?;
     for what in &imported.left_out {
         out::complain(format!("left out: {what}"));
     }

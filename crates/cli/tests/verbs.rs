@@ -51,7 +51,7 @@ fn keygen_prints_one_key_that_a_key_file_takes_and_never_the_same() {
             base64::Engine::decode(&base64::engine::general_purpose::STANDARD, key.trim_end());
         assert_eq!(bytes.map(|b| b.len()), Ok(32), "{key}");
     }
-    agent::cluster::Keyring::parse(&keys.concat()).expect("two keys");
+    transport::Keyring::parse(&keys.concat()).expect("two keys");
     assert_eq!(roundsman(&["keygen", "more"]).code, 2);
 }
 

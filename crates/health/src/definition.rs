@@ -1,22 +1,15 @@
 //! What to check: one target's definition, a type here and bytes to the store.
 //!
 //! Text that may hold a secret (`${…}`, file names) stays unexpanded: it is expanded on the node
-//! that probes, so that secrets never travel. Patterns and URLs are text too; `agent` compiles
+//! that probes, so that secrets never travel. Patterns and URLs are text too; `probes` compiles
 //! them. The codec is in `definition/codec.rs`.
 //! Does not know YAML, JSON or how a probe is made.
 
 mod alerting;
-mod codec;
-mod dns;
-mod exec;
-mod grpc;
-mod http;
-mod icmp;
+pub mod codec;
 mod probe;
 mod push;
-mod tcp;
-mod tls;
-mod udp;
+pub mod secret;
 
 use std::sync::Arc;
 
@@ -25,18 +18,10 @@ use thiserror::Error;
 
 pub use alerting::Alerting;
 pub use codec::{decode, encode};
-pub(crate) use codec::{group_in, is_newer_in, is_paused_in, kind_in, labels_in, name_in, pace_in};
-pub use dns::{Dns, Transport};
-pub use exec::Exec;
-pub use grpc::Grpc;
-pub use http::{BodyRule, Compare, Expect, HeaderCondition, HeaderRule, Http, JsonRule};
-pub use icmp::Icmp;
-pub(crate) use probe::PROBES_SINCE;
-pub use probe::Probe;
+pub(crate) use codec::{group_in, is_paused_in, labels_in, name_in, pace_in, probe_tag_in};
+pub use probe::{ProbeKinds, ProbeSpec, probe_wire_version};
 pub use push::{Push, Schedule};
-pub use tcp::{StartTls, Step, Tcp};
-pub use tls::{Auth, SecretSource, Tls, TlsVersion};
-pub use udp::Udp;
+pub use secret::{SecretSource, get_source, put_source};
 
 /// One target: a unique name, a probe, an interval and what its outcomes add up to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +29,7 @@ pub struct Definition {
     /// Unique; 1 to 200 characters, no control characters.
     pub name: Arc<str>,
     /// How the target is asked.
-    pub probe: Probe,
+    pub probe: ProbeSpec,
     /// Time between two checks. Default 10 s; at least [`Definition::INTERVAL_MIN`].
     pub interval: Duration,
     /// Time for one probe. Default 2 s, or the interval if that is shorter; at most the interval.
@@ -219,30 +204,4 @@ pub enum DefinitionError {
         /// Outcomes.
         of: u16,
     },
-}
-
-/// How a connection is closed after the answer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Close {
-    /// By a reset: leaves nothing in TIME_WAIT on either side and costs least.
-    #[default]
-    Reset,
-    /// By the ordinary handshake.
-    Fin,
-}
-
-/// Which addresses of a name are used.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Family {
-    /// Whatever there is; IPv6 after IPv4.
-    #[default]
-    Any,
-    /// IPv4 first.
-    PreferV4,
-    /// IPv6 first.
-    PreferV6,
-    /// IPv4 only.
-    OnlyV4,
-    /// IPv6 only.
-    OnlyV6,
 }

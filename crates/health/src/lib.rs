@@ -11,7 +11,7 @@ mod catalogue;
 mod clock;
 mod cluster;
 mod defect;
-mod definition;
+pub mod definition;
 mod file;
 mod fleet;
 mod heartbeat;
@@ -59,12 +59,10 @@ pub use cluster::{
     ClusterConfig, ClusterError, Dropped, Notice, WIRE, WIRE_OLDEST, votes_in_words,
 };
 pub use defect::{Defect, HAS_DEFECTS};
-pub use definition::Source;
 pub use definition::{
-    Alerting, Auth, BodyRule, Close, Compare, Definition, DefinitionError, Dns, Exec, Expect,
-    Family, Grpc, HeaderCondition, HeaderRule, Http, Icmp, JsonRule, Probe, Push, Rule, Schedule,
-    SecretSource, StartTls, Step, Tcp, Tls, TlsVersion, Transport, Udp, check_name,
-    decode as decode_definition, encode as encode_definition,
+    Alerting, Definition, DefinitionError, ProbeKinds, ProbeSpec, Push, Rule, Schedule,
+    SecretSource, Source, check_name, codec, decode as decode_definition,
+    encode as encode_definition, get_source, probe_wire_version, put_source,
 };
 pub use file::{Cause, File, Targets};
 pub use fleet::{Accusation, Fleet, Freshness, Seat, Vote, Votes};

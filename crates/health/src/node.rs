@@ -48,6 +48,7 @@ use crate::catalogue::Catalogue;
 use crate::clock::{NodeClock, NodeTime};
 use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known};
 use crate::defect::Defect;
+use crate::definition::ProbeKinds;
 use crate::heartbeat::Calendar;
 use crate::input::{Answer, Input, Output, Request};
 use crate::outcome::Reason;
@@ -97,6 +98,8 @@ pub struct Config {
     pub patterns: Patterns,
     /// Evaluates the cron schedules of `push` targets. Default: no schedule has any run.
     pub calendar: Calendar,
+    /// Validates and describes probes. Default: every probe is valid.
+    pub probes: ProbeKinds,
     /// A planted defect, to prove that the tests catch it.
     #[doc(hidden)]
     pub defect: Option<Defect>,
@@ -112,6 +115,7 @@ impl Default for Config {
             cluster: ClusterConfig::alone(1),
             patterns: Patterns::default(),
             calendar: Calendar::default(),
+            probes: ProbeKinds::default(),
             defect: None,
         }
     }

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use crate::{Auth, Exec, Http, SecretSource, Step};
+use crate::SecretSource;
 
 /// The placeholder for a secret.
 pub const HIDDEN: &str = "***";
@@ -118,43 +118,6 @@ pub fn program(command: &str) -> &str {
             .all(|c| c.is_alphanumeric() || "/._-+~${}".contains(c))
     };
     word.filter(is_path).unwrap_or("sh")
-}
-
-impl fmt::Debug for Http {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Http")
-            .field("method", &self.method)
-            .field("url", &url(&self.url))
-            .field("expect", &self.expect)
-            .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Exec {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Exec")
-            .field("program", &self.command.first().map(|first| program(first)))
-            .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Send(text) => write!(f, "Send({})", hide(text)),
-            Self::Bytes(_) => write!(f, "Bytes({HIDDEN})"),
-            Self::Expect(pattern) => write!(f, "Expect({pattern:?})"),
-        }
-    }
-}
-
-impl fmt::Debug for Auth {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Basic(user, password) => write!(f, "Basic({}, {password:?})", hide(user)),
-            Self::Bearer(token) => write!(f, "Bearer({token:?})"),
-        }
-    }
 }
 
 impl fmt::Debug for SecretSource {

@@ -209,15 +209,10 @@ impl Row {
         definition::labels_in(&self.definition)
     }
 
-    /// Its probe's kind, as in config and API.
+    /// The tag of its probe, which identifies the kind.
     #[must_use]
-    pub fn kind(&self) -> &'static str {
-        definition::kind_in(&self.definition)
-    }
-
-    /// Whether nodes that read no newer wire version than 2 can't probe it.
-    pub(crate) fn is_newer(&self) -> bool {
-        definition::is_newer_in(&self.definition)
+    pub fn probe_tag(&self) -> u64 {
+        definition::probe_tag_in(&self.definition)
     }
 
     /// Its interval and its timeout.
@@ -290,7 +285,7 @@ impl Row {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::definition::{Probe, Tcp, encode};
+    use crate::definition::{ProbeSpec, encode};
     use crate::fleet::Vote;
     use crate::outcome::Reason;
     use crate::testing::definition;
@@ -303,7 +298,7 @@ mod tests {
             let plain = definition(name);
             all.push(Arc::clone(&plain));
             all.push(Arc::new(Definition {
-                probe: Probe::Tcp(Box::new(Tcp::connect("db:5432"))),
+                probe: ProbeSpec::http_get("http://db/"),
                 interval: Duration::from_micros(1_500_001 + n as u64),
                 timeout: Duration::from_micros(700_003),
                 paused: true,
@@ -354,7 +349,7 @@ mod tests {
             assert_eq!(row.title(), definition.name);
             assert_eq!(row.pace(), (definition.interval, definition.timeout));
             assert_eq!(row.group(), definition.group.as_deref());
-            assert_eq!(row.kind(), definition.probe.kind());
+            assert_eq!(row.probe_tag(), definition.probe.tag());
             assert_eq!(row.is_paused(), definition.paused);
             assert_eq!(row.definition(), definition);
             assert_eq!((row.state(), row.transition()), (State::Down, 2));

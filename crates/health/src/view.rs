@@ -168,7 +168,7 @@ impl View {
         }
         // A target that has no status yet has not been checked, whatever its owner's watermark says.
         // A push target is the exception: it has none while its first heartbeat is not yet due.
-        let is_known = row.transition() > 0 || row.kind() == "push";
+        let is_known = row.transition() > 0 || row.probe_tag() == crate::Push::TAG;
         let watermark = fleet.watermark(owned, row.name(), interval);
         let checked = watermark.filter(|_| is_known).map(|watermark| watermark.at);
         Some(Freshness {

@@ -8,8 +8,8 @@ mod rig;
 use base::{Duration, Rng, Time, Wall};
 use health::alerting::{Act, Kind};
 use health::{
-    Alerting, Defect, Definition, Finding, Http, Outcome, Phase, Probe, Push, Reason, Rule,
-    Schedule, State,
+    Alerting, Defect, Definition, Finding, Outcome, Phase, ProbeSpec, Push, Reason, Rule, Schedule,
+    State,
 };
 use world::{Broken, EPOCH_MS, Host};
 
@@ -51,7 +51,7 @@ pub fn job(name: &str, every: u64) -> Definition {
     };
     Definition {
         name: name.into(),
-        probe: Probe::Push(Box::new(push)),
+        probe: ProbeSpec::from(&push),
         interval: Duration::from_secs(1),
         timeout: Duration::from_secs(1),
         rule: Rule {
@@ -76,7 +76,7 @@ pub fn site(url: &str) -> Definition {
         ..Alerting::default()
     };
     Definition {
-        probe: Probe::Http(Box::new(Http::get(url))),
+        probe: ProbeSpec::http_get(url),
         alerting: Some(Box::new(alerting)),
         ..job("site", 1)
     }
@@ -96,9 +96,12 @@ pub fn response(millis: u64, days: i64) -> Outcome {
 /// The config file. Every edition changes every target.
 fn file(edition: u64, period: u64) -> Vec<Definition> {
     let mut cron = job("cron", 0);
-    if let Probe::Push(push) = &mut cron.probe {
-        let (cron, zone) = ("20".into(), "UTC".into());
-        push.schedule = Some(Box::new(Schedule { cron, zone }));
+    if let Some(mut push) = cron.probe.push() {
+        push.schedule = Some(Box::new(Schedule {
+            cron: "20".into(),
+            zone: "UTC".into(),
+        }));
+        cron.probe = ProbeSpec::from(&push);
     }
     let jobs = [
         ("never", period),

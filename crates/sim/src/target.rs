@@ -1,13 +1,13 @@
 //! Virtual servers: how each answers at each moment.
 
 use base::{Duration, Rng, Time};
-use health::{Definition, Finding, Http, Phase, Probe, Reason, Rule};
+use health::{Definition, Finding, Phase, ProbeSpec, Reason, Rule};
 
 /// The default target of the simulator.
 pub(crate) fn definition(name: &str, interval_ms: u64, timeout_ms: u64) -> Definition {
     Definition {
         name: name.into(),
-        probe: Probe::Http(Box::new(Http::get("http://sim/"))),
+        probe: ProbeSpec::http_get("http://sim/"),
         interval: Duration::from_millis(interval_ms),
         timeout: Duration::from_millis(timeout_ms),
         rule: Rule::default(),

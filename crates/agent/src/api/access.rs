@@ -5,9 +5,9 @@
 use axum::http::{HeaderMap, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use config::Readers;
 
 use super::writes::is_same;
-use crate::config::Readers;
 use crate::front::Settings;
 
 /// The token in the header, if there is one.
@@ -52,7 +52,7 @@ pub(crate) fn may_read(readers: &Readers, settings: &Settings, headers: &HeaderM
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::secret::Secret;
+    use config_reader::secret::Secret;
 
     #[test]
     fn readers_show_the_token_or_their_name_with_its_password() {

@@ -8,20 +8,20 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use base::{Duration, Wall};
+use config_reader::text::{latency, rfc3339};
 use health::OpenRow;
 use health::alerting::{Answer, Kind, Matcher, Quieting, Silence, Standing, Subject, Warning};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use notify::span;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::silences::{fresh_id, keep, to_json};
 use super::targets::{Name, name_of};
 use super::writes::{authorize, read};
-use super::{AppState, Problem, Query, rfc3339};
-use crate::alerts::span;
+use super::{AppState, Problem, Query};
 use crate::front::Front;
-use crate::text::latency;
 
 /// Whoever has an outage in hand and forgets it is reminded after this.
 const IN_HAND: Duration = Duration::from_hours(7 * 24);
@@ -102,7 +102,10 @@ pub(crate) fn warnings(front: &Front, row: &OpenRow) -> Vec<Value> {
     let now = front.clock.wall();
     let mut all: Vec<Value> = Vec::new();
     let mut add = |kind: Kind, text: String| all.push(json!({ "kind": kind.name(), "text": text }));
-    if Subject::of_row(row, now).trouble(Kind::Flapping).is_some() {
+    if Subject::of_row(row, now, probes::PROBE_KINDS)
+        .trouble(Kind::Flapping)
+        .is_some()
+    {
         let text = "it flaps: it went down three times or more within ten minutes";
         add(Kind::Flapping, text.to_owned());
     }
@@ -130,7 +133,7 @@ pub(crate) fn quiet(front: &Front, row: &OpenRow) -> Option<Value> {
     if !row.status.is_outage() && !board.quiet.is_any_active(now) {
         return None;
     }
-    let subject = Subject::of_row(row, now);
+    let subject = Subject::of_row(row, now, probes::PROBE_KINDS);
     match board.quiet.over(&subject, Kind::Outage, now) {
         Some(silence) => Some(held(silence)),
         None => explained(front, row, &subject),
@@ -237,7 +240,7 @@ pub(super) async fn acknowledge(
     let now = front.clock.wall();
     let row = front.view.load().get(&name).map(health::Row::open);
     let row = row.ok_or_else(|| Problem::no_target(&name))?;
-    let subject = Subject::of_row(&row, now);
+    let subject = Subject::of_row(&row, now, probes::PROBE_KINDS);
     let Some(outage) = subject.trouble(Kind::Outage) else {
         let state = row.status.state.name();
         let detail = format!("'{name}' is {state}: there is nothing to have in hand");

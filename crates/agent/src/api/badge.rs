@@ -6,13 +6,13 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use base::Duration;
+use config_reader::text;
 use maud::{Markup, html};
 
 use super::targets::{Name, name_of};
 use super::uptime::{of_one, over};
 use super::{AppState, Problem, Query};
 use crate::history::{Uptime, percent_in_words};
-use crate::text;
 
 /// What is shown of a name at most: longer ones would be wider than the pages that they stand on.
 const LETTERS: usize = 48;

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use base::{Time, Wall};
+use config_reader::text::{
+    finding_code, finding_name, millis, parse_rfc3339, rfc3339, whole_millis,
+};
 use health::{
-    Account, Explanation, Finding, Missing, OpenRow, Phase, State as Condition, Transition,
+    Account, Explanation, Finding, Missing, OpenRow, Past, Phase, State as Condition, Transition,
 };
 use serde_json::{Map, Value, json};
 
@@ -14,9 +17,8 @@ use super::failure::{code, failure};
 use super::target::{Target, ballots, order};
 use super::targets::{Name, name_of};
 use super::{AppState, Problem, Query, definition};
-use crate::figures::{Past, Reading};
+use crate::figures::Reading;
 use crate::front::{Front, Told};
-use crate::text::{finding_code, finding_name, millis, parse_rfc3339, rfc3339, whole_millis};
 
 /// A transition and, where it is still known, what the outcome that made it said.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,6 +12,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base::{Duration, Version};
+use config_reader::text::rfc3339;
 use health::Event;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -20,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::failure::{code, failure, told_by};
 use super::target::Labels;
-use super::{AppState, Problem, Query, rfc3339};
+use super::{AppState, Problem, Query};
 use crate::events::{Later, parse_id};
 use crate::front::Front;
 

@@ -97,7 +97,7 @@ fn has_label(row: &Row, (key, value): &(String, String)) -> bool {
 fn mentions(front: &Front, row: &Row, text: &str) -> bool {
     let definition = row.definition();
     contains(&definition.name, text)
-        || contains(&definition.probe.safe_address(), text)
+        || contains(&probes::safe_address(&definition.probe), text)
         || definition
             .group
             .as_deref()

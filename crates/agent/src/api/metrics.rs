@@ -17,10 +17,10 @@ use axum::response::{IntoResponse, Response};
 use base::Time;
 use health::{Row, View};
 
-use self::families::{Family, PER_TARGET, node};
-use self::writer::Writer;
 use super::AppState;
 use crate::front::Front;
+use families::{Family, PER_TARGET, node};
+use writer::Writer;
 
 /// How many targets are written at once.
 const ROWS: usize = 256;

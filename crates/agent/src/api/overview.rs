@@ -126,14 +126,14 @@ impl Overview {
 #[cfg(test)]
 mod tests {
     use base::{Slot, Version, Wall};
-    use health::{Definition, OpenRow, Probe, Rule, Source, Status, Tcp};
+    use health::{Definition, OpenRow, Rule, Source, Status};
 
     use super::*;
 
     fn row(n: u32) -> OpenRow {
         let definition = Definition {
             name: format!("t{n:05}").into(),
-            probe: Probe::Tcp(Box::new(Tcp::connect("db.example:1"))),
+            probe: health::ProbeSpec::http_get("http://db.example/"),
             interval: Duration::from_secs(10),
             timeout: Duration::from_secs(2),
             rule: Rule::default(),

@@ -8,11 +8,11 @@ use std::time::Duration;
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use probes::blackbox::modules::{Module, Modules};
+use probes::blackbox::{Found, ProbeRequest};
 use url::form_urlencoded;
 
 use super::{AppState, Problem};
-use crate::config::{Module, Modules};
-use crate::probe::{Found, Wish};
 
 /// How long Prometheus waits unless it says so.
 const SCRAPE: f64 = 120.0;
@@ -45,7 +45,7 @@ pub(super) async fn probe(
         name
     };
     let target = parameter("target");
-    let Some(mut wish) = Wish::new(modules, &name, &target, &settings.allow_targets) else {
+    let Some(mut wish) = ProbeRequest::new(modules, &name, &target, &settings.allow_targets) else {
         return refused(format!("Unknown module {name:?}"));
     };
     let module = Arc::clone(&wish.module);

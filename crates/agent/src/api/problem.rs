@@ -3,10 +3,10 @@
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderName, HeaderValue};
 use axum::response::{IntoResponse, Response};
+use config_reader::error::ConfigError;
 use serde::Serialize;
 
 use super::token::Missing;
-use crate::config::Fault;
 use crate::front::Unanswered;
 
 /// Why a request was not done. Unless the detail says otherwise, nothing was changed.
@@ -71,7 +71,7 @@ impl Problem {
     }
 
     /// What was sent reads as JSON but is no definition.
-    pub(crate) fn faults(faults: &[Fault]) -> Self {
+    pub(crate) fn faults(faults: &[ConfigError]) -> Self {
         Self::mistakes(faults.iter().map(|fault| Mistake {
             file: None,
             ..Mistake::of(fault)
@@ -79,7 +79,7 @@ impl Problem {
     }
 
     /// A file is wrong.
-    pub(crate) fn faults_in_files(faults: &[Fault]) -> Self {
+    pub(crate) fn faults_in_files(faults: &[ConfigError]) -> Self {
         Self::mistakes(faults.iter().map(Mistake::of))
     }
 
@@ -132,7 +132,7 @@ impl Problem {
 }
 
 impl Mistake {
-    fn of(fault: &Fault) -> Self {
+    fn of(fault: &ConfigError) -> Self {
         Self {
             file: Some(fault.file.to_string()),
             line: Some(fault.line),

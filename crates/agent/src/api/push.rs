@@ -14,19 +14,19 @@ use axum::body::{Body, BodyDataStream};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use base::Duration;
-use health::{Answer, Probe, SecretSource, Source};
+use config_reader::expand::expand;
+use config_reader::secret;
+use health::{Answer, SecretSource, Source};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 
-use self::report::Report;
 use super::access::{has_writers_token, may_read, shown_token};
 use super::targets::{Name, name_of};
 use super::writes::is_same;
 use super::{AppState, Problem, Query};
-use crate::expand::expand;
 use crate::front::{Front, Unanswered};
-use crate::secret;
+use report::Report;
 
 /// How long an unfinished body delays a success, which has a deadline to meet.
 const SUCCESS_WAIT: Duration = Duration::from_millis(500);
@@ -124,13 +124,16 @@ fn expected(
     let view = front.view.load();
     let row = view.get(name);
     let definition = row.map(|row| row.definition());
-    let push = match definition.as_deref().map(|definition| &definition.probe) {
-        Some(Probe::Push(push)) => push,
+    let push = match definition
+        .as_deref()
+        .map(|it| it.probe.push().ok_or(&it.probe))
+    {
+        Some(Ok(push)) => push,
         // Who may not read learns nothing of what there is.
         _ if !is_reader() => return Err(not_let_in()),
         None => return Err(Problem::no_target(name)),
-        Some(probe) => {
-            let kind = probe.kind();
+        Some(Err(probe)) => {
+            let kind = probes::kind_of(probe.tag());
             let detail = format!(
                 "'{name}' is asked by '{kind}' and sends no heartbeats; they are for targets with 'push'"
             );

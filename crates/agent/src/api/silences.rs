@@ -7,16 +7,16 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use base::{Duration, Wall};
+use config_reader::text::{parse_rfc3339, rfc3339};
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence, Subject};
+use notify::patterns::{self, PATTERNS_MAX};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::targets::{Name, name_of};
 use super::writes::{authorize, read};
-use super::{AppState, Problem, Query, rfc3339};
-use crate::alerts::patterns::{self, PATTERNS_MAX};
+use super::{AppState, Problem, Query};
 use crate::front::Front;
-use crate::text::parse_rfc3339;
 
 /// Conditions of one silence at most.
 const MATCHERS_MAX: usize = 100;
@@ -168,7 +168,7 @@ fn is_well_again(front: &Front, silence: &Silence) -> bool {
     let row = target.and_then(|matcher| view.get(&matcher.value));
     row.is_none_or(|row| {
         let now = front.clock.wall();
-        let subject = Subject::of_row(&row.open(), now);
+        let subject = Subject::of_row(&row.open(), now, probes::PROBE_KINDS);
         !silence.covers(&subject, Kind::Outage, now, Patterns::default())
     })
 }
@@ -200,7 +200,7 @@ pub(super) async fn put(
 /// How many targets there are now that it is for.
 fn covered(front: &Front, silence: &Silence) -> usize {
     let view = front.view.load();
-    let patterns = Patterns(crate::alerts::fits);
+    let patterns = Patterns(notify::fits);
     let is_for = |row: &health::Row| {
         let target = row.open().definition;
         silence
@@ -263,7 +263,7 @@ fn silence(front: &Front, posted: Posted) -> Result<Silence, Problem> {
     // One that only asks for what is missing would silence everything.
     let says_something = |m: &Matcher| {
         let fits_nothing = match m.is_regex {
-            true => crate::alerts::fits(&m.value, ""),
+            true => notify::fits(&m.value, ""),
             false => m.value.is_empty(),
         };
         fits_nothing != m.is_equal

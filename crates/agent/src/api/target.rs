@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use base::Time;
+use config_reader::text::{millis, rfc3339, whole_millis};
 use health::{Finding, OpenRow, Row};
 use serde::Serialize;
 use serde::ser::{SerializeMap, Serializer};
@@ -12,7 +13,6 @@ use super::failure::{code, error_of};
 use crate::discover::found_by;
 use crate::figures::Reading;
 use crate::front::Front;
-use crate::text::{millis, rfc3339, whole_millis};
 
 /// One target, borrowed from the view.
 #[derive(Debug, Serialize)]
@@ -122,7 +122,7 @@ impl<'a> Target<'a> {
                 Some(Finding::Inconclusive(doubt)) => Some(doubt.words()),
                 _ => None,
             },
-            probe: definition.probe.kind(),
+            probe: probes::kind_of(definition.probe.tag()),
             interval_ms: whole_millis(definition.interval),
             timeout_ms: whole_millis(definition.timeout),
             labels: Labels(&definition.labels),
@@ -131,7 +131,7 @@ impl<'a> Target<'a> {
                 Some(_) => "discover",
                 None => row.source.name(),
             },
-            address: definition.probe.safe_address(),
+            address: probes::safe_address(&definition.probe).into(),
             shadowed: row.shadowed(),
             quiet: super::alerts::quiet(front, row),
         }

@@ -13,8 +13,7 @@ use health::{OpenRow, Reach, Row, View};
 use serde::Serialize;
 
 use super::target::Target;
-use super::token;
-use super::{AppState, Filter, Freshness, Problem, Query};
+use super::{AppState, Filter, Freshness, Problem, Query, token};
 use crate::front::Front;
 use crate::latency;
 

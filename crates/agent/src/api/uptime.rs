@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::State;
 use base::{Duration, Wall};
+use config_reader::text::{millis, rfc3339, whole_millis};
 use health::Row;
 use health::history::{Cell, Past, Ring, Sum};
 use serde_json::{Value, json};
@@ -13,7 +14,6 @@ use super::targets::{Name, Page, name_of};
 use super::{AppState, Filter, Problem, Query};
 use crate::front::Front;
 use crate::history::{Uptime, cell_percent, slice};
-use crate::text::{millis, rfc3339, whole_millis};
 
 /// What another node knows of so many targets over a week fits one message.
 const TARGETS: usize = 400;

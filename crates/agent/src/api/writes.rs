@@ -10,14 +10,14 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base::{Duration, Version};
+use config_reader::text::encode_segment;
+use discovery::config::FOUND_BY;
 use health::{Answer, Row};
 use serde_json::{Value, json};
 
 use super::target::Target;
 use super::targets::{Name, name_of};
-use super::token;
-use super::{AppState, Problem, Query, definition, encode_segment};
-use crate::config::FOUND_BY;
+use super::{AppState, Problem, Query, definition, token};
 use crate::discover::found_by;
 use crate::front::Front;
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Duration;
+use discovery::config::Discovery;
 use health::{Answer, Definition, Row, Source, View};
 use tokio::task::JoinSet;
 
 use super::found_by;
-use crate::config::Discovery;
 use crate::front::{Front, Unanswered};
 
 /// Writes under way at once; the disk takes many with one flush.

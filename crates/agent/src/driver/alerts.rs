@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use base::Duration;
+use config::shared::ALERTS;
 use health::Input;
 use health::alerting::{Answer, Message as Alert};
+use notify::Alerting;
 use tokio::sync::oneshot;
 
 use super::{Driver, Message};
-use crate::alerts::Alerting;
-use crate::config::shared::ALERTS;
 
 /// How often the maintenance windows that come next are looked up: far more are known ahead.
 const LOOK_UP_EVERY: Duration = Duration::from_mins(10);

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use base::{Duration, Wall};
 use health::alerting::{Answer, Message};
+use net::http_client::HttpClient;
+use notify::{Alerting, Origin, over, sample};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use crate::alerts::{Alerting, Origin, over, sample};
 use crate::front::Front;
-use crate::post::Postman;
 
 /// Enough threads for every sink's messages in flight, each with a DNS lookup.
 const THREADS_MAX: usize = 2_048;
@@ -47,7 +47,7 @@ impl Courier {
         let office = Office {
             front: Arc::clone(front),
             ways: Arc::clone(&ways),
-            postman: Arc::new(Postman::new()),
+            postman: Arc::new(HttpClient::new()),
         };
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -100,7 +100,7 @@ impl Courier {
 struct Office {
     front: Arc<Front>,
     ways: Arc<ArcSwap<Alerting>>,
-    postman: Arc<Postman>,
+    postman: Arc<HttpClient>,
 }
 
 /// Runs a delivery on its own thread. `done` gets a result even after a timeout or a panic.

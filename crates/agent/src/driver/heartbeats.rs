@@ -2,9 +2,9 @@
 
 use base::Duration;
 use health::{Check, Input, Outcome};
+use probes::Finished;
 
 use super::{Driver, Reply};
-use crate::probe::Finished;
 
 impl Driver {
     /// Empties the inbox. Unlike other writes, heartbeats count even while the disk fails.

@@ -5,9 +5,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::Way;
+use transport::Reason;
 
 use super::Driver;
-use crate::cluster::Reason;
 use crate::meters::IGNORED;
 
 impl Driver {

@@ -9,9 +9,10 @@ use std::sync::mpsc::{Sender, channel};
 
 use base::{Duration, Slot};
 use health::{Check, Definition, Doubt, Finding, Outcome, Source};
+use net::guard::Trust;
+use probes::{Finished, Job, Prepared, Shared};
 
 use super::{Driver, Message};
-use crate::probe::{self, Finished, Job, Prepared, Shared, Trust};
 
 /// A compiled target, or why this node can't probe it.
 pub(crate) type Outfit = Result<Arc<Prepared>, Arc<str>>;
@@ -197,7 +198,7 @@ impl Driver {
     pub(super) fn refresh_outside(&mut self) {
         let mut defined = std::mem::take(&mut self.defined);
         for (&slot, one) in &mut defined {
-            if one.source == Source::Api || probe::reads_outside(&one.definition) {
+            if one.source == Source::Api || probes::reads_outside(&one.definition) {
                 self.prepare(slot, one);
             }
         }
@@ -208,7 +209,7 @@ impl Driver {
 impl Defined {
     /// A target made through the API may not read any.
     fn reads_files(&self) -> bool {
-        self.source == Source::File && probe::reads_files(&self.definition)
+        self.source == Source::File && probes::Probe::of(&self.definition).reads_files()
     }
 
     fn take(&mut self, outfit: Outfit) {
@@ -224,7 +225,7 @@ impl Defined {
 }
 
 fn outfit(definition: &Definition, trust: Trust, shared: &Shared) -> Outfit {
-    let prepared = probe::prepare(definition, trust, shared);
+    let prepared = probes::prepare(definition, trust, shared);
     prepared
         .map(Arc::new)
         .map_err(|error| error.to_string().into())

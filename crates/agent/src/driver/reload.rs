@@ -7,11 +7,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use config::Config;
+use config_reader::error::ConfigError;
 use health::{Cause, Diff, Input, Source};
+use transport::{Address, Keyring};
 
 use super::{Driver, LocalFile, Message, guard};
-use crate::cluster::{Address, Keyring};
-use crate::config::{self, Config, Fault};
 use crate::front::Settings;
 
 /// Settings of the cluster that hold until the process ends; `None` where the command line says
@@ -93,7 +94,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn reloaded(&mut self, outcome: Result<Box<Config>, Vec<Fault>>) {
+    pub(super) fn reloaded(&mut self, outcome: Result<Box<Config>, Vec<ConfigError>>) {
         if std::mem::take(&mut self.read_again) {
             self.is_reloading = false;
             self.reload(Cause::Wanted);
@@ -146,8 +147,8 @@ impl Driver {
     /// A file that says nothing at all takes nothing away: it is being written, or was lost.
     fn unless_emptied(
         &self,
-        outcome: Result<Box<Config>, Vec<Fault>>,
-    ) -> Result<Box<Config>, Vec<Fault>> {
+        outcome: Result<Box<Config>, Vec<ConfigError>>,
+    ) -> Result<Box<Config>, Vec<ConfigError>> {
         let mut rows = self.node.view().rows(None);
         let has_some = rows.any(|row| row.source == Source::File);
         match (&self.config_path, outcome) {
@@ -232,8 +233,8 @@ impl Driver {
 const READER_PANICKED: &str = "reading it panicked; please report this";
 
 /// A fault of the whole file.
-fn blame(path: &std::path::Path, message: &str) -> Fault {
-    Fault {
+fn blame(path: &std::path::Path, message: &str) -> ConfigError {
+    ConfigError {
         file: path.display().to_string().into(),
         line: 1,
         column: 1,

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use base::{Duration, Time};
+use config::shared::{ALERTS, DISCOVER, Resolved};
+use config::{Config, SharedSections};
 use health::Input;
-use health::section::{Changes, Item, Section};
+use health::section::{Changes, Item, MAINTENANCE, Section};
+use notify::Alerting;
 
 use super::Driver;
-use crate::alerts::Alerting;
 use crate::applied::{Availability, Lists};
-use crate::config::shared::{ALERTS, DISCOVER, MAINTENANCE, Resolved};
-use crate::config::{Config, SharedSections};
 
 /// How often other nodes' items are resolved again: a secret file may appear or change.
 const RESOLVE_EVERY: Duration = Duration::from_secs(10);

@@ -33,8 +33,8 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Clock;
     use crate::front::{Ask, Asks, Front, Identity, Settings};
+    use net::clock::Clock;
 
     #[derive(Debug)]
     struct FullQueue;

@@ -9,11 +9,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use base::{Duration, Time, Wall};
 use health::history::{Export, Message, Note, Question};
+use net::clock::Clock;
 use tokio::sync::oneshot;
 
 use super::Recalled;
 use crate::backup::Piece;
-use crate::clock::Clock;
 
 /// Check results that may wait: a minute at 10,000 checks a second.
 const NOTES_MAX: usize = 600_000;

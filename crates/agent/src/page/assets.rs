@@ -1,11 +1,10 @@
 //! Style and script, built into the binary and named by their content.
 
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use axum::extract::{Path, State};
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use std::sync::Arc;
 
 use super::not_found;
 use crate::api::AppState;

@@ -11,6 +11,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use base::{Duration, Time, Wall};
+use config_reader::text::encode_segment;
 use health::history::Past;
 use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condition, View};
 use maud::{Markup, html};
@@ -18,8 +19,8 @@ use maud::{Markup, html};
 use super::layout::Frame;
 use super::{answer, not_found, parts, trouble, words};
 use crate::api::{
-    AppState, Change, Name, Query, TargetDetails, definition_to_json, encode_segment, failure,
-    missing, name_of, order,
+    AppState, Change, Name, Query, TargetDetails, definition_to_json, failure, missing, name_of,
+    order,
 };
 use crate::discover::found_by;
 use crate::front::Front;
@@ -115,8 +116,8 @@ fn head(front: &Front, details: &TargetDetails) -> Markup {
             }
             @if row.shadowed() { span.badge { "the API's definition is shadowed by the file's" } }
             p.where {
-                span { (definition.probe.safe_address()) }
-                span { (definition.probe.kind()) " every " (words::exact(definition.interval))
+                span { (probes::safe_address(&definition.probe)) }
+                span { (probes::kind_of(definition.probe.tag())) " every " (words::exact(definition.interval))
                     ", timeout " (words::exact(definition.timeout)) }
                 @if let Some(group) = definition.group.as_deref() {
                     span { "group " a href={ "/?group=" (encode_segment(group)) } { (group) } }

@@ -1,9 +1,10 @@
 //! What stands around every page: head, top bar, and the places that the script writes to.
 
+use config_reader::text::rfc3339;
 use maud::{DOCTYPE, Markup, html};
 
 use super::{assets, parts, words};
-use crate::api::{AppState, Freshness, rfc3339};
+use crate::api::{AppState, Freshness};
 
 /// A page's outside.
 #[derive(Debug)]

@@ -1,13 +1,14 @@
 //! The table of targets, a hundred to a page.
 
 use base::{Duration, Time, Wall};
+use config_reader::text::{self, encode_segment};
 use health::history::Past;
 use health::{Finding, OpenRow, Row};
 use maud::{Markup, html};
 
 use super::overview::{Piles, Wish};
-use super::{beat, parts, words};
-use crate::api::{encode_segment, error_of, held_back, quiet_in_a_word};
+use super::{beat, parts};
+use crate::api::{error_of, held_back, quiet_in_a_word};
 use crate::front::Front;
 use crate::history::Uptime;
 
@@ -104,7 +105,7 @@ fn line(front: &Front, row: &OpenRow, past: &Past, (now, wall): (Time, Wall)) ->
             }
             th scope="row" {
                 a href={ "/targets/" (encode_segment(name)) } data-row { (name) }
-                span.address { (row.definition.probe.safe_address()) }
+                span.address { (probes::safe_address(&row.definition.probe)) }
             }
             td.since { (parts::ago(row.status.since, wall)) }
             @let uptime = Uptime::of(past, BEATS, wall);
@@ -112,7 +113,7 @@ fn line(front: &Front, row: &OpenRow, past: &Past, (now, wall): (Time, Wall)) ->
                 (beat::beat(past, &uptime))
                 @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) } }
             }
-            td.latency { @if let Some(latency) = crate::latency::last_known(front, row) { (words::latency(latency)) } }
+            td.latency { @if let Some(latency) = crate::latency::last_known(front, row) { (text::latency(latency)) } }
             td.error {
                 @if let Some(error) = error_of(row, &reading) { (error) }
                 @else if let Some(doubt) = doubt { span.doubt { "could not tell: " (doubt) } }

@@ -1,11 +1,11 @@
 //! Small pieces that several pages show.
 
 use base::Wall;
+use config_reader::text::rfc3339;
 use health::{State, Status};
 use maud::{Markup, html};
 
 use super::words;
-use crate::api::rfc3339;
 
 /// A state as shape, colour and word.
 pub(super) fn state(state: State) -> Markup {

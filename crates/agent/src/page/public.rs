@@ -13,15 +13,17 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base::{Duration, Time, Wall};
+use config_reader::text::rfc3339;
 use maud::{DOCTYPE, Markup, html};
 use tokio::sync::Mutex;
 
 use super::{assets, html_response, parts, with_prefix};
-use crate::api::{AppState, rfc3339};
+use crate::api::AppState;
 use crate::front::Front;
 use month::Months;
-pub(crate) use service::public_name;
 use service::{Condition, Service, Services, services};
+
+pub(crate) use service::public_name;
 
 /// How long a rendering is reused, per target on the node.
 const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(100);

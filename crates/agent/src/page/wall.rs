@@ -4,12 +4,11 @@
 //! when a square changed.
 
 use base::Time;
-
+use config_reader::text::encode_segment;
 use health::{Row, View};
 use maud::{Markup, html};
 
 use super::overview::Piles;
-use crate::api::encode_segment;
 use crate::front::Front;
 
 /// Fewer targets are seen at a glance in the table.

@@ -1,10 +1,7 @@
 //! Spans and moments as people read them. `app.js` writes spans the same way.
 
 use base::{Duration, Wall};
-
-use crate::text::rfc3339;
-
-pub(super) use crate::text::latency;
+use config_reader::text::rfc3339;
 
 /// "3 m 12 s": the two largest units.
 pub(super) fn span(span: Duration) -> String {

@@ -8,17 +8,18 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 
 use base::{Duration, NodeId, Origin};
-use health::{ClusterConfig, Definition, Http, Node, Probe, Rule};
+use config::{Config, Rest};
+use health::ProbeSpec;
+use health::{ClusterConfig, Definition, Node, Rule};
+use net::clock::Clock;
+use probes::{Shared, Workers};
+use transport::Transport;
 
 use super::limits::Limits;
 use super::{RunError, RunOptions, find};
-use crate::clock::Clock;
-use crate::cluster::Transport;
-use crate::config::{Config, Rest};
 use crate::disk::{self, Disk};
 use crate::driver::{Courier, Driver, Ending, Fixed, LocalFile, Message, Parts, Room};
 use crate::front::Front;
-use crate::probe::{Shared, Workers};
 
 /// What a node is made of once its API answers.
 pub(super) struct Boot {
@@ -87,10 +88,11 @@ impl Boot {
         let listen = transport.as_ref().map(Transport::address);
         let node = Node::new(health::Config {
             in_flight_max: limits.in_flight,
-            calendar: health::Calendar(crate::cron::runs_around),
-            patterns: health::alerting::Patterns(crate::alerts::fits),
+            calendar: health::Calendar(config_reader::cron::runs_around),
+            patterns: health::alerting::Patterns(notify::fits),
             fresh_origin: Origin(entropy(front.clock)),
             cluster: self.seat(listen),
+            probes: probes::PROBE_KINDS,
             ..health::Config::default()
         })
         .map_err(|error| RunError::Machine(error.to_string()))?;
@@ -190,7 +192,7 @@ fn transport(
     let Some(listen) = config.cluster.listen else {
         return Ok(None);
     };
-    let settings = crate::cluster::Settings {
+    let settings = transport::Settings {
         listen,
         label: config.cluster.label.clone(),
         keyring: config.cluster.keyring.clone(),
@@ -216,7 +218,7 @@ fn itself(front: &Front) -> Arc<Definition> {
     let address = front.identity.address;
     Arc::new(Definition {
         name: "roundsman itself".into(),
-        probe: Probe::Http(Box::new(Http::get(&format!("http://{address}/healthz")))),
+        probe: ProbeSpec::http_get(&format!("http://{address}/healthz")),
         interval: Duration::from_secs(2),
         timeout: Duration::from_secs(1),
         rule: Rule::default(),

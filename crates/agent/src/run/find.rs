@@ -9,8 +9,8 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use base::Duration;
+use transport::{Address, peers_among, resolve};
 
-use crate::cluster::{Address, peers_among, resolve};
 use crate::driver::Message;
 use crate::front::Front;
 

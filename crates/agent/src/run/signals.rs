@@ -1,7 +1,8 @@
 //! SIGHUP, SIGTERM and SIGINT, from the first moment of the process on.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::SyncSender;
 
 use base::Duration;

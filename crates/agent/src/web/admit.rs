@@ -9,10 +9,10 @@ use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
+use config::Readers;
 
 use crate::api::access::may_read;
 use crate::api::{AppState, Problem};
-use crate::config::Readers;
 use crate::front::Front;
 use crate::page::{is_asset, public_name};
 

@@ -3,6 +3,8 @@
 //! hyper speaks HTTP/1.1; what is ours is the bound on how many are open, the limits on slow
 //! clients and the end within a second once the node stops.
 
+mod patience;
+
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,8 +24,6 @@ use tower::ServiceExt as _;
 
 use super::router_with;
 use crate::front::Front;
-
-mod patience;
 use patience::Patience;
 
 /// How long the head of a request may take, and how long a connection may wait for the next one.

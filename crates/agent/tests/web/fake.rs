@@ -4,15 +4,18 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use base::{Duration, Origin, Slot, Time, Version, Wall};
+use config_reader::error::ConfigError;
+use config_reader::secret::Secret;
+use health::ProbeSpec;
 use health::alerting::{Board, Silence};
 use health::{
-    Account, Answer, Definition, Diff, Doubt, Event, Explanation, Finding, Http, Missing, OpenRow,
-    Outcome, Phases, Probe, Reason, Row, Rule, Source, State, Status, Tcp, View,
+    Account, Answer, Definition, Diff, Doubt, Event, Explanation, Finding, Missing, OpenRow,
+    Outcome, Phases, Reason, Row, Rule, Source, State, Status, View,
 };
-use roundsman_agent::clock::Clock;
-use roundsman_agent::config::Fault;
+use net::clock::Clock;
+use probes::Probe;
+use probes::tcp::Tcp;
 use roundsman_agent::front::{Ask, Asks, Front, Identity, Settings, Told};
-use roundsman_agent::secret::Secret;
 
 pub(crate) const TOKEN: &str = "correct-horse";
 const ORIGIN: Origin = Origin(0xfeed);
@@ -110,9 +113,10 @@ fn definition(n: u32, name: &str) -> Definition {
             n / 250,
             n % 250
         ))))
+        .spec()
     } else {
         let url = format!("https://user:hunter2@{}.example/healthz", n % 97);
-        Probe::Http(Box::new(Http::get(&url)))
+        ProbeSpec::http_get(&url)
     };
     let groups = [
         "web", "web", "search", "web", "mail", "storage", "storage", "edge",
@@ -211,7 +215,7 @@ fn outcome(finding: Finding, n: u32, k: u32, row: &OpenRow) -> Outcome {
         _ => Phases([700, 900 * slow, 2_100 * slow, 3_300 * slow, 120 * slow]),
     };
     outcome.address = Some(IpAddr::from([10, 0, 0, 7]));
-    if matches!(row.definition.probe, Probe::Http(_)) && finding == Finding::Passed {
+    if probes::kind_of(row.probe_tag()) == "http" && finding == Finding::Passed {
         outcome.http_status = Some(200);
         outcome.cert_expiry = Some(Wall(now().0 + i64::from(n % 90) * 86_400_000));
     }
@@ -395,9 +399,9 @@ impl Asks for Driver {
 
 impl Driver {
     /// Every second reload finds a mistake.
-    fn reload(&self) -> Result<Diff, Vec<Fault>> {
+    fn reload(&self) -> Result<Diff, Vec<ConfigError>> {
         if self.version().seq.is_multiple_of(2) {
-            return Err(vec![Fault {
+            return Err(vec![ConfigError {
                 file: "roundsman.yaml".into(),
                 line: 3,
                 column: 5,

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use roundsman_agent::config::Metrics;
+use config::Metrics;
 use roundsman_agent::front::Settings;
 use roundsman_agent::web;
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::http::{HeaderValue, Method, StatusCode};
 use roundsman_agent::front::Settings;
-use roundsman_agent::{config, web};
+use roundsman_agent::web;
 
 use crate::fake;
 use crate::schema::{Answer, ask, demand_documented, get, request};

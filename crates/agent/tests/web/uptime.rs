@@ -6,11 +6,11 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode};
 use base::{Duration, Slot, Wall};
+use config::Readers;
+use config_reader::secret::Secret;
 use health::State;
 use health::history::{Cell, Message, Note, Record, Ring, Seen, Step, Terms};
-use roundsman_agent::config::Readers;
 use roundsman_agent::front::{Front, Settings};
-use roundsman_agent::secret::Secret;
 use roundsman_agent::web;
 use serde_json::Value;
 

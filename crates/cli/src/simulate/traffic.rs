@@ -1,7 +1,7 @@
 //! Bytes as the network would carry them, a second.
 
-use agent::cluster::{DATAGRAM_EXTRA, MESSAGE_EXTRA};
 use sim::fleet::rehearsal::Share;
+use transport::{DATAGRAM_EXTRA, MESSAGE_EXTRA};
 use world::Bytes;
 
 /// One direction of one node, a second.

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use agent::cluster::{Keyring, Settings, Transport};
-use agent::meters::Traffic;
 use base::Way;
 use sim::strangers;
+use transport::traffic::Traffic;
+use transport::{Keyring, Settings, Transport};
 
 use crate::cluster::config;
 use crate::server::Targets;
@@ -47,7 +47,7 @@ fn resident_kib(node: &Node) -> u64 {
 fn a_flood_of_joins_with_the_key_fills_a_bounded_room_and_stops_no_check() {
     let targets = Targets::start();
     let key = tempfile::NamedTempFile::new().expect("a file");
-    let text = agent::cluster::fresh_key().expose().to_owned();
+    let text = transport::fresh_key().expose().to_owned();
     std::fs::write(key.path(), &text).expect("a key");
     let cluster = format!("cluster: {{ key_file: \"{}\" }}\n", key.path().display());
     let address = free_address();

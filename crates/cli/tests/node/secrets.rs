@@ -308,7 +308,7 @@ defaults: {{ interval: 1s, fall: 1, confirm: 0 }}
             .find(|(known, _)| known == name)
             .map(|(_, value)| value.clone())
     };
-    let parsed = agent::config::parse(&path, &config, &variable).unwrap();
+    let parsed = config::parse(&path, &config, &variable).unwrap();
     let mut outputs = vec![("Debug".to_owned(), format!("{parsed:?}"))];
     node.spawn();
     node.wait_ready();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use base::{Duration, Wall};
 
 use super::warning::{FLAPS_FOR, Warning, flaps};
+use crate::definition::ProbeKinds;
 use crate::outcome::Reason;
 use crate::row::OpenRow;
 use crate::status::{State, Status, Transition};
@@ -104,12 +105,12 @@ pub(crate) const CERTAIN: u8 = 2;
 impl Subject {
     /// A target as its row says it, without what only its owner knows.
     #[must_use]
-    pub fn of_row(row: &OpenRow, now: Wall) -> Self {
-        Self::of(row, &[], now)
+    pub fn of_row(row: &OpenRow, now: Wall, probes: ProbeKinds) -> Self {
+        Self::of(row, &[], now, probes)
     }
 
     /// A target as its row says it.
-    pub(crate) fn of(row: &OpenRow, warnings: &[Warning], now: Wall) -> Self {
+    pub(crate) fn of(row: &OpenRow, warnings: &[Warning], now: Wall, probes: ProbeKinds) -> Self {
         let (definition, status) = (&row.definition, &row.status);
         let alerting = definition.alerting.as_deref();
         let mut troubles: Vec<Trouble> = outage(status).into_iter().collect();
@@ -135,7 +136,7 @@ impl Subject {
             group: definition.group.clone(),
             labels: definition.labels.clone(),
             depends_on: alerting.map_or_else(Box::default, |a| a.depends_on.clone()),
-            address: definition.probe.safe_address().into(),
+            address: (probes.address)(&definition.probe).into(),
             state: status.state,
             since: status.since,
             reason: match status.reason {

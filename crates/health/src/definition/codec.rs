@@ -8,15 +8,15 @@ use std::sync::Arc;
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 
-use super::probe::{KNOWN_EVER, get_probe, kind_of, put_probe};
-use super::{Alerting, Definition, Family, Probe, Rule, Tcp};
+use super::probe::is_probe_tag;
+use super::{Alerting, Definition, ProbeSpec, Rule};
 
 /// The definition as bytes.
 #[must_use]
 pub fn encode(definition: &Definition) -> Vec<u8> {
     let mut w = Writer::new();
     w.field_bytes(1, definition.name.as_bytes());
-    put_probe(&mut w, &definition.probe);
+    w.field_bytes(definition.probe.tag(), definition.probe.bytes());
     put_span(&mut w, 4, definition.interval);
     put_span(&mut w, 5, definition.timeout);
     w.field(6, |w| {
@@ -48,7 +48,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
     let (mut name, mut probe, mut labels) = (None, None, Vec::new());
     let mut rest = Definition {
         name: Arc::from(""),
-        probe: Probe::Tcp(Box::new(Tcp::connect(""))),
+        probe: ProbeSpec::new(2, |_| {}),
         interval: INTERVAL,
         timeout: TIMEOUT,
         rule: Rule::default(),
@@ -78,7 +78,11 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
             10 => rest.group = Some(field.rest_text()?.into()),
             20 => rest.alerting = Some(Box::new(Alerting::get(field)?)),
             40 => rest.networks = Some(field.rest_text()?.into()),
-            _ => probe = get_probe(tag, field)?.or(probe),
+            _ if is_probe_tag(tag) => {
+                let bytes = field.raw(field.left())?;
+                probe = Some(ProbeSpec::new(tag, |w| w.raw(bytes)));
+            }
+            _ => {}
         }
     }
     Ok(Definition {
@@ -121,16 +125,12 @@ pub(crate) fn labels_in(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
     labels.filter_map(|(_, mut field)| Some((field.text().ok()?, field.text().ok()?)))
 }
 
-/// The probe's kind in an encoded definition that was read before.
-pub(crate) fn kind_in(bytes: &[u8]) -> &'static str {
-    let kind = fields_in(bytes).find_map(|(tag, _)| kind_of(tag));
-    kind.expect("a definition that was read before has a probe")
-}
-
-/// Whether an encoded definition that was read before has a probe that older nodes don't know.
-pub(crate) fn is_newer_in(bytes: &[u8]) -> bool {
-    let mut tags = fields_in(bytes).map(|(tag, _)| tag);
-    tags.any(|tag| kind_of(tag).is_some() && tag > KNOWN_EVER)
+/// The probe's tag in an encoded definition that was read before.
+pub(crate) fn probe_tag_in(bytes: &[u8]) -> u64 {
+    let probe = fields_in(bytes).find(|(tag, _)| is_probe_tag(*tag));
+    probe
+        .expect("a definition that was read before has a probe")
+        .0
 }
 
 /// Whether an encoded definition that was read before is paused.
@@ -147,50 +147,27 @@ fn fields_in(bytes: &[u8]) -> impl Iterator<Item = (u64, Reader<'_>)> {
 const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) fn put_span(w: &mut Writer, tag: u64, span: Duration) {
+/// Writes a duration in microseconds.
+pub fn put_span(w: &mut Writer, tag: u64, span: Duration) {
     w.field_number(tag, u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
 }
 
-pub(super) fn get_span(mut r: Reader<'_>) -> Result<Duration, DecodeError> {
+/// Reads what [`put_span`] wrote.
+pub fn get_span(mut r: Reader<'_>) -> Result<Duration, DecodeError> {
     Ok(Duration::from_micros(r.number()?))
 }
 
-pub(super) fn put_flag(w: &mut Writer, tag: u64, flag: bool) {
+/// Writes an empty field if `flag` is set.
+pub fn put_flag(w: &mut Writer, tag: u64, flag: bool) {
     if flag {
         w.field_bytes(tag, &[]);
     }
 }
 
-pub(super) fn put_pair(w: &mut Writer, tag: u64, a: &str, b: &str) {
+/// Writes two strings as one field.
+pub fn put_pair(w: &mut Writer, tag: u64, a: &str, b: &str) {
     w.field(tag, |w| {
         w.bytes(a.as_bytes());
         w.bytes(b.as_bytes());
     });
 }
-
-const FAMILIES: [Family; 5] = [
-    Family::Any,
-    Family::PreferV4,
-    Family::PreferV6,
-    Family::OnlyV4,
-    Family::OnlyV6,
-];
-
-pub(super) fn family_number(family: Family) -> u64 {
-    FAMILIES
-        .iter()
-        .position(|&f| f == family)
-        .expect("the list is whole") as u64
-}
-
-pub(super) fn get_family(mut r: Reader<'_>) -> Result<Family, DecodeError> {
-    let value = r.number()?;
-    let at = usize::try_from(value).unwrap_or(usize::MAX);
-    FAMILIES.get(at).copied().ok_or(DecodeError::Unknown {
-        what: "address family",
-        value,
-    })
-}
-
-#[cfg(test)]
-mod tests;

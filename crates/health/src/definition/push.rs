@@ -5,9 +5,9 @@
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 
-use super::SecretSource;
 use super::codec::{get_span, put_pair, put_span};
-use super::tls::{get_source, put_source};
+use super::secret::{get_source, put_source};
+use super::{ProbeSpec, SecretSource};
 
 /// A heartbeat that must come every so often, as from a cron job.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,31 @@ pub struct Schedule {
     pub zone: Box<str>,
 }
 
+impl ProbeSpec {
+    /// Whether this is a `push` probe, the one kind that the core evaluates itself.
+    #[must_use]
+    pub const fn is_push(&self) -> bool {
+        self.tag() == Push::TAG
+    }
+
+    /// The settings of a `push` probe.
+    #[must_use]
+    pub fn push(&self) -> Option<Push> {
+        self.is_push()
+            .then(|| Push::get(Reader::new(self.bytes())).ok())?
+    }
+}
+
+impl From<&Push> for ProbeSpec {
+    fn from(push: &Push) -> Self {
+        Self::new(Push::TAG, |w| push.put(w))
+    }
+}
+
 impl Push {
+    /// The tag of `push` probes.
+    pub const TAG: u64 = 17;
+
     /// A heartbeat that comes this often, with the usual grace: a tenth, from 10 s to an hour.
     #[must_use]
     pub fn every(every: Duration) -> Self {
@@ -43,34 +67,36 @@ impl Push {
             token: None,
         }
     }
-}
 
-pub(super) fn put_push(w: &mut Writer, push: &Push) {
-    put_span(w, 1, push.every);
-    put_span(w, 2, push.grace);
-    if let Some(token) = &push.token {
-        w.field(3, |w| put_source(w, token));
-    }
-    if let Some(schedule) = &push.schedule {
-        put_pair(w, 4, &schedule.cron, &schedule.zone);
-    }
-}
-
-pub(super) fn get_push(mut r: Reader<'_>) -> Result<Push, DecodeError> {
-    let mut push = Push::every(Duration::ZERO);
-    while let Some((tag, mut field)) = r.field()? {
-        match tag {
-            1 => push.every = get_span(field)?,
-            2 => push.grace = get_span(field)?,
-            3 => push.token = Some(get_source(&mut field)?),
-            4 => {
-                push.schedule = Some(Box::new(Schedule {
-                    cron: field.text()?.into(),
-                    zone: field.text()?.into(),
-                }));
-            }
-            _ => {}
+    /// Writes the stored form.
+    pub fn put(&self, w: &mut Writer) {
+        put_span(w, 1, self.every);
+        put_span(w, 2, self.grace);
+        if let Some(token) = &self.token {
+            w.field(3, |w| put_source(w, token));
+        }
+        if let Some(schedule) = &self.schedule {
+            put_pair(w, 4, &schedule.cron, &schedule.zone);
         }
     }
-    Ok(push)
+
+    /// Reads the stored form.
+    pub fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let mut push = Self::every(Duration::ZERO);
+        while let Some((tag, mut field)) = r.field()? {
+            match tag {
+                1 => push.every = get_span(field)?,
+                2 => push.grace = get_span(field)?,
+                3 => push.token = Some(get_source(&mut field)?),
+                4 => {
+                    push.schedule = Some(Box::new(Schedule {
+                        cron: field.text()?.into(),
+                        zone: field.text()?.into(),
+                    }));
+                }
+                _ => {}
+            }
+        }
+        Ok(push)
+    }
 }

@@ -214,7 +214,7 @@ impl Node {
             }
             let warnings = self.alerting.warnings.get(row.name());
             let warnings = warnings.map_or(&[][..], |warnings| warnings);
-            let subject = Arc::new(Subject::of(&row.open(), warnings, wall));
+            let subject = Arc::new(Subject::of(&row.open(), warnings, wall, self.config.probes));
             let name = Arc::clone(&subject.name);
             self.tell_alerts(alerts::Input::Subject(name, Some(subject)));
         }

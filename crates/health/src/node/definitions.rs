@@ -306,6 +306,13 @@ impl Node {
         }
     }
 
+    /// Whether this node can check a definition that was stored under `name`.
+    pub(super) fn is_valid(&self, name: &str, definition: &Definition) -> bool {
+        *definition.name == *name
+            && definition.check().is_ok()
+            && self.config.probes.is_valid(&definition.probe)
+    }
+
     pub(super) fn stored_definition(
         &mut self,
         source: Source,
@@ -314,9 +321,7 @@ impl Node {
         let content = self.cluster.store.get(&definition_key(source, name))?;
         match definition::decode(content) {
             // A peer on another release may have written it, so it is validated again.
-            Ok(definition) if definition.name == *name && definition.check().is_ok() => {
-                Some(Arc::new(definition))
-            }
+            Ok(definition) if self.is_valid(name, &definition) => Some(Arc::new(definition)),
             _ => {
                 self.tally.unreadable += 1;
                 self.notify(Notice::Unread(Arc::clone(name)));

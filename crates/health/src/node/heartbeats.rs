@@ -12,7 +12,7 @@ use base::{Duration, Slot, Time, Version, hash64};
 use super::active_checks::Role;
 use super::{Defect, Node};
 use crate::alerts::Key;
-use crate::definition::{Definition, Probe, Push};
+use crate::definition::{Definition, Push};
 use crate::heartbeat::{Heartbeat, Job, Now, Record};
 use crate::input::{Answer, Check, Output, Request};
 use crate::outcome::{Doubt, Finding, Outcome, Phase, Reason};
@@ -60,7 +60,7 @@ pub(super) struct Heartbeats {
 impl Heartbeats {
     /// Notes a slot's new definition, or its removal.
     pub(super) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
-        let Some(definition) = definition.filter(|d| matches!(d.probe, Probe::Push(_))) else {
+        let Some(definition) = definition.filter(|d| d.probe.is_push()) else {
             self.slots.remove(&slot);
             return;
         };
@@ -96,14 +96,11 @@ impl Node {
         self.outputs.push_back(output);
     }
 
-    fn push_of(&self, slot: Slot) -> Option<Box<Push>> {
+    fn push_of(&self, slot: Slot) -> Option<Push> {
         if !self.heartbeats.is_push(slot) {
             return None;
         }
-        match &self.rows.get(slot)?.definition().probe {
-            Probe::Push(push) => Some(push.clone()),
-            _ => None,
-        }
+        self.rows.get(slot)?.definition().probe.push()
     }
 
     fn check_job(&mut self, slot: Slot, push: &Push) -> Outcome {

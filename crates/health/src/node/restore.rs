@@ -90,7 +90,7 @@ impl Node {
                     .is_ok(),
                 Key::Definition(name) => definition::decode(&value)
                     .ok()
-                    .filter(|d| d.name == name && d.check().is_ok())
+                    .filter(|d| self.is_valid(&name, d))
                     .map(|d| sorted.definitions.push(Arc::new(d)))
                     .is_some(),
             };

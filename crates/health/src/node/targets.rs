@@ -258,7 +258,10 @@ impl Node {
         active.interval = definition.interval;
         active.rule = definition.rule;
         active.owed = false;
-        let asked_otherwise = before.definition.probe != definition.probe
+        let asked_otherwise = !self
+            .config
+            .probes
+            .are_equal(&before.definition.probe, &definition.probe)
             || before.definition.rule != definition.rule;
         if asked_otherwise && !self.is_booting {
             active.counters = Counters::new(active.counters.state);

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Rng, Time};
-use health::{BodyRule, Definition, Event, Http, Probe, Rule, State};
+use health::{Definition, Event, ProbeSpec, Rule, State};
 
 use super::node::{Call, Observation, Process, Setup};
 use super::servers::Servers;
@@ -359,7 +359,7 @@ fn file_of(size: Size) -> Vec<Arc<Definition>> {
         let url = format!("http://10.{a}.{b}.{c}:8080/health");
         let plain = Definition {
             name: name_of(n, size.is_rich),
-            probe: Probe::Http(Box::new(Http::get(&url))),
+            probe: ProbeSpec::http_get(&url),
             interval: size.interval,
             timeout: Duration::from_secs(2).min(size.interval),
             rule: Rule::default(),
@@ -379,27 +379,25 @@ fn file_of(size: Size) -> Vec<Arc<Definition>> {
 }
 
 /// A definition with labels, a group, and what the answer must be like.
-fn enriched(mut plain: Definition) -> Definition {
-    if let Probe::Http(http) = &mut plain.probe {
-        http.expect.status = Box::new([(200, 204)]);
-        http.expect.body = Box::new([BodyRule::Matches("\"status\": *\"ok\"".into())]);
-    }
+fn enriched(plain: Definition) -> Definition {
+    // The size of a status range and a body pattern; simulated probes never read them.
+    let probe = ProbeSpec::new(plain.probe.tag(), |w| {
+        w.raw(plain.probe.bytes());
+        w.raw(&[0; 23]);
+    });
     let labels = [("team", "payments"), ("env", "production"), ("tier", "1")];
     Definition {
         labels: labels.map(|(key, value)| (key.into(), value.into())).into(),
         group: Some("storefront".into()),
+        probe,
         ..plain
     }
 }
 
 /// What a definition of [`file_of`] takes as a type: itself, its counts, name, probe and text.
 fn held(definition: &Definition) -> usize {
-    let Probe::Http(http) = &definition.probe else {
-        unreachable!("the file holds nothing else");
-    };
     let counts = 2 * size_of::<usize>();
-    let text = http.url.len() + http.method.len();
-    2 * counts + size_of_val(definition) + definition.name.len() + size_of_val(&**http) + text
+    2 * counts + size_of_val(definition) + definition.name.len() + definition.probe.bytes().len()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Rng, Time};
-use health::{Definition, Http, Probe, Rule};
+use health::{Definition, ProbeSpec, Rule};
 
 use crate::target::{Mood, Server, definition};
 
@@ -214,7 +214,7 @@ pub(crate) fn edit(rng: &mut Rng, file: &[Arc<Definition>]) -> Vec<Arc<Definitio
                 }));
             }
             4 => {
-                let probe = Probe::Http(Box::new(Http::get("http://sim/other")));
+                let probe = ProbeSpec::http_get("http://sim/other");
                 edited.push(Arc::new(Definition {
                     probe,
                     ..Definition::clone(definition)

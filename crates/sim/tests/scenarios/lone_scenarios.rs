@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Time};
-use health::{Definition, Http, Probe, Rule};
+use health::{Definition, ProbeSpec, Rule};
 use sim::lone::{Fault, Plan, Report, run};
 use sim::{Mood, Server};
 
@@ -18,7 +18,7 @@ fn fleet(targets: u32, local: bool, span_s: u64) -> Plan {
         let name: Arc<str> = format!("t{i}").into();
         file.push(Arc::new(Definition {
             name: Arc::clone(&name),
-            probe: Probe::Http(Box::new(Http::get("http://sim/"))),
+            probe: ProbeSpec::http_get("http://sim/"),
             interval: SECOND,
             timeout: SECOND / 2,
             rule: Rule::default(),

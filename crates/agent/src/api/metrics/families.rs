@@ -3,11 +3,12 @@
 use base::{Duration, Time, Way};
 use health::alerting::label_name;
 use health::{Finding, Phase, Row, State, View};
+use transport::Reason;
+use transport::traffic::Lane;
 
 use super::writer::Writer;
-use crate::cluster::Reason;
 use crate::front::Front;
-use crate::meters::{ALERTED, IGNORED, Lane, Meters};
+use crate::meters::{ALERTED, IGNORED, Meters};
 
 /// A family with series for each target; the names are blackbox_exporter's.
 #[derive(Debug)]
@@ -96,7 +97,7 @@ fn duration(row: &Row, front: &Front, out: &mut Writer) {
 fn http_duration(row: &Row, front: &Front, out: &mut Writer) {
     let figures = &front.figures;
     let reading = figures.read(row.slot);
-    if reading.last.is_none() || row.kind() != "http" {
+    if reading.last.is_none() || probes::kind_of(row.probe_tag()) != "http" {
         return;
     }
     for phase in Phase::ALL {

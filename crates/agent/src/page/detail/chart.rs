@@ -1,10 +1,11 @@
 //! Small drawings, as SVG whose sizes are attributes: the security policy allows no inline style.
 
-use health::{Finding, Phase, Phases};
+use config_reader::text::{self, finding_name};
+use health::{Finding, Past, Phase, Phases};
 use maud::{Markup, html};
 
-use crate::api::{failure, finding_name};
-use crate::figures::{Past, RECENT};
+use crate::api::failure;
+use crate::figures::RECENT;
 use crate::page::words;
 
 /// The phases of one check, side by side, as long as they took.
@@ -29,10 +30,10 @@ pub(super) fn phases(phases: &Phases) -> Markup {
                 @let span = phases.get(phase);
                 li .none[span.is_zero()] {
                     span class={ "swatch " (phase.name()) } {}
-                    (phase.name()) " " b { @if span.is_zero() { "–" } @else { (words::latency(span)) } }
+                    (phase.name()) " " b { @if span.is_zero() { "–" } @else { (text::latency(span)) } }
                 }
             }
-            li.total { "total " b { (words::latency(phases.total())) } }
+            li.total { "total " b { (text::latency(phases.total())) } }
         }
     }
 }
@@ -73,12 +74,12 @@ pub(super) fn recent(recent: &[Past]) -> Markup {
                 }
             }
         }
-        p.quiet { "longest " (words::latency(recent.iter().map(|p| p.latency).max().unwrap_or_default())) }
+        p.quiet { "longest " (text::latency(recent.iter().map(|p| p.latency).max().unwrap_or_default())) }
     }
 }
 
 fn tell(past: &Past) -> String {
-    let took = words::latency(past.latency);
+    let took = text::latency(past.latency);
     match past.finding {
         Finding::Passed => format!("passed in {took}"),
         Finding::Failed(reason) => {

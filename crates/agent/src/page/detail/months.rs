@@ -1,12 +1,12 @@
 //! Uptime over six windows, and response times with their axis over the one that is chosen.
 
 use base::{Duration, Wall};
+use config_reader::text::{self, rfc3339};
 use health::history::{Cell, Past, Ring, Sum};
 use maud::{Markup, html};
 
-use super::super::{beat, words};
-use crate::api::rfc3339;
 use crate::history::{Uptime, cell_percent, percent_in_words};
+use crate::page::{beat, words};
 
 /// A window's name for people.
 const NAMES: [&str; 6] = ["hour", "24 hours", "7 days", "30 days", "90 days", "year"];
@@ -46,7 +46,7 @@ fn figures(uptime: &Uptime) -> Markup {
     let time = |rank| {
         uptime
             .latency(rank)
-            .map_or_else(|| "–".to_owned(), words::latency)
+            .map_or_else(|| "–".to_owned(), text::latency)
     };
     html! {
         dl.figures {
@@ -87,7 +87,7 @@ fn chart(past: &Past, uptime: &Uptime) -> Markup {
         return html! {};
     }
     let width = (last + 1 - first) * 10;
-    let scale = |part: f64| words::latency(Duration::from_micros((top * part) as u64));
+    let scale = |part: f64| text::latency(Duration::from_micros((top * part) as u64));
     html! {
         div.chart {
             p.scale aria-hidden="true" { span { (scale(1.0)) } span { (scale(0.5)) } span { "0" } }
@@ -166,7 +166,7 @@ fn tell(ring: Ring, point: &Point) -> String {
     let percent = cell_percent(&point.cell).map_or_else(String::new, percent_in_words);
     let times = point
         .times
-        .map(|times| times.map(|t| words::latency(Duration::from_micros(t as u64))));
+        .map(|times| times.map(|t| text::latency(Duration::from_micros(t as u64))));
     let times = times.map(|[_, median, slow]| format!(", median {median}, p95 {slow}"));
     format!("{at} UTC: {percent} up{}", times.unwrap_or_default())
 }

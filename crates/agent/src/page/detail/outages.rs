@@ -1,8 +1,7 @@
 //! Outages with their length and cause, newest first.
 
 use base::Wall;
-use health::Reason;
-use health::State as Condition;
+use health::{Reason, State as Condition};
 use maud::{Markup, html};
 
 use crate::api::{Change, TargetDetails};

@@ -4,7 +4,7 @@ use base::Way;
 
 use super::*;
 use crate::cluster::{Notice, WIRE, WIRE_OLDEST};
-use crate::definition::{Grpc, Probe};
+use crate::definition::ProbeSpec;
 
 /// The versions that were spoken between two, both ways, since the last look.
 fn between(scene: &mut Scene, a: usize, b: usize) -> BTreeSet<u8> {
@@ -118,7 +118,7 @@ fn who_goes_on_in_a_version_that_is_too_new_is_counted_and_named_once() {
 fn an_older_node_gets_no_target_that_it_can_t_probe_until_it_is_upgraded() {
     let grpc = |name: &str| {
         Arc::new(Definition {
-            probe: Probe::Grpc(Box::new(Grpc::check("127.0.0.1:50051"))),
+            probe: ProbeSpec::new(15, |_| {}),
             ..Definition::clone(&target(name, 0))
         })
     };

@@ -1,0 +1,178 @@
+//! Whether expanded text is what a probe can use: URLs, addresses, patterns, files.
+//!
+//! The definition keeps unexpanded text, so this runs once when a config is read and the result
+//! is dropped; the probe compiles for itself. Messages never hold expanded text, which may be a
+//! secret. Does not know where the text stands.
+
+use std::net::Ipv6Addr;
+
+use health::redact::HIDDEN;
+use url::Url;
+
+use crate::decode::Env;
+use crate::expand::expand;
+use crate::host::{check_address, is_host};
+use crate::regexes;
+
+/// A validation of expanded text. Feature crates define their own next to the keys that use them.
+#[derive(Clone, Copy, Debug)]
+pub enum Check {
+    /// A cheap validation of the text itself.
+    Text(fn(&str) -> Result<(), String>),
+    /// Reads the file that the text names. Results are cached under the given name.
+    File(&'static str, fn(&str) -> Result<(), String>),
+    /// Compiles the text and returns the compiled size. Results are cached under the given name.
+    Compiled(&'static str, fn(&str) -> Result<usize, String>),
+}
+
+impl Check {
+    /// Any text.
+    pub const ANY: Self = Self::Text(|_| Ok(()));
+    /// An `http://` or `https://` URL.
+    pub const URL: Self = Self::Text(url);
+    /// `HOST:PORT`.
+    pub const ADDRESS: Self = Self::Text(check_address);
+    /// A host without a port.
+    pub const HOST: Self = Self::Text(host);
+    /// A host with an optional port.
+    pub const ANY_PORT: Self = Self::Text(any_port);
+    /// The value of an HTTP header.
+    pub const HEADER_VALUE: Self = Self::Text(header_value);
+    /// A regular expression.
+    pub const PATTERN: Self = Self::Compiled("pattern", pattern);
+    /// A file that contains a token.
+    pub const SECRET_FILE: Self = Self::File("secret", secret_file);
+    /// A non-empty secret that fits in a header.
+    pub const TOKEN: Self = Self::Text(token);
+    /// A token, or the empty string.
+    pub const PASSWORD: Self = Self::Text(password);
+    /// A user name for basic authentication.
+    pub const USERNAME: Self = Self::Text(username);
+
+    /// Expands and validates `written`; returns its compiled size in bytes.
+    pub(crate) fn run(self, written: &str, env: Env<'_>) -> Result<usize, String> {
+        let text = expand(written, env).map_err(|error| error.to_string())?;
+        match self {
+            Self::Text(check) | Self::File(_, check) => check(&text).map(|()| 0),
+            Self::Compiled(_, compile) => compile(&text),
+        }
+    }
+}
+
+fn url(text: &str) -> Result<(), String> {
+    let lower = text.get(..8).unwrap_or(text).to_ascii_lowercase();
+    if !lower.starts_with("http://") && !lower.starts_with("https://") {
+        return Err("the URL must begin with http:// or https://".to_owned());
+    }
+    // The URL standard takes any number of slashes; a third is a forgotten host.
+    let after = text.split_once("://").map_or("", |(_, after)| after);
+    if after.starts_with('/') {
+        return Err("the URL has no host after '://'".to_owned());
+    }
+    // The URL standard drops or rewrites these; here they are mistakes.
+    if text.contains(|c: char| c.is_control() || c == ' ' || c == '\\') {
+        return Err(
+            "the URL has a space, a backslash or a control character; write it as %20, / or %..."
+                .to_owned(),
+        );
+    }
+    let url = Url::parse(text).map_err(|error| format!("the URL is not valid: {error}"))?;
+    if url.host_str().is_none_or(str::is_empty) {
+        return Err("the URL has no host".to_owned());
+    }
+    if url.username() == HIDDEN || url.password() == Some(HIDDEN) {
+        return Err("'***' is shown in place of a user and password and is not one".to_owned());
+    }
+    if text
+        .split(['?', ';', '&', '=', '#'])
+        .any(|part| part == HIDDEN)
+    {
+        return Err("'***' in the query is the placeholder for a hidden value; write the value, or %2A for a star".to_owned());
+    }
+    if url.port() == Some(0) {
+        return Err("the URL's port is 0; write one from 1 to 65535".to_owned());
+    }
+    Ok(())
+}
+
+/// Whether expanded text is a `https://` URL.
+pub fn is_https(text: &str) -> bool {
+    text.get(..8)
+        .is_some_and(|head| head.eq_ignore_ascii_case("https://"))
+}
+
+fn host(text: &str) -> Result<(), String> {
+    if text.parse::<Ipv6Addr>().is_ok() || is_host(text) {
+        return Ok(());
+    }
+    Err("write a host alone, such as db.example, 10.0.0.9 or fd00::9".to_owned())
+}
+
+/// Whether `text` is a host, with or without a port.
+fn any_port(text: &str) -> Result<(), String> {
+    let is_bare = text.parse::<Ipv6Addr>().is_ok() || is_host(text);
+    match is_bare {
+        true => Ok(()),
+        false => check_address(text),
+    }
+}
+
+/// Whether `text` is a token of RFC 9110: a method or the name of a header.
+pub fn is_token(text: &str) -> bool {
+    let allowed = |b: u8| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b);
+    !text.is_empty() && text.bytes().all(allowed)
+}
+
+fn header_value(text: &str) -> Result<(), String> {
+    if text.bytes().any(|b| (b < 32 && b != b'\t') || b == 127) {
+        return Err("a header's value can't hold a line break or another control character".into());
+    }
+    if text.trim_matches([' ', '\t']) != text {
+        return Err("a header's value can't begin or end with a space".into());
+    }
+    Ok(())
+}
+
+fn pattern(text: &str) -> Result<usize, String> {
+    let size = regexes::compile(text, false).map(|(_, size)| size);
+    size.map_err(|reason| format!("the regex is not valid: {reason}"))
+}
+
+fn secret_file(path: &str) -> Result<(), String> {
+    // The path is expanded already; a dollar in it must not be expanded again.
+    let secret = crate::secret::read_file(path).map_err(|error| error.to_string())?;
+    token(secret.expose()).map_err(|message| format!("file '{path}': {message}"))
+}
+
+fn token(text: &str) -> Result<(), String> {
+    if text.is_empty() {
+        return Err("the secret is empty".to_owned());
+    }
+    if text == HIDDEN {
+        return Err(
+            "'***' is shown in place of a secret and is not one; write the secret or ${NAME}"
+                .to_owned(),
+        );
+    }
+    if text.bytes().any(|b| b < 32 || b == 127) {
+        return Err(
+            "the secret has a line break or control character that no header can carry".to_owned(),
+        );
+    }
+    Ok(())
+}
+
+/// Services that take a key instead of a user and a password leave one of them empty.
+fn password(text: &str) -> Result<(), String> {
+    if text.is_empty() {
+        return Ok(());
+    }
+    token(text)
+}
+
+fn username(text: &str) -> Result<(), String> {
+    if text.contains(':') {
+        return Err("a username of basic authentication can't hold a ':'".to_owned());
+    }
+    password(text)
+}

@@ -1,0 +1,270 @@
+//! When something happens again and again, in the time zone that people think in.
+//!
+//! The five fields of cron, each a list of numbers, ranges and steps. What happens in an hour that the
+//! clock skips happens right after it; in an hour that comes twice it happens once.
+//! Does not know what happens.
+
+use base::Wall;
+use health::Schedule;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan};
+
+/// When something happens: minutes, hours, days of the month, months, days of the week.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cron {
+    fields: [u64; 5],
+    /// With both kinds of days given, either will do.
+    either_day: bool,
+}
+
+const FIELDS: [(&str, u32, u32); 5] = [
+    ("minute", 0, 59),
+    ("hour", 0, 23),
+    ("day of the month", 1, 31),
+    ("month", 1, 12),
+    ("day of the week", 0, 7),
+];
+const MONTHS: [&str; 12] = [
+    "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
+];
+const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
+
+impl std::str::FromStr for Cron {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let text = match text.trim() {
+            "@hourly" => "0 * * * *",
+            "@daily" | "@midnight" => "0 0 * * *",
+            "@weekly" => "0 0 * * 0",
+            "@monthly" => "0 0 1 * *",
+            other => other,
+        };
+        let parts: Vec<&str> = text.split_whitespace().collect();
+        let parts: [&str; 5] = parts.try_into().map_err(|parts: Vec<&str>| {
+            let count = parts.len();
+            format!("cron has 5 fields (minute hour day month weekday), this has {count}; 03:00 on Sundays is \"0 3 * * 0\"")
+        })?;
+        let mut fields = [0; 5];
+        for (at, part) in parts.iter().enumerate() {
+            fields[at] = field(part, at)?;
+        }
+        // Sunday is 0 and 7.
+        fields[4] |= fields[4] >> 7 & 1;
+        let either_day = !parts[2].starts_with('*') && !parts[4].starts_with('*');
+        Ok(Self { fields, either_day })
+    }
+}
+
+fn field(text: &str, at: usize) -> Result<u64, String> {
+    let (what, least, most) = FIELDS[at];
+    let wrong =
+        || format!("'{text}' is no {what}: it is {least} to {most}, '*', '1,2', '1-5' or '*/5'");
+    let number = |word: &str| -> Result<u32, String> {
+        let lower = word.to_lowercase();
+        let named = match at {
+            3 => MONTHS.iter().position(|name| *name == lower).map(|n| n + 1),
+            4 => DAYS.iter().position(|name| *name == lower),
+            _ => None,
+        };
+        let number = match named {
+            Some(number) => u32::try_from(number).ok(),
+            None => word.parse().ok(),
+        };
+        number
+            .filter(|n| (least..=most).contains(n))
+            .ok_or_else(wrong)
+    };
+    let mut bits = 0_u64;
+    for item in text.split(',') {
+        let (range, step) = match item.split_once('/') {
+            Some((range, step)) => (
+                range,
+                step.parse::<u32>()
+                    .ok()
+                    .filter(|s| *s > 0)
+                    .ok_or_else(wrong)?,
+            ),
+            None => (item, 1),
+        };
+        let (from, until) = match range.split_once('-') {
+            _ if range == "*" => (least, most.min(if at == 4 { 6 } else { most })),
+            Some((from, until)) => (number(from)?, number(until)?),
+            None if step > 1 => (number(range)?, most),
+            None => (number(range)?, number(range)?),
+        };
+        if from > until {
+            return Err(wrong());
+        }
+        for n in (from..=until).step_by(step as usize) {
+            bits |= 1 << n;
+        }
+    }
+    Ok(bits)
+}
+
+impl Cron {
+    fn has(&self, at: usize, value: i8) -> bool {
+        self.fields[at] >> value & 1 == 1
+    }
+
+    fn is_day(&self, date: Date) -> bool {
+        let of_month = self.has(2, date.day());
+        let of_week = self.has(4, date.weekday().to_sunday_zero_offset());
+        let is_day = match self.either_day {
+            true => of_month || of_week,
+            false => of_month && of_week,
+        };
+        is_day && self.has(3, date.month())
+    }
+
+    /// The moments from `from` on, in order; as many as asked for, within four years.
+    pub fn after(&self, from: Timestamp, zone: &TimeZone, most: usize) -> Vec<Timestamp> {
+        let mut found = Vec::new();
+        let mut date = zone.to_datetime(from).date();
+        for _ in 0..4 * 366 {
+            if self.is_day(date) {
+                for hour in (0..24).filter(|hour| self.has(1, *hour)) {
+                    for minute in (0..60).filter(|minute| self.has(0, *minute)) {
+                        let time = date.at(hour, minute, 0, 0);
+                        let at = zone.to_ambiguous_timestamp(time).compatible();
+                        if let Ok(at) = at
+                            && at >= from
+                            && !found.contains(&at)
+                        {
+                            found.push(at);
+                        }
+                        if found.len() >= most {
+                            return found;
+                        }
+                    }
+                }
+            }
+            let Ok(next) = date.checked_add(1.day()) else {
+                break;
+            };
+            date = next;
+        }
+        found
+    }
+
+    /// The last moment that is not after `until`, within four years.
+    pub(crate) fn last(&self, until: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
+        let mut date = zone.to_datetime(until).date();
+        for _ in 0..4 * 366 {
+            if self.is_day(date) {
+                for hour in (0..24).rev().filter(|hour| self.has(1, *hour)) {
+                    for minute in (0..60).rev().filter(|minute| self.has(0, *minute)) {
+                        let time = date.at(hour, minute, 0, 0);
+                        let at = zone.to_ambiguous_timestamp(time).compatible().ok()?;
+                        if at <= until {
+                            return Some(at);
+                        }
+                    }
+                }
+            }
+            date = date.checked_sub(1.day()).ok()?;
+        }
+        None
+    }
+}
+
+/// The last run at or before `at` and the first run after it: the node's [`health::Calendar`].
+pub fn runs_around(schedule: &Schedule, at: Wall) -> Option<(Wall, Wall)> {
+    let cron: Cron = schedule.cron.parse().ok()?;
+    let zone = TimeZone::get(&schedule.zone).ok()?;
+    let time = |millis| Timestamp::from_millisecond(millis).ok();
+    let previous = cron.last(time(at.0)?, &zone)?;
+    let next = cron.after(time(at.0.checked_add(1)?)?, &zone, 1).pop()?;
+    Some((Wall(previous.as_millisecond()), Wall(next.as_millisecond())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn opens(cron: &str, zone: &str, from: &str, most: usize) -> Vec<String> {
+        let zone = TimeZone::get(zone).unwrap();
+        let from: Timestamp = from.parse().unwrap();
+        let found = cron.parse::<Cron>().unwrap().after(from, &zone, most);
+        found.iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn pain_15_a_window_opens_when_people_there_say_so_also_when_the_clock_changes() {
+        let found = opens("0 3 * * 0", "Europe/Berlin", "2026-10-17T00:00:00Z", 3);
+        let sundays = [
+            "2026-10-18T01:00:00Z",
+            "2026-10-25T02:00:00Z",
+            "2026-11-01T02:00:00Z",
+        ];
+        assert_eq!(found, sundays);
+        // 02:30 does not exist on this day: it opens when the clock has moved.
+        let found = opens("30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z", 2);
+        assert_eq!(found, ["2026-03-29T01:30:00Z", "2026-03-30T00:30:00Z"]);
+        // 02:30 comes twice on this one: it opens once.
+        let found = opens("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 2);
+        assert_eq!(found, ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]);
+    }
+
+    #[test]
+    fn the_run_after_fridays_is_mondays() {
+        let (cron, zone) = ("0 3 * * mon-fri".into(), "Europe/Berlin".into());
+        let at = |text: &str| Wall(text.parse::<Timestamp>().unwrap().as_millisecond());
+        let (friday, monday) = (at("2026-10-23T01:00:00Z"), at("2026-10-26T02:00:00Z"));
+        assert_eq!(
+            runs_around(&Schedule { cron, zone }, friday),
+            Some((friday, monday))
+        );
+    }
+
+    #[test]
+    fn fields_are_lists_ranges_steps_and_names() {
+        let at = "2026-01-01T00:00:00Z";
+        assert_eq!(
+            opens("*/20 9-10 * * mon-fri", "UTC", at, 3)[2],
+            "2026-01-01T09:40:00Z"
+        );
+        // The 13th, or a Friday.
+        assert_eq!(
+            opens("0 0 13 * fri", "UTC", at, 3)[2],
+            "2026-01-13T00:00:00Z"
+        );
+        assert_eq!(
+            opens("0 0 29 feb *", "UTC", at, 1),
+            ["2028-02-29T00:00:00Z"]
+        );
+        assert_eq!(opens("0 0 * * 7", "UTC", at, 1), ["2026-01-04T00:00:00Z"]);
+        for wrong in [
+            "",
+            "0 3 * *",
+            "60 * * * *",
+            "* * 0 * *",
+            "5-1 * * * *",
+            "*/0 * * * *",
+        ] {
+            assert!(wrong.parse::<Cron>().is_err(), "{wrong}");
+        }
+        assert!(opens("0 0 31 2 *", "UTC", at, 1).is_empty());
+    }
+
+    #[test]
+    fn the_last_time_is_found_over_days_without_any() {
+        let last = |cron: &str, until: &str| {
+            let berlin = TimeZone::get("Europe/Berlin").unwrap();
+            let found = cron
+                .parse::<Cron>()
+                .unwrap()
+                .last(until.parse().unwrap(), &berlin);
+            found.map(|at| at.to_string())
+        };
+        let friday = Some("2026-12-18T02:00:00Z".to_owned());
+        // A Sunday: the job comes on working days.
+        assert_eq!(last("0 3 * * mon-fri", "2026-12-20T12:00:00Z"), friday);
+        assert_eq!(last("0 3 * * mon-fri", "2026-12-18T02:00:00Z"), friday);
+        let evening = Some("2026-12-19T22:55:00Z".to_owned());
+        assert_eq!(last("*/5 6-23 * * *", "2026-12-20T03:00:00Z"), evening);
+        assert_eq!(last("0 0 31 2 *", "2026-12-20T03:00:00Z"), None);
+    }
+}

@@ -1,0 +1,583 @@
+//! YAML events to small trees whose every node knows where it stands.
+//!
+//! The file is never a tree: [`Reader::node`] builds one part (a section, or one target) and the
+//! caller drops it before the next. Refused, because a health checker's config needs none of
+//! them: tags, several documents, keys that are not text; and anchors with their aliases where
+//! nobody asked for them. Depth and size of a part are bounded, with all aliases written out: a few
+//! lines could unfold to gigabytes.
+//! Does not know which keys exist or what a value means.
+
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
+
+use base::hash64;
+use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
+use serde_json::Value;
+
+use crate::error::{Errors, Position, shown};
+
+/// How deep lists and mappings may be nested.
+pub(crate) const DEPTH_MAX: usize = 32;
+/// How many nodes one section or one target may have.
+pub(crate) const NODES_MAX: usize = 100_000;
+/// The same for files of other programs, where one part can list all hosts.
+const FOREIGN_NODES_MAX: usize = 2_000_000;
+
+/// A value and where it begins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node<'a> {
+    pub at: Position,
+    pub kind: Kind<'a>,
+}
+
+impl Node<'_> {
+    /// The hash of what is written, variables unexpanded: quotes, comments and the order of keys
+    /// make no difference.
+    pub fn hash(&self) -> u64 {
+        match &self.kind {
+            Kind::Scalar { text, .. } => hash64(text.as_bytes()),
+            Kind::List(items) => items.iter().fold(2, |hash, item| pair(hash, item.hash())),
+            Kind::Map(fields) => {
+                let fields = fields.iter();
+                let hashes =
+                    fields.map(|(key, node)| pair(hash64(key.text.as_bytes()), node.hash()));
+                hashes.fold(3, u64::wrapping_add)
+            }
+            Kind::Refused => 4,
+        }
+    }
+
+    /// The same, to be kept longer than the text that it was read from.
+    pub fn into_owned(self) -> Node<'static> {
+        let kind = match self.kind {
+            Kind::Scalar { text, plain } => Kind::Scalar {
+                text: Cow::Owned(text.into_owned()),
+                plain,
+            },
+            Kind::List(items) => Kind::List(items.into_iter().map(Node::into_owned).collect()),
+            Kind::Map(fields) => {
+                let fields = fields.into_iter();
+                let owned = fields.map(|(key, node)| (key.into_owned(), node.into_owned()));
+                Kind::Map(owned.collect())
+            }
+            Kind::Refused => Kind::Refused,
+        };
+        Node { at: self.at, kind }
+    }
+}
+
+impl Key<'_> {
+    pub fn into_owned(self) -> Key<'static> {
+        let text = Cow::Owned(self.text.into_owned());
+        Key { at: self.at, text }
+    }
+}
+
+fn pair(a: u64, b: u64) -> u64 {
+    let mut bytes = [0; 16];
+    bytes[..8].copy_from_slice(&a.to_le_bytes());
+    bytes[8..].copy_from_slice(&b.to_le_bytes());
+    hash64(&bytes)
+}
+
+/// What a [`Node`] holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kind<'a> {
+    /// Text, number, boolean or nothing; `plain` when written without quotes.
+    Scalar {
+        /// The text, not expanded.
+        text: Cow<'a, str>,
+        /// Only plain text can be a number, a boolean or null.
+        plain: bool,
+    },
+    /// A sequence.
+    List(Vec<Node<'a>>),
+    /// A mapping, without the second of two equal keys.
+    Map(Vec<(Key<'a>, Node<'a>)>),
+    /// Something already reported; whoever reads it stays silent.
+    Refused,
+}
+
+/// A key of a mapping.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Key<'a> {
+    pub at: Position,
+    pub text: Cow<'a, str>,
+}
+
+/// The text can't be read any further. Everything before it was.
+#[derive(Debug)]
+pub struct SyntaxError {
+    pub at: Position,
+    pub message: String,
+}
+
+impl From<ScanError> for SyntaxError {
+    fn from(error: ScanError) -> Self {
+        let at = Position::new(error.marker().line(), error.marker().col() + 1);
+        // The parser has a bound of its own, which its look-ahead reaches before ours.
+        let message = match error.info() {
+            "recursion limit exceeded" => too_deep(),
+            flow if flow.contains("',' or") => {
+                format!("not YAML: {flow}; quote values such as \"${{NAME}}\" inside {{ }} and [ ]")
+            }
+            other => format!("not YAML: {other}"),
+        };
+        Self { at, message }
+    }
+}
+
+/// What the next event begins.
+#[derive(Debug)]
+pub enum Begin {
+    /// A mapping; its keys follow.
+    Map,
+    /// A list; its items follow.
+    List,
+    /// Neither; [`Reader::node`] reads it.
+    Other,
+}
+
+/// Takes one part after another out of a text.
+pub struct Reader<'a> {
+    parser: Parser<'a, StrInput<'a>>,
+    held: Option<(Event<'a>, Position)>,
+    budget: usize,
+    /// What anchors stand for, in a text that may have them.
+    anchors: Option<HashMap<usize, Node<'a>>>,
+    /// How many values they have in all.
+    anchored: usize,
+    nodes_max: usize,
+    length: usize,
+    /// What anchors and aliases have copied in the whole text. A limit per part is not enough:
+    /// each of many small targets can refer to one large value.
+    copied: Size,
+    ignores_tags: bool,
+}
+
+impl<'a> Reader<'a> {
+    /// Reads `text` up to its first value; `None` when there is none.
+    pub fn open(text: &'a str) -> Result<Option<Self>, SyntaxError> {
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let mut reader = Self {
+            parser: Parser::new_from_str(text),
+            held: None,
+            budget: NODES_MAX,
+            anchors: None,
+            anchored: 0,
+            nodes_max: NODES_MAX,
+            length: text.len(),
+            copied: Size::default(),
+            ignores_tags: false,
+        };
+        loop {
+            match reader.next()? {
+                (Event::StreamStart | Event::DocumentStart(_) | Event::Nothing, _) => {}
+                (Event::StreamEnd, _) => return Ok(None),
+                held => {
+                    reader.held = Some(held);
+                    return Ok(Some(reader));
+                }
+            }
+        }
+    }
+
+    /// Takes anchors, aliases and `<<` from here on. What an alias unfolds to counts as if it were
+    /// written out.
+    pub fn allow_anchors(&mut self) {
+        self.anchors = Some(HashMap::new());
+    }
+
+    /// The same for files of other programs, which may have tags, too.
+    pub fn allow_all(&mut self) {
+        self.allow_anchors();
+        self.ignores_tags = true;
+        self.nodes_max = self.length.clamp(NODES_MAX, FOREIGN_NODES_MAX);
+    }
+
+    /// Steps into a mapping or list, or stays before anything else.
+    pub fn begin(&mut self, errors: &mut Errors) -> Result<(Begin, Position), SyntaxError> {
+        let (event, at) = self.next()?;
+        let begin = match &event {
+            Event::MappingStart(anchor, tag) => {
+                decorated(*anchor, tag.is_some(), at, errors);
+                Begin::Map
+            }
+            Event::SequenceStart(anchor, tag) => {
+                decorated(*anchor, tag.is_some(), at, errors);
+                Begin::List
+            }
+            _ => {
+                self.held = Some((event, at));
+                Begin::Other
+            }
+        };
+        Ok((begin, at))
+    }
+
+    /// Whether the mapping or list stepped into ends here; steps out of it if so.
+    pub fn ends(&mut self) -> Result<bool, SyntaxError> {
+        let (event, at) = self.next()?;
+        let ends = matches!(event, Event::MappingEnd | Event::SequenceEnd);
+        if !ends {
+            self.held = Some((event, at));
+        }
+        Ok(ends)
+    }
+
+    /// The next value as a tree, with a fresh budget of nodes.
+    pub fn node(&mut self, errors: &mut Errors) -> Result<Node<'a>, SyntaxError> {
+        self.budget = self.nodes_max;
+        self.tree(0, errors)
+    }
+
+    /// The next key of the mapping stepped into; `None` after a fault, its value is skipped.
+    pub fn key(&mut self, errors: &mut Errors) -> Result<Option<Key<'a>>, SyntaxError> {
+        self.budget = self.nodes_max;
+        self.pair_key(0, errors)
+    }
+
+    /// Passes over the next value without building it.
+    pub fn skip(&mut self) -> Result<(), SyntaxError> {
+        let mut depth = 0_usize;
+        loop {
+            match self.next()?.0 {
+                Event::MappingStart(..) | Event::SequenceStart(..) => depth += 1,
+                Event::MappingEnd | Event::SequenceEnd => depth = depth.saturating_sub(1),
+                Event::StreamEnd => return Ok(()),
+                _ => {}
+            }
+            if depth == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Insists that nothing but the end follows.
+    pub fn close(&mut self) -> Result<(), SyntaxError> {
+        loop {
+            let (event, at) = self.next()?;
+            match event {
+                Event::StreamEnd => return Ok(()),
+                Event::DocumentEnd | Event::Nothing => {}
+                _ => {
+                    let message = "a second document begins here; a config is one document, \
+                                   remove the '---' or split the file";
+                    return Err(broken(at, message));
+                }
+            }
+        }
+    }
+
+    fn tree(&mut self, depth: usize, errors: &mut Errors) -> Result<Node<'a>, SyntaxError> {
+        let (event, at) = self.next()?;
+        self.spend(depth, at)?;
+        let (anchor, kind) = match event {
+            Event::Scalar(text, style, anchor, tag) => {
+                let plain = style == ScalarStyle::Plain;
+                let refused = self.is_refused(anchor, tag.is_some(), at, errors);
+                (anchor, refuse_if(refused, Kind::Scalar { text, plain }))
+            }
+            Event::SequenceStart(anchor, tag) => {
+                let refused = self.is_refused(anchor, tag.is_some(), at, errors);
+                (
+                    anchor,
+                    refuse_if(refused, Kind::List(self.items(depth, errors)?)),
+                )
+            }
+            Event::MappingStart(anchor, tag) => {
+                let refused = self.is_refused(anchor, tag.is_some(), at, errors);
+                (
+                    anchor,
+                    refuse_if(refused, Kind::Map(self.pairs(depth, errors)?)),
+                )
+            }
+            Event::Alias(anchor) => return self.alias(anchor, depth, at, errors),
+            _ => return Err(broken(at, "the text ends where a value should be")),
+        };
+        let node = Node { at, kind };
+        if let Some(anchors) = self.anchors.as_mut().filter(|_| anchor > 0) {
+            let size = node.size();
+            self.copied.charge(size, self.length, at)?;
+            self.anchored += size.values;
+            if self.anchored > self.nodes_max {
+                let message = format!("more than {} values under anchors", self.nodes_max);
+                return Err(SyntaxError { at, message });
+            }
+            anchors.insert(anchor, node.clone());
+        }
+        Ok(node)
+    }
+
+    /// Reports an anchor or a tag that has no place here; true if there was one.
+    fn is_refused(&self, anchor: usize, tag: bool, at: Position, errors: &mut Errors) -> bool {
+        let anchor = if self.anchors.is_some() { 0 } else { anchor };
+        decorated(anchor, tag && !self.ignores_tags, at, errors)
+    }
+
+    /// What an alias stands for.
+    fn alias(
+        &mut self,
+        anchor: usize,
+        depth: usize,
+        at: Position,
+        errors: &mut Errors,
+    ) -> Result<Node<'a>, SyntaxError> {
+        let Some(anchors) = &self.anchors else {
+            errors.push(at, ANCHORS.to_owned());
+            let kind = Kind::Refused;
+            return Ok(Node { at, kind });
+        };
+        let Some(node) = anchors.get(&anchor) else {
+            return Err(broken(
+                at,
+                "this alias stands inside of what it stands for, or before it",
+            ));
+        };
+        let size = node.size();
+        if depth + size.depth > DEPTH_MAX {
+            return Err(broken(at, &too_deep()));
+        }
+        self.copied.charge(size, self.length, at)?;
+        if size.values > self.budget {
+            let message = format!(
+                "more than {} values once all aliases are written out",
+                self.nodes_max
+            );
+            return Err(SyntaxError { at, message });
+        }
+        let node = node.clone();
+        self.budget -= size.values;
+        Ok(node)
+    }
+
+    fn items(&mut self, depth: usize, errors: &mut Errors) -> Result<Vec<Node<'a>>, SyntaxError> {
+        let mut items = Vec::new();
+        while !self.ends()? {
+            items.push(self.tree(depth + 1, errors)?);
+        }
+        Ok(items)
+    }
+
+    fn pairs(
+        &mut self,
+        depth: usize,
+        errors: &mut Errors,
+    ) -> Result<Vec<(Key<'a>, Node<'a>)>, SyntaxError> {
+        let mut pairs = Vec::new();
+        while !self.ends()? {
+            let key = self.pair_key(depth, errors)?;
+            let value = self.tree(depth + 1, errors)?;
+            pairs.extend(key.map(|key| (key, value)));
+        }
+        drop_doubles(&mut pairs, errors);
+        if self.anchors.is_some() {
+            merge(&mut pairs);
+        }
+        Ok(pairs)
+    }
+
+    fn pair_key(
+        &mut self,
+        depth: usize,
+        errors: &mut Errors,
+    ) -> Result<Option<Key<'a>>, SyntaxError> {
+        let Node { at, kind } = self.tree(depth + 1, errors)?;
+        match kind {
+            Kind::Scalar { text, plain: true } if text == "<<" && self.anchors.is_none() => {
+                errors.push(at, format!("'<<' merges an alias, and {ANCHORS}"));
+                Ok(None)
+            }
+            Kind::Scalar { text, .. } => Ok(Some(Key { at, text })),
+            Kind::Refused => Ok(None),
+            Kind::List(_) | Kind::Map(_) => {
+                let message = "a key must be text; quote it if it begins with '{' or '['";
+                errors.push(at, message.to_owned());
+                Ok(None)
+            }
+        }
+    }
+
+    fn spend(&mut self, depth: usize, at: Position) -> Result<(), SyntaxError> {
+        if depth > DEPTH_MAX {
+            let message = too_deep();
+            return Err(SyntaxError { at, message });
+        }
+        if self.budget == 0 {
+            let message = format!(
+                "more than {} values in one section or target",
+                self.nodes_max
+            );
+            return Err(SyntaxError { at, message });
+        }
+        self.budget -= 1;
+        Ok(())
+    }
+
+    fn next(&mut self) -> Result<(Event<'a>, Position), SyntaxError> {
+        if let Some(held) = self.held.take() {
+            return Ok(held);
+        }
+        match self.parser.next_event() {
+            None => Ok((Event::StreamEnd, Position::START)),
+            Some(Err(error)) => Err(error.into()),
+            Some(Ok((event, span))) => {
+                let at = Position::new(span.start.line(), span.start.col() + 1);
+                Ok((event, at))
+            }
+        }
+    }
+}
+
+impl Node<'_> {
+    /// The same without places. Plain text that reads as a number or a boolean is one.
+    pub fn into_value(self) -> Value {
+        match self.kind {
+            Kind::Scalar { text, plain: false } => Value::from(text),
+            Kind::Scalar { text, .. } => match &*text {
+                "" | "~" | "null" => Value::Null,
+                "True" | "TRUE" => Value::Bool(true),
+                "False" | "FALSE" => Value::Bool(false),
+                text => serde_json::from_str(text)
+                    .ok()
+                    .filter(|value: &Value| value.is_number() || value.is_boolean())
+                    .unwrap_or_else(|| Value::from(text)),
+            },
+            Kind::List(items) => items.into_iter().map(Node::into_value).collect(),
+            Kind::Map(pairs) => {
+                let pairs = pairs.into_iter();
+                pairs
+                    .map(|(key, value)| (key.text.into_owned(), value.into_value()))
+                    .collect()
+            }
+            Kind::Refused => Value::Null,
+        }
+    }
+
+    fn size(&self) -> Size {
+        let leaf = |bytes| Size {
+            values: 1,
+            bytes,
+            depth: 0,
+        };
+        let nest = |outer: Size, inner: Size| Size {
+            values: outer.values + inner.values,
+            bytes: outer.bytes + inner.bytes,
+            depth: outer.depth.max(inner.depth + 1),
+        };
+        match &self.kind {
+            Kind::List(items) => items.iter().map(Node::size).fold(leaf(0), nest),
+            Kind::Map(pairs) => pairs
+                .iter()
+                .flat_map(|(key, value)| [leaf(key.text.len()), value.size()])
+                .fold(leaf(0), nest),
+            Kind::Scalar { text, .. } => leaf(text.len()),
+            Kind::Refused => leaf(0),
+        }
+    }
+}
+
+/// The size of a tree with its aliases expanded.
+#[derive(Clone, Copy, Default)]
+struct Size {
+    values: usize,
+    bytes: usize,
+    depth: usize,
+}
+
+impl Size {
+    /// Adds a copy to the total, which may grow in proportion to the `length` of the file.
+    fn charge(&mut self, copy: Self, length: usize, at: Position) -> Result<(), SyntaxError> {
+        self.values += copy.values;
+        self.bytes += copy.bytes;
+        let (values, bytes) = (
+            length.saturating_mul(4).max(1_000_000),
+            length.saturating_mul(32).max(32 << 20),
+        );
+        if self.values > values || self.bytes > bytes {
+            let message = format!(
+                "aliases expand to more than {values} values or {bytes} bytes in this file; use fewer or smaller ones"
+            );
+            return Err(SyntaxError { at, message });
+        }
+        Ok(())
+    }
+}
+
+/// Puts the pairs of mappings under `<<` beside the others, unless they are given there.
+fn merge<'a>(pairs: &mut Vec<(Key<'a>, Node<'a>)>) {
+    let Some(at) = pairs.iter().position(|(key, _)| key.text == "<<") else {
+        return;
+    };
+    let (_, merged) = pairs.remove(at);
+    let all = match merged.kind {
+        Kind::List(items) => items,
+        _ => vec![merged],
+    };
+    let mut known: HashSet<_> = pairs.iter().map(|(key, _)| key.text.clone()).collect();
+    for node in all {
+        if let Kind::Map(more) = node.kind {
+            pairs.extend(
+                more.into_iter()
+                    .filter(|(key, _)| known.insert(key.text.clone())),
+            );
+        }
+    }
+}
+
+const ANCHORS: &str = "an anchor or an alias has no place here; write the value out";
+
+fn too_deep() -> String {
+    format!("nested deeper than {DEPTH_MAX} levels; flatten it")
+}
+
+fn broken(at: Position, message: &str) -> SyntaxError {
+    SyntaxError {
+        at,
+        message: message.to_owned(),
+    }
+}
+
+fn refuse_if(refused: bool, kind: Kind<'_>) -> Kind<'_> {
+    if refused { Kind::Refused } else { kind }
+}
+
+/// Reports an anchor or a tag; true if there was one.
+fn decorated(anchor: usize, tag: bool, at: Position, errors: &mut Errors) -> bool {
+    if anchor > 0 {
+        errors.push(at, ANCHORS.to_owned());
+    }
+    if tag {
+        let message = "tags ('!…') are not supported; remove it, and quote what begins with '!'";
+        errors.push(at, message.to_owned());
+    }
+    anchor > 0 || tag
+}
+
+/// Reports every key that an earlier one equals, and drops its value.
+fn drop_doubles(pairs: &mut Vec<(Key<'_>, Node<'_>)>, errors: &mut Errors) {
+    let mut order: Vec<usize> = (0..pairs.len()).collect();
+    order.sort_by(|&a, &b| pairs[a].0.text.cmp(&pairs[b].0.text));
+    let mut earlier: Vec<Option<Position>> = vec![None; pairs.len()];
+    for run in order.chunk_by(|&a, &b| pairs[a].0.text == pairs[b].0.text) {
+        for &again in &run[1..] {
+            earlier[again] = Some(pairs[run[0]].0.at);
+        }
+    }
+    let mut earlier = earlier.into_iter();
+    pairs.retain(|(key, _)| match earlier.next().flatten() {
+        None => true,
+        Some(first) => {
+            errors.push(key.at, given_twice(&key.text, first));
+            false
+        }
+    });
+}
+
+/// The message for a key that is given twice.
+pub fn given_twice(key: &str, first: Position) -> String {
+    format!(
+        "key {} is given twice, first at {first}; keep one",
+        shown(key)
+    )
+}

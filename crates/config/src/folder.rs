@@ -1,0 +1,142 @@
+//! A config in several files: all of a folder that end with `.yaml` or `.yml`.
+//!
+//! Does not know what is in them.
+
+use std::path::{Path, PathBuf};
+
+use config_reader::error::ConfigError;
+use config_reader::source::read_named;
+
+/// The most files of one folder.
+const FILES_MAX: usize = 10_000;
+
+/// The text of a file, or of each file in a folder, with the names that messages give them. A file
+/// with `defaults` comes first, since the targets of all files inherit them.
+pub(crate) fn read(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
+    if !path.is_dir() {
+        return Ok(vec![read_named(path)?]);
+    }
+    let mut texts = Vec::new();
+    let mut errors = Vec::new();
+    for file in files(path)? {
+        match read_named(&file) {
+            Ok(text) => texts.push(text),
+            Err(mut unread) => errors.append(&mut unread),
+        }
+    }
+    if !errors.is_empty() {
+        return Err(errors);
+    }
+    let has_defaults = |text: &str| text.lines().any(|line| line.starts_with("defaults:"));
+    texts.sort_by_key(|(_, text)| !has_defaults(text));
+    Ok(texts)
+}
+
+/// The files in the order of their names; hidden ones are other programs' affair.
+fn files(folder: &Path) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
+    let fault = |message: String| {
+        vec![ConfigError {
+            file: folder.display().to_string().into(),
+            line: 1,
+            column: 1,
+            message,
+        }]
+    };
+    let unreadable = |error| fault(format!("the folder can't be read: {error}"));
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(folder).map_err(unreadable)? {
+        let name = entry.map_err(unreadable)?.file_name();
+        let text = name.to_string_lossy();
+        let is_ours = text.ends_with(".yaml") || text.ends_with(".yml");
+        if is_ours && !text.starts_with('.') {
+            files.push(folder.join(name));
+        }
+    }
+    files.sort();
+    match files.len() {
+        0 => Err(fault("no file in it ends with .yaml or .yml".to_owned())),
+        count if count > FILES_MAX => Err(fault(format!("{count} files, at most {FILES_MAX}"))),
+        _ => Ok(files),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Config, load};
+    use config_reader::error::ConfigError;
+
+    fn folder(files: &[(&str, &str)]) -> Result<Config, Vec<ConfigError>> {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            std::fs::write(folder.path().join(name), text).unwrap();
+        }
+        load(folder.path())
+    }
+
+    fn names(config: &Config) -> Vec<&str> {
+        config.targets.iter().map(|target| &*target.name).collect()
+    }
+
+    #[test]
+    fn the_files_of_a_folder_are_one_config() {
+        let config = folder(&[
+            ("a-shop.yaml", "targets: [{ name: shop, tcp: \"a:1\" }]"),
+            (
+                "b-db.yml",
+                "targets: [{ name: db, tcp: \"b:1\" }]\nalerts: []",
+            ),
+            ("node.yaml", "node: { name: x }\ndefaults: { interval: 7s }"),
+            (".hidden.yaml", "nonsense"),
+            ("README.md", "nonsense"),
+        ]);
+        let config = config.unwrap();
+        assert_eq!(names(&config), ["shop", "db"]);
+        assert_eq!(
+            (&*config.node.name, config.targets[1].interval.as_secs()),
+            ("x", 7)
+        );
+        assert!(config.targets_written.is_some());
+    }
+
+    #[test]
+    fn defaults_that_come_too_late_for_a_source_are_an_error() {
+        let source = "discover: [{ name: web, file_sd: { files: [a.json] }, probe: tcp }]";
+        let load = |defaults| folder(&[("a.yaml", source), ("b.yaml", defaults)]);
+        load("defaults: { interval: 7s }").unwrap();
+        let errors = load(r#"{ "defaults": { "interval": "7s" } }"#).unwrap_err();
+        assert!(errors[0].message.contains("put it before"), "{errors:?}");
+    }
+
+    #[test]
+    fn mistakes_are_told_with_their_file() {
+        let errors = folder(&[
+            ("a.yaml", "targets: [{ name: shop, tcp: \"a:1\" }]\napi: {}"),
+            (
+                "b.yaml",
+                "api: {}\ntargets:\n- { name: shop, tcp: \"a:1\" }\n- { name: x, tpc: 1 }",
+            ),
+        ]);
+        let told: Vec<String> = errors
+            .unwrap_err()
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        let [api, twice, unknown, ..] = &told[..] else {
+            panic!("{told:?}");
+        };
+        assert!(
+            api.contains("b.yaml:1:1: 'api' is given in ") && api.contains("a.yaml already"),
+            "{api}"
+        );
+        assert!(
+            twice.contains("b.yaml:3:") && twice.contains("on line 1 of "),
+            "{twice}"
+        );
+        assert!(unknown.contains("b.yaml:4:"), "{unknown}");
+        assert!(
+            folder(&[]).unwrap_err()[0]
+                .message
+                .contains("ends with .yaml")
+        );
+    }
+}

@@ -1,0 +1,229 @@
+//! Every section of a config but the targets: node, api, cluster, metrics, defaults.
+//!
+//! Each function fills what its section gives and leaves the rest at its default.
+
+use std::sync::Arc;
+
+use config_reader::decode::{Decoder, Env, Fields, narrow};
+use config_reader::error::shown;
+use config_reader::secret::Secret;
+use config_reader::values::network;
+use config_reader::yaml::{Begin, Node as Tree, Reader, SyntaxError};
+use health::ClusterConfig;
+use probes::target::defaults::{Defaults, defaults};
+use transport::{Address, Keyring, KeyringError};
+
+use crate::{Api, Cluster, Metrics, Node};
+
+/// Keys of `cluster` that a later version knows.
+const LATER_CLUSTER: [&str; 2] = ["advertise", "drain_timeout"];
+/// Addresses that `join` names at most.
+const JOIN_MAX: usize = 256;
+/// Characters of a cluster's label at most.
+const LABEL_MAX: usize = 200;
+
+/// The name that this machine gives itself, as far as it can name a node.
+pub(crate) fn host_name() -> Arc<str> {
+    let system = rustix::system::uname();
+    let name = system.nodename().to_string_lossy();
+    match check_node_name(&name) {
+        Ok(()) => name.into(),
+        Err(_) => "node".into(),
+    }
+}
+
+/// Whether a node, or its zone, can have this name: 1 to 200 characters, none of them a
+/// space, a control character or one of `,=@`, which separate names on the command line.
+pub fn check_node_name(name: &str) -> Result<(), String> {
+    let characters = name.chars().count();
+    if !(1..=200).contains(&characters) {
+        return Err(format!(
+            "a node's name or zone has 1 to 200 characters, this one has {characters}"
+        ));
+    }
+    if name.contains(|c: char| c.is_whitespace() || c.is_control() || ",=@".contains(c)) {
+        return Err("a node's name or zone has no spaces and none of ',', '=', '@'".to_owned());
+    }
+    Ok(())
+}
+
+/// Whether a node among others can have this name and stand in this zone: both travel in every packet.
+pub fn check_seat(node: &Node) -> Result<(), String> {
+    let bounded = [
+        ("name", &node.name, ClusterConfig::NAME_MAX),
+        ("zone", &node.zone, ClusterConfig::ZONE_MAX),
+    ];
+    for (key, text, longest) in bounded {
+        if text.len() > longest {
+            return Err(format!(
+                "node.{key} has {} bytes, at most {longest} in a cluster",
+                text.len()
+            ));
+        }
+    }
+    Ok(())
+}
+
+pub fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
+    let Some(mut fields) = decoder.fields("'node'", tree) else {
+        return;
+    };
+    let word = |r: &mut Decoder<'_>, key: &str, node: &Tree<'_>| -> Option<Arc<str>> {
+        let text = r.expanded(key, node)?;
+        r.value(node.at, check_node_name(&text))?;
+        Some(text.into())
+    };
+    let name = fields.read(decoder, "name", word);
+    let zone = fields.read(decoder, "zone", word);
+    let weight = fields.read(decoder, "weight", |r, k, n| r.whole(k, n, 1..=1_000));
+    let exec = fields.read(decoder, "exec", Decoder::boolean);
+    fields.finish(decoder, &[]);
+    node.name = name.unwrap_or_else(|| Arc::clone(&node.name));
+    node.zone = zone.unwrap_or_else(|| Arc::clone(&node.zone));
+    node.weight = weight.map_or(node.weight, narrow);
+    node.exec = exec.unwrap_or(node.exec);
+}
+
+pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
+    let Some(mut fields) = decoder.fields("'api'", tree) else {
+        return;
+    };
+    let listen = fields.read(decoder, "listen", Decoder::socket);
+    api.token = token(decoder, &mut fields);
+    let url = fields.read(decoder, "url", |r, k, n| {
+        let text = r.expanded(k, n)?;
+        // As a browser writes it: what it holds stands in links as it is.
+        let parsed = url::Url::parse(&text).ok();
+        let parsed = parsed.filter(|url| matches!(url.scheme(), "http" | "https"));
+        let parsed = parsed.filter(|url| url.query().is_none() && url.fragment().is_none());
+        let message = "'url' is where people find the page, such as https://status.example.org";
+        let url = parsed.map(|url| url.as_str().trim_end_matches('/').into());
+        r.value(n.at, url.ok_or_else(|| message.to_owned()))
+    });
+    if let Some(node) = fields.take("read") {
+        api.readers = crate::readers::read(decoder, node);
+    }
+    if let Some(node) = fields.take("tls") {
+        api.secured = crate::readers::secured(decoder, node);
+    }
+    if let Some(node) = fields.take("allow_targets") {
+        for item in decoder.list("allow_targets", node).unwrap_or_default() {
+            api.allow_targets.extend(network(decoder, &item));
+        }
+    }
+    fields.finish(decoder, &[]);
+    api.listen = listen.unwrap_or(api.listen);
+    api.url = url;
+}
+
+/// The secret of `token` or `token_file`, fetched now: it is this node's own.
+fn token(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Secret> {
+    let (source, at) =
+        config_reader::values::secret_source(decoder, fields, "token", "token_file")?;
+    let secret = decoder.resolved(at, &source)?;
+    let printable = secret.expose().bytes().all(|b| b.is_ascii_graphic());
+    let message = "the token must be printable ASCII without spaces; a header carries it";
+    decoder.value(at, printable.then_some(secret).ok_or(message.to_owned()))
+}
+
+pub(crate) fn cluster(decoder: &mut Decoder<'_>, tree: Tree<'_>, cluster: &mut Cluster) {
+    let Some(mut fields) = decoder.fields("'cluster'", tree) else {
+        return;
+    };
+    cluster.listen = fields.read(decoder, "listen", Decoder::socket);
+    if let Some(node) = fields.take("join") {
+        cluster.join = join(decoder, node);
+    }
+    let ring = fields.read(decoder, "key_file", keyring);
+    cluster.keyring = ring.unwrap_or_default();
+    let label = fields.read(decoder, "label", label);
+    cluster.label = label.unwrap_or_default();
+    fields.finish(decoder, &LATER_CLUSTER);
+}
+
+fn join(decoder: &mut Decoder<'_>, node: Tree<'_>) -> Vec<Address> {
+    let at = node.at;
+    let mut found: Vec<Address> = Vec::new();
+    for item in decoder.list("join", node).unwrap_or_default() {
+        let Some(text) = decoder.expanded("join", &item) else {
+            continue;
+        };
+        if let Some(address) = decoder.value(item.at, text.parse()) {
+            found.push(address);
+        }
+    }
+    if found.len() > JOIN_MAX {
+        let message = format!(
+            "'join' names {} addresses, more than {JOIN_MAX}; a few that are mostly up are enough",
+            found.len()
+        );
+        decoder.error(at, message);
+    }
+    found
+}
+
+/// The keys in a file, fetched now: they are this node's own.
+fn keyring(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<Keyring> {
+    let path = decoder.expanded(key, node)?;
+    let ring = Keyring::load(&path).map_err(|error| match error {
+        KeyringError::Unreadable(error) => error.to_string(),
+        other => format!("key file {}: {other}", shown(&path)),
+    });
+    decoder.value(node.at, ring)
+}
+
+fn label(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<Box<str>> {
+    let text = decoder.expanded(key, node)?;
+    let fits = text.chars().count() <= LABEL_MAX && !text.contains(char::is_control);
+    let message = format!("'label' has at most {LABEL_MAX} characters and no control characters");
+    decoder.value(node.at, fits.then(|| text.into()).ok_or(message))
+}
+
+pub(crate) fn metrics(decoder: &mut Decoder<'_>, tree: Tree<'_>, metrics: &mut Metrics) {
+    let Some(mut fields) = decoder.fields("'metrics'", tree) else {
+        return;
+    };
+    let given = fields.read(decoder, "per_target", Decoder::boolean);
+    if let Some(node) = fields.take("labels") {
+        for item in decoder.one_or_more("labels", node).unwrap_or_default() {
+            let label = decoder.expanded("labels", &item);
+            metrics.labels.extend(label.map(String::into_boxed_str));
+        }
+    }
+    fields.finish(decoder, &[]);
+    metrics.per_target = given.unwrap_or(metrics.per_target);
+}
+
+/// The defaults of a text that names its targets first.
+///
+/// Mistakes are left to the reading that gets there.
+pub(crate) fn defaults_ahead(text: &str, env: Env<'_>) -> Defaults {
+    let mut decoder = Decoder::new(env);
+    match find_defaults(text, &mut decoder) {
+        Ok(Some(node)) => defaults(&mut decoder, node),
+        Ok(None) | Err(_) => Defaults::built_in(),
+    }
+}
+
+fn find_defaults<'a>(
+    text: &'a str,
+    decoder: &mut Decoder<'_>,
+) -> Result<Option<Tree<'a>>, SyntaxError> {
+    let errors = &mut decoder.errors;
+    let Some(mut reader) = Reader::open(text)? else {
+        return Ok(None);
+    };
+    reader.allow_anchors();
+    if !matches!(reader.begin(errors)?, (Begin::Map, _)) {
+        return Ok(None);
+    }
+    while !reader.ends()? {
+        match reader.key(errors)? {
+            Some(key) if key.text == "defaults" => return reader.node(errors).map(Some),
+            Some(key) if key.text == "targets" => reader.skip()?,
+            // It may hold what the defaults use.
+            Some(_) | None => drop(reader.node(errors)?),
+        }
+    }
+    Ok(None)
+}

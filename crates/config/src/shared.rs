@@ -1,0 +1,285 @@
+//! Converts the items of `alerts`, `maintenance` and `discover` to and from their replicated form.
+//!
+//! An item is replicated as its YAML tree, with aliases resolved and variables unexpanded. A value
+//! that may be a literal secret is replaced by a fingerprint, which only a node with the same value
+//! in its own file can resolve. Does not know which items are in effect.
+
+mod literals;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use config_reader::decode::{Decoder, Env};
+use config_reader::error::Position;
+use config_reader::expand::{Piece, Pieces, escape, expand};
+use config_reader::yaml::{Key, Kind, Node};
+use discovery::config::Discovery;
+use health::section::{BYTES_MAX, Item, MAINTENANCE};
+use notify::{Way, Window};
+use probes::target::defaults::{self, Defaults};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+pub const ALERTS: &str = "alerts";
+pub const DISCOVER: &str = "discover";
+
+/// The cluster-wide sections of this node's file.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct SharedSections {
+    pub(crate) sections: BTreeMap<Arc<str>, Vec<Item>>,
+    /// The withheld values, by item name and fingerprint.
+    secrets: BTreeMap<(Arc<str>, u32), Tree>,
+    /// The `exec` settings of this file's sinks, in replicated form.
+    programs: Vec<Tree>,
+}
+
+impl fmt::Debug for SharedSections {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.sections.keys()).finish()
+    }
+}
+
+/// An item with this node's variables and secrets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Resolved {
+    Sink(Box<Way>),
+    Window(Box<Window>),
+    List(Box<Discovery>),
+}
+
+/// A YAML value without positions. Its JSON form is stored, so the variant names are fixed.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Tree {
+    Text(String),
+    /// An unquoted number, boolean or null.
+    Plain(String),
+    List(Vec<Self>),
+    Map(BTreeMap<String, Self>),
+    Withheld(u32),
+}
+
+impl Tree {
+    pub(crate) fn of(node: &Node<'_>) -> Self {
+        match &node.kind {
+            Kind::Scalar { text, .. } if node.clone().into_value().is_string() => {
+                Self::Text(text.to_string())
+            }
+            Kind::Scalar { text, .. } => Self::Plain(text.to_string()),
+            Kind::List(items) => Self::List(items.iter().map(Self::of).collect()),
+            Kind::Map(pairs) => {
+                let pairs = pairs
+                    .iter()
+                    .map(|(key, node)| (key.text.to_string(), Self::of(node)));
+                Self::Map(pairs.collect())
+            }
+            Kind::Refused => Self::Plain(String::new()),
+        }
+    }
+}
+
+/// The variables and files that an item refers to.
+fn references(item: &Item) -> BTreeSet<String> {
+    let fields: BTreeMap<String, Tree> = serde_json::from_slice(&item.content).unwrap_or_default();
+    let (mut pending, mut found) = (Vec::from_iter(&fields), BTreeSet::new());
+    while let Some((key, tree)) = pending.pop() {
+        match tree {
+            // These select neither a receiver nor a list.
+            _ if matches!(
+                &**key,
+                "defaults" | "probe" | "probes" | "relabel_configs" | "tls"
+            ) => {}
+            Tree::Map(fields) => pending.extend(fields),
+            Tree::List(items) => pending.extend(items.iter().map(|item| (key, item))),
+            Tree::Text(path) if key == "files" || key.ends_with("file") => {
+                found.insert(path.clone());
+            }
+            Tree::Text(text) => found.extend(Pieces(text).filter_map(|piece| match piece {
+                Ok(Piece::Variable { name, .. }) => Some(format!("${{{name}}}")),
+                _ => None,
+            })),
+            Tree::Plain(_) | Tree::Withheld(_) => {}
+        }
+    }
+    found
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("all keys are strings")
+}
+
+impl SharedSections {
+    /// Adds a section of one file. Malformed items are skipped; the section's parser reports them.
+    pub(crate) fn add(
+        &mut self,
+        decoder: &mut Decoder<'_>,
+        section: &str,
+        node: &Node<'_>,
+        defaults: Option<&Tree>,
+    ) {
+        let Tree::List(trees) = Tree::of(node) else {
+            return;
+        };
+        let mut items = self.sections.remove(section).unwrap_or_default();
+        items.extend(
+            trees
+                .into_iter()
+                .filter_map(|tree| self.item(section, tree, defaults, decoder.env())),
+        );
+        let bytes: usize = items.iter().map(|item| item.content.len()).sum();
+        if bytes > BYTES_MAX {
+            decoder.error(
+                node.at,
+                format!("'{section}' has {bytes} bytes (limit: {BYTES_MAX}); shorten it"),
+            );
+        }
+        self.sections.insert(section.into(), items);
+    }
+
+    fn item(
+        &mut self,
+        section: &str,
+        tree: Tree,
+        defaults: Option<&Tree>,
+        env: Env<'_>,
+    ) -> Option<Item> {
+        let Tree::Map(mut fields) = tree else {
+            return None;
+        };
+        let (Tree::Text(name) | Tree::Plain(name)) = fields.get("name")? else {
+            return None;
+        };
+        // The name identifies the item, so it must not depend on the node that reads it.
+        let name: Arc<str> = expand(name, env).ok()?.into();
+        fields.insert("name".to_owned(), Tree::Text(escape(&name).into_owned()));
+        literals::visit(section, &mut fields, &mut |value| {
+            let digest = Sha256::digest(encode(&(&*name, &*value)));
+            let fingerprint = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
+            let secret = std::mem::replace(value, Tree::Withheld(fingerprint));
+            self.secrets
+                .insert((Arc::clone(&name), fingerprint), secret);
+        });
+        self.programs.extend(fields.get("exec").cloned());
+        fields.extend(defaults.map(|tree| ("defaults".to_owned(), tree.clone())));
+        Some(Item {
+            name,
+            content: encode(&fields).into(),
+        })
+    }
+
+    /// This file's items of a section.
+    pub fn items(&self, section: &str) -> &[Item] {
+        self.sections.get(section).map_or(&[], Vec::as_slice)
+    }
+
+    /// Refuses an item of an unrelated file that refers to a variable or file which this file uses
+    /// for another item. Its value here probably belongs to another receiver or list.
+    pub fn check_references(&self, section: &str, item: &Item) -> Result<(), String> {
+        let (own, wanted) = (self.items(section), references(item));
+        if section == MAINTENANCE
+            || wanted.is_empty()
+            || own.iter().any(|own| own.name == item.name)
+        {
+            return Ok(());
+        }
+        match own.iter().find(|own| !references(own).is_disjoint(&wanted)) {
+            Some(own) => Err(format!(
+                "it refers to a variable or file that this node uses for '{}'; add it to this node's file if the value suits both",
+                own.name
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Resolves a replicated item on this node, which may read files. `exec` is `node.exec`.
+    pub fn resolve(
+        &self,
+        section: &str,
+        item: &Item,
+        exec: bool,
+        env: Env<'_>,
+    ) -> Result<Resolved, String> {
+        const TOO_NEW: &str = "a newer release wrote it; upgrade this node";
+        let mut fields: BTreeMap<String, Tree> =
+            serde_json::from_slice(&item.content).map_err(|_| TOO_NEW)?;
+        if !exec
+            && fields
+                .get("exec")
+                .is_some_and(|program| !self.programs.contains(program))
+        {
+            return Err("it runs a program that this node's file does not name; add the sink there or set node.exec".to_owned());
+        }
+        let mut decoder = Decoder::new(env);
+        let defaults = match fields.remove("defaults") {
+            Some(tree) => {
+                defaults::defaults(&mut decoder, self.node(&item.name, "defaults", tree)?)
+            }
+            None => Defaults::built_in(),
+        };
+        let list = self.node(&item.name, section, Tree::List(vec![Tree::Map(fields)]))?;
+        let resolved = match section {
+            ALERTS => notify::config::sinks(&mut decoder, list)
+                .pop()
+                .map(Box::new)
+                .map(Resolved::Sink),
+            MAINTENANCE => notify::config::windows(&mut decoder, list)
+                .pop()
+                .map(Box::new)
+                .map(Resolved::Window),
+            DISCOVER => discovery::config::read(&mut decoder, list, defaults)
+                .pop()
+                .map(Box::new)
+                .map(Resolved::List),
+            _ => None,
+        };
+        let errors = decoder.errors.into_sorted("").into_iter();
+        let errors: Vec<String> = errors.map(|error| error.message).collect();
+        match errors.is_empty() {
+            true => resolved.ok_or_else(|| TOO_NEW.to_owned()),
+            false => Err(errors.join("; ")),
+        }
+    }
+
+    /// The value of `key` in the item `name`, with withheld values taken from this file.
+    fn node(&self, name: &Arc<str>, key: &str, tree: Tree) -> Result<Node<'static>, String> {
+        let at = Position::START;
+        let kind = match tree {
+            Tree::Text(text) => Kind::Scalar {
+                text: text.into(),
+                plain: false,
+            },
+            Tree::Plain(text) => Kind::Scalar {
+                text: text.into(),
+                plain: true,
+            },
+            Tree::List(items) => {
+                let items = items.into_iter().map(|item| self.node(name, key, item));
+                Kind::List(items.collect::<Result<_, _>>()?)
+            }
+            Tree::Map(fields) => {
+                let pairs = fields.into_iter().map(|(key, value)| {
+                    let value = self.node(name, &key, value);
+                    value.map(|value| {
+                        (
+                            Key {
+                                at,
+                                text: key.into(),
+                            },
+                            value,
+                        )
+                    })
+                });
+                Kind::Map(pairs.collect::<Result<_, _>>()?)
+            }
+            Tree::Withheld(fingerprint) => {
+                let secret = self.secrets.get(&(Arc::clone(name), fingerprint)).ok_or_else(|| {
+                    format!("'{key}' may hold a secret and is not replicated; give this node's file the same value")
+                })?;
+                return self.node(name, key, secret.clone());
+            }
+        };
+        Ok(Node { at, kind })
+    }
+}

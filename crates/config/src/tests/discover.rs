@@ -1,0 +1,264 @@
+use std::collections::BTreeSet;
+
+use base::Duration;
+use discovery::config::*;
+use probes::Probe;
+
+use crate::{Config, parse};
+
+fn config(discover: &str) -> Config {
+    let parsed = parse("c.yaml", discover, &|_| None);
+    parsed.unwrap_or_else(|errors| panic!("{errors:?}"))
+}
+
+fn found(address: &str, labels: &[(&str, &str)]) -> Found {
+    let labels = labels.iter().map(|(k, v)| ((*k).into(), (*v).into()));
+    Found {
+        address: address.into(),
+        labels: labels.collect(),
+    }
+}
+
+/// What is asked for each address, or what is wrong with it.
+fn aimed(probe: &str, addresses: &[&str]) -> Vec<String> {
+    let text = format!("discover: [{{ name: d, file_sd: {{ files: [a.json] }}, probe: {probe} }}]");
+    let config = config(&text);
+    let discovery = &config.discover.unwrap()[0];
+    let ask = |address: &&str| {
+        let found = BTreeSet::from([found(address, &[])]);
+        let (defined, wrong) = discovery.define(&found, &|_| None);
+        match defined.into_values().next() {
+            Some(one) => Probe::of(&one).address().to_owned(),
+            None => wrong.concat(),
+        }
+    };
+    addresses.iter().map(ask).collect()
+}
+
+#[test]
+fn an_address_is_put_where_its_kind_of_probe_wants_it() {
+    let http = [
+        "10.0.0.1:9100",
+        "shop.example",
+        "shop.example:443",
+        "https://shop.example/cart?a=$1",
+        "fd00::1",
+        "[fd00::1]:80",
+    ];
+    let urls = [
+        "http://10.0.0.1:9100/ok",
+        "http://shop.example/ok",
+        "https://shop.example:443/ok",
+        "https://shop.example/cart?a=$$1",
+        "http://[fd00::1]/ok",
+        "http://[fd00::1]:80/ok",
+    ];
+    assert_eq!(aimed("{ http: { path: /ok } }", &http), urls);
+    let tcp = aimed("{ tcp: { port: 22 } }", &["a:9100", "a", "fd00::1"]);
+    assert_eq!(tcp, ["a:22", "a:22", "[fd00::1]:22"]);
+    let portless = aimed("tcp", &["a"]);
+    assert!(portless[0].contains("no port"), "{portless:?}");
+    assert_eq!(aimed("icmp", &["a:9100", "fd00::1"]), ["a", "fd00::1"]);
+}
+
+#[test]
+fn a_label_chooses_the_probe_and_labels_for_prometheus_alone_stay_out() {
+    let config = config(
+        "discover:\n- name: d\n  file_sd: { files: [\"t/*.yml\"] }\n  interval: 30s\n  \
+         labels: { team: web, env: test }\n  probes: { ping: icmp, ssh: { tcp: { port: 22 } } }\n",
+    );
+    let discovery = &config.discover.unwrap()[0];
+    let list = BTreeSet::from([
+        found("a", &[("module", "ping"), ("env", "${HOME}"), ("__x", "y")]),
+        found("b", &[("module", "ssh")]),
+        found("c", &[("module", "ftp")]),
+    ]);
+    let (defined, wrong) = discovery.define(&list, &|_| None);
+    let kinds: Vec<_> = defined
+        .iter()
+        .map(|(n, d)| (&**n, Probe::of(d).kind()))
+        .collect();
+    assert_eq!(kinds, [("d/ping/a", "icmp"), ("d/ssh/b", "tcp")]);
+    assert_eq!(wrong.len(), 1, "{wrong:?}");
+    let first = &defined["d/ping/a"];
+    assert_eq!(first.interval, Duration::from_secs(30));
+    let labels = first.labels.iter().map(|(k, v)| format!("{k}={v}"));
+    let expected = ["discovered_by=d", "env=${HOME}", "module=ping", "team=web"];
+    assert_eq!(labels.collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn rules_written_for_prometheus_do_here_what_they_do_there() {
+    let config = config(
+        "discover:\n- name: d\n  file_sd: { files: [a.json] }\n  probe: { http: { path: /ok } }\n  \
+         probes: { ssh: { tcp: { port: 22 } } }\n  relabel_configs:\n  \
+         - { source_labels: [env], regex: test, action: drop }\n  \
+         - { source_labels: [__address__], regex: '(.*):9100', target_label: __param_target, replacement: '$1:443' }\n  \
+         - { source_labels: [kind], target_label: __param_module }\n  \
+         - { target_label: __address__, replacement: 'exporter:9115' }\n",
+    );
+    let list = BTreeSet::from([
+        found("a:9100", &[]),
+        found("b:9100", &[("kind", "ssh")]),
+        found("c:9100", &[("env", "test")]),
+    ]);
+    let (defined, wrong) = config.discover.unwrap()[0].define(&list, &|_| None);
+    let asked = defined
+        .values()
+        .map(|one| Probe::of(one).address().to_owned());
+    assert_eq!(
+        asked.collect::<Vec<_>>(),
+        ["https://a:443/ok", "b:22"],
+        "{wrong:?}"
+    );
+}
+
+#[test]
+fn mistakes_are_told_before_any_target_is_found() {
+    for (text, told) in [
+        (
+            "{ name: d, probe: icmp }",
+            "needs 'file_sd', 'http_sd' or 'dns_sd'",
+        ),
+        (
+            "{ name: d, dns_sd: { names: [a.example], type: A }, probe: icmp }",
+            "give the others a 'port'",
+        ),
+        (
+            "{ name: d, file_sd: { files: [a.json] }, probe: icmp, relabel_configs: [{ regex: '(' }] }",
+            "the regex '('",
+        ),
+        (
+            "{ name: d, file_sd: { files: [a.json] } }",
+            "how its targets are checked",
+        ),
+        (
+            "{ name: d, file_sd: { files: [a.txt] }, probe: icmp }",
+            ".json, .yml or .yaml",
+        ),
+        (
+            "{ name: d, file_sd: { files: [a.json] }, probe: { http: { pth: / } } }",
+            "'pth'",
+        ),
+    ] {
+        let errors = parse("c", &format!("discover: [{text}]"), &|_| None).unwrap_err();
+        assert!(
+            errors.iter().any(|f| f.message.contains(told)),
+            "{errors:?}"
+        );
+    }
+}
+
+#[test]
+fn labels_for_prometheus_say_what_is_asked_of_whom() {
+    let config = config(
+        "discover:\n- name: d\n  file_sd: { files: [a.json] }\n  probe: { http: { path: /ok } }\n  \
+         name_from: instance\n  relabel_configs:\n  \
+         - { source_labels: [__param_target], regex: .+, target_label: __address__, replacement: 'exporter:9116' }\n",
+    );
+    let list = BTreeSet::from([
+        found(
+            "a:1",
+            &[("__scheme__", "https"), ("__metrics_path__", "/healthz")],
+        ),
+        found("b:1", &[("__param_full", "1 2")]),
+        found("c:1", &[("instance", "shop")]),
+        found("c:2", &[("instance", "shop")]),
+        found(
+            "10.0.0.1",
+            &[
+                ("__metrics_path__", "/snmp"),
+                ("__param_module", "if_mib"),
+                ("__param_target", "10.0.0.1"),
+            ],
+        ),
+    ]);
+    let (defined, wrong) = config.discover.unwrap()[0].define(&list, &|_| None);
+    let asked = defined
+        .iter()
+        .map(|(name, one)| format!("{name} {}", Probe::of(one).address()));
+    assert_eq!(
+        asked.collect::<Vec<_>>(),
+        [
+            "d/10.0.0.1 http://exporter:9116/snmp?module=if_mib&target=10.0.0.1",
+            "d/a:1 https://a:1/healthz",
+            "d/b:1 http://b:1/ok?full=1+2",
+            "d/shop http://c:1/ok",
+        ]
+    );
+    assert!(wrong.concat().contains("listed again"), "{wrong:?}");
+}
+
+fn only_source(settings: &str) -> Result<Discovery, String> {
+    let text = format!("discover: [{{ name: d, file_sd: {{ files: a.json }}, {settings} }}]");
+    let config = parse("f", &text, &|_| None);
+    config
+        .map(|config| config.discover.unwrap()[0].clone())
+        .map_err(|errors| format!("{errors:?}"))
+}
+
+#[test]
+fn credentials_reach_the_probe_but_no_name_label_or_error() {
+    let rules = "relabel_configs: [{ source_labels: [__address__], target_label: instance }, \
+        { source_labels: [__address__], regex: '.*[:=](M[A-Z]+)(@.*)?', target_label: part }]";
+    for (address, is_valid) in [
+        ("http://user:MARKER@web.example:8080/x", true),
+        ("https://MARKER@web.example/", true),
+        ("user:MARKER@[fd00::1]:80", true),
+        ("http://web.example/?page=1&token=MARKER", true),
+        ("http://user:MARKER@web example/", false),
+        ("http://user:MARKER/MARKER@web.example/", false),
+    ] {
+        for more in [
+            "probe: http",
+            "probe: http, name_from: instance",
+            "probe: tcp",
+        ] {
+            let source = only_source(&format!("{more}, {rules}")).unwrap();
+            let labels = [("db".to_owned(), "postgres://u:MARKER2@db/".to_owned())].into();
+            let found = [Found {
+                address: address.to_owned(),
+                labels,
+            }]
+            .into();
+            let (defined, errors) = source.define(&found, &|_| None);
+            let shown: Vec<_> = defined.values().map(|d| (&d.name, &d.labels)).collect();
+            let shown = format!("{shown:?} {errors:?}");
+            assert!(!shown.contains("MARKER"), "{shown}");
+            let uses_them = defined
+                .values()
+                .any(|d| String::from_utf8_lossy(&health::encode_definition(d)).contains("MARKER"));
+            assert_eq!(
+                uses_them,
+                is_valid && more.contains("http"),
+                "{address}: {shown}"
+            );
+        }
+    }
+}
+
+#[test]
+fn probes_that_an_allow_list_cannot_restrict_are_refused() {
+    let proxied = "allow_targets: [10.0.0.0/8], probe: { http: { proxy: 'http://p:1' } }";
+    assert!(
+        only_source(proxied)
+            .unwrap_err()
+            .contains("cannot be enforced")
+    );
+    assert!(only_source("probe: { exec: { command: [date] } }").is_err());
+}
+
+#[test]
+fn addresses_that_differ_only_in_credentials_are_all_checked() {
+    let found = ["http://a:1@h/", "http://b:2@h/"].map(|address| Found {
+        address: address.to_owned(),
+        ..Found::default()
+    });
+    let (defined, _) = only_source("probe: http")
+        .unwrap()
+        .define(&found.into(), &|_| None);
+    assert_eq!(
+        Vec::from_iter(defined.keys().map(|name| &**name)),
+        ["d/http://h/", "d/http://h/ (2)"]
+    );
+}

@@ -1,0 +1,61 @@
+//! Warnings that `roundsman validate` prints.
+
+use base::Wall;
+
+use crate::parse;
+
+#[test]
+fn validate_names_what_never_comes_to_anything() {
+    let yaml = "
+alerts:
+  - { name: all, webhook: 'http://x/' }
+  - { name: oncall, webhook: 'http://x/', match: { team: payy } }
+  - { name: ups, webhook: 'http://x/', states: [up] }
+maintenance: [{ name: w, cron: '0 3 * * 0', for: 2h, match: { group: dbb } }]
+targets: [{ name: a, tcp: 'x:1', group: db, labels: { team: pay }, depends_on: [gatway] }]
+";
+    let remarks = |yaml: &str| {
+        parse("c", yaml, &|_| None)
+            .unwrap()
+            .remarks(Wall(0))
+            .join("\n")
+    };
+    let said = remarks(yaml);
+    for slip in ["'oncall'", "'ups'", "the 'match' of window 'w'", "'gatway'"] {
+        assert!(said.contains(slip), "{slip}\n{said}");
+    }
+    // Lists may bring what they fit.
+    let found =
+        format!("discover: [{{ name: l, dns_sd: {{ names: [a.example] }}, probe: tcp }}]{yaml}");
+    assert!(!remarks(&found).contains("payy"));
+    assert!(!remarks(&found).contains("'oncall' fits"));
+}
+
+#[test]
+fn validate_warns_about_dependency_cycles() {
+    let yaml = "
+targets:
+  - { name: a, tcp: 'x:1', depends_on: [b] }
+  - { name: b, tcp: 'x:1', depends_on: [c] }
+  - { name: c, tcp: 'x:1', depends_on: [a] }
+  - { name: d, tcp: 'x:1', depends_on: [a] }
+";
+    let remarks = parse("c", yaml, &|_| None).unwrap().remarks(Wall(0));
+    assert!(remarks.join("").contains("cycle: a, b, c;"), "{remarks:?}");
+}
+
+#[test]
+fn pain_19_validate_names_targets_that_no_sink_hears_of_and_when_windows_open() {
+    let yaml = "
+alerts: [{ name: s, webhook: 'http://x/', match: { group: [web, db] } }]
+maintenance: [{ name: backups, cron: '0 3 * * 0', for: 2h, zone: Europe/Berlin }]
+targets:
+  - { name: a, tcp: 'x:1', group: web }
+  - { name: b, tcp: 'x:1' }
+";
+    let config = parse("c", yaml, &|_| None).unwrap();
+    let remarks = config.remarks(Wall(1_790_000_000_000));
+    assert_eq!(remarks[0], "no sink hears when these are down: b");
+    let opens = "window 'backups' opens Sun 2026-09-27 03:00 Europe/Berlin, ";
+    assert!(remarks[1].starts_with(opens), "{remarks:?}");
+}

@@ -1,0 +1,94 @@
+//! Keeps credentials in discovered addresses out of names, labels and error messages.
+
+use std::fmt;
+
+use health::redact::{self, HIDDEN, is_sensitive};
+
+use crate::config::{Found, Service, Template};
+
+/// A shorter password is not searched for on its own, because it would match ordinary text.
+const SEARCHED_MIN: usize = 6;
+
+/// The user and password of an address, with the `@` that ends them.
+pub(crate) fn userinfo(address: &str) -> &str {
+    let parts = redact::split_userinfo(address);
+    parts.map_or("", |(scheme, login, _)| {
+        &address[scheme.len()..][..=login.len()]
+    })
+}
+
+/// An address without user and password, and with `***` for sensitive query parameters.
+pub(crate) fn without_credentials(address: &str) -> String {
+    hide_query(&address.replacen(userinfo(address), "", 1))
+}
+
+/// Hides only parameters with sensitive names, because the others distinguish target names.
+fn hide_query(url: &str) -> String {
+    let Some((path, query)) = url.split_once('?') else {
+        return url.to_owned();
+    };
+    let pairs = query.split('&').map(|pair| match pair.split_once('=') {
+        Some((name, _)) if is_sensitive(name) => format!("{name}={HIDDEN}"),
+        _ => pair.to_owned(),
+    });
+    format!("{path}?{}", pairs.collect::<Vec<_>>().join("&"))
+}
+
+/// The credentials of one list entry. Relabeling can copy any part of an address to any label.
+pub(crate) struct Credentials(Vec<(String, &'static str)>);
+
+impl Credentials {
+    /// Collects them from an entry before and after relabeling.
+    pub(crate) fn of(versions: [&Found; 2]) -> Self {
+        let mut secrets = Vec::new();
+        for found in versions {
+            let urls = found.labels.values().filter(|value| value.contains("://"));
+            for address in urls.chain([&found.address]) {
+                let userinfo = userinfo(address);
+                let login = userinfo.trim_end_matches('@');
+                if !login.is_empty() {
+                    secrets.push((userinfo.to_owned(), ""));
+                }
+                let password = login
+                    .split_once(':')
+                    .map_or(login, |(_, password)| password);
+                let pairs = address.split(['?', '&', '#']).skip(1);
+                let hidden = pairs.filter(|pair| hide_query(&format!("?{pair}"))[1..] != **pair);
+                let values = hidden.filter_map(|pair| Some(pair.split_once('=')?.1));
+                let long = values
+                    .chain([password])
+                    .filter(|text| text.len() >= SEARCHED_MIN);
+                secrets.extend(long.map(|text| (text.to_owned(), "***")));
+            }
+        }
+        Self(secrets)
+    }
+
+    /// A label value or error message without these credentials.
+    pub(crate) fn remove(&self, text: &str) -> String {
+        let secrets = self.0.iter();
+        secrets.fold(hide_query(text), |text, (secret, shown)| {
+            text.replace(secret, shown)
+        })
+    }
+}
+
+impl fmt::Debug for Found {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Found")
+            .field(&redact::url(&self.address))
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Service").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Template {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Template").finish_non_exhaustive()
+    }
+}

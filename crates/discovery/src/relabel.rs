@@ -1,0 +1,150 @@
+//! Prometheus' `relabel_configs`, over the labels of one target.
+//!
+//! Does not know where the labels come from, nor what they are for.
+
+use std::collections::BTreeMap;
+
+use config_reader::pattern;
+use regex::Regex;
+use serde_json::Value;
+
+pub type Labels = BTreeMap<String, String>;
+
+/// What the rules make of `labels`; none if they drop the target, or are no rules.
+pub fn relabel(mut labels: Labels, rules: &[Value]) -> Option<Labels> {
+    for rule in rules {
+        let separator = text(rule, "separator").unwrap_or_else(|| ";".to_owned());
+        let sources = rule.get("source_labels").and_then(Value::as_array);
+        let sources = sources.into_iter().flatten().filter_map(Value::as_str);
+        let values = sources.map(|name| labels.get(name).cloned().unwrap_or_default());
+        let value = values.collect::<Vec<_>>().join(&separator);
+        let regex = regex(rule).ok()?;
+        let replacement = text(rule, "replacement").unwrap_or_else(|| "$1".to_owned());
+        let target = text(rule, "target_label").unwrap_or_default();
+        let is_match = regex.is_match(&value);
+        match text(rule, "action")
+            .unwrap_or_default()
+            .to_lowercase()
+            .as_str()
+        {
+            "" | "replace" => {
+                if let Some(groups) = regex.captures(&value) {
+                    let (mut name, mut filled) = (String::new(), String::new());
+                    groups.expand(&target, &mut name);
+                    groups.expand(&replacement, &mut filled);
+                    set(&mut labels, name, filled);
+                }
+            }
+            "keep" if !is_match => return None,
+            "drop" if is_match => return None,
+            "keepequal" if labels.get(&target) != Some(&value) => return None,
+            "dropequal" if labels.get(&target) == Some(&value) => return None,
+            "lowercase" => set(&mut labels, target, value.to_lowercase()),
+            "uppercase" => set(&mut labels, target, value.to_uppercase()),
+            "labeldrop" => labels.retain(|name, _| !regex.is_match(name)),
+            "labelkeep" => labels.retain(|name, _| regex.is_match(name)),
+            "labelmap" => {
+                let named = labels.iter().filter(|(name, _)| regex.is_match(name));
+                let new = named.map(|(name, value)| {
+                    let new = regex.replace(name, &*replacement).into_owned();
+                    (new, value.clone())
+                });
+                let new: Vec<_> = new.collect();
+                labels.extend(new);
+            }
+            _ => {}
+        }
+    }
+    Some(labels)
+}
+
+/// Whether Prometheus, led by these labels, has blackbox_exporter ask `__param_target`. Other
+/// exporters with such a label are asked themselves: they have paths and parameters of their own.
+pub fn is_for_blackbox(labels: &Labels) -> bool {
+    const ITS_OWN: [&str; 4] = ["target", "module", "hostname", "debug"];
+    let path = labels.get("__metrics_path__");
+    let mut parameters = labels
+        .keys()
+        .filter_map(|name| name.strip_prefix("__param_"));
+    labels.contains_key("__param_target")
+        && path.is_none_or(|path| path.ends_with("/probe"))
+        && parameters.all(|name| ITS_OWN.contains(&name))
+}
+
+/// What is wrong with a rule, if anything is.
+pub(crate) fn check(rule: &Value) -> Result<(), String> {
+    const KEYS: [&str; 7] = [
+        "source_labels",
+        "separator",
+        "regex",
+        "target_label",
+        "replacement",
+        "action",
+        "modulus",
+    ];
+    const ACTIONS: [&str; 11] = [
+        "replace",
+        "keep",
+        "drop",
+        "keepequal",
+        "dropequal",
+        "lowercase",
+        "uppercase",
+        "labeldrop",
+        "labelkeep",
+        "labelmap",
+        "",
+    ];
+    let keys = rule
+        .as_object()
+        .ok_or("a rule is a mapping, such as { source_labels: [a], target_label: b }")?;
+    if let Some(unknown) = keys.keys().find(|key| !KEYS.contains(&&***key)) {
+        return Err(format!("a rule has no '{unknown}'"));
+    }
+    let action = text(rule, "action").unwrap_or_default().to_lowercase();
+    if !ACTIONS.contains(&&*action) {
+        return Err(format!("the action '{action}' is not in this version"));
+    }
+    if rule
+        .get("source_labels")
+        .is_some_and(|labels| !labels.is_array())
+    {
+        return Err("'source_labels' is a list, such as [__address__]".to_owned());
+    }
+    regex(rule).map(drop)
+}
+
+/// A dot is any character, also the end of a line, and the whole must match.
+fn regex(rule: &Value) -> Result<Regex, String> {
+    let written = text(rule, "regex").unwrap_or_else(|| "(.*)".to_owned());
+    let wrong = |why: String| format!("the regex '{written}' is not valid: {why}");
+    let ours = pattern::from_go(&written).map_err(|why| wrong(why.to_owned()))?;
+    let last = |error: regex::Error| {
+        error
+            .to_string()
+            .lines()
+            .last()
+            .unwrap_or_default()
+            .to_owned()
+    };
+    Regex::new(&format!("^(?s:{ours})$")).map_err(|error| wrong(last(error)))
+}
+
+/// A scalar as text.
+fn text(rule: &Value, key: &str) -> Option<String> {
+    match rule.get(key)? {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        Value::Bool(flag) => Some(flag.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+/// An empty value is none.
+fn set(labels: &mut Labels, name: String, value: String) {
+    if value.is_empty() {
+        labels.remove(&name);
+    } else {
+        labels.insert(name, value);
+    }
+}

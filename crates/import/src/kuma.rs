@@ -1,0 +1,434 @@
+//! Uptime Kuma: a backup of 1.x, monitors kept as a file, or its table `monitor` as JSON.
+
+use std::collections::{BTreeMap, HashMap};
+use std::net::IpAddr;
+use std::path::Path;
+
+use config_reader::error::ConfigError;
+use config_reader::text::encode_segment;
+use serde_json::Value;
+use url::Url;
+
+use crate::draft::{Draft, Keys, Node, Target};
+use crate::{fault, is_set, items, pairs, sinks, text};
+
+pub(crate) fn draft(files: &[(&Path, Value)]) -> Result<Draft, Vec<ConfigError>> {
+    let mut draft = Draft::default();
+    let mut defaults = Keys::default();
+    defaults.put("interval", Node::plain("60s"));
+    defaults.put("timeout", Node::plain("48s"));
+    // One failure after the retries, one good answer.
+    defaults.put("fall", Node::plain(1));
+    defaults.put("rise", Node::plain(1));
+    draft.section("defaults", defaults.map());
+    for (path, tree) in files {
+        let lists = ["monitorList", "monitors"].map(|key| tree.get(key));
+        let list = tree
+            .as_array()
+            .or_else(|| lists.into_iter().flatten().find_map(Value::as_array));
+        let Some(monitors) = list else {
+            let message = "this is neither a backup of Uptime Kuma nor what `sqlite3 -json kuma.db 'select * from monitor'` prints";
+            return Err(vec![fault(path, message)]);
+        };
+        let names = monitors
+            .iter()
+            .filter_map(|m| Some((text(m, "id")?, text(m, "name")?)));
+        let names: HashMap<String, String> = names.collect();
+        let proxies = items(tree, "proxyList");
+        let sinks = sinks(tree);
+        for monitor in monitors {
+            if text(monitor, "type").as_deref() != Some("group") {
+                let mut target = target(monitor, &names, proxies);
+                let told = monitor.get("notificationIDList").and_then(Value::as_object);
+                let told = told
+                    .into_iter()
+                    .flatten()
+                    .filter(|(_, is_on)| **is_on == Value::Bool(true));
+                target.tells = told
+                    .filter_map(|(id, _)| sinks.get(id))
+                    .map(|sink| sink.name.clone())
+                    .collect();
+                draft.target(target);
+            }
+        }
+        sinks.into_values().for_each(|sink| draft.sink(sink));
+    }
+    Ok(draft)
+}
+
+/// The notifications of a backup, by their ids. Their settings are JSON in a text.
+fn sinks(backup: &Value) -> BTreeMap<String, Target> {
+    let notifications = items(backup, "notificationList").iter();
+    let notifications = notifications.filter_map(|notification| {
+        let settings = text(notification, "config")?;
+        let settings: Value = serde_json::from_str(&settings).ok()?;
+        let name = text(notification, "name").unwrap_or_default();
+        Some((text(notification, "id")?, sinks::of_kuma(&name, &settings)))
+    });
+    notifications.collect()
+}
+
+/// A backup and the database name the same things otherwise.
+fn either(monitor: &Value, names: [&str; 2]) -> Option<String> {
+    names.into_iter().find_map(|name| text(monitor, name))
+}
+
+/// Whether a switch is on.
+fn is_on(monitor: &Value, names: [&str; 2]) -> bool {
+    either(monitor, names).is_some_and(|value| value == "1" || value == "true")
+}
+
+fn target(monitor: &Value, names: &HashMap<String, String>, proxies: &[Value]) -> Target {
+    let name = text(monitor, "name").unwrap_or_default();
+    let parent = text(monitor, "parent").and_then(|id| names.get(&id).cloned());
+    let mut target = Target {
+        group: parent,
+        ..Target::default()
+    };
+    let kind = text(monitor, "type").unwrap_or_else(|| "http".to_owned());
+    match &*kind {
+        "http" | "keyword" | "json-query" => http(&mut target, monitor, &name, &kind, proxies),
+        "port" => {
+            let host = text(monitor, "hostname").unwrap_or_default();
+            let host = if host.contains(':') {
+                format!("[{host}]")
+            } else {
+                host
+            };
+            let port = text(monitor, "port").unwrap_or_default();
+            target.keys.put("tcp", Node::text(format!("{host}:{port}")));
+        }
+        "ping" => target.keys.put_text("icmp", text(monitor, "hostname")),
+        "push" => {
+            let seconds = text(monitor, "interval").unwrap_or_else(|| "60".to_owned());
+            let mut push = Keys::default();
+            push.put("every", Node::plain(format!("{seconds}s")));
+            push.put_text("token", either(monitor, ["pushToken", "push_token"]));
+            target.keys.put("push", push.short("every"));
+            let token = either(monitor, ["pushToken", "push_token"]);
+            let token = token.map_or_else(String::new, |token| format!("token={token}&"));
+            target.remarks.push(format!(
+                "{name} reports by itself: to /v1/push/{}?{token}status=up from now on",
+                encode_segment(&name)
+            ));
+            target.name = name;
+            return target;
+        }
+        "dns" => dns(&mut target, monitor),
+        other => {
+            let host = text(monitor, "hostname").map(|host| format!(": {host}"));
+            let host = host.unwrap_or_default();
+            target.remarks.push(format!(
+                "{name} ({other}{host}) has no equal in this version"
+            ));
+            target.name = name;
+            return target;
+        }
+    }
+    let seconds = text(monitor, "interval")
+        .and_then(|s| s.parse::<f64>().ok())
+        .unwrap_or(60.0);
+    if (seconds - 60.0).abs() > f64::EPSILON {
+        target
+            .keys
+            .put("interval", Node::plain(format!("{seconds}s")));
+    }
+    // Its own limit is four fifths of the interval unless the monitor has one.
+    let limit = text(monitor, "timeout")
+        .and_then(|s| s.parse::<f64>().ok())
+        .filter(|&s| s > 0.0);
+    let limit = limit.unwrap_or((seconds * 0.8).min(48.0)).min(seconds);
+    if (limit - 48.0).abs() > f64::EPSILON {
+        target.keys.put("timeout", Node::plain(format!("{limit}s")));
+    }
+    let retries = text(monitor, "maxretries")
+        .and_then(|n| n.parse::<u32>().ok())
+        .unwrap_or(0);
+    if retries > 0 {
+        target.keys.put("fall", Node::plain(retries + 1));
+    }
+    let mut is_paused = matches!(text(monitor, "active").as_deref(), Some("0" | "false"));
+    let login = either(monitor, ["authMethod", "auth_method"]).unwrap_or_default();
+    let is_http = target.keys.has("http");
+    for (is_so, what) in [
+        (
+            is_on(monitor, ["upsideDown", "upside_down"]),
+            "is good when it does not answer",
+        ),
+        (
+            is_http && proxy(monitor, proxies).is_err(),
+            "goes through a proxy",
+        ),
+        (
+            is_http && !matches!(&*login, "" | "basic" | "null"),
+            "logs in otherwise than by name and password",
+        ),
+    ] {
+        if is_so {
+            target.remarks.push(format!(
+                "{name} {what}, which has no equal in this version; so it is paused"
+            ));
+            is_paused = true;
+        }
+    }
+    if is_paused {
+        target.keys.put("paused", Node::plain(true));
+    }
+    let tags = items(monitor, "tags").iter();
+    let tags = tags.filter_map(|tag| {
+        let value = text(tag, "value").unwrap_or_else(|| "true".to_owned());
+        Some((text(tag, "name")?, value))
+    });
+    target.keys.put("labels", Node::pairs(tags.collect()));
+    target.name = name;
+    target
+}
+
+/// The proxy that a monitor goes through, if any; an error if ours can't.
+fn proxy(monitor: &Value, proxies: &[Value]) -> Result<Option<String>, ()> {
+    let Some(id) = either(monitor, ["proxyId", "proxy_id"]) else {
+        return Ok(None);
+    };
+    let mut known = proxies.iter();
+    let proxy = known
+        .find(|proxy| text(proxy, "id").as_ref() == Some(&id))
+        .ok_or(())?;
+    let (host, port) = (
+        text(proxy, "host").ok_or(())?,
+        text(proxy, "port").ok_or(())?,
+    );
+    let scheme = match text(proxy, "protocol").as_deref() {
+        Some("http") => "http",
+        Some("socks" | "socks5" | "socks5h") => "socks5",
+        _ => return Err(()),
+    };
+    let mut url = Url::parse(&format!("{scheme}://{host}:{port}")).map_err(|_| ())?;
+    if is_set(proxy, "auth") {
+        url.set_username(&text(proxy, "username").unwrap_or_default())?;
+        url.set_password(text(proxy, "password").as_deref())?;
+    }
+    Ok(Some(url.as_str().trim_end_matches('/').to_owned()))
+}
+
+fn dns(target: &mut Target, monitor: &Value) {
+    let mut probe = Keys::default();
+    let kind = text(monitor, "dns_resolve_type").unwrap_or_else(|| "A".to_owned());
+    let name = text(monitor, "hostname").unwrap_or_default();
+    let name = match (&*kind, name.parse::<IpAddr>()) {
+        ("PTR", Ok(ip)) => reversed(ip),
+        _ => name,
+    };
+    probe.put("name", Node::text(name));
+    probe.put_text("type", Some(kind).filter(|kind| kind != "A"));
+    let servers = text(monitor, "dns_resolve_server").unwrap_or_default();
+    let mut servers = servers.split(',').map(str::trim).filter(|s| !s.is_empty());
+    let port = text(monitor, "port").filter(|port| port != "53" && port != "0");
+    let server = servers.next().map(|server| match &port {
+        Some(port) if server.contains(':') => format!("[{server}]:{port}"),
+        Some(port) => format!("{server}:{port}"),
+        None => server.to_owned(),
+    });
+    probe.put_text("server", server);
+    if servers.next().is_some() {
+        target
+            .remarks
+            .push("only the first of its name servers is asked".to_owned());
+    }
+    let conditions = text(monitor, "conditions").unwrap_or_default();
+    let conditions: Value = serde_json::from_str(&conditions).unwrap_or_default();
+    let conditions = conditions.as_array().map_or(&[][..], Vec::as_slice);
+    let mut expect = Keys::default();
+    match conditions {
+        [] => {}
+        [one] => match record(one) {
+            Some(pattern) => expect.put("matches", Node::Text(pattern)),
+            None => target
+                .remarks
+                .push("its condition has no equal in this version".to_owned()),
+        },
+        _ => target
+            .remarks
+            .push("its conditions have no equal in this version".to_owned()),
+    }
+    probe.put("expect", expect.map());
+    target.keys.put("dns", probe.short("name"));
+}
+
+/// What a record must match.
+fn record(condition: &Value) -> Option<String> {
+    let value = regex::escape(&text(condition, "value")?);
+    let is_record = text(condition, "variable")? == "record";
+    let pattern = match &*text(condition, "operator")? {
+        "equals" => format!("^{value}$"),
+        "contains" => value,
+        "starts_with" => format!("^{value}"),
+        "ends_with" => format!("{value}$"),
+        _ => return None,
+    };
+    is_record.then_some(pattern)
+}
+
+/// The name under which an address' own name stands.
+fn reversed(ip: IpAddr) -> String {
+    match ip {
+        IpAddr::V4(ip) => {
+            let [a, b, c, d] = ip.octets();
+            format!("{d}.{c}.{b}.{a}.in-addr.arpa")
+        }
+        IpAddr::V6(ip) => {
+            let digits = format!("{:032x}", u128::from(ip));
+            let digits = digits.chars().rev().map(|digit| format!("{digit}."));
+            digits.collect::<String>() + "ip6.arpa"
+        }
+    }
+}
+
+fn http(target: &mut Target, monitor: &Value, name: &str, kind: &str, proxies: &[Value]) {
+    let mut probe = Keys::default();
+    probe.put_text("url", text(monitor, "url"));
+    let method = text(monitor, "method").map(|method| method.to_uppercase());
+    probe.put_text("method", method.filter(|method| method != "GET"));
+    let headers = monitor.get("headers").cloned().unwrap_or_default();
+    let headers = match headers.as_str().map(serde_json::from_str) {
+        Some(parsed) => parsed.unwrap_or_default(),
+        None => headers,
+    };
+    let mut headers = pairs(Some(&headers));
+    let body = text(monitor, "body");
+    let is_typed = headers
+        .iter()
+        .any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
+    if body.is_some() && !is_typed {
+        let encoding = either(monitor, ["httpBodyEncoding", "http_body_encoding"]);
+        let kind = match encoding.as_deref() {
+            Some("form") => "application/x-www-form-urlencoded",
+            Some("xml") => "text/xml; charset=utf-8",
+            _ => "application/json",
+        };
+        headers.push(("Content-Type".to_owned(), kind.to_owned()));
+    }
+    probe.put("headers", Node::pairs(headers));
+    probe.put_text("body", body);
+    match text(monitor, "maxredirects").as_deref() {
+        Some("0") => probe.put("follow_redirects", Node::plain(false)),
+        Some("10") | None => {}
+        Some(most) => probe.put("max_redirects", Node::plain(most)),
+    }
+    let mut expect = Keys::default();
+    expect.put("status", statuses(monitor));
+    let mut body = Keys::default();
+    let keyword = text(monitor, "keyword").map(|word| regex::escape(&word));
+    let is_inverted = is_on(monitor, ["invertKeyword", "invert_keyword"]);
+    if kind == "keyword" {
+        body.put_text(
+            if is_inverted {
+                "not_matches"
+            } else {
+                "matches"
+            },
+            keyword,
+        );
+    }
+    if kind == "json-query" {
+        match json(monitor) {
+            Some(rule) => body.put("json", rule),
+            None => {
+                let remark =
+                    format!("the JSON query of {name} has no equal; only the status is looked at");
+                target.remarks.push(remark);
+            }
+        }
+    }
+    expect.put("body", body.map());
+    probe.put("expect", expect.map());
+    probe.put_text("proxy", proxy(monitor, proxies).ok().flatten());
+    if is_on(monitor, ["ignoreTls", "ignore_tls"]) {
+        let mut tls = Keys::default();
+        tls.put("verify", Node::plain(false));
+        probe.put("tls", tls.map());
+    }
+    if let Some(user) = text(monitor, "basic_auth_user") {
+        let mut basic = Keys::default();
+        basic.put("username", Node::text(user));
+        let password = text(monitor, "basic_auth_pass").unwrap_or_default();
+        basic.put("password", Node::text(password));
+        let mut auth = Keys::default();
+        auth.put("basic", basic.map());
+        probe.put("auth", auth.map());
+    }
+    target.keys.put("http", probe.short("url"));
+}
+
+/// `["200-299", "401"]`, as a list or as text that holds one; nothing for what is ours anyway.
+fn statuses(monitor: &Value) -> Node {
+    let list = match monitor
+        .get("accepted_statuscodes_json")
+        .and_then(Value::as_str)
+    {
+        Some(text) => serde_json::from_str(text).unwrap_or_default(),
+        None => monitor
+            .get("accepted_statuscodes")
+            .cloned()
+            .unwrap_or_default(),
+    };
+    let codes = list
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    let codes: Vec<Node> = codes
+        .map(|code| match code.parse::<u16>() {
+            Ok(_) => Node::plain(code),
+            Err(_) => Node::text(code),
+        })
+        .collect();
+    if codes == [Node::text("200-299")] {
+        return Node::List(Vec::new());
+    }
+    Node::List(codes)
+}
+
+/// A query that only names a place is a JSONPath; others are a language of their own.
+fn json(monitor: &Value) -> Option<Node> {
+    let path = either(monitor, ["jsonPath", "json_path"])?;
+    let is_place = path
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "$_.[]".contains(c));
+    let operator = either(monitor, ["jsonPathOperator", "json_path_operator"]);
+    let operator = match operator.as_deref() {
+        None | Some("==") => "equals",
+        Some("!=") => "not_equals",
+        Some("<") => "less",
+        Some("<=") => "at_most",
+        Some(">") => "greater",
+        Some(">=") => "at_least",
+        Some("contains") => "matches",
+        _ => return None,
+    };
+    let path = path.trim_start_matches('$').trim_start_matches('.');
+    let expected = either(monitor, ["expectedValue", "expected_value"])?;
+    let expected = match operator {
+        "matches" => regex::escape(&expected),
+        _ => expected,
+    };
+    let mut rule = Keys::default();
+    rule.put(
+        "path",
+        Node::text(if path.is_empty() || path.starts_with('[') {
+            format!("${path}")
+        } else {
+            format!("$.{path}")
+        }),
+    );
+    let is_number = operator != "matches" && expected.parse::<f64>().is_ok();
+    let is_plain = is_number || matches!(&*expected, "true" | "false");
+    rule.put(
+        operator,
+        if is_plain {
+            Node::plain(expected)
+        } else {
+            Node::text(expected)
+        },
+    );
+    is_place.then(|| rule.map())
+}

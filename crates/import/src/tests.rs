@@ -1,0 +1,574 @@
+use std::fs;
+
+use crate::*;
+
+/// What `text`, saved as `name`, becomes; it must be a good config.
+fn imported(source: Source, files: &[(&str, &str)]) -> Imported {
+    let folder = tempfile::tempdir().unwrap();
+    let paths = files.iter().map(|(name, text)| {
+        let path = folder.path().join(name);
+        fs::write(&path, text).unwrap();
+        path
+    });
+    let paths: Vec<PathBuf> = paths.collect();
+    let given = paths.iter().filter(|path| !path.ends_with("targets.json"));
+    let given: Vec<PathBuf> = given.cloned().collect();
+    let imported = import(source, &given).unwrap();
+    let read = config::parse("config", &imported.config, &|_| None);
+    read.unwrap_or_else(|faults| panic!("{faults:#?}\n{}", imported.config));
+    imported
+}
+
+#[test]
+fn gatus_endpoints_keep_their_conditions() {
+    let text = r#"
+alerting: { ntfy: { topic: a, default-alert: { failure-threshold: 5 } } }
+common: &common { interval: 30s, group: web }
+endpoints:
+  - name: shop
+    <<: *common
+    url: https://shop.example/
+    client: { insecure: true, timeout: 5s }
+    conditions:
+      - "[STATUS] == any(200, 204)"
+      - "[BODY].state == up"
+      - "[BODY].disks[0].used < 90"
+      - "[BODY] == pat(*ready*)"
+      - "[RESPONSE_TIME] < 300"
+      - "[CERTIFICATE_EXPIRATION] > 48h"
+      - "[IP] == 127.0.0.1"
+  - name: shop
+    url: http://${NO_SHOP}/
+    conditions: ["[STATUS] < 300"]
+  - { name: db, url: "tcp://db.example:5432", conditions: ["[CONNECTED] == true"] }
+  - { name: router, url: "icmp://192.0.2.1", conditions: ["[CONNECTED] == true"] }
+  - name: mail
+    url: 192.0.2.53
+    dns: { query-name: shop.example, query-type: MX }
+    conditions: ["[DNS_RCODE] == NOERROR", "[BODY] == pat(*mail*)"]
+  - { name: inner, url: "192.0.2.53", dns: { query-name: a.example, query-type: A }, conditions: ["len([BODY]) == 0"] }
+  - { name: console, url: "ssh://a.example:22", conditions: ["[CONNECTED] == true"] }
+  - { name: smtp, url: "starttls://mail.example:587", conditions: ["[CERTIFICATE_EXPIRATION] > 48h"] }
+external-endpoints:
+  - { name: backup, token: "${NO_TOKEN}", heartbeat: { interval: 1d } }
+"#;
+    let expected = r#"# Left out: 'common'
+
+defaults: { interval: 60s, timeout: 10s, fall: 5 }
+
+  # 'ntfy' is left out: nothing was to be told there
+
+targets:
+  # the condition [IP] == 127.0.0.1 has no equal in this version
+  - name: shop
+    group: web
+    http:
+      url: https://shop.example/
+      tls: { verify: false }
+      expect:
+        status: [200, 204]
+        body:
+          matches: ready
+          json:
+            - path: "$.state"
+              equals: up
+            - path: "$.disks[0].used"
+              less: 90
+        cert_valid_for: 48h
+    interval: 30s
+    timeout: 300ms
+  - name: shop 2
+    http:
+      url: "http://${NO_SHOP:-no-shop.invalid}/"
+      expect: { status: "100-299" }
+  - name: db
+    tcp: db.example:5432
+  - name: router
+    icmp: "192.0.2.1"
+  - name: mail
+    dns:
+      name: shop.example
+      type: MX
+      server: "192.0.2.53"
+      expect: { code: NOERROR, matches: mail }
+  - name: inner
+    dns:
+      name: a.example
+      server: "192.0.2.53"
+      expect: { absent: true }
+  - name: console
+    tcp:
+      address: a.example:22
+      dialogue:
+        - expect: "^SSH-"
+  - name: smtp
+    tls: { address: mail.example:587, starttls: smtp, cert_valid_for: 48h }
+  # backup reports by itself: to /v1/push/backup from now on, with ?status=down for a failure
+  - name: backup
+    push:
+      every: 1d
+      token: "${NO_TOKEN:-no-token}"
+"#;
+    let found = imported(Source::Gatus, &[("config.yaml", text)]);
+    assert_eq!(found.config, expected, "{}", found.config);
+    assert_eq!(found.left_out.len(), 4, "{:?}", found.left_out);
+}
+
+#[test]
+fn kuma_monitors_are_read_from_a_backup_and_from_the_database() {
+    let backup = r#"{"version": "1.23", "notificationList": [{"id": 1}], "monitorList": [
+        {"id": 1, "name": "Home", "type": "group"},
+        {"id": 2, "name": "Files", "type": "keyword", "url": "https://files.example", "keyword": "a.b", "parent": 1,
+         "interval": 20, "maxretries": 3, "accepted_statuscodes": ["200-299", "401"], "headers": "{\"A\": \"b\"}",
+         "tags": [{"name": "Infra", "value": ""}], "active": 1},
+        {"id": 3, "name": "DB", "type": "port", "hostname": "db.example", "port": 5432, "url": "https://", "active": 0},
+        {"id": 4, "name": "Router", "type": "ping", "hostname": "192.0.2.1"},
+        {"id": 6, "name": "Job", "type": "push", "interval": 3600, "pushToken": "abc"},
+        {"id": 5, "name": "Box", "type": "docker"}]}"#;
+    let expected = r#"defaults: { interval: 60s, timeout: 48s, fall: 1, rise: 1 }
+
+targets:
+  - name: Files
+    group: Home
+    http:
+      url: https://files.example
+      headers: { A: b }
+      expect:
+        status: [200-299, 401]
+        body: { matches: "a\\.b" }
+    interval: 20s
+    timeout: 16s
+    fall: 4
+    labels: { Infra: "true" }
+  - name: DB
+    tcp: db.example:5432
+    paused: true
+  - name: Router
+    icmp: "192.0.2.1"
+  # Job reports by itself: to /v1/push/Job?token=abc&status=up from now on
+  - name: Job
+    push: { every: 3600s, token: abc }
+  # Box (docker) has no equal in this version
+"#;
+    let found = imported(Source::Kuma, &[("backup.json", backup)]);
+    let expected = expected.replace("[200-299, 401]", "[\"200-299\", 401]");
+    assert_eq!(found.config, expected, "{}", found.config);
+    let rows = r#"[{"id":2,"name":"Files","type":"http","url":"https://files.example","ignore_tls":1,
+        "upside_down":0,"accepted_statuscodes_json":"[\"200-299\"]","interval":60,"active":1}]"#;
+    let found = imported(Source::Kuma, &[("monitor.json", rows)]);
+    assert!(
+        found.config.contains("tls: { verify: false }"),
+        "{}",
+        found.config
+    );
+    assert!(!found.config.contains("status"), "{}", found.config);
+}
+
+#[test]
+fn prometheus_jobs_become_targets_and_their_lists_are_followed() {
+    let scrapes = r#"
+global: { scrape_interval: 15s }
+rule_files: [a.yml]
+scrape_configs:
+  - job_name: node
+    static_configs: [ { targets: ["a.example:9100"], labels: { site: x } } ]
+  - job_name: blackbox
+    metrics_path: /probe
+    params: { module: [web] }
+    file_sd_configs: [ { files: [/nowhere/targets.json] } ]
+    relabel_configs:
+      - { source_labels: [__address__], target_label: __param_target }
+      - { source_labels: [module], regex: (.+), target_label: __param_module }
+      - { target_label: __address__, replacement: "exporter:9115" }
+"#;
+    let modules = r#"
+modules:
+  web: { prober: http, http: { valid_status_codes: [200, 401], fail_if_body_matches_regexp: ['{"error"'], tls_config: { insecure_skip_verify: true } } }
+  mail:
+    prober: tcp
+    tcp: { query_response: [ { expect: "^220", send: QUIT } ] }
+  ping: { prober: icmp }
+"#;
+    let expected = r#"# Left out: 'rule_files'
+
+defaults: { interval: 15s, timeout: 10s }
+
+discover:
+  - name: blackbox
+    file_sd:
+      files: ["/nowhere/targets.json"]
+    probe:
+      http:
+        expect:
+          status: [200, 401]
+          body:
+            not_matches: "\\{\"error\""
+        tls: { verify: false }
+    probes:
+      mail:
+        tcp:
+          dialogue:
+            - expect: "^220"
+            - send: "QUIT\n"
+      ping: icmp
+
+targets:
+  - name: a.example:9100
+    group: node
+    http: http://a.example:9100/metrics
+    labels: { site: x }
+"#;
+    let files = [("prometheus.yml", scrapes), ("blackbox.yml", modules)];
+    let found = imported(Source::Prometheus, &files);
+    assert_eq!(found.config, expected, "{}", found.config);
+}
+
+#[test]
+fn a_module_file_stays_as_it_is() {
+    let found = imported(
+        Source::Blackbox,
+        &[("blackbox.yml", "modules: { web: { prober: http } }")],
+    );
+    assert!(
+        found.config.contains("\nprobe_modules: "),
+        "{}",
+        found.config
+    );
+}
+
+#[test]
+fn what_is_something_else_is_refused_with_its_name() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(file.path(), "a: 1").unwrap();
+    for source in [
+        Source::Gatus,
+        Source::Kuma,
+        Source::Blackbox,
+        Source::Prometheus,
+    ] {
+        let faults = import(source, &[file.path().to_owned()]).unwrap_err();
+        let name = file.path().display().to_string();
+        assert_eq!(&*faults[0].file, name, "{source:?}: {faults:?}");
+    }
+}
+
+/// Texts of other people's configs must never become more than texts.
+#[test]
+fn odd_names_and_values_stay_what_they_are() {
+    let name = "a: b # c\n- x: \"y\" 'z' {{ no }}";
+    let monitor = serde_json::json!([{ "name": name, "type": "http", "url": "http://a.example/?q=#x",
+        "headers": { "X-Odd": "yes", "X-Other": "1: 2" } }]);
+    let found = imported(Source::Kuma, &[("a.json", &monitor.to_string())]);
+    let config = config::parse("", &found.config, &|_| None).unwrap();
+    assert_eq!(*config.targets[0].name, *name.replace('\n', " "));
+}
+
+/// What a monitor or endpoint alone becomes, without the defaults above it.
+fn target_of(source: Source, text: &str) -> String {
+    let text = match source {
+        Source::Gatus => format!("endpoints: [{text}]"),
+        _ => format!("[{text}]"),
+    };
+    let config = imported(source, &[("a.yaml", &text)]).config;
+    let (_, targets) = config.split_once("targets:\n").expect("targets");
+    targets.to_owned()
+}
+
+#[test]
+fn gatus_conditions_mean_what_they_mean_there() {
+    let one = |rest: &str| target_of(Source::Gatus, &format!("{{name: a, {rest}}}"));
+    for (rest, part) in [
+        // It looks at the body without the space around it.
+        (
+            r#"url: "http://a/", conditions: ["[BODY] == healthy"]"#,
+            r#""^\\s*healthy\\s*$""#,
+        ),
+        (
+            r#"url: "http://a/", conditions: ["[BODY] == pat(*v?.[0-9]*)"]"#,
+            r#""(?s)v.\\.[0-9]""#,
+        ),
+        (
+            r#"url: "http://a/", conditions: ["[STATUS] == pat(2*)"]"#,
+            "http: http://a/\n",
+        ),
+        (
+            r#"url: "http://a/", conditions: ["[BODY].n == [BODY].s"]"#,
+            "# the condition [BODY].n == [BODY].s has no equal",
+        ),
+        (
+            r#"url: "http://a/", conditions: ["[CONNECTED] == false"]"#,
+            "paused: true",
+        ),
+        (
+            r#"url: "http://a/", client: { tunnel: jump }"#,
+            "paused: true",
+        ),
+        (
+            r#"url: "http://a/", graphql: true, body: "{ a }""#,
+            "Content-Type: application/json",
+        ),
+        (
+            r#"url: "http://a/", method: POST, body: "[ENDPOINT_NAME]!""#,
+            r#"body: "a!""#,
+        ),
+        (
+            r#"url: "http://a/", maintenance-windows: [{ start: "01:00" }]"#,
+            "# 'maintenance-windows' is left out",
+        ),
+        (
+            r#"url: "http://a/", extra-labels: { team: web }"#,
+            "labels: { team: web }",
+        ),
+        (
+            r#"url: "tcp://a:1", body: "PING", conditions: ["[BODY] == pat(*PONG*)"]"#,
+            "- send: PING\n        - expect: PONG",
+        ),
+        (
+            r#"url: "tcp://a:1", conditions: ["[BODY] == x"]"#,
+            "# the condition [BODY] == x has no equal",
+        ),
+        (r#"url: "icmp://a", client: { network: ip4 }"#, "ip: ipv4"),
+        (
+            r#"url: "192.0.2.53", dns: { query-name: b.example, query-type: MX }, conditions: ["[BODY] == m.b.example."]"#,
+            r#"matches: "^\\d+ m\\.b\\.example\\.\\s*$""#,
+        ),
+    ] {
+        let made = one(rest);
+        assert!(made.contains(part), "{rest}\n{made}");
+    }
+}
+
+#[test]
+fn kuma_monitors_keep_how_they_ask() {
+    let one = |rest: &str| target_of(Source::Kuma, &format!(r#"{{"name": "my job", {rest}}}"#));
+    for (rest, part) in [
+        (
+            r#""type": "dns", "hostname": "a.example", "port": 5353, "dns_resolve_server": "192.0.2.1, 192.0.2.2",
+               "conditions": "[{\"variable\":\"record\",\"operator\":\"equals\",\"value\":\"192.0.2.9\"}]""#,
+            "server: \"192.0.2.1:5353\"\n      expect: { matches: \"^192\\\\.0\\\\.2\\\\.9$\" }",
+        ),
+        (
+            r#""type": "dns", "hostname": "192.0.2.1", "dns_resolve_type": "PTR""#,
+            "name: \"1.2.0.192.in-addr.arpa\"",
+        ),
+        (
+            r#""type": "http", "url": "http://a/", "auth_method": "mtls""#,
+            "paused: true",
+        ),
+        (
+            r#""type": "http", "url": "http://a/", "method": "POST", "body": "a=b", "httpBodyEncoding": "form""#,
+            "Content-Type: application/x-www-form-urlencoded",
+        ),
+        // No variable, and no way to write a dollar twice.
+        (
+            r#""type": "http", "url": "http://a/", "basic_auth_user": "u", "basic_auth_pass": "a$$b${HOME}""#,
+            "password: \"a$$$$b$${HOME}\"",
+        ),
+        (
+            r#""type": "push", "push_token": "abc""#,
+            "/v1/push/my%20job?token=abc&status=up",
+        ),
+        (
+            r#""type": "json-query", "url": "http://a/", "jsonPath": "s", "jsonPathOperator": "contains", "expectedValue": "o.k""#,
+            "matches: \"o\\\\.k\"",
+        ),
+    ] {
+        let made = one(rest);
+        assert!(made.contains(part), "{rest}\n{made}");
+    }
+    let backup = r#"{"proxyList": [{"id": 1, "protocol": "http", "host": "p.example", "port": 3128}],
+        "monitorList": [{"name": "a", "type": "http", "url": "http://a/", "proxyId": 1}]}"#;
+    let found = imported(Source::Kuma, &[("backup.json", backup)]).config;
+    assert!(found.contains("proxy: http://p.example:3128"), "{found}");
+}
+
+#[test]
+fn a_job_for_the_exporter_stays_one_whatever_its_rules_look_for() {
+    let scrapes = r#"
+scrape_configs:
+  - job_name: ping
+    metrics_path: /probe
+    params: { module: [icmp] }
+    file_sd_configs: [ { files: [/nowhere/targets.json] } ]
+    relabel_configs:
+      - { source_labels: [__address__], regex: '([^:]+):\d+', target_label: __param_target }
+      - { source_labels: [__param_target], target_label: instance }
+      - { target_label: __address__, replacement: "blackbox:9115" }
+"#;
+    let modules = "modules: { icmp: { prober: icmp, icmp: { ttl: 5 } }, web: { prober: http, http: { fail_if_ssl: true } } }";
+    let files = [("prometheus.yml", scrapes), ("blackbox.yml", modules)];
+    let found = imported(Source::Prometheus, &files);
+    assert!(found.config.contains("probe: icmp"), "{}", found.config);
+    assert!(
+        found.config.contains(r#"regex: "([^:]+):\\d+""#),
+        "{}",
+        found.config
+    );
+    // Of the modules only the one that is used is spoken of.
+    assert_eq!(
+        found.left_out,
+        ["ping: 'ttl' of the module 'icmp' is left out"]
+    );
+}
+
+#[test]
+fn a_module_says_every_key_that_is_left_out() {
+    let scrapes = r#"
+scrape_configs:
+  - job_name: web
+    metrics_path: /probe
+    params: { module: [web], hostname: [shop.example] }
+    static_configs: [ { targets: ["https://192.0.2.1/"] } ]
+    relabel_configs: [ { source_labels: [__address__], target_label: __param_target } ]
+"#;
+    let modules = r#"
+modules:
+  web:
+    prober: http
+    http:
+      authorization: { type: Token, credentials: abc }
+      http_headers: { X-Key: { values: [k] } }
+      fail_if_header_not_matches: [ { header: X-App, regexp: shop } ]
+      fail_if_body_json_not_matches_cel: "body.ok"
+      body_size_limit: 1MB
+"#;
+    let files = [("prometheus.yml", scrapes), ("blackbox.yml", modules)];
+    let found = imported(Source::Prometheus, &files);
+    for part in [
+        "Authorization: Token abc",
+        "X-Key: k",
+        "Host: shop.example",
+        "server_name: shop.example",
+        "X-App: { matches: shop }",
+    ] {
+        assert!(found.config.contains(part), "{part}\n{}", found.config);
+    }
+    assert_eq!(found.left_out.len(), 2, "{:?}", found.left_out);
+}
+
+#[test]
+fn a_folder_stands_for_the_configs_in_it() {
+    let folder = tempfile::tempdir().unwrap();
+    for name in ["b.yaml", "a.yml"] {
+        let endpoint = format!("endpoints: [{{ name: {name}, url: \"tcp://a:1\" }}]");
+        fs::write(folder.path().join(name), endpoint).unwrap();
+    }
+    fs::write(folder.path().join("notes.txt"), "not a config").unwrap();
+    let found = import(Source::Gatus, &[folder.path().to_owned()]).unwrap();
+    let config = config::parse("", &found.config, &|_| None).unwrap();
+    let names: Vec<&str> = config.targets.iter().map(|target| &*target.name).collect();
+    assert_eq!(names, ["a.yml", "b.yaml"]);
+}
+
+#[test]
+fn a_job_that_asks_an_exporter_of_another_kind_goes_on_asking_it() {
+    let scrapes = r#"
+global: { scrape_timeout: 30s }
+scrape_configs:
+  - job_name: snmp
+    metrics_path: /snmp
+    params: { module: [if_mib] }
+    file_sd_configs: [ { files: ["lists/*.yml"] } ]
+    relabel_configs:
+      - { source_labels: [__address__], target_label: __param_target }
+      - { source_labels: [__meta_name], target_label: instance }
+      - { target_label: __address__, replacement: "127.0.0.1:9116" }
+"#;
+    let found = imported(Source::Prometheus, &[("prometheus.yml", scrapes)]).config;
+    for part in [
+        "/lists/*.yml",
+        "- target_label: \"__metrics_path__\"\n        replacement: \"/snmp\"",
+        "- target_label: \"__param_module\"\n        replacement: if_mib",
+        "replacement: \"127.0.0.1:9116\"",
+        "name_from: instance",
+        "timeout: 30s",
+    ] {
+        assert!(found.contains(part), "{part}\n{found}");
+    }
+}
+
+#[test]
+fn a_job_keeps_how_it_logs_in_and_whom_it_trusts() {
+    let scrapes = r#"
+scrape_configs:
+  - job_name: nodes
+    scheme: https
+    basic_auth: { username: prom, password: secret }
+    tls_config: { insecure_skip_verify: true }
+    static_configs: [ { targets: ["10.0.0.1:9100"] } ]
+  - job_name: inventory
+    http_sd_configs:
+      - url: "https://netbox.example/api/plugins/prometheus-sd/devices/"
+        authorization: { type: Token, credentials: abc }
+"#;
+    let found = imported(Source::Prometheus, &[("prometheus.yml", scrapes)]).config;
+    for part in [
+        "basic: { username: prom, password: secret }",
+        "tls: { verify: false }",
+        "Authorization: Token abc",
+    ] {
+        assert!(found.contains(part), "{part}\n{found}");
+    }
+}
+
+#[test]
+fn gatus_greets_by_ssh_and_drops_a_condition_alone() {
+    let ssh = r#"{"name": "a", "url": "ssh://a.example:22", "ssh": {"username": "", "password": ""}, "conditions": ["[CONNECTED] == true"]}"#;
+    assert!(target_of(Source::Gatus, ssh).contains("expect: \"^SSH-\""));
+    let days = r#"{"name": "a", "url": "https://a.example", "conditions": ["[STATUS] == 200", "[CERTIFICATE_EXPIRATION] > 14"]}"#;
+    let made = target_of(Source::Gatus, days);
+    assert!(
+        made.contains("status: 200") && made.contains("EXPIRATION"),
+        "{made}"
+    );
+    let whole = r#"{"name": "a", "url": "${NO_API}/login", "conditions": ["[STATUS] == 200"]}"#;
+    assert!(target_of(Source::Gatus, whole).contains("http://no-api.invalid}/login"));
+}
+
+#[test]
+fn who_was_told_there_is_told_here() {
+    let gatus = r#"
+alerting:
+  slack: { webhook-url: "https://hooks.slack.example/x", default-alert: { minimum-reminder-interval: 1h } }
+  email: { from: a@b.example, username: a, password: secret, host: mail.example, port: 465, to: "x@b.example,y@b.example" }
+  discord: { webhook-url: "https://discord.example/x" }
+  matrix: { server-url: "https://matrix.example" }
+maintenance: { start: "23:00", duration: 1h, timezone: Europe/Amsterdam, every: [Monday, Thursday] }
+endpoints:
+  - { name: a, url: "https://a.example", conditions: ["[STATUS] == 200"], alerts: [{ type: slack }, { type: email }] }
+  - { name: b, url: "https://b.example", conditions: ["[STATUS] == 200"], alerts: [{ type: slack }] }
+"#;
+    let found = imported(Source::Gatus, &[("config.yaml", gatus)]);
+    let expected = r#"alerts:
+  # 'discord' is left out: nothing was to be told there
+  - name: email
+    mail:
+      server: mail.example:465
+      from: a@b.example
+      to: "x@b.example,y@b.example"
+      user: a
+      password: secret
+    match: { target: a }
+  # 'matrix' (matrix) has no equal in this version; a 'webhook' may reach it
+  - name: slack
+    slack: { url: https://hooks.slack.example/x }
+    remind: 1h
+
+maintenance:
+  - name: maintenance
+    cron: "0 23 * * 1,4"
+    for: 1h
+    zone: Europe/Amsterdam
+
+targets:
+"#;
+    assert!(found.config.contains(expected), "{}", found.config);
+    assert_eq!(found.left_out.len(), 2, "{:?}", found.left_out);
+
+    let kuma = r#"{"notificationList": [{"id": 1, "name": "My phone",
+          "config": "{\"type\":\"telegram\",\"telegramBotToken\":\"t\",\"telegramChatID\":-17}"}],
+        "monitorList": [{"name": "a", "type": "http", "url": "http://a/", "notificationIDList": {"1": true}}]}"#;
+    let found = imported(Source::Kuma, &[("backup.json", kuma)]).config;
+    let expected = "alerts:\n  - name: My phone\n    telegram: { token: t, chat: \"-17\" }\n";
+    assert!(found.contains(expected), "{found}");
+}

@@ -1,0 +1,193 @@
+//! The way to a server that is no target: straight or through a proxy, and who is believed at its end.
+//!
+//! Where the config names no proxy, the environment's `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and
+//! `NO_PROXY` hold, as for curl. What is on this machine is never asked for through them.
+
+use std::future::{Ready, ready};
+use std::io;
+use std::task::{Context, Poll};
+
+use config_reader::decode::{Decoder, Fields};
+use config_reader::secret::Secret;
+use hyper::Uri;
+use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use hyper_util::rt::TokioIo;
+use tower::{Service, ServiceExt as _};
+use url::{Host, Url};
+
+use super::Stream;
+use crate::tls::options::{Tls, parse_tls};
+
+/// `proxy` and `tls` on the way to a server that is no target, if they are given.
+pub fn route(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Route> {
+    let proxy = fields.read(decoder, "proxy", |r, k, n| {
+        let text = r.expanded(k, n)?;
+        r.value(n.at, proxy_of(&text))
+    });
+    let tls = fields.take("tls");
+    let tls = tls.and_then(|node| parse_tls(decoder, node));
+    (proxy.is_some() || tls.is_some()).then(|| Route {
+        proxy: proxy.unwrap_or_default(),
+        tls,
+    })
+}
+
+fn proxy_of(text: &str) -> Result<Proxy, String> {
+    if text == "none" {
+        return Ok(Proxy::Nobody);
+    }
+    const SPOKEN: [&str; 4] = ["http", "https", "socks5", "socks5h"];
+    let url = Url::parse(text).ok();
+    let url = url.filter(|url| SPOKEN.contains(&url.scheme()) && url.has_host());
+    // There may be a password in it: it is not repeated.
+    let message = "write http://HOST:PORT, https://…, socks5://… or socks5h://…, or 'none'";
+    url.map(|_| Proxy::At(Secret::new(text)))
+        .ok_or_else(|| message.to_owned())
+}
+
+/// What the config says of the way to a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Route {
+    pub proxy: Proxy,
+    /// The machine's trust without it.
+    pub tls: Option<Tls>,
+}
+
+/// Who is asked to pass requests on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Proxy {
+    /// Whoever the environment names.
+    #[default]
+    Usual,
+    Nobody,
+    /// A URL, perhaps with a password.
+    At(Secret),
+}
+
+impl Route {
+    /// The proxy on the way to `url`, if there is one.
+    pub(crate) fn proxy_for(&self, url: &Url) -> Option<Intercept> {
+        let matcher = match &self.proxy {
+            Proxy::Nobody => return None,
+            Proxy::Usual if is_here(url) => return None,
+            Proxy::Usual => Matcher::from_env(),
+            Proxy::At(proxy) => Matcher::builder().all(proxy.expose()).build(),
+        };
+        matcher.intercept(&url.as_str().parse().ok()?)
+    }
+}
+
+fn is_here(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Domain(name)) => name == "localhost" || name.ends_with(".localhost"),
+        Some(Host::Ipv4(ip)) => ip.is_loopback(),
+        Some(Host::Ipv6(ip)) => ip.is_loopback(),
+        None => false,
+    }
+}
+
+/// Whether a proxy is told whole URLs instead of being asked for a tunnel.
+pub(crate) fn is_told_urls(proxy: &Intercept, url: &Url) -> bool {
+    url.scheme() == "http" && matches!(proxy.uri().scheme_str(), Some("http" | "https"))
+}
+
+/// A connection that is there already, for who wants to make one.
+struct Connected(Option<TokioIo<Box<dyn Stream>>>);
+
+impl Service<Uri> for Connected {
+    type Response = TokioIo<Box<dyn Stream>>;
+    type Error = io::Error;
+    type Future = Ready<io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let stream = self.0.take();
+        ready(stream.ok_or_else(|| io::Error::other("one connection leads to one place")))
+    }
+}
+
+/// Over a connection to a proxy, one to the host and port of `url`.
+pub(crate) async fn tunnel(
+    proxy: Intercept,
+    stream: Box<dyn Stream>,
+    url: Url,
+) -> Result<Box<dyn Stream>, String> {
+    let host = url.host_str().unwrap_or_default();
+    let port = url.port_or_known_default().unwrap_or_default();
+    let place: Uri = format!("{}://{host}:{port}/", url.scheme())
+        .parse()
+        .map_err(|_| format!("no proxy can be asked for '{host}'"))?;
+    let connected = Connected(Some(TokioIo::new(stream)));
+    let way = proxy.uri().clone();
+    let opened = match way.scheme_str() {
+        Some("http" | "https") => {
+            let mut tunnel = Tunnel::new(way, connected);
+            if let Some(login) = proxy.basic_auth() {
+                tunnel = tunnel.with_auth(login.clone());
+            }
+            let opened = tunnel.oneshot(place).await;
+            opened.map_err(|error| error.to_string())
+        }
+        Some(scheme @ ("socks5" | "socks5h")) => {
+            let is_looked_up_here = scheme == "socks5";
+            let mut socks = SocksV5::new(way, connected).local_dns(is_looked_up_here);
+            if let Some((user, password)) = proxy.raw_auth() {
+                socks = socks.with_auth(user.to_owned(), password.to_owned());
+            }
+            let opened = socks.oneshot(place).await;
+            opened.map_err(|error| error.to_string())
+        }
+        other => Err(format!(
+            "'{}' is not spoken here",
+            other.unwrap_or_default()
+        )),
+    };
+    let opened = opened.map_err(|why| {
+        let name = proxy.uri().authority().map_or("", |place| place.as_str());
+        format!("the proxy {name} opens no way to {host}:{port}: {why}")
+    });
+    Ok(opened?.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_on_this_machine_is_asked_without_the_environments_proxy() {
+        for here in [
+            "http://127.0.0.1:9093/",
+            "https://[::1]/x",
+            "http://localhost/",
+        ] {
+            assert!(is_here(&here.parse().unwrap()), "{here}");
+        }
+        assert!(!is_here(&"https://hooks.example/x".parse().unwrap()));
+    }
+
+    #[test]
+    fn a_proxy_is_told_plain_urls_and_asked_for_tunnels_to_others() {
+        let route = |proxy: &str| Route {
+            proxy: Proxy::At(Secret::new(proxy)),
+            tls: None,
+        };
+        let plain: Url = "http://hooks.example/x".parse().unwrap();
+        let secured: Url = "https://hooks.example/x".parse().unwrap();
+        let by_http = route("http://ops:secret@10.0.0.1:3128")
+            .proxy_for(&plain)
+            .unwrap();
+        assert!(by_http.basic_auth().is_some());
+        assert!(is_told_urls(&by_http, &plain) && !is_told_urls(&by_http, &secured));
+        let by_socks = route("socks5://10.0.0.1:1080").proxy_for(&plain).unwrap();
+        assert!(!is_told_urls(&by_socks, &plain));
+        let nobody = Route {
+            proxy: Proxy::Nobody,
+            tls: None,
+        };
+        assert!(nobody.proxy_for(&secured).is_none());
+    }
+}

@@ -1,0 +1,108 @@
+//! Connection options that probes share, with their config keys and stored form.
+
+use std::net::{IpAddr, SocketAddr};
+
+use base::wire::{DecodeError, Reader};
+use config_reader::decode::{Decoder, Fields};
+use config_reader::export::{Object, put_if, word};
+
+/// The words for address families.
+pub const FAMILIES: [(&str, Family); 5] = [
+    ("any", Family::Any),
+    ("prefer_ipv4", Family::PreferV4),
+    ("prefer_ipv6", Family::PreferV6),
+    ("ipv4", Family::OnlyV4),
+    ("ipv6", Family::OnlyV6),
+];
+
+/// The words for closing.
+pub(crate) const CLOSES: [(&str, Close); 2] = [("reset", Close::Reset), ("fin", Close::Fin)];
+
+/// The value of `ip`.
+pub fn family(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Family {
+    fields
+        .read(decoder, "ip", |r, k, n| r.choice(k, n, &FAMILIES))
+        .unwrap_or_default()
+}
+
+/// The value of `close`.
+pub fn close(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Close {
+    fields
+        .read(decoder, "close", |r, k, n| r.choice(k, n, &CLOSES))
+        .unwrap_or_default()
+}
+
+pub fn put_connection(out: &mut Object, family: Family, close: Close) {
+    put_if(out, "ip", word(&FAMILIES, family), "any");
+    put_if(out, "close", word(&CLOSES, close), "reset");
+}
+
+/// Where a name server is, and whether it is asked over TCP from the beginning.
+pub fn resolver(text: &str) -> Result<(SocketAddr, bool), String> {
+    let by_tcp = text.strip_prefix("tcp://");
+    let place = by_tcp
+        .or_else(|| text.strip_prefix("udp://"))
+        .unwrap_or(text);
+    let bare = place.trim_matches(['[', ']']).parse::<IpAddr>();
+    let address = bare
+        .map(|ip| SocketAddr::new(ip, 53))
+        .or_else(|_| place.parse());
+    match address {
+        Ok(address) if address.port() != 0 => Ok((address, by_tcp.is_some())),
+        _ => Err(
+            "write the IP address of a name server, such as 10.0.0.53 or tcp://10.0.0.53:5353"
+                .to_owned(),
+        ),
+    }
+}
+
+/// How a connection is closed after the answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Close {
+    /// By a reset: leaves nothing in TIME_WAIT on either side and costs least.
+    #[default]
+    Reset,
+    /// By the ordinary handshake.
+    Fin,
+}
+
+/// Which addresses of a name are used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Family {
+    /// Whatever there is; IPv6 after IPv4.
+    #[default]
+    Any,
+    /// IPv4 first.
+    PreferV4,
+    /// IPv6 first.
+    PreferV6,
+    /// IPv4 only.
+    OnlyV4,
+    /// IPv6 only.
+    OnlyV6,
+}
+
+/// Families in the order of their stored numbers.
+pub const FAMILY_CODES: [Family; 5] = [
+    Family::Any,
+    Family::PreferV4,
+    Family::PreferV6,
+    Family::OnlyV4,
+    Family::OnlyV6,
+];
+
+pub fn family_number(family: Family) -> u64 {
+    FAMILY_CODES
+        .iter()
+        .position(|&f| f == family)
+        .expect("the list is whole") as u64
+}
+
+pub fn get_family(mut r: Reader<'_>) -> Result<Family, DecodeError> {
+    let value = r.number()?;
+    let at = usize::try_from(value).unwrap_or(usize::MAX);
+    FAMILY_CODES.get(at).copied().ok_or(DecodeError::Unknown {
+        what: "address family",
+        value,
+    })
+}

@@ -1,0 +1,204 @@
+//! Promises of names, held against name servers on loopback that do as they are told.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use health::{Doubt, Finding, Reason};
+
+use super::Names;
+use super::fake::{Act, Net, give};
+use crate::options::Family;
+use crate::trace::ProbeError;
+
+fn run<T>(future: impl Future<Output = T>) -> T {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build().unwrap();
+    runtime.block_on(future)
+}
+
+fn ask(names: &Names, name: &str, family: Family) -> Result<String, ProbeError> {
+    let until = Instant::now() + Duration::from_millis(900);
+    let found = run(names.resolve(name, family, until))?;
+    let ips = found.list.iter().map(|at| at.ip().to_string());
+    Ok(ips.collect::<Vec<_>>().join(" "))
+}
+
+fn any(names: &Names, name: &str) -> Result<String, ProbeError> {
+    ask(names, name, Family::Any)
+}
+
+#[track_caller]
+fn fails(found: Result<String, ProbeError>, finding: Finding, words: &str) {
+    let fault = found.unwrap_err();
+    assert_eq!(fault.finding, finding, "{fault:?}");
+    let detail = fault.detail.unwrap_or_default();
+    assert!(detail.contains(words), "{detail:?} does not say {words:?}");
+}
+
+const NO_NAME: Finding = Finding::Failed(Reason::NameNotFound);
+const IN_DOUBT: Finding = Finding::Inconclusive(Doubt::NameServer);
+
+#[test]
+fn names_are_found_however_they_are_written() {
+    let net = Net::new(1);
+    net.write("hosts", "10.0.0.1 my_shop\n10.0.0.2 web.test\n");
+    net.says(0, "web_1.compose.test.", give(&["10.0.0.3"]));
+    net.says(0, "web.test.", give(&["10.0.0.4"]));
+    net.says(
+        0,
+        "alias.test.",
+        Act::Alias(vec!["10.0.0.5".parse().unwrap()]),
+    );
+    net.says(0, "large.test.", Act::TooMuch("10.0.0.6".parse().unwrap()));
+    let names = net.names();
+    for (name, ip) in [
+        ("my_shop", "10.0.0.1"),
+        ("web.test", "10.0.0.2"),
+        ("web.test.", "10.0.0.2"),
+        ("web_1.compose.test", "10.0.0.3"),
+        ("web_1.compose.test.", "10.0.0.3"),
+        ("alias.test", "10.0.0.5"),
+        ("large.test", "10.0.0.6"),
+        ("localhost", "127.0.0.1 ::1"),
+        ("app.localhost.", "127.0.0.1 ::1"),
+        ("fe80::7%1", "fe80::7"),
+    ] {
+        assert_eq!(any(&names, name).as_deref(), Ok(ip), "{name}");
+    }
+    fails(any(&names, "nobody.test"), NO_NAME, "does not exist");
+}
+
+#[test]
+fn the_family_decides_which_addresses_are_used_and_which_come_first() {
+    let net = Net::knowing(&[
+        ("both.test.", &["10.0.0.1", "fd00::1"]),
+        ("four.test.", &["10.0.0.4"]),
+    ]);
+    let names = net.names();
+    assert_eq!(
+        ask(&names, "both.test", Family::Any).as_deref(),
+        Ok("10.0.0.1")
+    );
+    assert_eq!(
+        ask(&names, "both.test", Family::PreferV6).as_deref(),
+        Ok("fd00::1")
+    );
+    assert_eq!(
+        ask(&names, "four.test", Family::PreferV6).as_deref(),
+        Ok("10.0.0.4")
+    );
+    let none = ask(&names, "four.test", Family::OnlyV6);
+    fails(none, NO_NAME, "has no IPv6 address");
+    let until = Instant::now() + Duration::from_millis(900);
+    let others = run(names.others("both.test", Family::Any, until));
+    assert_eq!(others.len(), 1, "the other family is known, too");
+}
+
+#[test]
+fn both_files_are_followed_also_when_they_come_after_the_start() {
+    let net = Net::new(2);
+    std::fs::remove_file(net.files.path().join("resolv.conf")).unwrap();
+    net.says(0, "shop.test.", Act::Silence);
+    net.says(1, "shop.test.", give(&["10.0.0.2"]));
+    let names = net.names();
+    fails(
+        any(&names, "shop.test"),
+        IN_DOUBT,
+        "resolv.conf names no server",
+    );
+    net.write("resolv.conf", "nameserver 127.0.0.2\n");
+    thread::sleep(super::LOOK_EVERY);
+    assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.2"));
+    net.write("hosts", "10.0.0.9 shop.test\n");
+    thread::sleep(super::LOOK_EVERY);
+    assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.9"));
+}
+
+#[test]
+fn a_second_server_that_knows_less_is_not_believed_while_the_first_is_slow() {
+    let net = Net::new(2);
+    let names = net.names();
+    net.says(0, "shop.test.", give(&["10.0.0.1"]));
+    assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.1"));
+    net.says(0, "slow.test.", Act::Silence);
+    fails(
+        any(&names, "slow.test"),
+        IN_DOUBT,
+        "127.0.0.2 does not know it",
+    );
+    // What it does know counts.
+    net.says(1, "slow.test.", give(&["10.0.0.2"]));
+    assert_eq!(any(&names, "slow.test").as_deref(), Ok("10.0.0.2"));
+    net.says(0, "bad.test.", Act::Fail);
+    net.says(1, "bad.test.", give(&["10.0.0.3"]));
+    assert_eq!(any(&names, "bad.test").as_deref(), Ok("10.0.0.3"));
+    // The first says it, and the second is not asked.
+    net.says(1, "gone.test.", give(&["10.0.0.4"]));
+    fails(any(&names, "gone.test"), NO_NAME, "does not exist");
+}
+
+#[test]
+fn a_search_list_never_turns_a_failing_server_into_no_such_name() {
+    let net = Net::new(1);
+    net.write("resolv.conf", "search corp.test\nnameserver 127.0.0.1\n");
+    let names = net.names();
+    net.says(0, "db.corp.test.", give(&["10.0.0.1"]));
+    assert_eq!(any(&names, "db").as_deref(), Ok("10.0.0.1"));
+    net.says(0, "shop.test.", Act::Silence);
+    fails(
+        any(&names, "shop.test"),
+        IN_DOUBT,
+        "127.0.0.1 does not answer",
+    );
+    // It answers for others: the trouble is this name's own.
+    net.says(0, "shop.test.", Act::Fail);
+    let failed = Finding::Failed(Reason::NameServer);
+    fails(any(&names, "shop.test"), failed, "127.0.0.1 says");
+}
+
+#[test]
+fn while_the_servers_fail_the_last_known_addresses_are_asked() {
+    let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
+    let names = net.names();
+    assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.1"));
+    net.says(0, "shop.test.", Act::Silence);
+    thread::sleep(Duration::from_millis(1_100));
+    let until = Instant::now() + Duration::from_millis(600);
+    let found = run(names.resolve("shop.test", Family::Any, until)).unwrap();
+    assert_eq!(found.list[0], SocketAddr::from(([10, 0, 0, 1], 0)));
+    let note = found.note.expect("it says that they may be of the past");
+    assert!(note.contains("127.0.0.1 does not answer"), "{note}");
+}
+
+#[test]
+fn many_who_want_one_name_ask_once() {
+    let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
+    let names = net.names();
+    let until = Instant::now() + Duration::from_secs(5);
+    run(async {
+        let ask = || async {
+            names
+                .resolve("shop.test", Family::OnlyV4, until)
+                .await
+                .is_ok()
+        };
+        let (a, b, c) = tokio::join!(ask(), ask(), ask());
+        assert!(a && b && c);
+    });
+    assert_eq!(net.asked.load(Ordering::SeqCst), 1);
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_unreadable_hosts_file_is_not_taken_for_an_empty_one() {
+    let net = Net::new(1);
+    let hosts = net.files.path().join("hosts");
+    let _ = std::fs::remove_file(&hosts);
+    // Reading it at offset 0 fails with EIO.
+    std::os::unix::fs::symlink("/proc/self/mem", hosts).unwrap();
+    let (names, until) = (net.names(), Instant::now() + Duration::from_secs(10));
+    let fault = names.resolve("db", Family::Any, until).await.unwrap_err();
+    assert_eq!(fault.finding, Finding::Inconclusive(Doubt::NameServer));
+}

@@ -1,0 +1,219 @@
+//! The `tls` options of a target or sink, with their config keys and stored form.
+
+use base::wire::{DecodeError, Reader, Writer};
+use config_reader::check::Check;
+use config_reader::decode::{Decoder, Fields};
+use config_reader::export::{Object, put, put_if, put_some, word};
+use config_reader::secret::read_bounded;
+use config_reader::yaml::{Kind, Node};
+use health::codec::{put_flag, put_pair};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+
+/// The words for versions of TLS.
+pub(crate) const VERSIONS: [(&str, TlsVersion); 2] =
+    [("1.2", TlsVersion::V1_2), ("1.3", TlsVersion::V1_3)];
+
+/// A mapping of `tls`.
+pub fn parse_tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
+    let mut fields = decoder.fields("'tls'", node)?;
+    let tls = tls_fields(decoder, &mut fields);
+    fields.finish(decoder, &[]);
+    Some(tls)
+}
+
+/// `true`, `false` or a mapping.
+pub fn tls_or_not(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
+    if matches!(node.kind, Kind::Scalar { .. }) {
+        let speak = decoder.boolean("tls", &node)?;
+        return speak.then(Tls::default);
+    }
+    parse_tls(decoder, node)
+}
+
+/// What a mapping says of TLS.
+pub fn tls_fields(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Tls {
+    let ca_file = fields.read_at(decoder, "ca_file", |r, k, n| {
+        r.text(k, n, Check::File("ca", check_ca_file))
+    });
+    let server_name = fields.read(decoder, "server_name", |r, k, n| {
+        r.text(k, n, Check::Text(check_server_name))
+    });
+    let verify = fields.read(decoder, "verify", Decoder::boolean);
+    let client = client(decoder, fields);
+    let min_version = fields.read(decoder, "min_version", |r, k, n| r.choice(k, n, &VERSIONS));
+    let verify = verify.unwrap_or(true);
+    if let Some((_, at)) = &ca_file
+        && !verify
+    {
+        let message = "'ca_file' is not used with 'verify: false'; remove one of them";
+        decoder.error(*at, message);
+    }
+    Tls {
+        ca_file: ca_file.map(|(path, _)| path),
+        server_name,
+        verify,
+        client,
+        min_version,
+    }
+}
+
+/// The certificate that this node shows, and its key.
+fn client(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<(Box<str>, Box<str>)>> {
+    let (has_cert, has_key) = (fields.has("cert_file"), fields.has("key_file"));
+    let cert = fields.read(decoder, "cert_file", |r, k, n| {
+        r.text(k, n, Check::File("ca", check_ca_file))
+    });
+    let key = fields.read(decoder, "key_file", |r, k, n| {
+        r.text(k, n, Check::File("key", check_key_file))
+    });
+    if has_cert != has_key {
+        let message =
+            "a client's certificate needs 'cert_file' and 'key_file'; they may name one file";
+        decoder.error(fields.at, message);
+    }
+    Some(Box::new((cert?, key?)))
+}
+
+pub fn tls_json(tls: &Tls) -> Object {
+    let mut out = Object::new();
+    put_some(&mut out, "ca_file", tls.ca_file.as_deref());
+    put_some(&mut out, "server_name", tls.server_name.as_deref());
+    put_if(&mut out, "verify", tls.verify, true);
+    if let Some(client) = &tls.client {
+        put(&mut out, "cert_file", &*client.0);
+        put(&mut out, "key_file", &*client.1);
+    }
+    put_some(
+        &mut out,
+        "min_version",
+        tls.min_version.map(|v| word(&VERSIONS, v)),
+    );
+    out
+}
+
+/// The longest file of certificates that is read, in bytes.
+const CA_FILE_MAX: u64 = 16 << 20;
+
+pub(crate) fn check_server_name(text: &str) -> Result<(), String> {
+    match ServerName::try_from(text) {
+        Ok(_) => Ok(()),
+        Err(_) => Err("the server name must be a host name or an IP address".to_owned()),
+    }
+}
+
+pub(crate) fn check_ca_file(path: &str) -> Result<(), String> {
+    let pem = read_bounded(path, CA_FILE_MAX).map_err(|error| error.to_string())?;
+    let mut certificates = 0;
+    for certificate in CertificateDer::pem_slice_iter(&pem) {
+        certificate.map_err(|error| format!("file '{path}' is not PEM: {error}"))?;
+        certificates += 1;
+    }
+    if certificates == 0 {
+        return Err(format!(
+            "file '{path}' holds no PEM certificate (-----BEGIN CERTIFICATE-----)"
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_key_file(path: &str) -> Result<(), String> {
+    let pem = read_bounded(path, CA_FILE_MAX).map_err(|error| error.to_string())?;
+    match PrivateKeyDer::from_pem_slice(&pem) {
+        Ok(_) => Ok(()),
+        Err(_) => Err(format!(
+            "file '{path}' holds no private key in PEM without a password (-----BEGIN PRIVATE KEY-----)"
+        )),
+    }
+}
+
+/// How a TLS peer is verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tls {
+    /// Trust these certificates (PEM) instead of the machine's.
+    pub ca_file: Option<Box<str>>,
+    /// Ask for and verify this name instead of the one connected to.
+    pub server_name: Option<Box<str>>,
+    /// Default true. Without it every certificate is taken.
+    pub verify: bool,
+    /// Who is asking: a certificate and its key (PEM) on the probing node.
+    pub client: Option<Box<(Box<str>, Box<str>)>>,
+    /// The oldest version that the server may choose.
+    pub min_version: Option<TlsVersion>,
+}
+
+impl Default for Tls {
+    fn default() -> Self {
+        Self {
+            ca_file: None,
+            server_name: None,
+            verify: true,
+            client: None,
+            min_version: None,
+        }
+    }
+}
+
+impl Tls {
+    /// Whether it asks for what older nodes would leave out.
+    pub const fn is_newer(&self) -> bool {
+        self.client.is_some() || self.min_version.is_some()
+    }
+}
+
+/// A version of TLS that can be asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum TlsVersion {
+    /// TLS 1.2.
+    V1_2,
+    /// TLS 1.3.
+    V1_3,
+}
+
+pub fn put_tls(w: &mut Writer, tls: &Tls) {
+    if let Some(file) = &tls.ca_file {
+        w.field_bytes(1, file.as_bytes());
+    }
+    if let Some(name) = &tls.server_name {
+        w.field_bytes(2, name.as_bytes());
+    }
+    put_flag(w, 3, !tls.verify);
+    if let Some(client) = &tls.client {
+        put_pair(w, 4, &client.0, &client.1);
+    }
+    if let Some(version) = tls.min_version {
+        w.field_number(5, version as u64);
+    }
+}
+
+pub fn get_tls(mut r: Reader<'_>) -> Result<Tls, DecodeError> {
+    let mut tls = Tls::default();
+    while let Some((tag, mut field)) = r.field()? {
+        match tag {
+            1 => tls.ca_file = Some(field.rest_text()?.into()),
+            2 => tls.server_name = Some(field.rest_text()?.into()),
+            3 => tls.verify = false,
+            4 => tls.client = Some(Box::new((field.text()?.into(), field.text()?.into()))),
+            5 => {
+                tls.min_version = Some(match field.number()? {
+                    0 => TlsVersion::V1_2,
+                    1 => TlsVersion::V1_3,
+                    value => {
+                        let what = "version of TLS";
+                        return Err(DecodeError::Unknown { what, value });
+                    }
+                });
+            }
+            _ => {}
+        }
+    }
+    Ok(tls)
+}
+
+impl Tls {
+    /// Whether it names certificate or key files.
+    #[must_use]
+    pub const fn reads_files(&self) -> bool {
+        self.ca_file.is_some() || self.client.is_some()
+    }
+}

@@ -1,0 +1,131 @@
+//! The regular expressions of matchers, compiled once for all threads.
+
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+
+use regex::{Regex, RegexBuilder};
+
+/// The most regular expressions in unexpired silences.
+pub const PATTERNS_MAX: usize = 10_000;
+/// The cache also has room for those of the config and of recently expired silences.
+const CACHED_MAX: usize = 2 * PATTERNS_MAX;
+/// The largest compiled expression in a new silence, in bytes.
+const SIZE_MAX: usize = 256 << 10;
+
+type Cache = HashMap<String, Option<Arc<Regex>>>;
+static CACHE: LazyLock<RwLock<Cache>> = LazyLock::new(RwLock::default);
+
+/// Whether a regular expression matches a whole text. An invalid one matches nothing.
+pub fn fits(pattern: &str, text: &str) -> bool {
+    compiled(pattern).is_some_and(|regex| regex.is_match(text))
+}
+
+/// Validates the expression of a new silence.
+pub fn check(pattern: &str) -> Result<(), regex::Error> {
+    RegexBuilder::new(&translate(pattern))
+        .size_limit(SIZE_MAX)
+        .build()?;
+    anchored(pattern).map(drop)
+}
+
+fn anchored(pattern: &str) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(&format!("^(?:{})$", translate(pattern)))
+        .dfa_size_limit(SIZE_MAX)
+        .build()
+}
+
+fn compiled(pattern: &str) -> Option<Arc<Regex>> {
+    if let Some(known) = CACHE
+        .read()
+        .unwrap_or_else(PoisonError::into_inner)
+        .get(pattern)
+    {
+        return known.clone();
+    }
+    let regex = anchored(pattern).ok().map(Arc::new);
+    let mut cache = CACHE.write().unwrap_or_else(PoisonError::into_inner);
+    if cache.len() >= CACHED_MAX {
+        // Only some entries go, so that those in use are not all compiled again at once.
+        let mut counter = 0..;
+        cache.retain(|_, _| counter.next().is_some_and(|n| n % 16 != 0));
+    }
+    cache.insert(pattern.to_owned(), regex.clone());
+    regex
+}
+
+/// Translates from Alertmanager's syntax (RE2), which has ASCII classes and `\Q…\E`.
+fn translate(mut rest: &str) -> String {
+    let mut out = String::new();
+    while let Some((before, escape)) = rest.split_once('\\') {
+        out.push_str(before);
+        let mut chars = escape.chars();
+        let letter = chars.next();
+        rest = chars.as_str();
+        match letter {
+            Some('d') => out.push_str("[0-9]"),
+            Some('D') => out.push_str("[^0-9]"),
+            Some('w') => out.push_str("[0-9A-Za-z_]"),
+            Some('W') => out.push_str("[^0-9A-Za-z_]"),
+            Some('s') => out.push_str(r"[\t\n\f\r\x20]"),
+            Some('S') => out.push_str(r"[^\t\n\f\r\x20]"),
+            Some('b') => out.push_str(r"(?-u:\b)"),
+            Some(literal @ ('<' | '>')) => out.push(literal),
+            Some('Q') => {
+                let (quoted, tail) = rest.split_once(r"\E").unwrap_or((rest, ""));
+                out.push_str(&regex::escape(quoted));
+                rest = tail;
+            }
+            other => out.extend(['\\'].into_iter().chain(other)),
+        }
+    }
+    out + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use health::alerting::Matcher;
+
+    use super::*;
+
+    #[test]
+    fn patterns_are_anchored_bounded_and_use_re2_syntax() {
+        assert!(fits("a|b", "b") && !fits("a|b", "ab"));
+        assert!(fits(r"[\w-]+\d", "a-1") && !fits(r"\w", "é") && fits(r"\\d", r"\d"));
+        assert!(fits(r"\Qa.b\E.", "a.bc") && !fits(r"\Qa.b", "axb"));
+        assert!(check(r"\w{1,253}").is_ok());
+        assert!(check("(.{100}){100}").is_err() && check("a)|(b").is_err());
+    }
+
+    #[test]
+    fn a_thousand_patterns_are_compiled_once() {
+        let all = || (0..1_000).map(|n| compiled(&format!("db{n}")).unwrap());
+        let first: Vec<_> = all().collect();
+        assert!(all().zip(first).all(|(a, b)| Arc::ptr_eq(&a, &b)));
+    }
+
+    /// The index of silences would miss a match otherwise.
+    #[test]
+    fn every_match_contains_the_required_text() {
+        let pieces = [
+            "ab", "é", "?", "{0}", "|", "(a|b)", "[ab]", "[]ab]", r"\x61", "(?i)", r"\d",
+        ];
+        let count = pieces.len();
+        for n in 0..count.pow(3) {
+            let pattern = [n, n / count, n / count / count]
+                .map(|n| pieces[n % count])
+                .concat();
+            let matcher = Matcher {
+                is_regex: true,
+                ..Matcher::equal("a", &pattern)
+            };
+            for text in [
+                "", "a", "b", "aa", "ab", "AB", "aaa", "aab", "é", "aé", "1", "1a", "1ab", "ABA",
+            ] {
+                assert!(
+                    text.contains(matcher.required_text()) || !fits(&pattern, text),
+                    "{pattern} {text}"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Runs a program with the message on its standard input, as JSON.
+
+use std::fmt;
+use std::path::Path;
+use std::process::Stdio;
+
+use base::Duration;
+use health::alerting::Answer;
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use crate::redact::Redactor;
+
+/// How many bytes of standard error are kept.
+const STDERR_MAX: u64 = 4 << 10;
+/// How long to wait for standard error to close: a background process may hold it open.
+const STDERR_WAIT: Duration = Duration::from_millis(500);
+
+/// A program with its arguments.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Program {
+    pub(crate) command: Vec<String>,
+    /// The program and its children are killed after this.
+    pub(crate) timeout: Duration,
+}
+
+impl fmt::Debug for Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Program").finish_non_exhaustive()
+    }
+}
+
+impl Program {
+    /// Runs the program. Exit status 0 is success; after any other it may have done part of its job.
+    pub(crate) async fn run(&self, message: &Value) -> Answer {
+        let text = |key: &str| message[key].as_str().unwrap_or_default();
+        let mut command = self.command();
+        command
+            .env("ROUNDSMAN_EVENT", text("event"))
+            .env("ROUNDSMAN_STATE", text("state"))
+            .env("ROUNDSMAN_TITLE", text("title"))
+            .env("ROUNDSMAN_TEXT", text("text"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .process_group(0);
+        let mut child = match command.spawn() {
+            Ok(child) => child,
+            Err(error) => {
+                return Answer::Refused(format!("cannot start the program: {error}").into());
+            }
+        };
+        let mut group = KillOnDrop(child.id());
+        let (mut stdin, body) = (
+            child.stdin.take().expect("it is piped"),
+            message.to_string(),
+        );
+        let mut stderr = child.stderr.take().expect("it is piped");
+        // A program need not read its input, so a failed write is not an error.
+        tokio::spawn(timeout(self.timeout, async move {
+            stdin.write_all(body.as_bytes()).await
+        }));
+        let errors = tokio::spawn(async move {
+            let mut kept = Vec::new();
+            let _ = (&mut stderr).take(STDERR_MAX).read_to_end(&mut kept).await;
+            let _ = tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await;
+            kept
+        });
+        let Ok(Ok(status)) = timeout(self.timeout, child.wait()).await else {
+            return Answer::Lost(
+                format!("the program did not exit within {:?}", self.timeout).into(),
+            );
+        };
+        group.0 = None;
+        if status.success() {
+            return Answer::Heard;
+        }
+        let mut why = format!("the program failed with {status}");
+        if let Ok(Ok(errors)) = timeout(STDERR_WAIT, errors).await
+            && !errors.is_empty()
+        {
+            why = format!(
+                "{why}: {}",
+                self.secrets().excerpt(&String::from_utf8_lossy(&errors))
+            );
+        }
+        Answer::Lost(why.into())
+    }
+
+    /// A single string is a shell command, unless a file has that name.
+    fn command(&self) -> Command {
+        match &self.command[..] {
+            [line] if line.contains(char::is_whitespace) && !Path::new(line).exists() => {
+                let mut shell = Command::new("/bin/sh");
+                shell.arg("-c").arg(line);
+                shell
+            }
+            [program, arguments @ ..] => {
+                let mut command = Command::new(program);
+                command.args(arguments);
+                command
+            }
+            [] => Command::new(""),
+        }
+    }
+
+    /// The arguments, and inherited variables whose names suggest a secret.
+    fn secrets(&self) -> Redactor {
+        let mut secrets = Redactor::default();
+        for argument in &self.command {
+            secrets.add_source(argument);
+        }
+        for (name, value) in std::env::vars_os() {
+            let name = name.to_string_lossy().to_lowercase();
+            if health::redact::is_sensitive(&name) || name.contains("hook") || name.contains("url")
+            {
+                secrets.add(&value.to_string_lossy());
+            }
+        }
+        secrets
+    }
+}
+
+/// Kills a process group, also when the delivery is cancelled.
+struct KillOnDrop(Option<u32>);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        if let Some(group) = self.0.and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            // The group may be empty already.
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+}

@@ -1,0 +1,242 @@
+//! Runs MiniJinja templates within a [`Budget`].
+//!
+//! MiniJinja's fuel counts instructions, but a single instruction can allocate gigabytes. This
+//! module rewrites the bytecode so that each operation is paid for before it runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use minijinja::machinery::{
+    self, CodeGenerator, Instruction, Instructions, Token, Vm, WhitespaceConfig,
+};
+use minijinja::syntax::SyntaxConfig;
+use minijinja::{AutoEscape, Environment, Error, UndefinedBehavior, Value};
+
+use super::budget::{Budget, exceeded};
+
+/// The longest template string, in bytes.
+const SOURCE_MAX: usize = 256 << 10;
+/// Limits tokens per tag and `elif` branches, on which the parser recurses, and names.
+const CHAIN_MAX: usize = 1_000;
+/// The name of the template in MiniJinja.
+const NAME: &str = "body";
+
+/// An environment whose templates share one budget.
+pub(crate) struct Sandbox {
+    environment: Environment<'static>,
+    budget: Arc<Budget>,
+    escape: AutoEscape,
+}
+
+impl Sandbox {
+    pub(crate) fn new(budget: Budget, escape: AutoEscape) -> Self {
+        let budget = Arc::new(budget);
+        let mut environment = Environment::new();
+        // Strict, so that `validate` finds misspelled names.
+        environment.set_undefined_behavior(UndefinedBehavior::Strict);
+        environment.set_auto_escape_callback(move |_| escape);
+        // Its output does not depend on its arguments, so its cost is unknown.
+        environment.remove_global("debug");
+        environment.add_global("__one", 1);
+        let [flat, before, after] = [(); 3].map(|()| Arc::clone(&budget));
+        environment.add_filter("$flat", move |cost: usize| flat.charge(cost).map(|()| true));
+        environment.add_filter("$before", move |operands: Value, name: &str| {
+            let list: Vec<Value> = operands.try_iter()?.collect();
+            before.operation(name, &list).map(|()| operands)
+        });
+        environment.add_filter("$after", move |result: &Value, name: &str| {
+            after.materialize(name, result)
+        });
+        Self {
+            environment,
+            budget,
+            escape,
+        }
+    }
+
+    /// Renders a template.
+    pub(crate) fn render(&self, source: &str, context: &Value) -> Result<String, Error> {
+        let source = self.prepare(source, false)?;
+        let tree = machinery::parse(&source, NAME, SyntaxConfig, WhitespaceConfig::default())?;
+        let mut code = CodeGenerator::new(NAME, &source);
+        code.compile_stmt(&tree);
+        self.run(code, context).map(|(_, text)| text)
+    }
+
+    /// Evaluates an expression.
+    pub(crate) fn evaluate(&self, source: &str, context: &Value) -> Result<Value, Error> {
+        let source = self.prepare(source, true)?;
+        let mut code = CodeGenerator::new(NAME, &source);
+        code.compile_expr(&machinery::parse_expr(&source)?);
+        let (value, _) = self.run(code, context)?;
+        self.budget.read(&value)?;
+        Ok(value)
+    }
+
+    fn run(&self, code: CodeGenerator<'_>, context: &Value) -> Result<(Value, String), Error> {
+        let (code, blocks) = (metered(&code.finish().0), BTreeMap::new());
+        let mut text = String::new();
+        let (value, _) = Vm::new(&self.environment).eval(
+            &code,
+            context.clone(),
+            &blocks,
+            &mut machinery::make_string_output(&mut text),
+            self.escape,
+        )?;
+        Ok((value.unwrap_or_default(), text))
+    }
+
+    /// Bounds the compiler's work, and returns the source to compile.
+    fn prepare(&self, source: &str, is_expression: bool) -> Result<String, Error> {
+        if source.len() > SOURCE_MAX {
+            return Err(exceeded("it is longer than 256 KiB"));
+        }
+        self.budget.charge(source.len() * 32)?;
+        let (mut prepared, mut copied) = (String::new(), 0);
+        let (mut tag, mut tokens, mut joins, mut branches) = (0, 0, 0, 0);
+        let mut starts_argument = false;
+        let whitespace = WhitespaceConfig::default();
+        for token in machinery::tokenize(source, is_expression, SyntaxConfig, whitespace) {
+            let (token, span) = token?;
+            let end = span.end_offset as usize;
+            match token {
+                Token::VariableStart | Token::BlockStart => (tag, tokens, joins) = (end, 0, 0),
+                Token::Ident("elif") => branches += 1,
+                Token::Ident(name) if name.len() > CHAIN_MAX => {
+                    return Err(exceeded("a name has more than 1,000 characters"));
+                }
+                // Constant folding copies the operands again at each level of a chain.
+                Token::Tilde | Token::Plus => {
+                    joins += 1;
+                    self.budget.charge(joins * (end - tag) / 16)?;
+                }
+                // A variable factor keeps the compiler from folding `"x" * 99999999` unmetered.
+                Token::Mul if !starts_argument => {
+                    prepared.extend([&source[copied..end], " __one *"]);
+                    copied = end;
+                }
+                _ => {}
+            }
+            starts_argument = matches!(token, Token::ParenOpen | Token::Comma);
+            tokens += 1;
+            if tokens.max(branches) > CHAIN_MAX {
+                return Err(exceeded(
+                    "it has more than 1,000 tokens in one tag, or more than 1,000 'elif' branches",
+                ));
+            }
+        }
+        Ok(prepared + &source[copied..])
+    }
+}
+
+/// The same program with calls to the budget around its instructions.
+fn metered<'s>(code: &Instructions<'s>) -> Instructions<'s> {
+    use Instruction as I;
+    let call = |filter, arguments| I::ApplyFilter(filter, Some(arguments), !0);
+    let flat = |cost: usize| [I::LoadConst(cost.into()), call("$flat", 1), I::DiscardTop];
+    let (mut all, mut moved) = (Vec::new(), Vec::new());
+    for (at, instruction) in (0..).map_while(|at| Some((at, code.get(at)?))) {
+        moved.push(all.len());
+        match instruction {
+            I::EmitRaw(text) => all.extend(flat(text.len())),
+            // Pays for the constant-time instructions of the loop's body.
+            I::Iterate(end) => all.extend(flat(64 + 4 * end.abs_diff(at) as usize)),
+            _ => {}
+        }
+        let Some((name, count)) = operands(instruction) else {
+            all.push(instruction.clone());
+            continue;
+        };
+        all.extend([I::BuildList(count), I::LoadConst(name.into())]);
+        all.extend([call("$before", 2), I::UnpackLists(1)]);
+        // Unpacking pushes the count, which only an instruction without a fixed count expects.
+        all.extend(count.map(|_| I::DiscardTop));
+        all.push(instruction.clone());
+        if let I::Add
+        | I::Mul
+        | I::Slice
+        | I::ApplyFilter(..)
+        | I::CallFunction(..)
+        | I::CallObject(_)
+        | I::CallMethod(..) = instruction
+        {
+            all.extend([I::LoadConst(name.into()), call("$after", 2)]);
+        }
+    }
+    moved.push(all.len());
+    let mut metered = Instructions::new(NAME, code.source());
+    for mut instruction in all {
+        if let I::Iterate(to)
+        | I::Jump(to)
+        | I::JumpIfFalse(to)
+        | I::JumpIfFalseOrPop(to)
+        | I::JumpIfTrueOrPop(to) = &mut instruction
+        {
+            *to = u32::try_from(moved[*to as usize]).expect("the source is bounded");
+        }
+        metered.add(instruction);
+    }
+    metered
+}
+
+/// The name and operand count of an instruction whose cost depends on its operands. A count of
+/// `None` is on the stack. The match is exhaustive so that a new instruction fails the build.
+fn operands<'s>(instruction: &Instruction<'s>) -> Option<(&'s str, Option<usize>)> {
+    use Instruction as I;
+    Some(match *instruction {
+        I::ApplyFilter(name, count, _) => (name, count.map(usize::from)),
+        I::PerformTest(_, count, _) | I::CallFunction(_, count) | I::CallObject(count) => {
+            ("$read", count.map(usize::from))
+        }
+        I::CallMethod(_, count) => ("$method", count.map(usize::from)),
+        I::SetAttr(_) => ("$assign", Some(2)),
+        I::Mul => ("$multiply", Some(2)),
+        I::GetItem => ("$index", Some(2)),
+        I::Slice => ("$slice", Some(4)),
+        I::Not | I::JumpIfFalse(_) | I::JumpIfFalseOrPop(_) | I::JumpIfTrueOrPop(_) => {
+            ("length", Some(1))
+        }
+        I::BuildList(count) => ("$read", count),
+        I::BuildMap(pairs) | I::BuildKwargs(pairs) => ("$read", Some(2 * pairs)),
+        I::MergeKwargs(count) | I::UnpackLists(count) => ("zip", Some(count)),
+        I::UnpackList(_) => ("list", Some(1)),
+        I::Emit => ("$read", Some(1)),
+        I::Add
+        | I::StringConcat
+        | I::In
+        | I::CompareAndPreserve(_)
+        | I::Eq
+        | I::Ne
+        | I::Gt
+        | I::Gte
+        | I::Lt
+        | I::Lte => ("$read", Some(2)),
+        I::EmitRaw(_)
+        | I::StoreLocal(_)
+        | I::Lookup(_)
+        | I::GetAttr(_)
+        | I::LoadConst(_)
+        | I::Sub
+        | I::Div
+        | I::IntDiv
+        | I::Rem
+        | I::Pow
+        | I::Neg
+        | I::PushLoop(_)
+        | I::PushWith
+        | I::Iterate(_)
+        | I::PushDidNotIterate
+        | I::PopFrame
+        | I::PopLoopFrame
+        | I::Jump(_)
+        | I::PushAutoEscape
+        | I::PopAutoEscape
+        | I::BeginCapture(_)
+        | I::EndCapture
+        | I::DupTop
+        | I::DiscardTop
+        | I::FastSuper
+        | I::FastRecurse
+        | I::Swap => return None,
+    })
+}

@@ -1,0 +1,302 @@
+//! Each service's content, limits, errors and secrets.
+
+use super::*;
+
+const SECRET: &str = "k3v9x2m7q1w8";
+const RUNBOOK: &str = "https://wiki.example/run_book";
+
+/// Each kind of HTTP sink, with the settings that it needs besides a URL.
+const SERVICES: [(&str, &str); 10] = [
+    ("webhook", ""),
+    ("alertmanager", ""),
+    ("slack", ""),
+    ("discord", ""),
+    ("teams", ""),
+    ("ntfy", ", topic: k3v9x2m7q1w8"),
+    ("gotify", ", token: k3v9x2m7q1w8"),
+    ("pushover", ", token: k3v9x2m7q1w8, user: u"),
+    ("telegram", ", token: '1:k3v9x2m7q1w8', chat: '-5'"),
+    ("pagerduty", ", key: k3v9x2m7q1w8"),
+];
+
+fn service(kind: &str) -> (&str, &str) {
+    *SERVICES.iter().find(|(name, _)| *name == kind).unwrap()
+}
+
+fn sink((kind, more): (&str, &str), url: &str) -> Way {
+    ways(&format!(
+        "alerts: [{{ name: s, {kind}: {{ url: '{url}'{more} }} }}]"
+    ))
+    .remove(0)
+}
+
+/// A server with one response. `head` is the status and any headers.
+fn responding(head: &str, body: &str) -> SocketAddr {
+    server(&format!(
+        "HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    ))
+    .0
+}
+
+/// The body that a service receives.
+pub(crate) fn sent(service: (&str, &str), message: &Message) -> Value {
+    let (address, seen) = server(FINE);
+    let way = sink(service, &format!("http://{address}/"));
+    assert_eq!(deliver(&way, message), Answer::Heard, "{service:?}");
+    let (_, _, body) = seen.lock().unwrap().remove(0);
+    serde_json::from_str(&body).unwrap()
+}
+
+/// A message about failed jobs with this output.
+pub(crate) fn jobs(count: usize, name: &str, output: &str) -> Message {
+    let mut message = sample("s", Wall(60_000));
+    message.items = vec![message.items[0].clone(); count];
+    for (n, item) in message.items.iter_mut().enumerate() {
+        let subject = Arc::make_mut(&mut item.subject);
+        subject.name = format!("{name}{n}").into();
+        subject.address = "db.example:5432".into();
+        subject.labels = [
+            ("k8s.io/app".into(), "pay".into()),
+            ("runbook".into(), RUNBOOK.into()),
+        ]
+        .into();
+        subject.detail = Some(format!("{output} (exit status 7)\n{output}\nlast line").into());
+    }
+    message
+}
+
+#[test]
+fn every_service_gets_names_address_runbook_exit_status_and_last_lines() {
+    for service in SERVICES {
+        for count in [1, 2, 30] {
+            let body = sent(service, &jobs(count, "job", &"word ".repeat(100))).to_string();
+            let last = format!("job{}", count - 1);
+            for part in [
+                &*last,
+                "db.example:5432",
+                RUNBOOK,
+                "exit status 7",
+                "last line",
+            ] {
+                assert!(body.contains(part), "{service:?} lacks {part}: {body}");
+            }
+        }
+    }
+}
+
+#[test]
+fn size_limits_hold_after_escaping_in_each_services_unit() {
+    type Measure = fn(&Value) -> usize;
+    let bytes: Measure = |value| value.as_str().unwrap().len();
+    let chars: Measure = |value| value.as_str().unwrap().chars().count();
+    let utf16: Measure = |value| value.as_str().unwrap().encode_utf16().count();
+    let whole: Measure = |value| value.to_string().len();
+    for (kind, field, measure, most) in [
+        ("slack", "/text", bytes, 4_000),
+        ("discord", "/content", utf16, 2_000),
+        ("teams", "", whole, 14_000),
+        ("ntfy", "", whole, 4_000),
+        ("pushover", "/title", chars, 250),
+        ("pushover", "/message", chars, 1_024),
+        ("pushover", "/url", chars, 512),
+        ("telegram", "/text", utf16, 4_096),
+        ("pagerduty", "/payload/summary", bytes, 1_024),
+        ("pagerduty", "", whole, 512_000),
+    ] {
+        for (filler, count) in [("😀", 1), ("😀", 40), ("&", 1), ("\\", 40)] {
+            let body = sent(
+                service(kind),
+                &jobs(count, &filler.repeat(198), &filler.repeat(900)),
+            );
+            let size = measure(body.pointer(field).unwrap());
+            assert!((1..=most).contains(&size), "{kind}{field} {filler}: {size}");
+        }
+    }
+}
+
+#[test]
+fn markup_in_names_and_output_stays_text() {
+    let markup = "<!channel> [a](http://b) __c__";
+    let message = jobs(1, markup, markup);
+    let slack = sent(service("slack"), &message);
+    assert!(slack["mrkdwn"] == false && !slack.to_string().contains('<'));
+    for (kind, field) in [
+        ("discord", "/content"),
+        ("teams", "/attachments/0/content/body"),
+    ] {
+        let text = sent(service(kind), &message)
+            .pointer(field)
+            .unwrap()
+            .to_string();
+        assert!(
+            !["[a]", "__c", "channel>"]
+                .iter()
+                .any(|live| text.contains(live)),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn no_warning_has_the_priority_of_an_outage() {
+    for (kind, field, outage) in [
+        ("ntfy", "/priority", json!(4)),
+        ("gotify", "/priority", json!(8)),
+        ("pushover", "/priority", json!(1)),
+        ("pagerduty", "/payload/severity", json!("critical")),
+    ] {
+        for message in of_every_state("s") {
+            let is_outage = message.act == Act::Begins && message.items[0].kind == Kind::Outage;
+            let body = sent(service(kind), &message);
+            assert_eq!(body.pointer(field) == Some(&outage), is_outage, "{body}");
+        }
+    }
+}
+
+#[test]
+fn responses_are_classified_by_each_services_rules() {
+    let dated = "429 x\r\ndate: Wed, 21 Oct 2015 07:28:00 GMT\r\nretry-after: Wed, 21 Oct 2015 07:28:09 GMT";
+    let throttled = r#"{"ok":false,"error_code":429,"parameters":{"retry_after":12}}"#;
+    for (kind, head, body, expected) in [
+        ("webhook", "200", "<p>error</p>", "Heard"),
+        ("webhook", "301", "", "Refused"),
+        ("webhook", "303", "", "Lost"),
+        ("webhook", "401", "", "Refused"),
+        (
+            "webhook",
+            "404",
+            "no such ticket",
+            "Rejected(\"status 404: no such ticket",
+        ),
+        ("webhook", "408", "", "Refused"),
+        ("webhook", "500", "", "Lost"),
+        ("webhook", "429 x\r\nretry-after: NaN", "", "Later(30s"),
+        ("webhook", "503 x\r\nretry-after: 1e99", "", "Later(900s"),
+        ("webhook", dated, "", "Later(9s"),
+        ("slack", "200", "ok", "Heard"),
+        (
+            "slack",
+            "200",
+            r#"{"ok":false,"error":"ratelimited"}"#,
+            "Later",
+        ),
+        ("slack", "400", "invalid_payload", "Rejected"),
+        ("discord", "404", "", "Refused"),
+        ("discord", "429", r#"{"retry_after":1.5}"#, "Later(1.5s"),
+        ("teams", "200", "1", "Heard"),
+        ("teams", "200", "returned HTTP error 429 with", "Later"),
+        ("teams", "200", "returned HTTP error 413 with", "Rejected"),
+        ("teams", "200", "Invalid webhook URL", "Lost"),
+        ("gotify", "200", "<html>Sign in", "Lost"),
+        ("ntfy", "413", "", "Rejected"),
+        ("pushover", "200", r#"{"status":1}"#, "Heard"),
+        ("pushover", "200", r#"{"status":0}"#, "Lost"),
+        ("pushover", "400", r#"{"user":"invalid"}"#, "Refused"),
+        ("telegram", "200", throttled, "Later(12s"),
+        ("pagerduty", "400", "Invalid routing key", "Refused"),
+    ] {
+        let way = sink(
+            service(kind),
+            &format!("http://{}/", responding(head, body)),
+        );
+        let answer = format!("{:?}", deliver(&way, &sample("s", Wall(0))));
+        assert!(
+            answer.starts_with(expected),
+            "{kind} {head} {body}: {answer}"
+        );
+    }
+}
+
+#[test]
+fn one_alertmanager_is_enough_and_gets_valid_label_names() {
+    let hangs = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (works, seen) = server(FINE);
+    let deliver = |a, b| {
+        let yaml = format!("alerts: [{{ name: s, alertmanager: ['http://{a}', 'http://{b}'] }}]");
+        deliver(&ways(&yaml)[0], &jobs(1, "job", ""))
+    };
+    assert_eq!(deliver(hangs.local_addr().unwrap(), works), Answer::Heard);
+    assert!(seen.lock().unwrap()[0].2.contains(r#""k8s_io_app":"pay""#));
+    let answer = deliver(responding("500", ""), responding("400", ""));
+    assert!(matches!(answer, Answer::Lost(_)), "{answer:?}");
+}
+
+#[test]
+fn echoed_secrets_reach_no_error_and_no_debug_output() {
+    let check = |way: Way| {
+        let answer = deliver(&way, &sample("s", Wall(0)));
+        assert_ne!(answer, Answer::Heard);
+        let shown = format!("{answer:?} {way:?}").to_lowercase();
+        assert!(!shown.contains(&SECRET[..6]), "{shown}");
+    };
+    let echo = format!(
+        "/{SECRET} %2F{SECRET} {} {}…",
+        SECRET.to_uppercase(),
+        &SECRET[..7]
+    );
+    for head in [
+        "404",
+        &format!("301 x\r\nlocation: https://a.example/{SECRET}"),
+    ] {
+        let address = responding(head, &echo);
+        let header = format!(", headers: {{ a: 'Bearer {SECRET}' }}");
+        let body = format!(", body: {{ key: {SECRET} }}");
+        let more = [("alive", &*header), ("webhook", &*body)];
+        for service in SERVICES[5..].iter().chain(&more) {
+            check(sink(*service, &format!("http://{address}/")));
+        }
+        for service in &SERVICES[..5] {
+            check(sink(*service, &format!("http://{address}/x/{SECRET}")));
+            check(sink(*service, &format!("http://{address}/?a={SECRET}")));
+            check(sink(*service, &format!("http://u:{SECRET}@{address}/")));
+        }
+    }
+    check(
+        ways(&format!(
+            "alerts: [{{ name: s, exec: 'echo {SECRET} >&2; false' }}]"
+        ))
+        .remove(0),
+    );
+}
+
+#[test]
+fn a_program_starts_whatever_the_size_and_content_of_the_text() {
+    let way = &ways("alerts: [{ name: s, exec: ['true'] }]")[0];
+    assert_eq!(
+        deliver(way, &jobs(40, "job", &"a\0".repeat(5_000))),
+        Answer::Heard
+    );
+}
+
+#[test]
+fn sinks_that_see_a_key_get_one_key_per_message() {
+    for service in SERVICES {
+        let is_keyed = sink(service, "http://127.0.0.1/").sink.is_keyed;
+        assert_eq!(
+            is_keyed,
+            ["webhook", "pagerduty"].contains(&service.0),
+            "{service:?}"
+        );
+    }
+}
+
+#[test]
+fn a_recovery_is_retried_for_the_alertmanager_that_missed_it() {
+    let (works, seen) = server(FINE);
+    let deliver = |other, message: &Message| {
+        let urls = format!("['http://{other}', 'http://{works}']");
+        deliver(
+            &ways(&format!("alerts: [{{ name: s, alertmanager: {urls} }}]"))[0],
+            message,
+        )
+    };
+    let mut recovery = over(&sample("s", Wall(0)));
+    let Answer::Partial(reached, _) = deliver(responding("503", ""), &recovery) else {
+        panic!("one instance missed the recovery")
+    };
+    recovery.reached = reached;
+    let (repaired, retried) = server(FINE);
+    assert_eq!(deliver(repaired, &recovery), Answer::Heard);
+    assert_eq!([seen, retried].map(|all| all.lock().unwrap().len()), [1, 1]);
+}

@@ -1,0 +1,326 @@
+//! The wording of messages, and the variables of templates. Start reading at [`context`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Wall};
+use config_reader::text::{encode_segment, rfc3339};
+use health::State;
+use health::alerting::{Act, End, Item, Kind, Message};
+use serde_json::{Value, json};
+
+use crate::layout::{shortened, text};
+
+/// The bytes that a title spends on names, unless the first name alone is longer.
+const TITLE_NAMES: usize = 180;
+
+/// Where a message comes from.
+#[derive(Clone, Debug)]
+pub struct Origin {
+    pub node: Arc<str>,
+    /// Where people find the page, without a slash at its end.
+    pub page: Arc<str>,
+    pub now: Wall,
+}
+
+/// The variables of a template, which are also the default body of a webhook.
+pub(crate) fn context(message: &Message, origin: &Origin) -> Value {
+    let items = message.items.iter().map(|item| context_of(item, origin));
+    let first = &message.items[0];
+    let event = match message.act {
+        Act::Begins | Act::Repeats => "problem",
+        Act::Ends => "recovery",
+    };
+    json!({
+        "event": event,
+        "state": state(first),
+        "title": title(&message.items, origin.now),
+        "text": text(&message.items, origin.now),
+        "count": message.items.len(),
+        "cause": cause(&message.items),
+        "key": format!("{:016x}", first.group),
+        "closes_key": message.items.iter().any(|item| item.closes_group),
+    "url": link(&message.items, origin),
+        "node": &*origin.node,
+        "sink": &*message.sink,
+        "time": rfc3339(origin.now),
+        "items": items.collect::<Vec<Value>>(),
+    })
+}
+
+fn context_of(item: &Item, origin: &Origin) -> Value {
+    let subject = &item.subject;
+    let labels: BTreeMap<&str, &str> = subject.labels.iter().map(|(k, v)| (&**k, &**v)).collect();
+    json!({
+        "key": item.key(),
+        "name": &*subject.name,
+        "address": &*subject.address,
+        "kind": if subject.is_node { "node" } else { item.kind.name() },
+        "state": state(item),
+        "since": rfc3339(since(item, origin.now)),
+        "until": item.ended.map(|(at, _)| rfc3339(at)),
+        "seconds": lasted(item, origin.now).as_secs(),
+        "duration": span(lasted(item, origin.now)),
+        "reason": &*subject.reason,
+        "detail": subject.detail.as_deref(),
+        "group": subject.group.as_deref(),
+        "labels": labels,
+        "reminder": item.times,
+        "held_by": item.held_by.as_deref(),
+        "url": link(std::slice::from_ref(item), origin),
+        "text": line(item, origin.now, usize::MAX),
+    })
+}
+
+/// The page of a single target, or the overview.
+pub(crate) fn link(items: &[Item], origin: &Origin) -> String {
+    let page = &origin.page;
+    match items {
+        [only] if !only.subject.is_node => {
+            format!("{page}/targets/{}", encode_segment(&only.subject.name))
+        }
+        _ => format!("{page}/"),
+    }
+}
+
+/// The state that a message tells: that of the page, or `warning`.
+pub(crate) fn state(item: &Item) -> &'static str {
+    match (item.ended, item.kind) {
+        (Some(_), _) => State::Up.name(),
+        (None, Kind::Outage) => match item.subject.state {
+            State::Unknown => State::Unknown.name(),
+            State::Up | State::Down | State::Paused => State::Down.name(),
+        },
+        (None, Kind::Flapping) if is_down(item) => State::Down.name(),
+        (None, Kind::Flapping | Kind::Certificate | Kind::Slow) => "warning",
+    }
+}
+
+/// Whether its subject is down at this moment, whatever is told of it.
+fn is_down(item: &Item) -> bool {
+    item.subject.state == State::Down && item.subject.trouble(Kind::Outage).is_some()
+}
+
+/// Since when it is so. What is known of a certificate is its end.
+pub(crate) fn since(item: &Item, now: Wall) -> Wall {
+    item.began.min(now)
+}
+
+fn lasted(item: &Item, now: Wall) -> Duration {
+    let until = item.ended.map_or(now, |(at, _)| at);
+    Duration::from_millis(u64::try_from(until.0 - item.began.0).unwrap_or(0))
+}
+
+/// A duration as people say it: its two largest units.
+pub fn span(span: Duration) -> String {
+    let seconds = span.as_secs();
+    let units = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
+    let first = units.iter().position(|(unit, _)| seconds >= *unit);
+    let Some(first) = first else {
+        return "0s".to_owned();
+    };
+    let (unit, name) = units[first];
+    let mut text = format!("{}{name}", seconds / unit);
+    if let Some((smaller, name)) = units.get(first + 1)
+        && seconds % unit / smaller > 0
+    {
+        text.push_str(&format!(" {}{name}", seconds % unit / smaller));
+    }
+    text
+}
+
+/// Each alert once: after a partition, one outage can have two keys.
+pub(crate) fn distinct(items: &[Item]) -> Vec<&Item> {
+    let mut seen = BTreeSet::new();
+    let new = |item: &&Item| seen.insert((Arc::clone(&item.subject.name), item.kind));
+    items.iter().filter(new).collect()
+}
+
+/// The message in one line, with the names of the affected targets.
+pub(crate) fn title(items: &[Item], now: Wall) -> String {
+    let items = distinct(items);
+    if let [only] = &items[..] {
+        return headline(only, now);
+    }
+    let nodes = items.iter().filter(|item| item.subject.is_node).count();
+    let subjects = match nodes {
+        0 => "targets",
+        _ if nodes == items.len() => "nodes",
+        _ => "targets and nodes",
+    };
+    let predicates: BTreeSet<&str> = items.iter().map(|item| predicate(item)).collect();
+    let predicates = Vec::from_iter(predicates).join(" or ");
+    format!(
+        "{} {subjects} {predicates}: {}",
+        items.len(),
+        names(&items, TITLE_NAMES)
+    )
+}
+
+/// What happened to several targets like this one.
+fn predicate(item: &Item) -> &'static str {
+    match (item.ended, item.kind) {
+        (Some((_, End::Paused | End::Gone)), _) => "are no longer monitored",
+        (Some(_), Kind::Outage) => "are up again",
+        (Some(_), Kind::Flapping) => "stopped flapping",
+        (Some(_), Kind::Certificate) => "have new certificates",
+        (Some(_), Kind::Slow) => "are no longer slow",
+        (None, Kind::Outage) if item.subject.state == State::Unknown => "are failing (unconfirmed)",
+        (None, Kind::Outage) if item.times > 0 => "are still down",
+        (None, Kind::Outage) => "are down",
+        (None, Kind::Flapping) => "are flapping",
+        (None, Kind::Certificate) => "have expiring certificates",
+        (None, Kind::Slow) => "are slow",
+    }
+}
+
+/// The first name, and as many more as fit in `most` bytes.
+pub(crate) fn names(items: &[&Item], most: usize) -> String {
+    let mut list = String::new();
+    for item in items {
+        if !list.is_empty() {
+            list.push_str(", ");
+            if list.len() + item.subject.name.len() > most {
+                return list + "…";
+            }
+        }
+        list.push_str(&item.subject.name);
+    }
+    list
+}
+
+fn headline(item: &Item, now: Wall) -> String {
+    let name = &item.subject.name;
+    let lasted = span(lasted(item, now));
+    if let Some((_, end)) = item.ended {
+        return match (end, item.kind) {
+            (End::Well, Kind::Outage) if item.subject.is_node => {
+                format!("node {name} is back after {lasted}")
+            }
+            (End::Well, Kind::Outage) => format!("{name} is up again after {lasted}"),
+            (End::Well, Kind::Flapping) => {
+                format!(
+                    "{name} stopped flapping and is {}",
+                    item.subject.state.name()
+                )
+            }
+            (End::Well, Kind::Certificate) => format!("{name} has a new certificate"),
+            (End::Well, Kind::Slow) => format!("{name} is no longer slow after {lasted}"),
+            (End::Paused | End::Gone, _) => {
+                format!("{name} was {} and is no longer monitored", end.words())
+            }
+        };
+    }
+    let again = match item.times {
+        0 => String::new(),
+        times => format!(", for {lasted} (reminder {times})"),
+    };
+    let still = if item.times > 0 { "still " } else { "" };
+    match item.kind {
+        Kind::Outage if item.subject.is_node => format!("node {name} is {still}unreachable{again}"),
+        Kind::Outage if item.subject.state == State::Unknown => {
+            format!("{name} is {still}failing (unconfirmed){again}")
+        }
+        Kind::Outage => format!("{name} is {still}down{again}"),
+        Kind::Flapping if is_down(item) => {
+            format!("{name} is {still}flapping{again}, and down now")
+        }
+        Kind::Flapping => format!("{name} is {still}flapping{again}"),
+        Kind::Slow => match item.subject.slow {
+            Some((took, most)) => {
+                format!("{name} is {still}slow{again}: {took:.0?} (limit: {most:?})")
+            }
+            None => format!("{name} is {still}slow{again}"),
+        },
+        Kind::Certificate => {
+            let left = Duration::from_millis(u64::try_from(item.began.0 - now.0).unwrap_or(0));
+            match left.is_zero() {
+                true => format!("the certificate of {name} has expired"),
+                false => format!("the certificate of {name} expires in {}", span(left)),
+            }
+        }
+    }
+}
+
+/// Whether the message describes the target's current failure.
+pub(crate) fn has_reason(item: &Item) -> bool {
+    item.ended.is_none()
+        && (item.kind == Kind::Outage || item.kind == Kind::Flapping && is_down(item))
+}
+
+/// An item in one line, with at most `width` bytes of the first line of its detail.
+pub(crate) fn line(item: &Item, now: Wall, width: usize) -> String {
+    let mut line = headline(item, now);
+    if has_reason(item) {
+        let subject = &item.subject;
+        if !subject.reason.is_empty() {
+            line.push_str(&format!(": {}", subject.reason));
+        }
+        if let Some(detail) = subject.detail.as_deref().and_then(|all| all.lines().next()) {
+            line.push_str(&format!(" ({})", shortened(detail, width)));
+        }
+        line.push_str(&format!(", since {}", moment(item.began)));
+    }
+    if matches!(item.ended, Some((_, End::Well))) && item.kind == Kind::Outage {
+        line.push_str(&format!("; the outage began at {}", moment(item.began)));
+    }
+    if let Some(held_by) = &item.held_by {
+        line.push_str(&format!(
+            "; silenced by '{}' until now",
+            shortened(held_by, width)
+        ));
+    }
+    line
+}
+
+fn moment(at: Wall) -> String {
+    format!("{} UTC", rfc3339(at)[..19].replace('T', " "))
+}
+
+/// What nine in ten of the targets have in common, which points to the cause.
+pub(crate) fn cause(items: &[Item]) -> Option<String> {
+    if items.len() < 3 {
+        return None;
+    }
+    let mut shared: BTreeMap<(u8, String), usize> = BTreeMap::new();
+    for item in items {
+        let subject = &item.subject;
+        let mut note = |rank, words: String| *shared.entry((rank, words)).or_default() += 1;
+        for parent in &subject.depends_on {
+            note(0, format!("depend on {parent}"));
+        }
+        if let Some(host) = host(&subject.address) {
+            note(1, format!("are on {host}"));
+        }
+        for (key, value) in &subject.labels {
+            note(2, format!("have {key}={value}"));
+        }
+        if let Some(group) = &subject.group {
+            note(3, format!("are in group {group}"));
+        }
+        if !subject.reason.is_empty() && item.ended.is_none() {
+            note(4, format!("fail with: {}", subject.reason));
+        }
+    }
+    let nearly_all = items.len() - items.len() / 10;
+    let common = shared.into_iter().filter(|(_, count)| *count >= nearly_all);
+    let ((_, words), count) = common.min_by_key(|((rank, _), _)| *rank)?;
+    let who = if count == items.len() {
+        "All".to_owned()
+    } else {
+        format!("{count} of {}", items.len())
+    };
+    Some(format!("{who} {words}."))
+}
+
+/// The host in a URL or in `host:port`.
+fn host(address: &str) -> Option<&str> {
+    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let rest = rest.split(['/', '?']).next()?;
+    let rest = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
+    let host = match rest.strip_prefix('[') {
+        Some(v6) => v6.split_once(']')?.0,
+        None => rest.rsplit_once(':').map_or(rest, |(host, _)| host),
+    };
+    (!host.is_empty() && !host.contains('$')).then_some(host)
+}

@@ -1,0 +1,283 @@
+//! The `http` part of a module.
+
+use config_reader::decode::{Decoder, Fields};
+use config_reader::error::Position;
+use config_reader::secret::Secret;
+use config_reader::yaml::Node;
+
+use super::values::{boolean, integer, list, pairs, regex, regexes, sum, text, text_of};
+use super::{
+    Addresses, Credentials, HeaderMatch, HttpModule, SecretText, TlsModule, Warning, away, is_bare,
+};
+
+pub(crate) fn http(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+    warnings: &mut Vec<Warning>,
+) -> HttpModule {
+    let at = node.at;
+    let Some(mut all) = decoder.fields("'http'", node) else {
+        return HttpModule::default();
+    };
+    let fields = &mut all;
+    let mut module = HttpModule {
+        addresses: addresses(decoder, fields, warnings),
+        statuses: list(decoder, fields, "valid_status_codes")
+            .iter()
+            .filter_map(|n| integer(decoder, "valid_status_codes", n))
+            .collect(),
+        versions: versions(decoder, fields, warnings),
+        method: text(decoder, fields, "method"),
+        headers: pairs(decoder, fields, "headers"),
+        body: text(decoder, fields, "body"),
+        follows: boolean(decoder, fields, "follow_redirects").unwrap_or(true),
+        fail_if_tls: boolean(decoder, fields, "fail_if_ssl").unwrap_or(false),
+        fail_if_not_tls: boolean(decoder, fields, "fail_if_not_ssl").unwrap_or(false),
+        body_matches: regexes(decoder, fields, "fail_if_body_matches_regexp"),
+        body_not_matches: regexes(decoder, fields, "fail_if_body_not_matches_regexp"),
+        header_matches: header_matches(decoder, fields, "fail_if_header_matches"),
+        header_not_matches: header_matches(decoder, fields, "fail_if_header_not_matches"),
+        compression: text(decoder, fields, "compression"),
+        body_limit: size(decoder, fields, "body_size_limit"),
+        credentials: credentials(decoder, fields, at),
+        tls: tls(decoder, fields),
+        takes_http2: boolean(decoder, fields, "enable_http2").unwrap_or(true),
+        proxy: away::proxy(decoder, fields, warnings),
+        token: away::token(decoder, fields, warnings),
+    };
+    if let Some(stays) = boolean(decoder, fields, "no_follow_redirects") {
+        module.follows = !stays;
+    }
+    accepts_compression(decoder, &module, at);
+    all.finish(decoder, &[]);
+    module
+}
+
+/// Which addresses: every word but `ip6` means `ip4`.
+pub(crate) fn addresses(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    warnings: &mut Vec<Warning>,
+) -> Addresses {
+    let node = fields.take("preferred_ip_protocol");
+    let word = node
+        .as_ref()
+        .and_then(|n| text_of(decoder, "preferred_ip_protocol", n));
+    let word = word.unwrap_or_default();
+    if let Some(node) = node
+        && !matches!(&*word, "" | "ip4" | "ip6")
+    {
+        let message =
+            format!("'{word}' means ip4 to blackbox_exporter, as every word but ip6 does");
+        warnings.push((node.at, message));
+    }
+    Addresses {
+        prefers_v6: matches!(&*word, "" | "ip6"),
+        falls_back: boolean(decoder, fields, "ip_protocol_fallback").unwrap_or(true),
+    }
+}
+
+fn versions(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    warnings: &mut Vec<Warning>,
+) -> Vec<String> {
+    let mut versions = Vec::new();
+    for node in list(decoder, fields, "valid_http_versions") {
+        let Some(version) = text_of(decoder, "valid_http_versions", &node) else {
+            continue;
+        };
+        if !matches!(&*version, "HTTP/1.0" | "HTTP/1.1" | "HTTP/2.0" | "HTTP/3.0") {
+            let way_out = if version == "HTTP/2" {
+                "; write HTTP/2.0"
+            } else {
+                ""
+            };
+            let message = format!("no answer ever has the version '{version}'{way_out}");
+            warnings.push((node.at, message));
+        }
+        versions.push(version);
+    }
+    versions
+}
+
+fn header_matches(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Vec<HeaderMatch> {
+    let mut matches = Vec::new();
+    for node in list(decoder, fields, key) {
+        let at = node.at;
+        let Some(mut inner) = decoder.fields("a header's rule", node) else {
+            continue;
+        };
+        let name = text(decoder, &mut inner, "header");
+        let node = inner.take("regexp");
+        let allow_missing = boolean(decoder, &mut inner, "allow_missing").unwrap_or(false);
+        inner.finish(decoder, &[]);
+        if name.is_empty() {
+            decoder.error(at, "a header's rule needs a 'header'");
+        }
+        let Some(node) =
+            node.filter(|n| text_of(decoder, "regexp", n).is_some_and(|t| !t.is_empty()))
+        else {
+            decoder.error(at, "a header's rule needs a 'regexp'");
+            continue;
+        };
+        matches.extend(regex(decoder, "regexp", &node).map(|regex| HeaderMatch {
+            name,
+            regex,
+            allow_missing,
+        }));
+    }
+    matches
+}
+
+/// A number of bytes with its unit, such as `10MB`; a thousand is 1024 there.
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "a limit beyond all bodies is one"
+)]
+fn size(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, key: &'static str) -> u64 {
+    const UNITS: [(&str, f64); 7] = [
+        ("B", 1.0),
+        ("KB", 1_024.0),
+        ("MB", 1_048_576.0),
+        ("GB", 1_073_741_824.0),
+        ("TB", 1_099_511_627_776.0),
+        ("PB", 1_125_899_906_842_624.0),
+        ("EB", 1_152_921_504_606_846_976.0),
+    ];
+    let Some(node) = fields.take(key) else {
+        return 0;
+    };
+    let text = text_of(decoder, key, &node).unwrap_or_default();
+    if text == "0" {
+        return 0;
+    }
+    // `MiB` is as good as `MB`.
+    let size = sum(&text.replace("iB", "B"), &UNITS).filter(|_| !text.is_empty());
+    let message = || format!("'{key}' must be a number of bytes with its unit, such as 10MB");
+    let size = decoder.value(node.at, size.ok_or_else(message));
+    size.unwrap_or_default() as u64
+}
+
+fn credentials(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    at: Position,
+) -> Option<Credentials> {
+    let basic = fields.take("basic_auth").filter(|node| !is_bare(node));
+    let other = fields.take("authorization").filter(|node| !is_bare(node));
+    let bearer = secret(decoder, fields, ("bearer_token", "bearer_token_file"), at);
+    if usize::from(basic.is_some()) + usize::from(other.is_some()) + usize::from(bearer.is_some())
+        > 1
+    {
+        let message = "only one of 'basic_auth', 'authorization' and 'bearer_token' can be given";
+        decoder.error(at, message);
+    }
+    if let Some(node) = basic {
+        let at = node.at;
+        let mut inner = decoder.fields("'basic_auth'", node)?;
+        let user = text(decoder, &mut inner, "username");
+        let password = secret(decoder, &mut inner, ("password", "password_file"), at);
+        inner.finish(decoder, &[]);
+        let password = password.unwrap_or_else(|| SecretText::Written(Secret::new("")));
+        return Some(Credentials::Basic(user, password));
+    }
+    if let Some(node) = other {
+        let at = node.at;
+        let mut inner = decoder.fields("'authorization'", node)?;
+        let scheme = text(decoder, &mut inner, "type");
+        let secret = secret(decoder, &mut inner, ("credentials", "credentials_file"), at);
+        inner.finish(decoder, &[]);
+        if scheme.trim().eq_ignore_ascii_case("basic") {
+            decoder.error(
+                at,
+                "an 'authorization' of type basic is written 'basic_auth'",
+            );
+        }
+        let scheme = if scheme.trim().is_empty() {
+            "Bearer"
+        } else {
+            scheme.trim()
+        };
+        return secret.map(|secret| Credentials::Other(scheme.to_owned(), secret));
+    }
+    bearer.map(|secret| Credentials::Other("Bearer".to_owned(), secret))
+}
+
+pub(crate) fn secret(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    (written, file): (&'static str, &'static str),
+    at: Position,
+) -> Option<SecretText> {
+    let (text, path) = (text(decoder, fields, written), text(decoder, fields, file));
+    match (text.is_empty(), path.is_empty()) {
+        (true, true) => None,
+        (false, true) => Some(SecretText::Written(Secret::new(&text))),
+        (true, false) => Some(SecretText::File(path)),
+        (false, false) => {
+            decoder.error(
+                at,
+                format!("'{written}' and '{file}' are both given; keep one"),
+            );
+            None
+        }
+    }
+}
+
+pub(crate) fn tls(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> TlsModule {
+    let Some(node) = fields.take("tls_config").filter(|node| !is_bare(node)) else {
+        return TlsModule::default();
+    };
+    let at = node.at;
+    let Some(mut inner) = decoder.fields("'tls_config'", node) else {
+        return TlsModule::default();
+    };
+    let certificate = text(decoder, &mut inner, "cert_file");
+    let key = text(decoder, &mut inner, "key_file");
+    for version in ["min_version", "max_version"] {
+        let word = text(decoder, &mut inner, version);
+        if !matches!(&*word, "" | "TLS10" | "TLS11" | "TLS12" | "TLS13") {
+            decoder.error(
+                at,
+                format!("'{version}' must be TLS10, TLS11, TLS12 or TLS13"),
+            );
+        }
+    }
+    let tls = TlsModule {
+        ca_file: text(decoder, &mut inner, "ca_file"),
+        server_name: text(decoder, &mut inner, "server_name"),
+        skips_verification: boolean(decoder, &mut inner, "insecure_skip_verify").unwrap_or(false),
+        client: (!certificate.is_empty() || !key.is_empty()).then_some((certificate, key)),
+    };
+    inner.finish(decoder, &[]);
+    tls
+}
+
+/// Who asks for one compression must not tell the server to use another.
+fn accepts_compression(decoder: &mut Decoder<'_>, module: &HttpModule, at: Position) {
+    let mut headers = module.headers.iter();
+    let accepted = headers.find(|(name, _)| name.eq_ignore_ascii_case("accept-encoding"));
+    let Some((_, accepted)) = accepted.filter(|_| !module.compression.is_empty()) else {
+        return;
+    };
+    let is_accepted = accepted.split(',').any(|choice| {
+        let (name, weight) = choice.split_once(';').unwrap_or((choice, ""));
+        let weight = weight
+            .trim()
+            .strip_prefix("q=")
+            .and_then(|q| q.parse::<f32>().ok());
+        let is_named = name.trim() == "*" || name.trim().eq_ignore_ascii_case(&module.compression);
+        is_named && weight.is_none_or(|weight| weight > 0.0)
+    });
+    if !is_accepted {
+        let compression = &module.compression;
+        let message = format!("'compression: {compression}' is not in the header Accept-Encoding");
+        decoder.error(at, message);
+    }
+}

@@ -1,0 +1,111 @@
+//! Keys that releases of blackbox_exporter after 0.23 know.
+//!
+//! At rest they change nothing. A module that really uses one would give wrong verdicts here, so
+//! that `/probe` refuses it, and all others of the file go on working.
+
+use config_reader::error::Position;
+use config_reader::yaml::{Kind, Node};
+
+use super::is_bare;
+
+const KEYS: [&str; 23] = [
+    "fail_if_body_json_matches_cel",
+    "fail_if_body_json_not_matches_cel",
+    "http_headers",
+    "body_file",
+    "enable_http3",
+    "check_revoked",
+    "expect_bytes",
+    "labels",
+    "metadata",
+    "no_proxy",
+    "proxy_from_environment",
+    "proxy_connect_headers",
+    "accept_any_response",
+    "ca",
+    "ca_ref",
+    "cert",
+    "cert_ref",
+    "key",
+    "key_ref",
+    "username_file",
+    "username_ref",
+    "password_ref",
+    "credentials_ref",
+];
+
+/// Takes such keys out of a module; those that are used, with their place.
+pub(crate) fn take(node: &mut Node<'_>) -> Vec<(Position, String)> {
+    let mut used = Vec::new();
+    let Kind::Map(sections) = &mut node.kind else {
+        return used;
+    };
+    for (_, section) in sections {
+        take_in(section, &mut used);
+    }
+    used
+}
+
+fn take_in(section: &mut Node<'_>, used: &mut Vec<(Position, String)>) {
+    let Kind::Map(pairs) = &mut section.kind else {
+        return;
+    };
+    pairs.retain(|(key, value)| {
+        let is_newer = KEYS.contains(&&*key.text);
+        if is_newer && !is_at_rest(value) {
+            used.push((key.at, key.text.to_string()));
+        }
+        !is_newer
+    });
+    for (key, value) in pairs {
+        match (&*key.text, &mut value.kind) {
+            ("query_response", Kind::List(items)) => {
+                for item in items {
+                    take_in(item, used);
+                }
+            }
+            ("tls_config" | "basic_auth" | "authorization" | "oauth2", _) => take_in(value, used),
+            _ => {}
+        }
+    }
+}
+
+fn is_at_rest(value: &Node<'_>) -> bool {
+    let is_off = matches!(&value.kind, Kind::Scalar { text, .. } if matches!(&**text, "false" | "no" | "off"));
+    is_off || is_bare(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::blackbox::modules::parse;
+
+    #[test]
+    fn a_newer_key_costs_only_the_module_that_uses_it() {
+        let lacks = |module: &str| {
+            let text = format!("modules: {{ one: {module}, two: {{ prober: icmp }} }}");
+            let modules = parse("m.yml", text).unwrap_or_else(|errors| panic!("{errors:?}"));
+            assert!(modules.by_name["two"].lacks.is_empty());
+            modules.by_name["one"].lacks.clone()
+        };
+        for (module, key) in [
+            (
+                "{ prober: http, http: { accept_any_response: true } }",
+                "accept_any_response",
+            ),
+            ("{ prober: http, http: { tls_config: { ca: x } } }", "ca"),
+            (
+                "{ prober: http, http: { basic_auth: { username_file: x, password: y } } }",
+                "username_file",
+            ),
+        ] {
+            assert!(lacks(module).concat().contains(key), "{module}");
+        }
+        assert!(lacks("{ prober: http, http: { enable_http3: false } }").is_empty());
+    }
+
+    #[test]
+    fn a_slip_is_refused() {
+        let text = "modules: { one: { prober: http, http: { enable_htpt3: true } } }";
+        assert!(parse("m.yml", text.to_owned()).is_err());
+    }
+}

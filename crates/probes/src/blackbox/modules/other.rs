@@ -1,0 +1,127 @@
+//! The parts of a module beside `http` and `dns`.
+
+use config_reader::decode::{Decoder, Fields};
+use config_reader::yaml::Node;
+
+use super::http::{addresses, tls};
+use super::values::{boolean, integer, list, regex, text, text_of};
+use super::{Exchange, GrpcModule, IcmpModule, TcpModule, Warning, is_bare};
+
+/// No packet carries more.
+const PAYLOAD_MAX: u32 = 65_507;
+
+pub(crate) fn tcp(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+    warnings: &mut Vec<Warning>,
+) -> TcpModule {
+    let Some(mut fields) = decoder.fields("'tcp'", node) else {
+        return TcpModule::default();
+    };
+    let mut dialogue = Vec::new();
+    for node in list(decoder, &mut fields, "query_response") {
+        dialogue.extend(exchange(decoder, node, warnings));
+    }
+    ignored(&mut fields, &["source_ip_address"], warnings);
+    let module = TcpModule {
+        addresses: addresses(decoder, &mut fields, warnings),
+        dialogue,
+        speaks_tls: boolean(decoder, &mut fields, "tls").unwrap_or(false),
+        tls: tls(decoder, &mut fields),
+    };
+    fields.finish(decoder, &[]);
+    module
+}
+
+fn exchange(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+    warnings: &mut Vec<Warning>,
+) -> Option<Exchange> {
+    if is_bare(&node) {
+        return None;
+    }
+    let mut fields = decoder.fields("an entry of 'query_response'", node)?;
+    let expected = fields.take("expect");
+    let written = expected
+        .as_ref()
+        .and_then(|n| text_of(decoder, "expect", n));
+    if let (Some(node), Some(text)) = (&expected, &written)
+        && text.starts_with("^+")
+    {
+        let message = "'^+' repeats the beginning of a line and finds no '+'; write '^\\+'";
+        warnings.push((node.at, message.to_owned()));
+    }
+    let is_given = written.is_some_and(|text| !text.is_empty());
+    let expect = expected.filter(|_| is_given);
+    let exchange = Exchange {
+        expect: expect.and_then(|node| regex(decoder, "expect", &node)),
+        send: text(decoder, &mut fields, "send"),
+        starts_tls: boolean(decoder, &mut fields, "starttls").unwrap_or(false),
+    };
+    fields.finish(decoder, &[]);
+    Some(exchange)
+}
+
+/// Warns of keys that this program takes and does not do.
+pub(crate) fn ignored(fields: &mut Fields<'_>, keys: &[&'static str], warnings: &mut Vec<Warning>) {
+    for key in keys {
+        if let Some(node) = fields.take(key).filter(|node| !is_bare(node)) {
+            let message = format!("'{key}' is not in this version: probes go on without it");
+            warnings.push((node.at, message));
+        }
+    }
+}
+
+pub(crate) fn icmp(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+    warnings: &mut Vec<Warning>,
+) -> IcmpModule {
+    let at = node.at;
+    let Some(mut fields) = decoder.fields("'icmp'", node) else {
+        return IcmpModule::default();
+    };
+    ignored(
+        &mut fields,
+        &["source_ip_address", "dont_fragment"],
+        warnings,
+    );
+    let mut number = |key, most: u32| {
+        let value = fields.take(key).and_then(|n| integer(decoder, key, &n));
+        let value = value.unwrap_or_default();
+        u32::try_from(value)
+            .ok()
+            .filter(|&v| v <= most)
+            .unwrap_or_else(|| {
+                decoder.error(at, format!("'{key}' must be from 0 to {most}, not {value}"));
+                0
+            })
+    };
+    let (payload, ttl) = (number("payload_size", PAYLOAD_MAX), number("ttl", 255));
+    let module = IcmpModule {
+        addresses: addresses(decoder, &mut fields, warnings),
+        payload: usize::try_from(payload).unwrap_or_default(),
+        ttl,
+    };
+    fields.finish(decoder, &[]);
+    module
+}
+
+pub(crate) fn grpc(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+    warnings: &mut Vec<Warning>,
+) -> GrpcModule {
+    let Some(mut fields) = decoder.fields("'grpc'", node) else {
+        return GrpcModule::default();
+    };
+    let module = GrpcModule {
+        addresses: addresses(decoder, &mut fields, warnings),
+        service: text(decoder, &mut fields, "service"),
+        speaks_tls: boolean(decoder, &mut fields, "tls").unwrap_or(false),
+        tls: tls(decoder, &mut fields),
+    };
+    fields.finish(decoder, &[]);
+    module
+}

@@ -1,0 +1,272 @@
+//! Values as Go's reader of YAML takes them: strictly by type, but for words that mean yes and no.
+//!
+//! Every reader gives the value's zero where there is none, or where it was refused.
+
+use std::time::Duration;
+
+use config_reader::decode::{Decoder, Fields, is_empty};
+use config_reader::error::{Position, shown};
+use config_reader::pattern;
+use config_reader::yaml::{Kind, Node};
+use health::redact::{self, is_sensitive};
+use regex::bytes::Regex;
+
+use super::is_bare;
+
+/// Text; a number or a boolean is what stands there.
+pub(crate) fn text(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> String {
+    let text = fields
+        .take(key)
+        .and_then(|node| text_of(decoder, key, &node));
+    text.unwrap_or_default()
+}
+
+pub(crate) fn text_of(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<String> {
+    match &node.kind {
+        Kind::Scalar { .. } if is_empty(node) => Some(String::new()),
+        Kind::Scalar { text, .. } => Some(text.to_string()),
+        Kind::List(_) | Kind::Map(_) => {
+            decoder.error(node.at, format!("'{key}' must be one value"));
+            None
+        }
+        Kind::Refused => None,
+    }
+}
+
+/// `true`, `false`, and `yes`, `no`, `on`, `off` also in quotes; none without a value.
+pub(crate) fn boolean(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Option<bool> {
+    let node = fields.take(key).filter(|node| !is_empty(node))?;
+    let text = text_of(decoder, key, &node)?;
+    let is_plain = matches!(node.kind, Kind::Scalar { plain: true, .. });
+    let word = text.to_ascii_lowercase();
+    // `True`, but not `tRue`.
+    let is_one_case =
+        text == word || text.get(1..) == word.get(1..) || text == text.to_ascii_uppercase();
+    let found = match &*word {
+        _ if !is_one_case => None,
+        "true" if is_plain => Some(true),
+        "false" if is_plain => Some(false),
+        "yes" | "on" | "y" => Some(true),
+        "no" | "off" | "n" => Some(false),
+        _ => None,
+    };
+    let message = || {
+        format!(
+            "'{key}' must be true or false without quotes, not {}",
+            shown(&text)
+        )
+    };
+    decoder.value(node.at, found.ok_or_else(message))
+}
+
+/// A number without quotes.
+pub(crate) fn integer(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<i64> {
+    let text = text_of(decoder, key, node)?;
+    let is_plain = matches!(node.kind, Kind::Scalar { plain: true, .. });
+    let digits = text.replace('_', "");
+    let digits = digits.strip_suffix(".0").unwrap_or(&digits);
+    let unsigned = || config_reader::quantity::whole(digits).and_then(|n| i64::try_from(n).ok());
+    let found = digits.parse().ok().or_else(unsigned).filter(|_| is_plain);
+    let message = || {
+        format!(
+            "'{key}' must be a whole number without quotes, not {}",
+            shown(&text)
+        )
+    };
+    decoder.value(node.at, found.ok_or_else(message))
+}
+
+/// A duration as Go writes it, and where it stands; none if it is not longer than zero.
+pub(crate) fn duration(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Option<(Duration, Position)> {
+    let node = fields.take(key).filter(|node| !is_empty(node))?;
+    let text = text_of(decoder, key, &node)?;
+    let message = || {
+        let text = shown(&text);
+        format!("'{key}' must be a duration such as 5s or 1m30s, not {text}")
+    };
+    let span = decoder.value(node.at, go_duration(&text).ok_or_else(message))?;
+    (!span.is_zero()).then_some((span, node.at))
+}
+
+/// What Go's `ParseDuration` reads; what is below zero counts as none.
+fn go_duration(text: &str) -> Option<Duration> {
+    const UNITS: [(&str, f64); 8] = [
+        ("ns", 1e-9),
+        ("us", 1e-6),
+        ("µs", 1e-6),
+        ("μs", 1e-6),
+        ("ms", 1e-3),
+        ("s", 1.0),
+        ("m", 60.0),
+        ("h", 3_600.0),
+    ];
+    let (is_negative, rest) = match text.strip_prefix(['-', '+']) {
+        Some(rest) => (text.starts_with('-'), rest),
+        None => (false, text),
+    };
+    let seconds = sum(rest, &UNITS).filter(|_| !rest.is_empty())?;
+    let seconds = if is_negative { 0.0 } else { seconds };
+    Duration::try_from_secs_f64(seconds).ok()
+}
+
+/// The sum of numbers with their units, such as `1h30m`.
+pub(crate) fn sum(text: &str, units: &[(&str, f64)]) -> Option<f64> {
+    let (mut sum, mut rest) = (0.0, text);
+    while !rest.is_empty() {
+        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
+        let (number, after) = rest.split_at(digits);
+        let end = after.find(|c: char| c.is_ascii_digit() || c == '.');
+        let (unit, after) = after.split_at(end.unwrap_or(after.len()));
+        let (_, size) = units.iter().find(|(name, _)| *name == unit)?;
+        sum += number.parse::<f64>().ok()? * size;
+        rest = after;
+    }
+    Some(sum)
+}
+
+/// The items of a list; none if it is left empty.
+pub(crate) fn list<'a>(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'a>,
+    key: &'static str,
+) -> Vec<Node<'a>> {
+    let node = fields.take(key).filter(|node| !is_empty(node));
+    let items = node.and_then(|node| decoder.list(key, node));
+    items.unwrap_or_default()
+}
+
+/// Pairs of text, sorted by key.
+pub(crate) fn pairs(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Vec<(String, String)> {
+    let Some(node) = fields.take(key).filter(|node| !is_bare(node)) else {
+        return Vec::new();
+    };
+    let pairs = decoder.pairs(key, node).unwrap_or_default().into_iter();
+    let pair = |(name, node): (config_reader::yaml::Key<'_>, Node<'_>)| {
+        let value = text_of(decoder, &name.text, &node)?;
+        Some((name.text.into_owned(), value))
+    };
+    let mut pairs: Vec<_> = pairs.filter_map(pair).collect();
+    pairs.sort();
+    pairs
+}
+
+/// A pattern in Go's dialect.
+pub(crate) fn regex(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Regex> {
+    let text = text_of(decoder, key, node)?;
+    let regex = pattern::from_go(&text)
+        .map_err(str::to_owned)
+        .and_then(|ours| {
+            Regex::new(&ours).map_err(|error| {
+                let error = error.to_string();
+                let reason = error.lines().last().unwrap_or_default();
+                reason.strip_prefix("error: ").unwrap_or(reason).to_owned()
+            })
+        });
+    let regex =
+        regex.map_err(|reason| format!("the regex {} is not valid: {reason}", shown(&text)));
+    decoder.value(node.at, regex)
+}
+
+pub(crate) fn regexes(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Vec<Regex> {
+    let items = list(decoder, fields, key);
+    items
+        .iter()
+        .filter_map(|n| regex(decoder, key, n))
+        .collect()
+}
+
+/// `node` as YAML, with `<secret>` for what is or may be one.
+pub(crate) fn show(node: &Node<'_>, depth: usize, out: &mut String) {
+    let indent = "  ".repeat(depth);
+    match &node.kind {
+        Kind::Map(pairs) => {
+            for (key, value) in pairs {
+                let name = &*key.text;
+                let is_secret = is_sensitive(name) && !name.ends_with("_file")
+                    || matches!(name, "body" | "send");
+                match &value.kind {
+                    Kind::Map(values)
+                        if matches!(
+                            name,
+                            "headers"
+                                | "http_headers"
+                                | "proxy_connect_header"
+                                | "endpoint_params"
+                                | "metadata"
+                        ) =>
+                    {
+                        out.push_str(&format!("{indent}{name}:\n"));
+                        for (key, value) in values {
+                            let value = match &value.kind {
+                                Kind::Scalar { text, plain }
+                                    if config_reader::secret::is_public_header(&key.text) =>
+                                {
+                                    written(text, *plain)
+                                }
+                                _ => "<secret>".to_owned(),
+                            };
+                            out.push_str(&format!("{indent}  {}: {value}\n", key.text));
+                        }
+                    }
+                    Kind::Scalar { text, plain } if name == "proxy_url" => {
+                        let url = written(&redact::url(text), *plain);
+                        out.push_str(&format!("{indent}{name}: {url}\n"));
+                    }
+                    Kind::Scalar { .. } if is_secret && !is_empty(value) => {
+                        out.push_str(&format!("{indent}{}: <secret>\n", key.text));
+                    }
+                    Kind::Scalar { text, plain } => {
+                        out.push_str(&format!(
+                            "{indent}{}: {}\n",
+                            key.text,
+                            written(text, *plain)
+                        ));
+                    }
+                    _ => {
+                        out.push_str(&format!("{indent}{}:\n", key.text));
+                        show(value, depth + 1, out);
+                    }
+                }
+            }
+        }
+        Kind::List(items) => {
+            for item in items {
+                let mut inner = String::new();
+                show(item, depth + 1, &mut inner);
+                let inner = inner.trim_start();
+                out.push_str(&format!("{indent}- {inner}"));
+            }
+        }
+        Kind::Scalar { text, plain } => {
+            out.push_str(&format!("{indent}{}\n", written(text, *plain)));
+        }
+        Kind::Refused => {}
+    }
+}
+
+fn written(text: &str, plain: bool) -> String {
+    if plain {
+        return text.to_owned();
+    }
+    serde_json::Value::from(text).to_string()
+}

@@ -1,0 +1,157 @@
+//! The `dialogue` of TCP and UDP probes: data to send and patterns to expect.
+
+use base::wire::{DecodeError, Reader, Writer};
+use config_reader::check::Check;
+use config_reader::decode::{Decoder, Fields, is_empty};
+use config_reader::export::hide_sent;
+use config_reader::values::sent_text;
+use config_reader::yaml::Node;
+use health::redact::{self, HIDDEN, hide};
+use serde_json::{Value, json};
+
+use crate::pattern::Pattern;
+use crate::prepare::{Preparer, patterns};
+
+/// The most steps of a dialogue.
+const STEPS_MAX: usize = 100;
+
+/// The steps of a dialogue, at least one.
+pub(crate) fn dialogue(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Step]>> {
+    let at = node.at;
+    let items = decoder.list("dialogue", node)?;
+    if items.len() > STEPS_MAX {
+        let message = format!("{} steps, at most {STEPS_MAX}", items.len());
+        decoder.error(at, message);
+        return None;
+    }
+    Some(items.into_iter().filter_map(|n| step(decoder, n)).collect())
+}
+
+fn step(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Step> {
+    let at = node.at;
+    if is_empty(&node) {
+        decoder.error(at, ONE_OF_THREE);
+        return None;
+    }
+    let mut fields = decoder.fields("a step", node)?;
+    let keys = ["send", "send_hex", "expect"];
+    let count = keys.into_iter().filter(|key| fields.has(key)).count();
+    let step = read_step(decoder, &mut fields);
+    fields.finish(decoder, &[]);
+    if count != 1 {
+        decoder.error(at, ONE_OF_THREE);
+    }
+    step
+}
+
+fn read_step(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Step> {
+    let send = fields.read(decoder, "send", sent_text);
+    let bytes = fields.read(decoder, "send_hex", |r, k, n| {
+        let text = r.expanded(k, n)?;
+        r.value(n.at, from_hex(&text))
+    });
+    let expect = fields.read(decoder, "expect", |r, k, n| r.text(k, n, Check::PATTERN));
+    let send = send.map(Step::Send).or(bytes.map(Step::Bytes));
+    send.or(expect.map(Step::Expect))
+}
+
+const ONE_OF_THREE: &str = "a step is either 'send: text', 'send_hex: \"0a ff\"' or 'expect: regex'; write two steps for both";
+
+fn from_hex(text: &str) -> Result<Box<[u8]>, String> {
+    let digits: Vec<u8> = text.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
+    let byte = |pair: &[u8]| {
+        let pair = std::str::from_utf8(pair).ok()?;
+        let is_hex = pair.len() == 2 && pair.bytes().all(|b| b.is_ascii_hexdigit());
+        is_hex.then(|| u8::from_str_radix(pair, 16).ok())?
+    };
+    let bytes: Option<Box<[u8]>> = digits.chunks(2).map(byte).collect();
+    bytes.ok_or_else(|| "'send_hex' is pairs of hexadecimal digits, such as \"0a ff\"".to_owned())
+}
+
+pub(crate) fn shown_dialogue(dialogue: &[Step]) -> Vec<Value> {
+    let step = |step: &Step| match step {
+        Step::Send(text) => json!({ "send": hide_sent(text) }),
+        Step::Bytes(bytes) if bytes.len() > 4 => json!({ "send_hex": HIDDEN }),
+        Step::Bytes(bytes) => {
+            let pairs: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            json!({ "send_hex": pairs.join(" ") })
+        }
+        Step::Expect(pattern) => json!({ "expect": pattern }),
+    };
+    dialogue.iter().map(step).collect()
+}
+
+/// One step of a dialogue.
+pub(crate) enum PreparedStep {
+    Send(Box<[u8]>),
+    Expect(Pattern),
+}
+
+/// One step of a dialogue.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Send this text as it is (write `\r\n` yourself); `${…}` is expanded.
+    Send(Box<str>),
+    /// Send these bytes.
+    Bytes(Box<[u8]>),
+    /// Read until the regex is found in what came since the last step.
+    Expect(Box<str>),
+}
+
+/// Steps under the tags 4, 5 and 9, in their order.
+pub(crate) fn put_dialogue(w: &mut Writer, dialogue: &[Step]) {
+    for step in dialogue {
+        match step {
+            Step::Send(text) => w.field_bytes(4, text.as_bytes()),
+            Step::Expect(pattern) => w.field_bytes(5, pattern.as_bytes()),
+            Step::Bytes(bytes) => w.field_bytes(9, bytes),
+        }
+    }
+}
+
+pub(crate) fn get_step(tag: u64, mut field: Reader<'_>) -> Result<Step, DecodeError> {
+    Ok(match tag {
+        4 => Step::Send(field.rest_text()?.into()),
+        5 => Step::Expect(field.rest_text()?.into()),
+        _ => Step::Bytes(field.raw(field.left())?.into()),
+    })
+}
+
+impl std::fmt::Debug for Step {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Send(text) => write!(f, "Send({})", hide(text)),
+            Self::Bytes(_) => write!(f, "Bytes({HIDDEN})"),
+            Self::Expect(pattern) => write!(f, "Expect({pattern:?})"),
+        }
+    }
+}
+
+impl Preparer<'_> {
+    /// Prepares every step, and marks the data that is sent as secret.
+    pub(crate) fn dialogue(&mut self, steps: &[Step]) -> Box<[PreparedStep]> {
+        steps.iter().filter_map(|step| self.step(step)).collect()
+    }
+
+    fn step(&mut self, step: &Step) -> Option<PreparedStep> {
+        match step {
+            Step::Send(written) => {
+                self.hide_variables(written);
+                let text = self.expanded(written)?;
+                self.secrets.line(&text);
+                Some(PreparedStep::Send(text.into_bytes().into()))
+            }
+            Step::Bytes(bytes) => {
+                let runs = bytes.split(|byte| !byte.is_ascii_graphic()).take(64);
+                runs.for_each(|run| self.secrets.add(&String::from_utf8_lossy(run)));
+                Some(PreparedStep::Send(bytes.clone()))
+            }
+            Step::Expect(pattern) => {
+                self.hide_variables(pattern);
+                let compiled = patterns(self.shared).line(pattern, &self.expander());
+                let compiled = compiled.map_err(|error| self.error(error));
+                compiled.ok().map(PreparedStep::Expect)
+            }
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! The `dns` probe, prepared.
+
+use std::net::Ipv4Addr;
+use std::str::FromStr;
+
+use hickory_proto::op::Query;
+use hickory_proto::rr::{Name, RecordType};
+use net::connect::ConnectOptions;
+use net::endpoint::{Endpoint, Host};
+use net::tls::Alpn;
+
+use super::run::PreparedDns;
+use super::{Dns, Transport};
+use crate::pattern::Pattern;
+use crate::prepare::{Preparer, patterns};
+
+impl Preparer<'_> {
+    pub(super) fn dns(&mut self, dns: &Dns) -> Option<(ConnectOptions, Box<PreparedDns>)> {
+        let question = self.question(dns);
+        let port = match dns.transport {
+            Transport::Udp | Transport::Tcp => 53,
+            Transport::Tls => 853,
+        };
+        let endpoint = match &dns.server {
+            Some(server) => self.endpoint(server, Some(port))?,
+            // What resolv.conf(5) says of a machine that names none.
+            None => Endpoint {
+                host: Host::Ip(Ipv4Addr::LOCALHOST.into()),
+                port,
+            },
+        };
+        let tls = (dns.transport == Transport::Tls).then_some((&dns.tls, None, Alpn::Own));
+        let options = self.options(endpoint, dns.family, tls)?;
+        dns.records.iter().for_each(|it| self.hide_variables(it));
+        let records = dns.records.iter().filter_map(|text| self.expanded(text));
+        let records = records.collect();
+        let ask = PreparedDns {
+            question: question?,
+            has_server: dns.server.is_some(),
+            transport: dns.transport,
+            code: dns.code,
+            absent: dns.absent,
+            records,
+            matches: self.each_pattern(&dns.matches),
+            not_matches: self.each_pattern(&dns.not_matches),
+        };
+        Some((options, Box::new(ask)))
+    }
+
+    fn question(&mut self, dns: &Dns) -> Option<Query> {
+        let name = self.expanded(&dns.name)?;
+        let (Ok(mut name), Ok(kind)) = (Name::from_utf8(name), RecordType::from_str(&dns.kind))
+        else {
+            self.error(format!(
+                "nobody can be asked for {} {:?}",
+                dns.kind, dns.name
+            ));
+            return None;
+        };
+        name.set_fqdn(true);
+        Some(Query::query(name, kind))
+    }
+
+    fn each_pattern(&mut self, written: &[Box<str>]) -> Box<[Pattern]> {
+        let mut compiled = Vec::with_capacity(written.len());
+        for text in written {
+            let pattern = patterns(self.shared).whole(text, &self.expander());
+            match pattern {
+                Ok(pattern) => compiled.push(pattern),
+                Err(fault) => self.error(fault),
+            }
+        }
+        compiled.into()
+    }
+}

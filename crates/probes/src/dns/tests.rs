@@ -1,0 +1,99 @@
+//! Questions to name servers that answer, refuse, keep silent or send something else.
+
+use std::net::UdpSocket;
+use std::time::Duration;
+
+use health::{Outcome, Phase, Reason};
+use net::resolver::fake::Net;
+
+use super::{Dns, Transport};
+use crate::Probe;
+use crate::tests::servers::{ask, assert_failed, assert_passed, nobody, serve};
+
+fn question(server: &str, name: &str, change: impl FnOnce(&mut Dns)) -> Outcome {
+    let mut dns = Dns::ask(name);
+    dns.server = Some(server.into());
+    change(&mut dns);
+    ask(Probe::Dns(Box::new(dns)), Duration::from_millis(600))
+}
+
+#[test]
+fn records_are_compared_with_what_is_expected() {
+    let net = Net::knowing(&[("shop.test.", &["10.0.0.1", "10.0.0.2"])]);
+    let at = &*net.server();
+    let found = |change: fn(&mut Dns)| question(at, "shop.test", change);
+    let list = |texts: &[&str]| texts.iter().map(|&text| text.into()).collect::<Box<[_]>>();
+    assert_passed(&found(|_| {}));
+    assert_passed(&found(|dns| dns.transport = Transport::Tcp));
+    assert_passed(&found(|dns| {
+        dns.matches = ["^10\\.0\\.0\\.2$".into()].into()
+    }));
+    let both = question(at, "shop.test.", |dns| {
+        dns.records = list(&["10.0.0.2", "10.0.0.1"])
+    });
+    assert_passed(&both);
+    let one = question(at, "shop.test", |dns| dns.records = list(&["10.0.0.1"]));
+    assert_failed(
+        &one,
+        Reason::Unexpected,
+        "expected only 10.0.0.1, found 10.0.0.1, 10.0.0.2",
+    );
+    let other = question(at, "shop.test", |dns| dns.records = list(&["10.0.0.9"]));
+    assert_failed(&other, Reason::Unexpected, "expected 10.0.0.9, found");
+    let bad = found(|dns| dns.not_matches = ["^10\\.".into()].into());
+    assert_failed(&bad, Reason::Unexpected, "a match of ^10\\. in 10.0.0.1");
+    assert_failed(
+        &found(|dns| dns.absent = true),
+        Reason::Unexpected,
+        "found 10.0.0.1",
+    );
+    assert_failed(
+        &found(|dns| dns.kind = "AAAA".into()),
+        Reason::NameNotFound,
+        "no AAAA record",
+    );
+    assert_failed(&found(|dns| dns.code = 3), Reason::Unexpected, "shop.test");
+}
+
+#[test]
+fn a_name_that_must_not_exist_passes_where_it_does_not() {
+    let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
+    let at = &*net.server();
+    assert_failed(
+        &question(at, "nobody.test", |_| {}),
+        Reason::NameNotFound,
+        "nobody.test",
+    );
+    assert_passed(&question(at, "nobody.test", |dns| dns.absent = true));
+    assert_passed(&question(at, "nobody.test", |dns| dns.code = 3));
+    assert_passed(&question(at, "shop.test", |dns| {
+        (dns.kind, dns.absent) = ("AAAA".into(), true);
+    }));
+}
+
+#[test]
+fn servers_that_misbehave_fail_the_check_in_time() {
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let at = silent.local_addr().unwrap().to_string();
+    let timeout = Reason::Timeout(Phase::Processing);
+    assert_failed(&question(&at, "shop.test", |_| {}), timeout, "");
+    let talker = std::thread::spawn(move || {
+        // An answer to another question, and no message at all.
+        let (length, peer) = silent.recv_from(&mut [0; 512]).unwrap();
+        silent.send_to(&vec![0xFF; length], peer).unwrap();
+        silent.send_to(b"hello", peer).unwrap();
+        silent
+    });
+    assert_failed(&question(&at, "shop.test", |_| {}), timeout, "");
+    drop(talker.join().unwrap());
+    let by_tcp = |dns: &mut Dns| dns.transport = Transport::Tcp;
+    let closes = serve(drop).to_string();
+    let closed = question(&closes, "shop.test", by_tcp);
+    let found = crate::tests::servers::reason(&closed);
+    assert!(
+        matches!(found, Reason::ClosedEarly | Reason::Reset),
+        "{closed:?}"
+    );
+    let refused = question(&nobody().to_string(), "shop.test", by_tcp);
+    assert_failed(&refused, Reason::Refused, "");
+}

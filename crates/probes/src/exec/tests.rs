@@ -1,0 +1,105 @@
+//! Programs that say how a target is, and those that say nothing.
+
+use std::time::{Duration, Instant};
+
+use health::{Doubt, Finding, Outcome, Phase, Reason};
+use net::guard::{Guard, Trust};
+
+use super::Exec;
+use crate::tests::servers::{ask_prepared, assert_failed, define, prepared};
+use crate::{Probe, Shared, prepare};
+
+fn exec(command: &[&str]) -> Probe {
+    Probe::Exec(Box::new(Exec {
+        command: command.iter().map(|&part| part.into()).collect(),
+        fail_on_warning: false,
+    }))
+}
+
+fn run(probe: Probe, timeout: Duration) -> Outcome {
+    let shared = Shared::new();
+    shared.allow_programs(true);
+    let prepared = prepared(probe, &shared).expect("the test's definition is good");
+    ask_prepared(&prepared, &shared, timeout)
+}
+
+fn shell(line: &str) -> Outcome {
+    run(exec(&[line]), Duration::from_secs(10))
+}
+
+#[test]
+fn an_exit_status_counts_as_a_plugins() {
+    let well = shell("echo 'DISK OK - 3 GB free | /=3GB'");
+    assert_eq!(well.finding, Finding::Passed);
+    assert_eq!(well.detail.as_deref(), Some("DISK OK - 3 GB free"));
+    let warning = shell("echo 'DISK WARNING'; exit 1");
+    assert_eq!(warning.finding, Finding::Passed);
+    assert_eq!(warning.detail.as_deref(), Some("warning; DISK WARNING"));
+    assert_failed(&shell("echo full >&2; exit 2"), Reason::Exit(2), "full");
+    assert_failed(&shell("kill -9 $$$$"), Reason::Exit(255), "signal");
+    for unknown in ["echo 'no such disk'; exit 3", "no-such-plugin -w 1"] {
+        let outcome = shell(unknown);
+        assert_eq!(
+            outcome.finding,
+            Finding::Inconclusive(Doubt::Unable),
+            "{outcome:?}"
+        );
+    }
+    let Probe::Exec(mut strict) = exec(&["exit 1"]) else {
+        unreachable!()
+    };
+    strict.fail_on_warning = true;
+    let outcome = run(Probe::Exec(strict), Duration::from_secs(10));
+    assert_failed(&outcome, Reason::Exit(1), "said nothing");
+}
+
+#[test]
+fn a_list_is_a_program_with_its_arguments_and_no_shell() {
+    let outcome = run(exec(&["/bin/echo", "a  b; $(c)"]), Duration::from_secs(10));
+    assert_eq!(outcome.detail.as_deref(), Some("a  b; $(c)"));
+    let missing = run(exec(&["/no/such", "x"]), Duration::from_secs(10));
+    assert_eq!(missing.finding, Finding::Inconclusive(Doubt::Unable));
+    assert!(missing.detail.unwrap().contains("'/no/such' can't be run"));
+}
+
+#[test]
+fn a_program_that_hangs_ends_with_all_that_it_started() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("alive");
+    let line = format!("(sleep 1; touch {}) & sleep 60", file.display());
+    let outcome = run(exec(&[&line]), Duration::from_millis(300));
+    assert_failed(&outcome, Reason::Timeout(Phase::Processing), "");
+    std::thread::sleep(Duration::from_millis(1_500));
+    assert!(!file.exists(), "its child lives on");
+}
+
+#[test]
+fn what_a_program_leaves_behind_holds_no_check_up() {
+    let begin = Instant::now();
+    let outcome = shell("echo fine; sleep 30 &");
+    assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+    assert!(begin.elapsed() < Duration::from_secs(10));
+}
+
+#[test]
+fn endless_output_is_not_kept() {
+    let outcome = run(exec(&["yes | head -c 50000000"]), Duration::from_secs(10));
+    assert_eq!(outcome.detail.as_deref(), Some("y"));
+}
+
+#[test]
+fn no_program_is_run_that_this_machine_has_not_allowed() {
+    let shared = Shared::new();
+    let prepared = prepared(exec(&["exit 0"]), &shared).unwrap();
+    let outcome = ask_prepared(&prepared, &shared, Duration::from_secs(10));
+    assert_eq!(outcome.finding, Finding::Inconclusive(Doubt::Unable));
+    shared.allow_programs(true);
+    let through_the_api = Trust::Api(Guard::default().into());
+    let refused = prepare(&define(exec(&["exit 0"])), through_the_api, &shared);
+    assert!(
+        refused
+            .unwrap_err()
+            .to_string()
+            .contains("only for targets of the config file")
+    );
+}

@@ -1,0 +1,50 @@
+//! Entry points into private parsers for the `fuzz` crate.
+
+use std::time::{Duration, Instant};
+
+use crate::http::json::{self, JsonCheck};
+use crate::http::response::{Response, Wanted};
+use crate::http::{Compare, JsonRule};
+use crate::pattern::Patterns;
+
+/// Parses an HTTP/1.x response that arrives `piece` bytes at a time. Returns the status, the
+/// redirect location and the decoded body, or `None` if the response is rejected.
+#[must_use]
+pub fn response(bytes: &[u8], piece: usize) -> Option<(u16, Option<String>, Vec<u8>)> {
+    let mut response = Response::new(Wanted {
+        bodiless: false,
+        head: true,
+        redirect: true,
+        body: true,
+        max_body: 4_096,
+    });
+    for piece in bytes.chunks(piece) {
+        response.feed(piece).ok()?;
+    }
+    response.end().ok()?;
+    let body = response.text().ok()?.into_owned();
+    Some((
+        response.status(),
+        crate::http::redirect::location(&response),
+        body,
+    ))
+}
+
+/// Whether `path` selects a value in `body`; `None` if either is rejected.
+#[must_use]
+pub fn json_rule(path: &str, body: &[u8]) -> Option<bool> {
+    let rule = JsonRule {
+        path: path.into(),
+        compare: Compare::Exists,
+        value: "".into(),
+        any: false,
+    };
+    let check =
+        JsonCheck::compile(&rule, &mut Patterns::default(), &|text| Ok(text.to_owned())).ok()?;
+    let document = json::parse(body, [&check].into_iter(), 1 << 20).ok()?;
+    Some(
+        check
+            .hold(&document, Instant::now() + Duration::from_millis(100))
+            .is_ok(),
+    )
+}

@@ -1,0 +1,96 @@
+//! A health service made by hand on HTTP/2.
+
+use std::net::SocketAddr;
+use std::thread;
+use std::time::Duration;
+
+use health::{Outcome, Reason};
+use hyper::body::Bytes;
+use hyper::{HeaderMap, Response};
+
+use super::Grpc;
+use crate::Probe;
+use crate::tests::servers::{answer, ask, assert_failed, assert_passed, ok};
+
+/// Answers by the service's name: with a status of gRPC, and how it serves.
+fn serve(says: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    listener.set_nonblocking(true).expect("a socket");
+    let address = listener.local_addr().expect("it is bound");
+    thread::spawn(move || {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_all().build().expect("a runtime");
+        runtime.block_on(async move {
+            let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
+            while let Ok((stream, _)) = listener.accept().await {
+                let mut connection = h2::server::handshake(stream).await.expect("HTTP/2");
+                while let Some(Ok((request, mut respond))) = connection.accept().await {
+                    assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
+                    tokio::spawn(async move {
+                        let mut body = request.into_body();
+                        let asked = body.data().await.expect("a question").expect("whole");
+                        let (code, serving) = says(asked.get(7..).unwrap_or_default());
+                        let mut status = HeaderMap::new();
+                        status.insert("grpc-status", code.into());
+                        let Some(serving) = serving else {
+                            let mut response = Response::new(());
+                            *response.headers_mut() = status;
+                            return drop(respond.send_response(response, true));
+                        };
+                        let mut stream = respond.send_response(Response::new(()), false).unwrap();
+                        let message: &[u8] = match serving {
+                            0 => &[0; 5],
+                            _ => &[0, 0, 0, 0, 2, 8, serving],
+                        };
+                        stream
+                            .send_data(Bytes::copy_from_slice(message), false)
+                            .unwrap();
+                        stream.send_trailers(status).unwrap();
+                    });
+                }
+            }
+        });
+    });
+    address
+}
+
+fn check(address: SocketAddr, service: &str) -> Outcome {
+    let mut grpc = Grpc::check(&address.to_string());
+    grpc.service = service.into();
+    ask(Probe::Grpc(Box::new(grpc)), Duration::from_secs(10))
+}
+
+#[test]
+fn only_a_service_that_serves_is_well() {
+    let address = serve(|service| match service {
+        b"" | b"shop" => (0, Some(1)),
+        b"cart" => (0, Some(2)),
+        b"new" => (0, Some(0)),
+        b"old" => (12, None),
+        _ => (5, None),
+    });
+    assert_passed(&check(address, ""));
+    assert_passed(&check(address, "shop"));
+    assert_failed(
+        &check(address, "cart"),
+        Reason::NotServing,
+        "service 'cart' is NOT_SERVING",
+    );
+    assert_failed(&check(address, "new"), Reason::NotServing, "UNKNOWN");
+    assert_failed(
+        &check(address, "other"),
+        Reason::NotServing,
+        "not known there",
+    );
+    assert_failed(
+        &check(address, "old"),
+        Reason::Unexpected,
+        "no health service",
+    );
+}
+
+#[test]
+fn a_server_that_speaks_something_else_is_named_as_such() {
+    let outcome = check(answer(ok("hello")), "");
+    assert_failed(&outcome, Reason::Unexpected, "no HTTP/2");
+}

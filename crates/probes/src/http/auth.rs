@@ -1,0 +1,107 @@
+//! The `auth` option of HTTP requests.
+
+use base::wire::{DecodeError, Reader, Writer};
+use config_reader::check::Check;
+use config_reader::decode::Decoder;
+use config_reader::values;
+use config_reader::yaml::Node;
+use health::SecretSource;
+use health::redact::hide;
+use health::{get_source, put_source};
+use serde_json::{Value, json};
+
+pub(crate) fn auth_json(auth: &Auth) -> Value {
+    match auth {
+        Auth::Basic(username, SecretSource::Text(text)) => {
+            json!({ "basic": { "username": hide(username), "password": hide(text) } })
+        }
+        Auth::Basic(username, SecretSource::File(path)) => {
+            json!({ "basic": { "username": hide(username), "password_file": path } })
+        }
+        Auth::Bearer(SecretSource::Text(text)) => json!({ "bearer": { "token": hide(text) } }),
+        Auth::Bearer(SecretSource::File(path)) => json!({ "bearer": { "token_file": path } }),
+    }
+}
+
+pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
+    let mut fields = decoder.fields("'auth'", node)?;
+    let (basic_node, bearer_node) = (fields.take("basic"), fields.take("bearer"));
+    let at = fields.at;
+    fields.finish(decoder, &[]);
+    match (basic_node, bearer_node) {
+        (Some(node), None) => basic(decoder, node),
+        (None, Some(node)) => bearer(decoder, node),
+        (Some(_), Some(_)) | (None, None) => {
+            decoder.error(at, "'auth' needs one of 'basic' and 'bearer'");
+            None
+        }
+    }
+}
+
+fn basic(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
+    let mut fields = decoder.fields("'basic'", node)?;
+    let at = fields.at;
+    let complete =
+        fields.has("username") && (fields.has("password") || fields.has("password_file"));
+    let username = fields.read(decoder, "username", |r, k, n| r.text(k, n, Check::USERNAME));
+    let password = values::secret_source(decoder, &mut fields, "password", "password_file");
+    fields.finish(decoder, &[]);
+    if !complete {
+        let message = "'basic' needs a 'username' and a 'password' or 'password_file'";
+        decoder.error(at, message);
+    }
+    Some(Auth::Basic(username?, password?.0))
+}
+
+fn bearer(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
+    let mut fields = decoder.fields("'bearer'", node)?;
+    let at = fields.at;
+    let complete = fields.has("token") || fields.has("token_file");
+    let token = values::secret_source(decoder, &mut fields, "token", "token_file");
+    fields.finish(decoder, &[]);
+    if !complete {
+        decoder.error(at, "'bearer' needs a 'token' or a 'token_file'");
+    }
+    Some(Auth::Bearer(token?.0))
+}
+
+/// Who is asking.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Auth {
+    /// HTTP basic authentication.
+    Basic(Box<str>, SecretSource),
+    /// A bearer token.
+    Bearer(SecretSource),
+}
+
+pub(crate) fn put_auth(w: &mut Writer, auth: &Auth) {
+    let (kind, user, source) = match auth {
+        Auth::Basic(user, source) => (0, &**user, source),
+        Auth::Bearer(source) => (1, "", source),
+    };
+    w.number(kind);
+    w.bytes(user.as_bytes());
+    put_source(w, source);
+}
+
+pub(crate) fn get_auth(mut r: Reader<'_>) -> Result<Auth, DecodeError> {
+    let (kind, user) = (r.number()?, r.text()?);
+    let source = get_source(&mut r)?;
+    match kind {
+        0 => Ok(Auth::Basic(user.into(), source)),
+        1 => Ok(Auth::Bearer(source)),
+        value => Err(DecodeError::Unknown {
+            what: "kind of auth",
+            value,
+        }),
+    }
+}
+
+impl std::fmt::Debug for Auth {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Basic(user, password) => write!(f, "Basic({}, {password:?})", hide(user)),
+            Self::Bearer(token) => write!(f, "Bearer({token:?})"),
+        }
+    }
+}

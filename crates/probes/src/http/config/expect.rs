@@ -1,0 +1,278 @@
+//! What an HTTP answer must look like: `expect` of the http probe.
+//!
+//! Rules come out in one order whatever the file's: matches, not_matches, json; headers by name.
+
+use config_reader::check::Check;
+use config_reader::decode::{Decoder, Fields, is_null, one_of};
+use config_reader::error::{Position, shown};
+use config_reader::quantity;
+use config_reader::yaml::{Kind, Node};
+use serde_json::{Map, Value};
+
+use super::header_name;
+use crate::http::json::Path;
+use crate::http::{BodyRule, Compare, Expect, HeaderCondition, HeaderRule, JsonRule};
+
+/// The words for comparing a JSON value.
+pub(crate) const COMPARES: [(&str, Compare); 9] = [
+    ("exists", Compare::Exists),
+    ("absent", Compare::Absent),
+    ("equals", Compare::Equals),
+    ("not_equals", Compare::NotEquals),
+    ("less", Compare::Less),
+    ("at_most", Compare::AtMost),
+    ("greater", Compare::Greater),
+    ("at_least", Compare::AtLeast),
+    ("matches", Compare::Matches),
+];
+
+/// A mapping of `expect`, and where `cert_valid_for` stands in it.
+pub(crate) fn expect(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+) -> Option<(Expect, Option<Position>)> {
+    let mut fields = decoder.fields("'expect'", node)?;
+    let status = fields.take("status").and_then(|n| statuses(decoder, n));
+    let body = fields.take("body").and_then(|n| body(decoder, n));
+    let headers = fields.take("headers").and_then(|n| headers(decoder, n));
+    let valid_for = fields.read_at(decoder, "cert_valid_for", Decoder::duration);
+    let latency = fields.read(decoder, "latency", Decoder::duration);
+    fields.finish(decoder, &[]);
+    let expect = Expect {
+        status: status.unwrap_or_default(),
+        body: body.unwrap_or_default(),
+        headers: headers.unwrap_or_default(),
+        cert_valid_for: valid_for.map(|(span, _)| span),
+        latency,
+    };
+    Some((expect, valid_for.map(|(_, at)| at)))
+}
+
+fn statuses(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[(u16, u16)]>> {
+    let items = decoder.one_or_more("status", node)?;
+    Some(items.iter().filter_map(|n| status(decoder, n)).collect())
+}
+
+fn status(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<(u16, u16)> {
+    let text = decoder.expanded("status", node)?;
+    let class = text
+        .strip_suffix(['x', 'X'])
+        .and_then(|text| text.strip_suffix(['x', 'X']));
+    let range = match (class, text.split_once('-')) {
+        (Some(class), _) => {
+            let class = class.parse().ok().filter(|&class: &u16| class < 10);
+            class.map(|class| (class * 100, class * 100 + 99))
+        }
+        (None, Some((low, high))) => low.trim().parse().ok().zip(high.trim().parse().ok()),
+        (None, None) => text.parse().ok().map(|code| (code, code)),
+    };
+    let valid = range.filter(|&(low, high)| 100 <= low && low <= high && high <= 999);
+    let message = || {
+        let text = shown(&text);
+        format!("'status' must be a code from 100 to 999 or a range such as 200-299, not {text}")
+    };
+    decoder.value(node.at, valid.ok_or_else(message))
+}
+
+fn body(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[BodyRule]>> {
+    let mut fields = decoder.fields("'body'", node)?;
+    let matches = patterns(decoder, &mut fields, "matches");
+    let not_matches = patterns(decoder, &mut fields, "not_matches");
+    let json = fields.take("json");
+    fields.finish(decoder, &[]);
+    let mut rules: Vec<BodyRule> = matches.into_iter().map(BodyRule::Matches).collect();
+    rules.extend(not_matches.into_iter().map(BodyRule::NotMatches));
+    for node in json
+        .and_then(|node| decoder.one_or_more("json", node))
+        .unwrap_or_default()
+    {
+        rules.extend(json_rule(decoder, node).map(BodyRule::Json));
+    }
+    Some(rules.into())
+}
+
+/// One regex or a list of them.
+pub(crate) fn patterns(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Vec<Box<str>> {
+    let Some(node) = fields.take(key) else {
+        return Vec::new();
+    };
+    let items = decoder.one_or_more(key, node).unwrap_or_default();
+    items
+        .iter()
+        .filter_map(|n| decoder.text(key, n, Check::PATTERN))
+        .collect()
+}
+
+fn json_rule(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<JsonRule> {
+    let mut fields = decoder.fields("'json'", node)?;
+    if !fields.has("path") {
+        decoder.error(fields.at, "'json' needs a 'path', such as $.status");
+    }
+    let path = fields.read(decoder, "path", |r, k, n| r.text(k, n, JSON_PATH));
+    let any = fields.read_at(decoder, "any", Decoder::boolean);
+    let at = fields.at;
+    let mut given = Vec::new();
+    for (word, compare) in COMPARES {
+        given.extend(fields.take(word).map(|node| (word, compare, node)));
+    }
+    fields.finish(decoder, &[]);
+    if given.len() > 1 {
+        let message = "a 'json' rule has one comparison; write a list of rules for more";
+        decoder.error(at, message);
+        return None;
+    }
+    let Some((word, compare, node)) = given.pop() else {
+        let words = COMPARES.map(|(word, _)| word);
+        let message = format!("'json' needs a comparison: {}", one_of(&words));
+        decoder.error(at, message);
+        return None;
+    };
+    let is_about_values = !matches!(compare, Compare::Exists | Compare::Absent);
+    if let Some((true, at)) = any.filter(|_| !is_about_values) {
+        decoder.error(at, format!("'any' is not used with '{word}'; remove it"));
+    }
+    let value = compared(decoder, word, compare, &node)?;
+    Some(JsonRule {
+        path: path?,
+        compare,
+        value,
+        any: any.is_some_and(|(any, _)| any),
+    })
+}
+
+/// The JSON text that a rule compares with.
+fn compared(
+    decoder: &mut Decoder<'_>,
+    word: &str,
+    compare: Compare,
+    node: &Node<'_>,
+) -> Option<Box<str>> {
+    if matches!(compare, Compare::Exists | Compare::Absent) {
+        let holds = decoder.boolean(word, node)?;
+        if !holds {
+            let other = if word == "exists" { "absent" } else { "exists" };
+            let message = format!("'{word}: false' is written '{other}: true'");
+            decoder.error(node.at, message);
+            return None;
+        }
+        return Some("".into());
+    }
+    if compare == Compare::Matches {
+        let is_text = matches!(node.kind, Kind::Scalar { .. });
+        let pattern = is_text.then(|| decoder.text(word, node, Check::PATTERN));
+        let pattern = pattern.ok_or_else(|| format!("'{word}' needs a regex"));
+        let pattern = decoder.value(node.at, pattern)??;
+        return Some(Value::from(&*pattern).to_string().into());
+    }
+    let value = json_value(decoder, node)?;
+    let wanted = match compare {
+        Compare::Less | Compare::AtMost | Compare::Greater | Compare::AtLeast
+            if !(value.is_number() || value.is_string()) =>
+        {
+            "a number or text"
+        }
+        _ => "",
+    };
+    if !wanted.is_empty() {
+        decoder.error(node.at, format!("'{word}' needs {wanted}"));
+        return None;
+    }
+    Some(value.to_string().into())
+}
+
+/// A node as JSON; plain text may be a number, a boolean or null. `None` if it was refused.
+fn json_value(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<Value> {
+    Some(match &node.kind {
+        Kind::Scalar { text, plain } => {
+            decoder.passes(node.at, text, Check::ANY)?;
+            if *plain {
+                plain_value(text)
+            } else {
+                Value::String(text.to_string())
+            }
+        }
+        Kind::List(items) => {
+            let items = items.iter().map(|item| json_value(decoder, item));
+            Value::Array(items.collect::<Option<_>>()?)
+        }
+        Kind::Map(pairs) => {
+            let pairs = pairs.iter();
+            let pairs = pairs.map(|(k, v)| Some((k.text.to_string(), json_value(decoder, v)?)));
+            Value::Object(pairs.collect::<Option<Map<_, _>>>()?)
+        }
+        Kind::Refused => return None,
+    })
+}
+
+fn plain_value(text: &str) -> Value {
+    match text {
+        "true" | "True" | "TRUE" => Value::Bool(true),
+        "false" | "False" | "FALSE" => Value::Bool(false),
+        _ if is_null(text) => Value::Null,
+        _ => match quantity::number(text) {
+            Some(number) => Value::Number(number),
+            None => Value::String(text.to_owned()),
+        },
+    }
+}
+
+fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[HeaderRule]>> {
+    let mut pairs = decoder.pairs("'headers'", node)?;
+    pairs.sort_by(|(a, _), (b, _)| a.text.cmp(&b.text));
+    let mut rules = Vec::new();
+    for (key, node) in pairs {
+        header_name(decoder, &key.text, key.at);
+        for condition in conditions(decoder, &key.text, node) {
+            rules.push(HeaderRule {
+                name: key.text.as_ref().into(),
+                condition,
+            });
+        }
+    }
+    Some(rules.into())
+}
+
+/// A regex alone, or `present`, `matches` and `not_matches`.
+fn conditions(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Vec<HeaderCondition> {
+    if matches!(node.kind, Kind::Scalar { .. }) {
+        let pattern = decoder.text(name, &node, Check::PATTERN);
+        return pattern.map(HeaderCondition::Matches).into_iter().collect();
+    }
+    let before = decoder.errors.count();
+    let Some(mut fields) = decoder.fields("a header's rule", node) else {
+        return Vec::new();
+    };
+    let present = fields.read_at(decoder, "present", Decoder::boolean);
+    let matches = patterns(decoder, &mut fields, "matches");
+    let not_matches = patterns(decoder, &mut fields, "not_matches");
+    let at = fields.at;
+    fields.finish(decoder, &[]);
+    let mut all: Vec<HeaderCondition> = present
+        .iter()
+        .map(|&(present, _)| match present {
+            true => HeaderCondition::Present,
+            false => HeaderCondition::Absent,
+        })
+        .collect();
+    if let Some((false, at)) = present
+        && !(matches.is_empty() && not_matches.is_empty())
+    {
+        let message = "a header that must be absent matches nothing; remove the other rules";
+        decoder.error(at, message);
+    }
+    all.extend(matches.into_iter().map(HeaderCondition::Matches));
+    all.extend(not_matches.into_iter().map(HeaderCondition::NotMatches));
+    if all.is_empty() && decoder.errors.count() == before {
+        let message = "a header's rule needs 'present', 'matches' or 'not_matches'";
+        decoder.error(at, message);
+    }
+    all
+}
+
+const JSON_PATH: Check = Check::Compiled("JSON path", |text| {
+    Path::parse(text).map(|path| path.cost << 11)
+});

@@ -1,0 +1,267 @@
+//! What an HTTP answer must look like, compiled, and held against an answer.
+//!
+//! Status first, then headers, then the body: the first that does not hold is the reason.
+//! Equal patterns are compiled once per process. Start reading at [`Conditions::check`].
+//! Does not know sockets, or what values in JSON mean (`json.rs`).
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Instant;
+
+use health::Reason;
+use net::trace::ProbeError;
+
+use super::json::{self, JsonCheck};
+use super::response::Response;
+use super::{BodyRule, Expect, HeaderCondition, HeaderRule};
+use crate::Run;
+use crate::capacity::{EVALUATION_MAX, INLINE_MAX, overrun};
+use crate::pattern::{Expand, Pattern, Patterns};
+
+/// Conditions beyond the status.
+pub(crate) struct Conditions {
+    headers: Box<[HeaderCheck]>,
+    body: Box<[BodyCheck]>,
+    /// The worst-case work of all rules per byte of a response.
+    cost: usize,
+    /// Whether the next check reserves memory for the body before it connects.
+    pub(crate) reserves_first: AtomicBool,
+}
+
+struct HeaderCheck {
+    name: Box<str>,
+    must: HeaderMust,
+}
+
+enum HeaderMust {
+    Present,
+    Absent,
+    Match(Pattern),
+    NotMatch(Pattern),
+}
+
+enum BodyCheck {
+    Match(Pattern),
+    NotMatch(Pattern),
+    Json(Box<JsonCheck>),
+}
+
+impl Conditions {
+    /// `None` if there are none; otherwise all of them, or all their faults.
+    pub(crate) fn compile(
+        expect: &Expect,
+        patterns: &mut Patterns,
+        expand: Expand<'_>,
+    ) -> Result<Option<Self>, Vec<String>> {
+        let mut faults = Vec::new();
+        for &(from, to) in &expect.status {
+            if from > to || from < 100 || to > 999 {
+                faults.push(format!(
+                    "status {from}-{to} is not a range between 100 and 999"
+                ));
+            }
+        }
+        let mut keep = |fault| faults.push(fault);
+        let headers = expect.headers.iter();
+        let headers = headers
+            .filter_map(|r| header(r, patterns, expand).map_err(&mut keep).ok())
+            .collect();
+        let body = expect.body.iter();
+        let body = body
+            .filter_map(|r| body_rule(r, patterns, expand).map_err(&mut keep).ok())
+            .collect();
+        if !faults.is_empty() {
+            return Err(faults);
+        }
+        let mut all = Self {
+            headers,
+            body,
+            cost: 0,
+            reserves_first: AtomicBool::new(false),
+        };
+        let costs = all
+            .headers
+            .iter()
+            .map(HeaderCheck::cost)
+            .chain(all.body.iter().map(BodyCheck::cost));
+        all.cost = costs.fold(0, usize::saturating_add);
+        Ok((!all.headers.is_empty() || !all.body.is_empty()).then_some(all))
+    }
+
+    pub(crate) fn want_head(&self) -> bool {
+        !self.headers.is_empty()
+    }
+
+    pub(crate) fn want_body(&self) -> bool {
+        !self.body.is_empty()
+    }
+
+    fn json(&self) -> impl Iterator<Item = &JsonCheck> {
+        self.body.iter().filter_map(|check| match check {
+            BodyCheck::Json(check) => Some(&**check),
+            BodyCheck::Match(_) | BodyCheck::NotMatch(_) => None,
+        })
+    }
+
+    /// Evaluates all conditions on a complete response, off the worker thread if that may be slow.
+    pub(crate) async fn check(
+        self: &Arc<Self>,
+        run: &Run<'_>,
+        response: &Arc<Response>,
+    ) -> Result<(), ProbeError> {
+        let size = response.decoded_size_max();
+        if size.saturating_mul(self.cost) <= INLINE_MAX {
+            let check = async { self.evaluate(response, Instant::now() + EVALUATION_MAX) };
+            return run.trace.untimed(check).await;
+        }
+        let tree = self.json().next().map_or(0, |_| {
+            json::budget(response.max_body()).min(size.saturating_mul(128))
+        });
+        let (conditions, response) = (Arc::clone(self), Arc::clone(response));
+        let check = move |deadline| conditions.evaluate(&response, deadline);
+        run.evaluate(size.saturating_mul(2).saturating_add(tree), check)
+            .await?
+    }
+
+    fn evaluate(&self, response: &Response, deadline: Instant) -> Result<(), ProbeError> {
+        for check in &self.headers {
+            let values = response.header(&check.name);
+            let values: Vec<_> = values.into_iter().map(unfolded).collect();
+            check.hold(&values)?;
+        }
+        if self.body.is_empty() {
+            return Ok(());
+        }
+        let text = response.text()?;
+        let mut json = None;
+        for check in &self.body {
+            let detail = match check {
+                _ if Instant::now() >= deadline => return Err(overrun()),
+                BodyCheck::Match(regex) if !regex.is_match(&text) => {
+                    format!("{} bytes without a match of {regex}", text.len())
+                }
+                BodyCheck::NotMatch(regex) if regex.is_match(&text) => format!("matches {regex}"),
+                BodyCheck::Match(_) | BodyCheck::NotMatch(_) => continue,
+                BodyCheck::Json(check) => {
+                    let parse =
+                        || json::parse(&text, self.json(), json::budget(response.max_body()));
+                    let document = json.get_or_insert_with(parse).as_ref();
+                    check.hold(document.map_err(ProbeError::clone)?, deadline)?;
+                    continue;
+                }
+            };
+            return Err(ProbeError::new(Reason::BodyMismatch, detail));
+        }
+        Ok(())
+    }
+}
+
+/// A header's value on one line, and in UTF-8 if it was in Latin-1.
+fn unfolded(value: &[u8]) -> Cow<'_, [u8]> {
+    let is_plain = !value.contains(&b'\n') && std::str::from_utf8(value).is_ok();
+    if is_plain {
+        return Cow::Borrowed(value);
+    }
+    let text = match std::str::from_utf8(value) {
+        Ok(text) => Cow::Borrowed(text),
+        Err(_) => encoding_rs::mem::decode_latin1(value),
+    };
+    let lines = text.split('\n').map(str::trim);
+    Cow::Owned(lines.collect::<Vec<_>>().join(" ").into_bytes())
+}
+
+/// Whether a status is among the expected ones; none given means 200 to 299.
+pub(crate) fn check_status(expected: &[(u16, u16)], status: u16) -> Result<(), ProbeError> {
+    let expected = if expected.is_empty() {
+        &[(200, 299)]
+    } else {
+        expected
+    };
+    if expected
+        .iter()
+        .any(|&(from, to)| (from..=to).contains(&status))
+    {
+        return Ok(());
+    }
+    let ranges: Vec<String> = expected
+        .iter()
+        .map(|(from, to)| {
+            if from == to {
+                from.to_string()
+            } else {
+                format!("{from}-{to}")
+            }
+        })
+        .collect();
+    Err(ProbeError::new(
+        Reason::Status(status),
+        format!("expected {}", ranges.join(", ")),
+    ))
+}
+
+fn header(
+    rule: &HeaderRule,
+    patterns: &mut Patterns,
+    expand: Expand<'_>,
+) -> Result<HeaderCheck, String> {
+    let must = match &rule.condition {
+        HeaderCondition::Present => HeaderMust::Present,
+        HeaderCondition::Absent => HeaderMust::Absent,
+        HeaderCondition::Matches(pattern) => HeaderMust::Match(patterns.whole(pattern, expand)?),
+        HeaderCondition::NotMatches(pattern) => {
+            HeaderMust::NotMatch(patterns.whole(pattern, expand)?)
+        }
+    };
+    let name = rule.name.clone();
+    Ok(HeaderCheck { name, must })
+}
+
+fn body_rule(
+    rule: &BodyRule,
+    patterns: &mut Patterns,
+    expand: Expand<'_>,
+) -> Result<BodyCheck, String> {
+    Ok(match rule {
+        BodyRule::Matches(pattern) => BodyCheck::Match(patterns.whole(pattern, expand)?),
+        BodyRule::NotMatches(pattern) => BodyCheck::NotMatch(patterns.whole(pattern, expand)?),
+        BodyRule::Json(rule) => {
+            BodyCheck::Json(Box::new(JsonCheck::compile(rule, patterns, expand)?))
+        }
+    })
+}
+
+impl HeaderCheck {
+    fn cost(&self) -> usize {
+        match &self.must {
+            HeaderMust::Present | HeaderMust::Absent => 1,
+            HeaderMust::Match(regex) | HeaderMust::NotMatch(regex) => 1 + regex.cost(),
+        }
+    }
+
+    fn hold(&self, values: &[Cow<'_, [u8]>]) -> Result<(), ProbeError> {
+        let name = &self.name;
+        let detail = match &self.must {
+            HeaderMust::Present if values.is_empty() => format!("{name} is missing"),
+            HeaderMust::Absent if !values.is_empty() => format!("{name} is there"),
+            HeaderMust::Match(_) if values.is_empty() => format!("{name} is missing"),
+            HeaderMust::Match(regex) if !values.iter().any(|value| regex.is_match(value)) => {
+                format!("{name} does not match {regex}")
+            }
+            HeaderMust::NotMatch(regex) if values.iter().any(|value| regex.is_match(value)) => {
+                format!("{name} matches {regex}")
+            }
+            _ => return Ok(()),
+        };
+        Err(ProbeError::new(Reason::HeaderMismatch, detail))
+    }
+}
+
+impl BodyCheck {
+    fn cost(&self) -> usize {
+        match self {
+            Self::Match(regex) | Self::NotMatch(regex) => 1 + regex.cost(),
+            Self::Json(check) => check.cost(),
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! A request as its bytes, with what is expected of the answer.
+//!
+//! Does not know how it is sent.
+
+use std::sync::Arc;
+
+use config_reader::check::is_token;
+use health::SecretSource;
+use net::connect::ConnectOptions;
+use net::endpoint::endpoint_of;
+use net::options;
+use net::proxy::{Proxy, basic};
+use net::resolver::Names;
+use net::tls::Alpn;
+use net::tls::options::Tls;
+use url::Url;
+
+use super::BodyRule;
+use super::Http;
+use super::auth::Auth;
+use super::expect::Conditions;
+use super::keep::is_repeatable;
+use super::request::Request;
+use crate::prepare::{Preparer, patterns};
+
+/// A request and what is expected of its answer.
+pub(crate) struct PreparedHttp {
+    pub(crate) request: Box<[u8]>,
+    pub(crate) status: Box<[(u16, u16)]>,
+    pub(crate) conditions: Option<Arc<Conditions>>,
+    pub(crate) max_body: u32,
+    pub(crate) redirects: u8,
+    pub(crate) keep_alive: bool,
+    pub(crate) bodiless: bool,
+    /// In milliseconds, how long the whole answer may take; 0: as long as there is time.
+    pub(crate) slowest: u32,
+}
+
+impl Preparer<'_> {
+    pub(super) fn http(&mut self, http: &Http) -> Option<(ConnectOptions, PreparedHttp)> {
+        let url = self.url(&http.url);
+        let method = self.expanded(&http.method);
+        // What must not be sent twice can't go over a connection that may be dead.
+        let keep_alive = http.keep_alive
+            && !http.http2
+            && http.proxy.is_none()
+            && method.as_deref().is_some_and(is_repeatable);
+        let proxy = match &http.proxy {
+            Some(proxy) => Some(Box::new(self.proxy(proxy)?)),
+            None => None,
+        };
+        let names = match &http.resolver {
+            Some(resolver) => Some(self.resolver(resolver)?),
+            None => None,
+        };
+        let request = self.request(http, method.as_deref(), url.as_ref(), keep_alive);
+        let conditions = self.conditions(http);
+        let url = url?;
+        let endpoint = endpoint_of(&url)?;
+        let starts_secure = url.scheme() == "https";
+        let is_custom = http.tls != Tls::default() || http.expect.cert_valid_for.is_some();
+        let alpn = if http.http2 {
+            Alpn::AnyHttp
+        } else {
+            Alpn::Http
+        };
+        let tls =
+            (starts_secure || is_custom).then_some((&http.tls, http.expect.cert_valid_for, alpn));
+        let options = ConnectOptions {
+            close: http.close,
+            starts_secure,
+            proxy,
+            names,
+            ..self.options(endpoint, http.family, tls)?
+        };
+        let request = request?;
+        self.hide_secrets(http, &request);
+        let prepared = PreparedHttp {
+            request,
+            status: http.expect.status.clone(),
+            conditions,
+            max_body: http.max_body,
+            redirects: http.redirects,
+            keep_alive,
+            bodiless: method.as_deref() == Some("HEAD"),
+            slowest: http.expect.latency.map_or(0, |most| {
+                u32::try_from(most.as_millis()).map_or(u32::MAX, |ms| ms.max(1))
+            }),
+        };
+        Some((options, prepared))
+    }
+
+    fn hide_secrets(&mut self, http: &Http, request: &[u8]) {
+        if let Some(request) = Request::parse(request) {
+            request.secrets(&mut self.secrets);
+            // A path segment that comes from a variable may be a token.
+            let path = request.path.split('?').next();
+            let path = path.filter(|_| http.url.contains("${")).unwrap_or_default();
+            let segments = path.split('/').filter(|it| !http.url.contains(it));
+            segments.for_each(|segment| self.secrets.add(segment));
+        }
+        if let Some(proxy) = &http.proxy {
+            self.secrets
+                .url(&self.expander()(proxy).unwrap_or_default());
+        }
+        self.hide_variables(http.body.as_deref().unwrap_or_default());
+        for rule in &http.expect.body {
+            if let BodyRule::Json(rule) = rule {
+                self.hide_variables(&rule.value);
+            }
+        }
+    }
+
+    fn conditions(&mut self, http: &Http) -> Option<Arc<Conditions>> {
+        let mut patterns = patterns(self.shared);
+        let compiled = Conditions::compile(&http.expect, &mut patterns, &self.expander());
+        drop(patterns);
+        match compiled {
+            Ok(conditions) => conditions.map(Arc::new),
+            Err(faults) => {
+                self.errors.extend(faults);
+                None
+            }
+        }
+    }
+
+    fn url(&mut self, text: &str) -> Option<Url> {
+        let expanded = self.expanded(text)?;
+        // The text as written, not as expanded: that may hold a secret.
+        let text = health::redact::url(text);
+        match Url::parse(&expanded) {
+            Ok(url) if !matches!(url.scheme(), "http" | "https") => {
+                self.error(format!("url {text:?} is neither http:// nor https://"));
+                None
+            }
+            Ok(url) if url.host().is_none() || url.port() == Some(0) => {
+                self.error(format!("url {text:?} has no host and port to ask"));
+                None
+            }
+            Ok(url) => Some(url),
+            Err(error) => {
+                self.error(format!("url {text:?}: {error}"));
+                None
+            }
+        }
+    }
+
+    fn request(
+        &mut self,
+        http: &Http,
+        method: Option<&str>,
+        url: Option<&Url>,
+        keep_alive: bool,
+    ) -> Option<Box<[u8]>> {
+        if method.is_some_and(|method| !is_token(method)) {
+            self.error(format!("method {:?} is not a word", http.method));
+        }
+        let mut headers = self.headers(http);
+        let is_given = |name: &str| headers.iter().any(|(n, _)| n.eq_ignore_ascii_case(name));
+        if !http.expect.body.is_empty() && !is_given("accept-encoding") {
+            // Whoever says nothing may be sent anything.
+            headers.push(("Accept-Encoding".to_owned(), "identity".to_owned()));
+        }
+        if !headers
+            .iter()
+            .any(|(name, _)| name.eq_ignore_ascii_case("authorization"))
+        {
+            let auth = self.auth(http.auth.as_ref(), url);
+            headers.extend(auth.map(|value| ("Authorization".to_owned(), value)));
+        }
+        let body = http.body.as_ref().and_then(|body| self.expanded(body));
+        let request = Request::new(method?, url?, headers, body.as_deref(), keep_alive);
+        Some(request.bytes())
+    }
+
+    fn headers(&mut self, http: &Http) -> Vec<(String, String)> {
+        let mut headers = Vec::with_capacity(http.headers.len());
+        for (name, value) in &http.headers {
+            if !is_token(name) {
+                self.error(format!("header name {name:?} is not a word"));
+            }
+            let Some(value) = self.expanded(value) else {
+                continue;
+            };
+            if value.chars().any(|c| c.is_control() && c != '\t') {
+                self.error(format!(
+                    "header {name:?} has a control character in its value"
+                ));
+            }
+            headers.push((name.as_ref().to_owned(), value));
+        }
+        for (name, path) in &http.header_files {
+            let value = self.secret(&SecretSource::File(path.clone()));
+            headers.extend(value.map(|value| (name.as_ref().to_owned(), value)));
+        }
+        headers
+    }
+
+    fn proxy(&mut self, written: &str) -> Option<Proxy> {
+        if !self.is_trusted {
+            // It would reach for the target what the target may not reach itself.
+            self.error("a target made through the API has no proxy".to_owned());
+            return None;
+        }
+        let url = Url::parse(&self.expanded(written)?);
+        let proxy = url.map_err(|_| "it is no URL");
+        let proxy = proxy.and_then(|url| Proxy::at(&url, String::new()));
+        proxy
+            .map_err(|why| self.error(format!("'proxy': {why}")))
+            .ok()
+    }
+
+    fn resolver(&mut self, written: &str) -> Option<Arc<Names>> {
+        if !self.is_trusted {
+            // Whoever may only write through the API could ask servers that are not to be asked.
+            self.error("a target made through the API has no resolver".to_owned());
+            return None;
+        }
+        let resolver = options::resolver(&self.expanded(written)?);
+        let resolver = resolver.map_err(|fault| self.error(format!("'resolver': {fault}")));
+        Some(self.shared.resolvers.of(resolver.ok()?))
+    }
+
+    fn auth(&mut self, auth: Option<&Auth>, url: Option<&Url>) -> Option<String> {
+        let value = match auth {
+            Some(Auth::Basic(user, source)) => {
+                let user = self.expanded(user)?;
+                let password = self.secret(source)?;
+                basic(&user, &password)
+            }
+            Some(Auth::Bearer(source)) => format!("Bearer {}", self.secret(source)?),
+            None => {
+                let has_user = |url: &&Url| !url.username().is_empty() || url.password().is_some();
+                let url = url.filter(has_user)?;
+                let plain = |text: &str| {
+                    percent_encoding::percent_decode_str(text)
+                        .decode_utf8_lossy()
+                        .into_owned()
+                };
+                basic(&plain(url.username()), &plain(url.password().unwrap_or("")))
+            }
+        };
+        if value.chars().any(char::is_control) {
+            self.error("the secret holds a line break or another control character".to_owned());
+            return None;
+        }
+        Some(value)
+    }
+}

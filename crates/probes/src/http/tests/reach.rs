@@ -1,0 +1,68 @@
+//! Names with several addresses, some of which do not answer.
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use health::{Finding, Reason};
+use net::resolver::fake::Net;
+
+use crate::http::Http;
+use crate::tests::servers::{ask_http, ask_prepared, assert_failed, hear, ok, prepared, serve};
+use crate::{Probe, Shared};
+
+/// Asks `shop.test` at a port that is served at `served`, and at no other address.
+fn ask(addresses: &[&str], served: &str) -> health::Outcome {
+    let listener = TcpListener::bind(format!("{served}:0")).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map_while(Result::ok) {
+            hear(&mut stream);
+            let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
+        }
+    });
+    let net = Net::knowing(&[("shop.test.", addresses)]);
+    let shared = Shared {
+        names: net.names(),
+        ..Shared::new()
+    };
+    let http = Http::get(&format!("http://shop.test:{port}/"));
+    let prepared = prepared(Probe::Http(Box::new(http)), &shared).unwrap();
+    ask_prepared(&prepared, &shared, Duration::from_secs(5))
+}
+
+#[test]
+fn the_next_address_is_tried_where_one_refuses_and_the_outcome_names_both() {
+    let outcome = ask(&["127.0.0.2", "127.0.0.3"], "127.0.0.3");
+    assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+    assert_eq!(outcome.address, "127.0.0.3".parse().ok());
+    let detail = outcome.detail.expect("it says who did not answer");
+    assert!(detail.starts_with("refused: 127.0.0.2:"), "{detail}");
+}
+
+#[test]
+fn the_other_family_is_tried_too() {
+    let outcome = ask(&["127.0.0.2", "::1"], "[::1]");
+    assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+}
+
+#[test]
+fn where_all_refuse_all_are_named() {
+    let outcome = ask(&["127.0.0.2", "127.0.0.3"], "127.0.0.4");
+    assert_failed(&outcome, Reason::Refused, "127.0.0.2:");
+    assert_failed(&outcome, Reason::Refused, "; refused: 127.0.0.3:");
+}
+
+#[test]
+fn a_target_may_have_a_name_server_of_its_own() {
+    let address = serve(|mut stream| {
+        hear(&mut stream);
+        let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
+    });
+    let net = Net::knowing(&[("inner.test.", &["127.0.0.1"])]);
+    let mut http = Http::get(&format!("http://inner.test:{}/", address.port()));
+    for way in ["", "tcp://"] {
+        http.resolver = Some(format!("{way}{}", net.server()).into());
+        let outcome = ask_http(http.clone());
+        assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
+    }
+}

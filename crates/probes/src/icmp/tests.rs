@@ -1,0 +1,23 @@
+//! Pings of this machine. That packets get lost is tried in `probe/icmp.rs`.
+
+use std::time::Duration;
+
+use health::Finding;
+
+use super::Icmp;
+use crate::Probe;
+use crate::tests::servers::ask;
+
+#[test]
+fn this_machine_answers_pings_by_both_families() {
+    if !testkit::enter_network() {
+        return;
+    }
+    for (address, packets) in [("127.0.0.1", 1), ("localhost", 5), ("::1", 1)] {
+        let mut icmp = Icmp::ping(address);
+        (icmp.packets, icmp.max_loss) = (packets, 20);
+        let outcome = ask(Probe::Icmp(Box::new(icmp)), Duration::from_millis(500));
+        assert_eq!(outcome.finding, Finding::Passed, "{address}: {outcome:?}");
+        assert!(outcome.address.is_some_and(|ip| ip.is_loopback()));
+    }
+}

@@ -1,0 +1,171 @@
+//! The interface of a probe kind, and the macro that registers the kinds.
+
+use base::wire::{DecodeError, Reader, Writer};
+use config_reader::decode::Decoder;
+use config_reader::export::Object;
+use config_reader::yaml::Node;
+use net::connect::ConnectOptions;
+use net::trace::ProbeError;
+
+use crate::Run;
+use crate::discovered::Discovered;
+use crate::prepare::Preparer;
+
+/// A kind of probe, implemented by the type that holds its settings as written in the config.
+///
+/// Settings keep `${…}` and file names unexpanded, so that secrets are never stored or replicated.
+pub(crate) trait ProbeKind: Sized {
+    /// The key in a target, and the kind's name in the API.
+    const NAME: &'static str;
+    /// The tags under which it is stored; see [`health::probe_wire_version`]. Tags never change.
+    const TAGS: &'static [u64];
+    /// The URL schemes that [`Self::from_url`] accepts.
+    const SCHEMES: &'static [&'static str] = &[];
+    /// Whether it examines the node's own machine, so that other nodes cannot confirm a failure.
+    const IS_LOCAL: bool = false;
+
+    /// The probe with variables expanded, files read and patterns compiled. Every target holds one,
+    /// so a large type should be boxed.
+    type Prepared;
+
+    /// Reads the value of the key [`Self::NAME`]. Errors go to `decoder`.
+    fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self>;
+
+    /// The inverse of [`Self::parse`], with secrets hidden.
+    fn to_json(&self) -> Object;
+
+    /// The probe for `roundsman check SCHEME://REST`. The error is the expected form of `REST`.
+    fn from_url(_scheme: &str, _rest: &str) -> Result<Self, &'static str> {
+        Err("")
+    }
+
+    /// The config key and value that point the probe at a discovered target.
+    fn from_discovered(_target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
+        Err(format!(
+            "'{}' has no address and cannot check discovered targets",
+            Self::NAME
+        ))
+    }
+
+    /// The tag of this probe. Settings that older nodes would ignore require a tag of their own.
+    fn tag(&self) -> u64 {
+        Self::TAGS[0]
+    }
+
+    /// Writes the stored form.
+    fn encode(&self, w: &mut Writer);
+
+    /// Reads the stored form. Unknown fields are skipped; unknown values are errors.
+    fn decode(r: Reader<'_>) -> Result<Self, DecodeError>;
+
+    /// The URL, address, name or program, unexpanded. A URL may contain credentials.
+    fn address(&self) -> &str;
+
+    /// Whether [`Self::prepare`] reads files. Reading can block, so it happens on another thread.
+    fn reads_files(&self) -> bool;
+
+    /// Runs once per definition. Errors and the secrets to redact from outcomes go to `preparer`.
+    fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)>;
+
+    /// Performs one check. The caller enforces the timeout.
+    async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError>;
+}
+
+/// The static parts of a [`ProbeKind`], for lookups by name, tag or scheme.
+pub(crate) struct Entry {
+    pub(crate) name: &'static str,
+    pub(crate) tags: &'static [u64],
+    pub(crate) schemes: &'static [&'static str],
+    pub(crate) parse: fn(&mut Decoder<'_>, Node<'_>) -> Option<crate::Probe>,
+    pub(crate) decode: fn(Reader<'_>) -> Result<crate::Probe, DecodeError>,
+    pub(crate) from_url: fn(&str, &str) -> Result<crate::Probe, &'static str>,
+    pub(crate) from_discovered: fn(&mut Discovered<'_>) -> Result<(&'static str, String), String>,
+}
+
+/// Generates `Probe`, `PreparedKind` and `KINDS` from a list of `Variant(Type)`.
+macro_rules! probe_kinds {
+    ($($variant:ident($kind:ty),)*) => {
+        /// The settings of a probe of any kind.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub enum Probe {
+            $(#[doc = concat!("See [`", stringify!($kind), "`].")] $variant(Box<$kind>),)*
+        }
+
+        enum PreparedKind {
+            $($variant(<$kind as ProbeKind>::Prepared),)*
+        }
+
+        static KINDS: &[kind::Entry] = &[$(kind::Entry {
+            name: <$kind>::NAME,
+            tags: <$kind>::TAGS,
+            schemes: <$kind>::SCHEMES,
+            parse: |decoder, node| Some(Probe::$variant(<$kind>::parse(decoder, node)?.into())),
+            decode: |r| Ok(Probe::$variant(<$kind>::decode(r)?.into())),
+            from_url: |scheme, rest| Ok(Probe::$variant(<$kind>::from_url(scheme, rest)?.into())),
+            from_discovered: <$kind>::from_discovered,
+        },)*];
+
+        impl Probe {
+            /// The name of the probe's kind.
+            #[must_use]
+            pub const fn kind(&self) -> &'static str {
+                match self { $(Self::$variant(_) => <$kind>::NAME,)* }
+            }
+
+            /// The stored form.
+            #[must_use]
+            pub fn spec(&self) -> health::ProbeSpec {
+                match self {
+                    $(Self::$variant(it) => health::ProbeSpec::new(it.tag(), |w| it.encode(w)),)*
+                }
+            }
+
+            /// The unexpanded address. It may contain credentials; display [`safe_address`] instead.
+            #[must_use]
+            pub fn address(&self) -> &str {
+                match self { $(Self::$variant(it) => it.address(),)* }
+            }
+
+            /// Whether preparing the probe reads files, which can block.
+            #[must_use]
+            pub fn reads_files(&self) -> bool {
+                match self { $(Self::$variant(it) => it.reads_files(),)* }
+            }
+
+            const fn is_local(&self) -> bool {
+                match self { $(Self::$variant(_) => <$kind>::IS_LOCAL,)* }
+            }
+
+            fn to_json(&self) -> config_reader::export::Object {
+                match self { $(Self::$variant(it) => it.to_json(),)* }
+            }
+
+            fn prepare(
+                &self,
+                preparer: &mut prepare::Preparer<'_>,
+            ) -> Option<(net::connect::ConnectOptions, PreparedKind)> {
+                match self {
+                    $(Self::$variant(it) => {
+                        let (options, prepared) = it.prepare(preparer)?;
+                        Some((options, PreparedKind::$variant(prepared)))
+                    })*
+                }
+            }
+        }
+
+        impl PreparedKind {
+            const fn is_local(&self) -> bool {
+                match self { $(Self::$variant(_) => <$kind>::IS_LOCAL,)* }
+            }
+
+            fn run<'a>(
+                &'a self,
+                run: &'a Run<'a>,
+            ) -> std::pin::Pin<Box<dyn Future<Output = Result<(), net::trace::ProbeError>> + 'a>> {
+                match self { $(Self::$variant(it) => Box::pin(<$kind>::run(run, it)),)* }
+            }
+        }
+    };
+}
+
+pub(crate) use probe_kinds;

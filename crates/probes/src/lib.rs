@@ -1,0 +1,51 @@
+//! Probes: their config keys, stored form and execution.
+//!
+//! Each kind is one folder that implements `ProbeKind` (`kind.rs`) and one entry in the list below.
+//! [`target`] reads a target's config, [`prepare()`] compiles it once, and [`Workers`] run the checks.
+//! [`blackbox`] serves blackbox_exporter's `/probe` with the same code.
+
+pub mod blackbox;
+mod capacity;
+pub mod dialogue;
+pub mod discovered;
+#[doc(hidden)]
+pub mod fuzz;
+mod kind;
+mod lookup;
+mod pattern;
+mod prepare;
+mod run;
+pub mod target;
+#[cfg(test)]
+mod tests;
+mod worker;
+
+pub mod dns;
+pub mod exec;
+pub mod grpc;
+pub mod http;
+pub mod icmp;
+mod push;
+pub mod tcp;
+pub mod tls;
+pub mod udp;
+
+use kind::ProbeKind;
+use run::Run;
+
+pub use lookup::{PROBE_KINDS, kind_of, safe_address};
+pub use prepare::{PrepareError, Prepared, prepare, reads_outside};
+pub use run::{Shared, probe_once};
+pub use worker::{Finished, Job, Workers};
+
+kind::probe_kinds! {
+    Http(http::Http),
+    Tcp(tcp::Tcp),
+    Tls(tls::TlsProbe),
+    Udp(udp::Udp),
+    Dns(dns::Dns),
+    Icmp(icmp::Icmp),
+    Grpc(grpc::Grpc),
+    Exec(exec::Exec),
+    Push(health::Push),
+}

@@ -1,0 +1,65 @@
+//! Finds a probe's kind by its stored tag or URL scheme.
+
+use base::wire::{DecodeError, Reader};
+use health::{Definition, ProbeKinds, ProbeSpec, redact};
+
+use crate::kind::Entry;
+use crate::{KINDS, Probe};
+
+/// The table through which a [`health::Node`] validates and describes probes.
+pub const PROBE_KINDS: ProbeKinds = ProbeKinds {
+    canonical: |spec| Some(Probe::decode(spec).ok()?.spec()),
+    address: safe_address,
+};
+
+fn entry(tag: u64) -> Option<&'static Entry> {
+    KINDS.iter().find(|kind| kind.tags.contains(&tag))
+}
+
+/// The name of the kind that is stored under `tag`.
+#[must_use]
+pub fn kind_of(tag: u64) -> &'static str {
+    entry(tag).map_or("unknown", |kind| kind.name)
+}
+
+/// The probe's address without secrets, for pages, API responses and notifications.
+#[must_use]
+pub fn safe_address(spec: &ProbeSpec) -> String {
+    let probe = Probe::decode(spec);
+    probe.map_or_else(|_| String::new(), |it| redact::url(it.address()).into())
+}
+
+impl Probe {
+    /// Reads the stored form.
+    pub fn decode(spec: &ProbeSpec) -> Result<Self, DecodeError> {
+        let (what, value) = ("probe", spec.tag());
+        let kind = entry(value).ok_or(DecodeError::Unknown { what, value })?;
+        (kind.decode)(Reader::new(spec.bytes()))
+    }
+
+    /// The probe of a definition that was parsed from a config or accepted by a node.
+    ///
+    /// # Panics
+    /// If the probe cannot be decoded. A node rejects such definitions through [`PROBE_KINDS`].
+    #[must_use]
+    pub fn of(definition: &Definition) -> Self {
+        Self::decode(&definition.probe).expect("the probe was validated")
+    }
+
+    /// The probe for `roundsman check URL`.
+    pub fn from_url(url: &str) -> Result<Self, String> {
+        let (scheme, rest) = url.split_once("://").unwrap_or_default();
+        let Some(kind) = KINDS.iter().find(|kind| kind.schemes.contains(&scheme)) else {
+            return Err(format!("unsupported URL scheme; use {}", Self::schemes()));
+        };
+        (kind.from_url)(scheme, rest).map_err(|form| format!("write it as {scheme}://{form}"))
+    }
+
+    /// The URL schemes that [`Self::from_url`] accepts, as a list in English.
+    #[must_use]
+    pub fn schemes() -> String {
+        let all = KINDS.iter().flat_map(|kind| kind.schemes);
+        let all: Vec<String> = all.map(|scheme| format!("{scheme}://")).collect();
+        config_reader::decode::one_of(&all.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+}

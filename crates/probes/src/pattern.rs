@@ -1,0 +1,109 @@
+//! Compiled regular expressions, shared between targets.
+
+use std::collections::HashMap;
+use std::fmt;
+
+use config_reader::regexes;
+use net::trace::ProbeError;
+use regex::bytes::Regex;
+
+use crate::Run;
+use crate::capacity::INLINE_MAX;
+
+/// The estimated size at which the cache of compiled patterns is cleared.
+const CACHE_MAX: usize = 128 << 20;
+
+/// Compiled patterns; a thousand targets with the same one share it.
+#[derive(Default)]
+pub(crate) struct Patterns {
+    compiled: HashMap<(Box<str>, bool), Regex>,
+    size: usize,
+}
+
+/// What replaces variables in a text; its errors are sentences.
+pub(crate) type Expand<'e> = &'e dyn Fn(&str) -> Result<String, String>;
+
+/// A compiled pattern that shows itself as it was written: what a variable stands for is nobody's
+/// business.
+#[derive(Clone, Debug)]
+pub(crate) struct Pattern {
+    regex: Regex,
+    /// Only where it is not the regex's own text.
+    written: Option<Box<str>>,
+}
+
+impl Pattern {
+    pub(crate) fn is_match(&self, bytes: &[u8]) -> bool {
+        self.regex.is_match(bytes)
+    }
+
+    /// The worst-case work per input byte: about the number of states that can be active at once.
+    pub(crate) fn cost(&self) -> usize {
+        let text = self.regex.as_str();
+        let counts = text.split('{').skip(1).filter_map(|rest| {
+            let bounds = rest.split('}').next()?.split(',');
+            bounds
+                .filter_map(|bound| bound.trim().parse::<usize>().ok())
+                .max()
+        });
+        counts
+            .fold(text.len(), |cost, count| cost.saturating_mul(count.max(1)))
+            .min(INLINE_MAX)
+    }
+
+    /// Where the first match begins and ends.
+    pub(crate) async fn find(
+        &self,
+        run: &Run<'_>,
+        bytes: &[u8],
+    ) -> Result<Option<std::ops::Range<usize>>, ProbeError> {
+        // A task can read up to 128 times before it yields, and searches after every read.
+        if bytes.len().saturating_mul(self.cost()) <= INLINE_MAX / 16 {
+            return Ok(self.regex.find(bytes).map(|found| found.range()));
+        }
+        let (regex, bytes) = (self.regex.clone(), bytes.to_vec());
+        run.evaluate(0, move |_| regex.find(&bytes).map(|found| found.range()))
+            .await
+    }
+}
+
+impl fmt::Display for Pattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.written.as_deref().unwrap_or(self.regex.as_str()))
+    }
+}
+
+impl Patterns {
+    /// A pattern over a whole body or header.
+    pub(crate) fn whole(&mut self, written: &str, expand: Expand<'_>) -> Result<Pattern, String> {
+        self.get(written, false, expand)
+    }
+
+    /// A pattern over a dialogue, in which `^` and `$` stand for each line's ends.
+    pub(crate) fn line(&mut self, written: &str, expand: Expand<'_>) -> Result<Pattern, String> {
+        self.get(written, true, expand)
+    }
+
+    fn get(&mut self, written: &str, lines: bool, expand: Expand<'_>) -> Result<Pattern, String> {
+        let expanded = expand(written)?;
+        let regex = self
+            .compiled(&expanded, lines)
+            .map_err(|reason| format!("pattern {written:?}: {reason}"))?;
+        let written = (expanded != written).then(|| written.into());
+        Ok(Pattern { regex, written })
+    }
+
+    fn compiled(&mut self, pattern: &str, lines: bool) -> Result<Regex, String> {
+        let key = (pattern.into(), lines);
+        if let Some(made) = self.compiled.get(&key) {
+            return Ok(made.clone());
+        }
+        let (made, size) = regexes::compile(pattern, lines)?;
+        if self.size + size > CACHE_MAX {
+            *self = Self::default();
+        }
+        self.size += size;
+        self.compiled.insert(key, made.clone());
+        Ok(made)
+    }
+}

@@ -1,0 +1,267 @@
+//! From a definition to a [`Prepared`] probe: text expanded, secrets read, patterns compiled.
+//!
+//! Done once per definition, so that a check does nothing of it. A hundred thousand prepared
+//! targets are normal: the plain ones take about 300 bytes each, and what is rare is boxed.
+//! Start reading at [`prepare`].
+//! Does not know sockets.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use config_reader::expand::{self, expand_env, process_env};
+use config_reader::files::patiently;
+use config_reader::secret::{self, Redactor};
+use health::{Definition, SecretSource};
+use net::connect::ConnectOptions;
+use net::endpoint::{Endpoint, Host, name_of, parse_address};
+use net::guard::{Guard, Trust};
+use net::options::Family;
+use net::tls::options::Tls;
+use net::tls::{Alpn, TlsOptions, TlsTarget};
+use rustls::pki_types::ServerName;
+use thiserror::Error;
+
+use crate::{PreparedKind, Probe, Shared};
+
+/// A target's probe, ready to run.
+pub struct Prepared {
+    pub(crate) options: ConnectOptions,
+    pub(crate) secrets: Option<Box<Redactor>>,
+    pub(super) kind: PreparedKind,
+}
+
+impl fmt::Debug for Prepared {
+    /// Request bytes hold secrets: only the address is shown.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Prepared")
+            .field("endpoint", &self.options.endpoint)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Why a definition can't be probed on this node; one sentence per fault.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[error("{}", .0.join("; "))]
+pub struct PrepareError(pub Vec<String>);
+
+/// Compiles `definition` for probing on this node. Changes only the caches in `shared`.
+pub fn prepare(
+    definition: &Definition,
+    trust: Trust,
+    shared: &Shared,
+) -> Result<Prepared, PrepareError> {
+    let probe = Probe::decode(&definition.probe);
+    let probe = probe.map_err(|error| PrepareError(vec![error.to_string()]))?;
+    let mut preparer = Preparer {
+        target: &definition.name,
+        is_trusted: matches!(trust, Trust::File),
+        shared,
+        secrets: Redactor::default(),
+        errors: Vec::new(),
+    };
+    let prepared = probe.prepare(&mut preparer);
+    let Preparer {
+        secrets, errors, ..
+    } = preparer;
+    let Some((mut options, kind)) = prepared.filter(|_| errors.is_empty()) else {
+        return Err(PrepareError(errors));
+    };
+    // The guard is set here so that no kind can forget it.
+    options.guard = match trust {
+        Trust::File => definition
+            .networks
+            .as_deref()
+            .map(Guard::only)
+            .map(Arc::new),
+        Trust::Api(guard) => Some(guard),
+    };
+    let secrets = (!secrets.is_empty()).then(|| Box::new(secrets));
+    Ok(Prepared {
+        options,
+        secrets,
+        kind,
+    })
+}
+
+/// Whether a probe depends on files or environment variables, which a reload reads again.
+#[must_use]
+pub fn reads_outside(definition: &Definition) -> bool {
+    // The stored form contains every string of the probe as it was written.
+    let has_variable = definition.probe.bytes().windows(2).any(|it| it == b"${");
+    has_variable || Probe::of(definition).reads_files()
+}
+
+/// The options of a probe that opens no connection.
+pub(crate) const NO_CONNECTION: ConnectOptions = ConnectOptions::new(Endpoint {
+    host: Host::Ip(IpAddr::V4(Ipv4Addr::LOCALHOST)),
+    port: 0,
+});
+
+const UNTRUSTED: &str = "a target made through the API can't read this node's environment or \
+                         files; define it in the config file";
+
+/// Prepares one probe. It continues after an error, so that all errors are reported.
+pub(crate) struct Preparer<'a> {
+    pub(crate) target: &'a str,
+    /// Whether the definition may read this node's environment and files. Definitions from the API
+    /// may not, because their probes could send the contents anywhere.
+    pub(crate) is_trusted: bool,
+    pub(crate) shared: &'a Shared,
+    /// What the probe sends and its outcomes must not show.
+    pub(crate) secrets: Redactor,
+    pub(crate) errors: Vec<String>,
+}
+
+impl Preparer<'_> {
+    /// Options for connections to `endpoint`, which use TLS if `tls` is given.
+    pub(crate) fn options(
+        &mut self,
+        endpoint: Endpoint,
+        family: Family,
+        tls: Option<(&Tls, Option<Duration>, Alpn)>,
+    ) -> Option<ConnectOptions> {
+        let secure = match tls {
+            Some((tls, valid_for, alpn)) => Some(Box::new(self.secure(
+                tls,
+                &endpoint.host,
+                valid_for,
+                alpn,
+            )?)),
+            None => None,
+        };
+        Some(ConnectOptions {
+            family,
+            starts_secure: secure.is_some(),
+            secure,
+            ..ConnectOptions::new(endpoint)
+        })
+    }
+
+    /// Marks the values of the variables in `written` as secrets.
+    pub(crate) fn hide_variables(&mut self, written: &str) {
+        // For an API user, seeing which text is redacted would confirm a guess of a variable's value.
+        if self.is_trusted {
+            self.secrets.variables(written);
+        }
+    }
+
+    /// `host:port`, or a host where there is a usual port.
+    pub(crate) fn endpoint(&mut self, written: &str, port: Option<u16>) -> Option<Endpoint> {
+        let text = self.expanded(written)?;
+        let with_port = || {
+            let port = port?;
+            let host = text.parse::<IpAddr>().ok().map(Host::Ip);
+            let bare = host.map(|host| Endpoint { host, port });
+            bare.or_else(|| parse_address(&format!("{text}:{port}")))
+        };
+        let endpoint = parse_address(&text).or_else(with_port);
+        if endpoint.is_none() {
+            let written = health::redact::url(written);
+            self.error(format!("address {written:?} is not host:port"));
+        }
+        endpoint
+    }
+
+    fn secure(
+        &mut self,
+        tls: &Tls,
+        host: &Host,
+        valid_for: Option<Duration>,
+        speech: Alpn,
+    ) -> Option<TlsTarget> {
+        let ca = match &tls.ca_file {
+            Some(path) => Some(self.file(path)?),
+            None => None,
+        };
+        let name = match &tls.server_name {
+            Some(name) => {
+                let name = self.expanded(name)?;
+                ServerName::try_from(name).ok()
+            }
+            None => name_of(host),
+        };
+        if name.is_none() {
+            self.error("the server name is not a name that a certificate could have".to_owned());
+        }
+        let client = match &tls.client {
+            Some(client) => Some((self.file(&client.0)?, self.file(&client.1)?)),
+            None => None,
+        };
+        let setup = self.shared.tls.of(TlsOptions {
+            ca,
+            client,
+            verify: tls.verify,
+            speech,
+        });
+        let setup = setup.map_err(|error| {
+            let place = tls
+                .ca_file
+                .as_deref()
+                .unwrap_or("the machine's certificates");
+            self.error(format!("{place}: {error}"));
+        });
+        Some(TlsTarget {
+            setup: setup.ok()?,
+            name: name?,
+            valid_for,
+            min_version: tls.min_version,
+        })
+    }
+
+    /// What a file in PEM holds.
+    fn file(&mut self, path: &str) -> Option<Vec<u8>> {
+        if !self.is_trusted {
+            self.error(format!("file {path}: {UNTRUSTED}"));
+            return None;
+        }
+        let path = self.expanded(path)?;
+        let read = patiently(&path, |path| std::fs::read(path)).flatten();
+        read.map_err(|error| self.error(format!("file {path}: {error}")))
+            .ok()
+    }
+
+    pub(crate) fn expanded(&mut self, text: &str) -> Option<String> {
+        let expanded = self.expander()(text);
+        expanded.map_err(|fault| self.error(fault)).ok()
+    }
+
+    /// What replaces variables, as far as whoever wrote the definition may read them.
+    pub(crate) fn expander(&self) -> impl Fn(&str) -> Result<String, String> + 'static {
+        let is_trusted = self.is_trusted;
+        move |text| {
+            if is_trusted {
+                return expand_env(text);
+            }
+            expand::expand(text, &|_| None).map_err(|error| format!("{error}; {UNTRUSTED}"))
+        }
+    }
+
+    pub(crate) fn secret(&mut self, source: &SecretSource) -> Option<String> {
+        match source {
+            SecretSource::Text(text) => self.expanded(text),
+            SecretSource::File(_) if !self.is_trusted => {
+                self.error(format!("secret in a file: {UNTRUSTED}"));
+                None
+            }
+            SecretSource::File(_) => secret(source).map_err(|fault| self.error(fault)).ok(),
+        }
+    }
+
+    pub(crate) fn error(&mut self, sentence: String) {
+        self.errors.push(sentence);
+    }
+}
+
+pub(crate) fn patterns(shared: &Shared) -> std::sync::MutexGuard<'_, crate::pattern::Patterns> {
+    shared
+        .patterns
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+}
+
+fn secret(source: &SecretSource) -> Result<String, String> {
+    let secret = secret::resolve(source, &process_env).map_err(|error| error.to_string())?;
+    Ok(secret.expose().to_owned())
+}

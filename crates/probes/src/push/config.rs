@@ -1,0 +1,100 @@
+//! The `push` probe of a target.
+
+use base::Duration;
+use config_reader::cron::Cron;
+use config_reader::decode::{Decoder, Fields};
+use config_reader::export::{Object, put};
+use config_reader::quantity::duration_text;
+use config_reader::values;
+use config_reader::yaml::{Kind, Node};
+use health::redact::hide;
+use health::{Push, Schedule, SecretSource};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+/// Heartbeats come at most this often, and at least that often.
+const EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_hours(24 * 400));
+
+/// How often the heartbeat comes, or a mapping.
+pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Push> {
+    if matches!(node.kind, Kind::Scalar { .. }) {
+        let every = every(decoder, "push", &node)?;
+        return Some(Push::every(every));
+    }
+    let mut fields = decoder.fields("'push'", node)?;
+    if fields.has("every") == fields.has("cron") {
+        let message =
+            "'push' needs to know when it comes, either 'every: 1d' or 'cron: \"0 3 * * 1-5\"'";
+        decoder.error(fields.at, message);
+    }
+    let every = fields.read(decoder, "every", every);
+    let schedule = schedule(decoder, &mut fields);
+    let grace = fields.read(decoder, "grace", Decoder::duration);
+    let token = values::secret_source(decoder, &mut fields, "token", "token_file");
+    fields.finish(decoder, &[]);
+    let mut push = match schedule {
+        Some((schedule, usual)) => Push {
+            every: Duration::ZERO,
+            schedule: Some(Box::new(schedule)),
+            ..Push::every(usual)
+        },
+        None => Push::every(every?),
+    };
+    push.grace = grace.unwrap_or(push.grace);
+    push.token = token.map(|(token, _)| token);
+    Some(push)
+}
+
+fn every(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Duration> {
+    let every = decoder.duration(key, node)?;
+    let is_right = (EVERY.0..=EVERY.1).contains(&every);
+    let message = || format!("'{key}' is how often a heartbeat comes, from 1s to 400d");
+    decoder.value(node.at, is_right.then_some(every).ok_or_else(message))
+}
+
+/// A crontab's five fields and their zone, and how often that is at most.
+fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Schedule, Duration)> {
+    let zone = fields.read_at(decoder, "zone", values::zone);
+    let cron = fields.read(decoder, "cron", |r, k, n| {
+        let text = r.expanded(k, n)?;
+        let cron: Cron = r.value(n.at, text.parse())?;
+        Some((text, cron))
+    });
+    let Some((text, cron)) = cron else {
+        if let Some((_, at)) = zone {
+            decoder.error(at, "'zone' is that of 'cron', which is not there");
+        }
+        return None;
+    };
+    let zone = zone.map_or(TimeZone::UTC, |(zone, _)| zone);
+    // The same on every node, whenever it reads this.
+    let from = Timestamp::constant(1_767_225_600, 0);
+    let times = cron.after(from, &TimeZone::UTC, 8);
+    let gaps = times
+        .windows(2)
+        .map(|pair| pair[0].duration_until(pair[1]).unsigned_abs());
+    let schedule = Schedule {
+        cron: text.into(),
+        zone: zone.iana_name().unwrap_or("UTC").into(),
+    };
+    Some((schedule, gaps.min().unwrap_or(EVERY.1)))
+}
+
+/// The probe as a PUT takes it.
+pub(super) fn to_json(push: &Push) -> Object {
+    let mut out = Object::new();
+    match &push.schedule {
+        Some(schedule) => {
+            put(&mut out, "cron", &*schedule.cron);
+            put(&mut out, "zone", &*schedule.zone);
+        }
+        None => put(&mut out, "every", duration_text(push.every)),
+    }
+    put(&mut out, "grace", duration_text(push.grace));
+    match &push.token {
+        Some(SecretSource::Text(text)) => put(&mut out, "token", hide(text)),
+        Some(SecretSource::File(path)) => put(&mut out, "token_file", &**path),
+        None => {}
+    }
+    out
+}

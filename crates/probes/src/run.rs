@@ -1,0 +1,131 @@
+//! One check in progress, and the state that all checks share.
+
+use std::ops::Deref;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use base::Slot;
+use config_reader::secret::ENVIRONMENT;
+use health::Outcome;
+use net::connect::Connector;
+use net::trace::{ProbeError, Trace};
+use net::{resolver, tls};
+
+use crate::capacity::Capacity;
+use crate::exec::run::Programs;
+use crate::http::Http;
+use crate::http::idle::Idle;
+use crate::pattern::Patterns;
+use crate::{Prepared, PreparedKind, ProbeKind};
+
+/// What all probes of a process share: name cache, trusted roots, TLS sessions, patterns.
+#[derive(Default)]
+pub struct Shared {
+    pub(crate) names: resolver::Names,
+    pub(crate) resolvers: resolver::Resolvers,
+    pub(crate) tls: tls::Setups,
+    pub(crate) patterns: Mutex<Patterns>,
+    pub(crate) programs: Programs,
+    pub(crate) capacity: Capacity,
+}
+
+impl Shared {
+    /// Nothing is read or allocated until the first probe needs it.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Whether programs may be run for targets; they may not at first.
+    pub fn allow_programs(&self, are_allowed: bool) {
+        self.programs.are_allowed.store(are_allowed, Relaxed);
+    }
+
+    /// Reads again what probes take from the machine itself: the certificates that it trusts.
+    /// Takes some milliseconds.
+    pub fn renew(&self) {
+        self.tls.renew();
+    }
+}
+
+/// Runs one probe now, on the calling task; for `roundsman check`.
+///
+/// Keeps no connection. The future is not `Send`: drive it with `block_on`, or on a `LocalSet`.
+pub async fn probe_once(prepared: &Prepared, shared: &Shared, timeout: Duration) -> Outcome {
+    let trace = Trace::start();
+    let run = Run::new(prepared, shared, &trace, Instant::now(), timeout);
+    let found = trace.until(run.until, std::pin::pin!(run.finish())).await;
+    run.outcome(found.unwrap_or_else(|| Err(trace.timed_out(timeout))))
+}
+
+/// One check in progress. It dereferences to its [`Connector`].
+pub(crate) struct Run<'a> {
+    connector: Connector<'a>,
+    pub(crate) prepared: &'a Prepared,
+    pub(crate) shared: &'a Shared,
+    pub(crate) timeout: Duration,
+    /// The pool of idle connections, and the slot and identity of this target in it.
+    pub(crate) idle: Option<(&'a Idle, Slot, &'a Arc<Prepared>)>,
+}
+
+impl<'a> Deref for Run<'a> {
+    type Target = Connector<'a>;
+
+    fn deref(&self) -> &Connector<'a> {
+        &self.connector
+    }
+}
+
+impl<'a> Run<'a> {
+    pub(crate) fn new(
+        prepared: &'a Prepared,
+        shared: &'a Shared,
+        trace: &'a Trace,
+        started: Instant,
+        timeout: Duration,
+    ) -> Self {
+        let connector = Connector {
+            options: &prepared.options,
+            system_names: &shared.names,
+            trace,
+            until: started + timeout,
+        };
+        Self {
+            connector,
+            prepared,
+            shared,
+            timeout,
+            idle: None,
+        }
+    }
+
+    /// The same check with a later deadline.
+    pub(crate) fn extended(&self, by: Duration) -> Self {
+        let connector = Connector {
+            until: self.until + by,
+            ..self.connector
+        };
+        Self { connector, ..*self }
+    }
+
+    /// Performs the check, without a timeout.
+    pub(crate) async fn finish(&self) -> Result<(), ProbeError> {
+        match &self.prepared.kind {
+            // The most common kind runs without a further allocation.
+            PreparedKind::Http(http) => Http::run(self, http).await,
+            other => other.run(self).await,
+        }
+    }
+
+    /// Every outcome passes through here, so this is where echoed secrets are removed.
+    pub(crate) fn outcome(&self, found: Result<(), ProbeError>) -> Outcome {
+        let mut outcome = self.trace.outcome(found);
+        let inherited = self.prepared.kind.is_local().then(|| &*ENVIRONMENT);
+        let own = self.prepared.secrets.as_deref();
+        for secrets in own.into_iter().chain(inherited) {
+            outcome.detail = outcome.detail.map(|detail| secrets.redact(&detail).into());
+        }
+        outcome
+    }
+}

@@ -1,0 +1,61 @@
+//! `warn` and `depends_on` of a target: what people hear beside its state.
+
+use std::sync::Arc;
+
+use config_reader::decode::{Decoder, Fields};
+use config_reader::expand::escape;
+use config_reader::export::{Object, put as set};
+use config_reader::quantity::duration_text;
+use health::{Alerting, check_name};
+
+/// What a target says of it; `None` when it says nothing.
+pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<Alerting>> {
+    let mut alerting = Alerting::default();
+    if let Some(node) = fields.take("warn")
+        && let Some(mut warn) = decoder.fields("'warn'", node)
+    {
+        alerting.latency = warn.read(decoder, "latency", Decoder::duration);
+        alerting.cert_valid_for = warn.read(decoder, "cert_valid_for", Decoder::duration);
+        warn.finish(decoder, &[]);
+    }
+    if let Some(node) = fields.take("depends_on") {
+        let at = node.at;
+        let mut names: Vec<Arc<str>> = Vec::new();
+        for item in decoder.one_or_more("depends_on", node).unwrap_or_default() {
+            if let Some(name) = decoder.expanded("depends_on", &item) {
+                let checked = check_name(&name).map_err(|error| error.to_string());
+                decoder.value(item.at, checked);
+                names.push(name.into());
+            }
+        }
+        if names.len() > Alerting::DEPENDS_MAX {
+            let (count, most) = (names.len(), Alerting::DEPENDS_MAX);
+            let message = format!("'depends_on' names {count} targets, at most {most}");
+            decoder.error(at, message);
+        }
+        alerting.depends_on = names.into();
+    }
+    (alerting != Alerting::default()).then(|| Box::new(alerting))
+}
+
+/// The same as JSON, into the target's.
+pub(crate) fn put(out: &mut Object, alerting: &Alerting) {
+    let mut warn = Object::new();
+    let spans = [
+        ("latency", alerting.latency),
+        ("cert_valid_for", alerting.cert_valid_for),
+    ];
+    for (key, span) in spans {
+        if let Some(span) = span {
+            set(&mut warn, key, duration_text(span));
+        }
+    }
+    if !warn.is_empty() {
+        set(out, "warn", warn);
+    }
+    if !alerting.depends_on.is_empty() {
+        let names = alerting.depends_on.iter().map(|name| escape(name));
+        let names: Vec<serde_json::Value> = names.map(|name| name.as_ref().into()).collect();
+        set(out, "depends_on", names);
+    }
+}

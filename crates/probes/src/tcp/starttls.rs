@@ -1,0 +1,216 @@
+//! TLS that is asked for in a protocol's own words, as mail servers want it.
+//!
+//! Start reading at [`secured`].
+//! Does not know TLS itself.
+
+use std::net::IpAddr;
+
+use health::{Phase, Reason};
+use net::connect::{Socket, io_error, upgraded};
+use net::tls::TlsTarget;
+use net::trace::ProbeError;
+
+use super::StartTls;
+use crate::Run;
+
+/// The longest that a server says before it answers.
+const HEARD_MAX: usize = 64 << 10;
+/// What PostgreSQL takes for the wish to speak TLS: a length and a code.
+const POSTGRES: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+
+/// Opens a connection that is secured after the protocol's own words.
+pub(crate) async fn secured(
+    run: &Run<'_>,
+    protocol: StartTls,
+    secure: &TlsTarget,
+) -> Result<Socket, ProbeError> {
+    let agree = async |socket: &mut Socket| {
+        run.enter(Phase::Tls);
+        negotiate(socket, protocol).await
+    };
+    upgraded(run, &run.options.endpoint, secure, agree).await
+}
+
+async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeError> {
+    let mut talk = Talk {
+        socket,
+        heard: Vec::new(),
+    };
+    match protocol {
+        StartTls::Smtp => {
+            talk.expect(&["220"], "a greeting").await?;
+            let hello = format!("EHLO {}\r\n", literal(talk.socket.local()));
+            talk.send(hello.as_bytes()).await?;
+            let offers = talk.expect(&["250"], "an answer to EHLO").await?;
+            if !offers.to_ascii_uppercase().contains("STARTTLS") {
+                return Err(not_offered("the server offers no STARTTLS"));
+            }
+            talk.send(b"STARTTLS\r\n").await?;
+            talk.expect(&["220"], "leave for TLS").await?;
+        }
+        StartTls::Imap => {
+            talk.expect(&["* OK", "* PREAUTH"], "a greeting").await?;
+            talk.send(b"a STARTTLS\r\n").await?;
+            talk.expect(&["a OK"], "leave for TLS").await?;
+        }
+        StartTls::Pop3 => {
+            talk.expect(&["+OK"], "a greeting").await?;
+            talk.send(b"STLS\r\n").await?;
+            talk.expect(&["+OK"], "leave for TLS").await?;
+        }
+        StartTls::Ftp => {
+            talk.expect(&["220"], "a greeting").await?;
+            talk.send(b"AUTH TLS\r\n").await?;
+            talk.expect(&["234"], "leave for TLS").await?;
+        }
+        StartTls::Postgres => {
+            talk.send(&POSTGRES).await?;
+            match talk.byte().await? {
+                b'S' => {}
+                b'E' => return Err(talk.complaint().await),
+                _ => return Err(not_offered("the server speaks no TLS")),
+            }
+        }
+    }
+    match talk.heard.is_empty() {
+        true => Ok(()),
+        // Whatever comes before the handshake could have been slipped in by anybody.
+        false => Err(ProbeError::new(
+            Reason::Unexpected,
+            "the server went on in plain text after it had agreed to TLS",
+        )),
+    }
+}
+
+/// Says goodbye: mail servers note whoever hangs up as a connection that was lost.
+pub(crate) async fn take_leave(socket: &mut Socket, protocol: StartTls) {
+    let words: &[u8] = match protocol {
+        StartTls::Smtp | StartTls::Pop3 | StartTls::Ftp => b"QUIT\r\n",
+        StartTls::Imap => b"b LOGOUT\r\n",
+        // The message that ends a session.
+        StartTls::Postgres => return,
+    };
+    if socket.send(words).await.is_ok() {
+        let _ = socket.receive(<[u8]>::len).await;
+    }
+}
+
+/// A greeting names the one who comes, by its address where it has no name (RFC 5321).
+fn literal(local: Option<IpAddr>) -> String {
+    match local.map(|ip| ip.to_canonical()) {
+        Some(IpAddr::V4(ip)) => format!("[{ip}]"),
+        Some(IpAddr::V6(ip)) => format!("[IPv6:{ip}]"),
+        None => "localhost".to_owned(),
+    }
+}
+
+fn not_offered(words: &str) -> ProbeError {
+    ProbeError::new(Reason::TlsHandshake, words)
+}
+
+/// Lines in plain text.
+struct Talk<'s> {
+    socket: &'s mut Socket,
+    heard: Vec<u8>,
+}
+
+impl Talk<'_> {
+    async fn send(&mut self, bytes: &[u8]) -> Result<(), ProbeError> {
+        let sent = self.socket.send(bytes).await;
+        sent.map_err(|error| io_error(&error, Phase::Tls))
+    }
+
+    async fn more(&mut self) -> Result<(), ProbeError> {
+        let heard = &mut self.heard;
+        let received = self.socket.receive(|bytes| {
+            heard.extend_from_slice(bytes);
+            bytes.len()
+        });
+        let count = received.await;
+        let count = count.map_err(|error| io_error(&error, Phase::Tls))?;
+        self.socket.acknowledge();
+        match count {
+            0 => Err(ProbeError::new(
+                Reason::ClosedEarly,
+                "closed before TLS began",
+            )),
+            _ if self.heard.len() > HEARD_MAX => {
+                Err(ProbeError::new(Reason::TooLarge, "64 KiB before TLS began"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// An error of Postgres, whose fields end with a zero each; `M` is for people.
+    async fn complaint(&mut self) -> ProbeError {
+        while self.heard.len() < 6 && self.more().await.is_ok() {}
+        let text = String::from_utf8_lossy(self.heard.get(4..).unwrap_or_default()).into_owned();
+        let mut fields = text.split('\0');
+        let told = fields
+            .find_map(|field| field.strip_prefix('M'))
+            .unwrap_or(&text);
+        let told: String = told
+            .chars()
+            .take(120)
+            .flat_map(char::escape_debug)
+            .collect();
+        ProbeError::new(Reason::Unexpected, format!("the server said \"{told}\""))
+    }
+
+    async fn byte(&mut self) -> Result<u8, ProbeError> {
+        while self.heard.is_empty() {
+            self.more().await?;
+        }
+        Ok(self.heard.remove(0))
+    }
+
+    /// The whole answer that begins with one of these; lines before it that go on, as `250-…`, or
+    /// that nobody asked for, as IMAP's `* …`, belong to it.
+    async fn expect(&mut self, starts: &[&str], what: &str) -> Result<String, ProbeError> {
+        let mut answer = String::new();
+        // The code of an answer of several lines: what stands between the first and the last is free
+        // text to FTP (RFC 959, 4.2).
+        let mut open: Option<Vec<u8>> = None;
+        loop {
+            let Some(end) = self.heard.iter().position(|&b| b == b'\n') else {
+                self.more().await?;
+                continue;
+            };
+            let line: Vec<u8> = self.heard.drain(..=end).collect();
+            let line = String::from_utf8_lossy(&line).trim_end().to_owned();
+            answer.push_str(&line);
+            answer.push('\n');
+            let bytes = line.as_bytes();
+            let is_numbered = bytes.len() >= 3 && bytes[..3].iter().all(u8::is_ascii_digit);
+            let is_last = is_numbered && bytes.get(3) != Some(&b'-');
+            if is_numbered && !is_last && open.is_none() {
+                open = Some(bytes[..3].to_vec());
+            }
+            let goes_on = match &open {
+                Some(code) => !(is_last && bytes.starts_with(code)),
+                // "Ready in some minutes", before the greeting.
+                None => is_last && bytes.starts_with(b"1"),
+            };
+            let is_aside =
+                line.starts_with("* ") && !starts.iter().any(|start| start.starts_with('*'));
+            if goes_on || is_aside {
+                continue;
+            }
+            let line = line.to_ascii_uppercase();
+            if starts
+                .iter()
+                .any(|start| line.starts_with(&start.to_ascii_uppercase()))
+            {
+                return Ok(answer);
+            }
+            let told: String = answer
+                .trim_end()
+                .chars()
+                .take(120)
+                .flat_map(char::escape_debug)
+                .collect();
+            let detail = format!("expected {what}, the server said \"{told}\"");
+            return Err(ProbeError::new(Reason::Unexpected, detail));
+        }
+    }
+}

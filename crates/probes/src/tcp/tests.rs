@@ -1,0 +1,121 @@
+//! Dialogues over TCP.
+
+mod starttls;
+
+use std::io::{BufRead, BufReader, Write};
+
+use health::Reason;
+
+use super::Tcp;
+use crate::dialogue::Step;
+use crate::tests::servers::{ask, ask_tcp, assert_failed, assert_passed, nobody, serve};
+
+fn expect(pattern: &str) -> Step {
+    Step::Expect(pattern.into())
+}
+
+fn talk(greeting: &'static str, steps: &[Step]) -> health::Outcome {
+    let address = serve(move |mut stream| {
+        let _ = stream.write_all(greeting.as_bytes());
+        let mut line = String::new();
+        let _ = BufReader::new(&stream).read_line(&mut line);
+        let _ = stream.write_all(format!("250 you said {line}").as_bytes());
+    });
+    let mut tcp = Tcp::connect(&address.to_string());
+    tcp.dialogue = steps.into();
+    ask_tcp(tcp)
+}
+
+#[test]
+fn connecting_is_enough_without_a_dialogue() {
+    assert_passed(&talk("", &[]));
+    let address = nobody();
+    let refused = ask_tcp(Tcp::connect(&address.to_string()));
+    assert_failed(&refused, Reason::Refused, &address.to_string());
+}
+
+#[test]
+fn a_dialogue_goes_line_by_line() {
+    let steps = [
+        expect("^220"),
+        expect("^221 .*ready$"),
+        Step::Send("EHLO ${NOT_SET:-me}\r\n".into()),
+        expect("^250 you said EHLO me"),
+    ];
+    assert_passed(&talk("220 hello there\r\n221 we are ready\r\n", &steps));
+}
+
+#[test]
+fn a_pattern_that_anything_matches_waits_for_a_line() {
+    let steps = [
+        expect(".*"),
+        Step::Send("hi\n".into()),
+        expect("^250 you said hi$"),
+    ];
+    assert_passed(&talk("220 ready\r\n", &steps));
+    let silent = serve(drop);
+    let mut tcp = Tcp::connect(&silent.to_string());
+    tcp.dialogue = [expect(".*")].into();
+    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "without a word");
+}
+
+#[test]
+fn a_line_in_pieces_is_one_line() {
+    let address = serve(|mut stream| {
+        for piece in ["220 he", "llo\r\n250 fine", "\r\n"] {
+            let _ = stream.write_all(piece.as_bytes());
+            std::thread::sleep(std::time::Duration::from_millis(30));
+        }
+    });
+    let mut tcp = Tcp::connect(&address.to_string());
+    tcp.dialogue = [expect("^220"), expect(".*"), expect("x")].into();
+    // The rest of the first line was not taken for the second.
+    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "without a word");
+}
+
+#[test]
+fn another_answer_is_unexpected_and_shown() {
+    let steps = [Step::Send("hi\n".into()), expect("^500")];
+    let outcome = talk("", &steps);
+    assert_failed(&outcome, Reason::Unexpected, r#"after "250 you said hi\n""#);
+}
+
+#[test]
+fn an_answer_without_end_is_too_large() {
+    let address = serve(|mut stream| while stream.write_all(&[b'x'; 8_192]).is_ok() {});
+    let mut tcp = Tcp::connect(&address.to_string());
+    tcp.dialogue = [expect("y")].into();
+    assert_failed(&ask_tcp(tcp), Reason::TooLarge, "64 KiB");
+}
+
+#[test]
+fn an_address_has_a_port() {
+    for address in ["localhost", "::1:80", "[x]:80", "a:0", "a:99999", "a b:1"] {
+        let probe = crate::Probe::Tcp(Box::new(Tcp::connect(address)));
+        let shared = crate::Shared::new();
+        assert!(
+            crate::tests::servers::prepared(probe, &shared).is_err(),
+            "{address}"
+        );
+    }
+}
+
+/// Redis that wants a password, for one.
+#[test]
+fn who_answers_something_else_and_waits_is_quoted() {
+    let address = serve(|mut stream| {
+        let _ = stream.write_all(b"-NOAUTH Authentication required.\r\n");
+        std::thread::sleep(std::time::Duration::from_secs(5));
+    });
+    let mut tcp = Tcp::connect(&address.to_string());
+    tcp.dialogue = [expect("PONG")].into();
+    let outcome = ask(
+        crate::Probe::Tcp(tcp.into()),
+        std::time::Duration::from_millis(300),
+    );
+    let detail = outcome.detail.unwrap_or_default();
+    assert!(
+        detail.contains("no match of PONG, but \"-NOAUTH"),
+        "{detail}"
+    );
+}

@@ -1,0 +1,156 @@
+//! Mail servers and others that speak TLS only when they are asked for it.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
+
+use health::{Outcome, Reason};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+
+use crate::Probe;
+use crate::dialogue::Step;
+use crate::http::tests::secure::{Authority, server};
+use crate::tcp::{StartTls, Tcp};
+use crate::tests::servers::{ask_tcp, assert_failed, assert_passed, serve};
+
+/// What is heard (the beginning of a line) and said, in turn; the last is said before TLS.
+type Script = &'static [(&'static str, &'static str)];
+
+const SMTP: Script = &[
+    ("", "220-mail.test\r\n220 ready\r\n"),
+    (
+        "EHLO [127.0.0.1]",
+        "250-mail.test\r\n250-SIZE 1\r\n250 STARTTLS\r\n",
+    ),
+    ("STARTTLS", "220 go ahead\r\n"),
+];
+const IMAP: Script = &[
+    ("", "* OK [CAPABILITY IMAP4] ready\r\n"),
+    ("a STARTTLS", "* 1 EXISTS\r\na OK begin\r\n"),
+];
+const POP3: Script = &[("", "+OK ready\r\n"), ("STLS", "+OK begin\r\n")];
+const FTP: Script = &[("", "220 ready\r\n"), ("AUTH TLS", "234 begin\r\n")];
+
+fn talk(stream: &TcpStream, script: Script) -> bool {
+    let mut lines = BufReader::with_capacity(1, stream);
+    let mut writer = stream;
+    script.iter().all(|(heard, said)| {
+        let mut line = String::new();
+        let is_expected =
+            heard.is_empty() || lines.read_line(&mut line).is_ok() && line.starts_with(heard);
+        is_expected && writer.write_all(said.as_bytes()).is_ok()
+    })
+}
+
+/// Talks by the script, then speaks TLS, and says what it hears there in capitals.
+fn upgrade(config: Arc<ServerConfig>, script: Script) -> SocketAddr {
+    serve(move |stream| {
+        if !talk(&stream, script) {
+            return;
+        }
+        let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
+        let mut stream = StreamOwned::new(connection, stream);
+        let mut room = [0; 100];
+        while let Ok(count @ 1..) = stream.read(&mut room) {
+            let _ = stream.write_all(&room[..count].to_ascii_uppercase());
+        }
+    })
+}
+
+fn ask(protocol: StartTls, script: Script, steps: &[Step]) -> Outcome {
+    let authority = Authority::new();
+    let (chain, key) = authority.leaf(|_| {});
+    let address = upgrade(server(chain, &key), script);
+    let mut tcp = Tcp::connect(&address.to_string());
+    tcp.tls = Some(authority.tls());
+    tcp.starttls = Some(protocol);
+    tcp.dialogue = steps.into();
+    ask_tcp(tcp)
+}
+
+#[test]
+fn each_protocol_is_asked_for_tls_in_its_own_words() {
+    for (protocol, script) in [
+        (StartTls::Smtp, SMTP),
+        (StartTls::Imap, IMAP),
+        (StartTls::Pop3, POP3),
+        (StartTls::Ftp, FTP),
+    ] {
+        let outcome = ask(protocol, script, &[]);
+        assert_passed(&outcome);
+        assert!(outcome.cert_expiry.is_some(), "{protocol:?}");
+    }
+}
+
+#[test]
+fn a_dialogue_goes_on_behind_tls() {
+    let steps = [
+        Step::Send("ehlo me\r\n".into()),
+        Step::Expect("^EHLO ME".into()),
+    ];
+    assert_passed(&ask(StartTls::Smtp, SMTP, &steps));
+}
+
+#[test]
+fn a_server_that_offers_no_tls_says_so() {
+    const PLAIN: Script = &[
+        ("", "220 ready\r\n"),
+        ("EHLO", "250-mail.test\r\n250 SIZE 1\r\n"),
+    ];
+    let outcome = ask(StartTls::Smtp, PLAIN, &[]);
+    assert_failed(&outcome, Reason::TlsHandshake, "offers no STARTTLS");
+    const BUSY: Script = &[("", "421 too many connections\r\n")];
+    let outcome = ask(StartTls::Smtp, BUSY, &[]);
+    assert_failed(&outcome, Reason::Unexpected, "421 too many connections");
+}
+
+#[test]
+fn postgres_is_asked_by_eight_bytes() {
+    let authority = Authority::new();
+    let (chain, key) = authority.leaf(|_| {});
+    let config = server(chain, &key);
+    let address = serve(move |mut stream| {
+        let mut asked = [0; 8];
+        stream.read_exact(&mut asked).unwrap();
+        assert_eq!(asked, [0, 0, 0, 8, 4, 210, 22, 47]);
+        stream.write_all(b"S").unwrap();
+        let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
+        let _ = StreamOwned::new(connection, stream).read(&mut [0; 9]);
+    });
+    let mut tcp = Tcp::connect(&address.to_string());
+    tcp.tls = Some(authority.tls());
+    tcp.starttls = Some(StartTls::Postgres);
+    assert_passed(&ask_tcp(tcp.clone()));
+    // The same as a probe for the sake of the certificate.
+    let outcome = crate::tests::servers::ask(
+        Probe::Tls(Box::new(crate::tls::TlsProbe(tcp))),
+        std::time::Duration::from_secs(10),
+    );
+    assert!(outcome.cert_expiry.is_some());
+}
+
+/// ProFTPD shows a page of its own before it greets.
+#[test]
+fn between_the_first_and_the_last_line_ftp_may_say_anything() {
+    const WORDY: Script = &[
+        (
+            "",
+            "120 in a minute\r\n220-Welcome\r\n\r\n Authorized use only\r\n123 calls\r\n220 ready\r\n",
+        ),
+        ("AUTH TLS", "234 begin\r\n"),
+    ];
+    assert_passed(&ask(StartTls::Ftp, WORDY, &[]));
+}
+
+#[test]
+fn postgres_that_refuses_everybody_says_why() {
+    let address = serve(|mut stream| {
+        let _ = stream.read(&mut [0; 8]);
+        let _ = stream.write_all(b"E\0\0\0\x24SFATAL\0C53300\0Mtoo many clients\0\0");
+    });
+    let mut tcp = Tcp::connect(&address.to_string());
+    tcp.starttls = Some(StartTls::Postgres);
+    let authority = Authority::new();
+    tcp.tls = Some(authority.tls());
+    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "too many clients");
+}
