@@ -10,6 +10,7 @@
 //! | 1 | watermarks stand by themselves, each with its owner and write |
 //! | 2 | watermarks of one owner share them: 16 bytes and more less for each further interval of an owner |
 //! | 3 | as 2; a node that reads it knows more probes than plain `http` and `tcp` |
+//! | 4 | sent as 3; a node that reads it knows the probe tags 400 to 499 |
 //!
 //! Does not know what else is in a packet.
 
@@ -23,7 +24,9 @@ use super::packet::{AGE_MAX_MS, EXCEPTIONS_MAX, Watermark, fixed};
 use crate::clock::micros;
 
 /// The newest version that this build speaks and reads.
-pub const WIRE: u8 = 3;
+pub const WIRE: u8 = 4;
+/// The newest version written in packets. Later ones only signal support for more probes.
+const PACKETS: u8 = 3;
 /// The oldest that it still speaks and reads.
 pub const WIRE_OLDEST: u8 = 1;
 /// Watermarks are grouped from this version on.
@@ -86,7 +89,7 @@ impl PeerVersions {
             self.others.clear();
         }
         // Without a common version any choice fails, and the peer logs it.
-        let mut common = self.newest.min(reads.1).max(WIRE_OLDEST);
+        let mut common = self.newest.min(reads.1).clamp(WIRE_OLDEST, PACKETS);
         let other = self.others.get(&address);
         if let Some((_, theirs)) = other.filter(|(of, _)| *of != id && lives_there(*of)) {
             common = common.min(*theirs);
@@ -205,9 +208,9 @@ mod tests {
         assert_eq!(ours.to(address(1)), WIRE_OLDEST);
         for (reads, spoken) in [
             ((1, 1), 1),
-            ((1, WIRE), WIRE),
-            ((1, 9), WIRE),
-            ((8, 9), WIRE),
+            ((1, WIRE), PACKETS),
+            ((1, 9), PACKETS),
+            ((8, 9), PACKETS),
         ] {
             ours.learn((address(1), NodeId(1)), reads, 5, |_| false);
             assert_eq!(ours.to(address(1)), spoken, "{reads:?}");
@@ -236,7 +239,7 @@ mod tests {
             assert_eq!(ours.to(address(1)), 1);
             // Only the second is left.
             ours.learn(second, reads(second), 5, |_| false);
-            assert_eq!(ours.to(address(1)), reads(second).1);
+            assert_eq!(ours.to(address(1)), reads(second).1.min(PACKETS));
         }
     }
 

@@ -36,7 +36,7 @@ fn two_new_nodes_speak_the_new_version_and_each_speaks_the_old_one_to_an_old_one
     scene.spoken.clear();
     scene.run(5);
     let spoken = scene.spoken.clone();
-    assert_eq!(between(&mut scene, 0, 1), [WIRE].into());
+    assert_eq!(between(&mut scene, 0, 1), [3].into());
     for new in [0, 1] {
         scene.spoken.clone_from(&spoken);
         assert_eq!(between(&mut scene, new, 2), [WIRE_OLDEST].into());
@@ -116,14 +116,20 @@ fn who_goes_on_in_a_version_that_is_too_new_is_counted_and_named_once() {
 
 #[test]
 fn an_older_node_gets_no_target_that_it_can_t_probe_until_it_is_upgraded() {
-    let grpc = |name: &str| {
+    older_node_yields(15, 2);
+    older_node_yields(400, 3);
+}
+
+/// A node with wire version `older` cannot run probes with this tag.
+fn older_node_yields(tag: u64, older: u8) {
+    let newer = |name: &str| {
         Arc::new(Definition {
-            probe: ProbeSpec::new(15, |_| {}),
+            probe: ProbeSpec::new(tag, |_| {}),
             ..Definition::clone(&target(name, 0))
         })
     };
     let names: Vec<String> = (0..12).map(|nth| format!("g{nth}")).collect();
-    let file = names.iter().map(|name| grpc(name));
+    let file = names.iter().map(|name| newer(name));
     let plain = (0..12).map(|nth| target(&format!("t{nth}"), 0));
     let mut scene = Scene::with_file(3, file.chain(plain).collect());
     scene.run(12);
@@ -138,7 +144,7 @@ fn an_older_node_gets_no_target_that_it_can_t_probe_until_it_is_upgraded() {
     };
     let before = asked(&mut scene, 2);
     assert!(before.0 > 0 && before.1 > 0, "{before:?}");
-    replace(&mut scene, 2, 2);
+    replace(&mut scene, 2, older);
     let meanwhile = asked(&mut scene, 2);
     assert_eq!((meanwhile.0, meanwhile.1), (0, before.1));
     let checked: BTreeSet<&Arc<str>> = scene.probes.iter().map(|(.., name)| name).collect();
