@@ -6,7 +6,7 @@ use config_reader::decode::{Decoder, Fields, is_empty};
 use config_reader::export::hide_sent;
 use config_reader::values::sent_text;
 use config_reader::yaml::Node;
-use health::redact::{self, HIDDEN, hide};
+use health::redact::{HIDDEN, hide};
 use serde_json::{Value, json};
 
 use crate::pattern::Pattern;
