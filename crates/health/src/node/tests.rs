@@ -1,6 +1,7 @@
 //! One node driven by hand: virtual time, a disk that answers when told, targets that are a map.
 
 mod disks;
+mod probes;
 mod writes;
 
 use std::collections::BTreeMap;
@@ -130,6 +131,7 @@ impl Harness {
             Output::ReadFile | Output::Section(..) => unreachable!("files have no sections here"),
             Output::Loaded(diff) => self.diffs.push(*diff),
             Output::Judged(..)
+            | Output::Notice(crate::Notice::Unread(_))
             | Output::View(_)
             | Output::Board(_)
             | Output::Heartbeat(..)

@@ -1,0 +1,58 @@
+//! The core interprets a probe only through [`ProbeKinds`].
+
+use super::*;
+use crate::{ProbeKinds, ProbeSpec};
+
+/// Knows only tag 2, and reads only the first byte of such a probe.
+fn config() -> Config {
+    let canonical = |probe: &ProbeSpec| {
+        let first = probe.bytes().get(..1).filter(|_| probe.tag() == 2)?;
+        Some(ProbeSpec::new(2, |w| w.raw(first)))
+    };
+    let probes = ProbeKinds {
+        canonical,
+        ..ProbeKinds::default()
+    };
+    Config {
+        probes,
+        ..Config::default()
+    }
+}
+
+fn web(tag: u64, bytes: &[u8]) -> Arc<Definition> {
+    Arc::new(Definition {
+        probe: ProbeSpec::new(tag, |w| w.raw(bytes)),
+        ..Definition::clone(&every_second("web"))
+    })
+}
+
+#[test]
+fn a_stored_probe_that_is_unknown_or_malformed_is_counted_and_never_run() {
+    for (tag, bytes, is_valid) in [(2, &b"a"[..], true), (2, b"", false), (400, b"a", false)] {
+        let mut writer = Harness::fresh();
+        writer.give(Input::Put(Request(1), web(tag, bytes)));
+        writer.run_for(2 * SECOND);
+        let mut reader = Harness::new(config(), writer.disk);
+        reader.load(&[]);
+        reader.run_for(2 * SECOND);
+        assert_eq!(reader.node.tally().unreadable == 0, is_valid, "tag {tag}");
+        assert_eq!(!reader.starts.is_empty(), is_valid, "tag {tag}");
+    }
+}
+
+#[test]
+fn another_encoding_of_the_same_probe_keeps_its_failure_count() {
+    for (edited, checks_until_down) in [(b"a2", 3), (b"b1", 5)] {
+        let mut harness = Harness::new(config(), BTreeMap::new());
+        harness.set("web", REFUSED);
+        harness.load(&[web(2, b"a1")]);
+        while harness.starts.len() < 2 {
+            harness.run_for(SECOND / 10);
+        }
+        harness.load(&[web(2, edited)]);
+        while harness.state("web") != State::Down {
+            harness.run_for(SECOND / 10);
+        }
+        assert_eq!(harness.starts.len(), checks_until_down);
+    }
+}
