@@ -11,17 +11,16 @@ use std::sync::Arc;
 
 use base::{Duration, Time};
 use config::shared::DISCOVER;
-use discovery::config::{Discovery, FOUND_BY, List};
+use discovery::config::{Discovery, List};
 use discovery::source::dns::Names;
 use discovery::source::file::Files;
 use discovery::source::http::Service;
 use discovery::source::{Listing, env};
-use health::Definition;
 use health::owners::{Member, Standing, order};
 use tokio::task::JoinSet;
 
-use crate::front::Front;
-use crate::meters::Listed;
+use crate::handle::NodeHandle;
+use crate::telemetry::meters::DiscoveryMeters;
 use write::write;
 
 /// How often it is asked whether there is anything to do.
@@ -33,44 +32,38 @@ const SWEEP_AFTER: Duration = Duration::from_secs(20);
 /// Of so many targets that can't be checked the reason is told.
 const TOLD: usize = 5;
 
-/// The list by which a target was found.
-pub(crate) fn found_by(definition: &Definition) -> Option<&str> {
-    let mut labels = definition.labels.iter();
-    labels.find_map(|(key, value)| (**key == *FOUND_BY).then_some(&**value))
-}
-
 /// Starts the thread that follows the lists of the config in effect; it ends with the process.
-pub(crate) fn start(front: &Arc<Front>) -> std::io::Result<()> {
+pub(crate) fn start(handle: &Arc<NodeHandle>) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let front = Arc::clone(front);
+    let handle = Arc::clone(handle);
     let thread = std::thread::Builder::new().name("discover".into());
-    thread.spawn(move || runtime.block_on(follow_all(&front)))?;
+    thread.spawn(move || runtime.block_on(follow_all(&handle)))?;
     Ok(())
 }
 
-async fn follow_all(front: &Arc<Front>) {
+async fn follow_all(handle: &Arc<NodeHandle>) {
     loop {
-        let settings = front.settings.load_full();
-        let lists = front.applied.lists.load_full();
+        let settings = handle.settings.load_full();
+        let lists = handle.applied.lists.load_full();
         let mut tasks = JoinSet::new();
         for discovery in &lists.usable {
-            tasks.spawn(Follower::new(front, discovery).follow());
+            tasks.spawn(Follower::new(handle, discovery).follow());
         }
         if let Some(lists) = lists.all.clone() {
-            tasks.spawn(sweep(Arc::clone(front), lists));
+            tasks.spawn(sweep(Arc::clone(handle), lists));
         }
-        while Arc::ptr_eq(&settings, &front.settings.load())
-            && Arc::ptr_eq(&lists, &front.applied.lists.load())
+        while Arc::ptr_eq(&settings, &handle.settings.load())
+            && Arc::ptr_eq(&lists, &handle.applied.lists.load())
         {
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
         // Another config: its tasks begin anew, and what they would write is written by those.
         tasks.shutdown().await;
-        front.meters.lists().clear();
-        let lists = front.applied.lists.load_full();
-        front
+        handle.meters.lists().clear();
+        let lists = handle.applied.lists.load_full();
+        handle
             .applied
             .unreadable()
             .retain(|name, _| lists.usable.iter().any(|list| list.name == *name));
@@ -78,17 +71,17 @@ async fn follow_all(front: &Arc<Front>) {
 }
 
 /// Whether this node is the one that asks for the list of this name.
-fn is_mine(front: &Front, list: &str) -> bool {
-    if !front.is_ready() {
+fn is_mine(handle: &NodeHandle, list: &str) -> bool {
+    if !handle.is_ready() {
         return false;
     }
-    let view = front.view.load();
+    let view = handle.view.load();
     let Some(fleet) = view.fleet() else {
         return true;
     };
     let seats = fleet.members.iter();
     // Any node can delete the targets of a list that was removed.
-    let item = front.applied.get(DISCOVER, list);
+    let item = handle.applied.get(DISCOVER, list);
     let can_read = |name| item.as_ref().is_none_or(|item| item.nodes.contains(name));
     let able = seats.filter(|seat| seat.state == "alive" && can_read(&seat.name));
     let members: Vec<Member> = able
@@ -110,7 +103,7 @@ fn is_mine(front: &Front, list: &str) -> bool {
 
 /// One list, as long as the config has it.
 struct Follower {
-    front: Arc<Front>,
+    handle: Arc<NodeHandle>,
     discovery: Discovery,
     way: Way,
     /// What the list had last, as far as it could be read.
@@ -128,7 +121,7 @@ enum Way {
 }
 
 impl Follower {
-    fn new(front: &Arc<Front>, discovery: &Discovery) -> Self {
+    fn new(handle: &Arc<NodeHandle>, discovery: &Discovery) -> Self {
         let refresh = discovery.refresh;
         let way = match &discovery.list {
             List::Files(patterns) => Way::Files(Box::new(Files::new(patterns))),
@@ -136,7 +129,7 @@ impl Follower {
             List::Dns(records) => Way::Names(Box::new(Names::new(records, refresh))),
         };
         Self {
-            front: Arc::clone(front),
+            handle: Arc::clone(handle),
             discovery: discovery.clone(),
             way,
             listing: None,
@@ -149,23 +142,23 @@ impl Follower {
     async fn follow(mut self) {
         loop {
             let name = &self.discovery.name;
-            let is_mine = is_mine(&self.front, name);
+            let is_mine = is_mine(&self.handle, name);
             // A node that has passed the list on keeps trying, so that it can take it back.
-            let is_retrying = self.front.applied.unreadable().contains_key(name);
+            let is_retrying = self.handle.applied.unreadable().contains_key(name);
             if is_mine || is_retrying {
                 self.turn(is_mine).await;
             } else {
                 // Whoever has it now may write something else: begin anew if it comes back.
                 self.listing = None;
                 self.way.forget();
-                self.front.meters.lists().remove(&self.discovery.name);
+                self.handle.meters.lists().remove(&self.discovery.name);
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
     async fn turn(&mut self, is_mine: bool) {
-        let now = self.front.clock.now();
+        let now = self.handle.clock.now();
         let look = match &mut self.way {
             Way::Files(files) => files.look(now >= self.again).await,
             Way::Service(service) => service.look(now).await,
@@ -186,7 +179,7 @@ impl Follower {
         let defined = listing.map(|listing| self.discovery.define(&listing.found, &env));
         let (defined, wrong) = defined.unwrap_or_default();
         self.refuse(wrong);
-        if write(&self.front, &self.discovery, defined, is_partial).await {
+        if write(&self.handle, &self.discovery, defined, is_partial).await {
             self.again = now + self.discovery.refresh;
         }
     }
@@ -194,7 +187,7 @@ impl Follower {
     /// Publishes whether this node can read the list. Returns whether it is responsible for the
     /// list: it follows it, or no node can.
     fn report(&self, is_mine: bool) -> bool {
-        let (name, applied) = (Arc::clone(&self.discovery.name), &self.front.applied);
+        let (name, applied) = (Arc::clone(&self.discovery.name), &self.handle.applied);
         let listing = self.listing.as_ref();
         let has_nothing =
             listing.is_none_or(|listing| listing.is_partial && listing.found.is_empty());
@@ -207,13 +200,13 @@ impl Follower {
             Some(error) => applied.unreadable().insert(Arc::clone(&name), error),
             None => applied.unreadable().remove(&name),
         };
-        let listed = Listed {
+        let listed = DiscoveryMeters {
             is_readable: self.told.is_none(),
             targets: listing.map_or(0, |listing| listing.found.len()),
         };
         match is_mine || is_unserved {
-            true => self.front.meters.lists().insert(name, listed),
-            false => self.front.meters.lists().remove(&name),
+            true => self.handle.meters.lists().insert(name, listed),
+            false => self.handle.meters.lists().remove(&name),
         };
         is_mine || is_unserved
     }
@@ -258,11 +251,11 @@ impl Way {
 }
 
 /// Takes away what was found by lists that the config has no more.
-async fn sweep(front: Arc<Front>, lists: Vec<Arc<str>>) {
+async fn sweep(handle: Arc<NodeHandle>, lists: Vec<Arc<str>>) {
     loop {
         tokio::time::sleep(SWEEP_AFTER).await;
         let is_known = |name: &str| lists.iter().any(|list| **list == *name);
-        write::sweep(&front, |name| !is_known(name) && is_mine(&front, name)).await;
+        write::sweep(&handle, |name| !is_known(name) && is_mine(&handle, name)).await;
         tokio::time::sleep(Duration::from_mins(10)).await;
     }
 }

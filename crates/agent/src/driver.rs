@@ -7,7 +7,7 @@
 //! Does not know how a probe is made or why a check is due.
 
 mod alerts;
-mod courier;
+mod dispatcher;
 mod heartbeats;
 mod measure;
 mod prepare;
@@ -35,23 +35,21 @@ use probes::{Finished, Job, Shared, Workers};
 use tokio::sync::oneshot;
 use transport::{Arrival, Transport};
 
-use crate::disk::Disk;
-use crate::front::{Ask, Asks, Front, Told};
-use crate::notices;
+use crate::handle::{AccountResult, NodeHandle, NodeRequest, RequestQueue};
+use crate::storage::disk::Disk;
+use crate::telemetry::notices;
 use prepare::{Defined, Outfit, Preparer};
 use remember::Remembered;
 use sections::Sections;
 use shortage::Shortage;
 
-pub(crate) use courier::Courier;
-pub(crate) use reload::Fixed;
+pub(crate) use dispatcher::Dispatcher;
+pub(crate) use reload::RestartSettings;
 pub(crate) use sections::LocalFile;
-pub(crate) use shortage::Room;
+pub(crate) use shortage::Capacity;
 
 /// How often the driver wakes for the schedule at most: later costs punctuality, sooner CPU.
 pub(crate) const TICK: Duration = Duration::from_millis(4);
-/// How many messages may wait.
-pub(crate) const QUEUE: usize = 8_192;
 /// How many messages are taken before the schedule is looked at again.
 const BATCH: usize = 256;
 const WALL_CLOCK_EVERY: Duration = Duration::from_secs(1);
@@ -68,7 +66,7 @@ pub(crate) enum Message {
     /// The disk has this batch and all before it.
     Persisted(Batch),
     /// API or page ask.
-    Ask(Ask),
+    Request(NodeRequest),
     /// Bytes came from another node.
     Arrived(Arrival),
     /// A history message to send to another node.
@@ -91,16 +89,16 @@ pub(crate) enum Message {
 #[derive(Clone, Debug)]
 pub(crate) struct Queue(pub(crate) SyncSender<Message>);
 
-impl Asks for Queue {
-    fn ask(&self, ask: Ask) -> bool {
-        self.0.try_send(Message::Ask(ask)).is_ok()
+impl RequestQueue for Queue {
+    fn try_send(&self, ask: NodeRequest) -> bool {
+        self.0.try_send(Message::Request(ask)).is_ok()
     }
 }
 
 /// The loop's state.
 pub(crate) struct Driver {
     node: Node,
-    front: Arc<Front>,
+    handle: Arc<NodeHandle>,
     queue: SyncSender<Message>,
     workers: Workers,
     shared: Arc<Shared>,
@@ -110,7 +108,7 @@ pub(crate) struct Driver {
     /// The way to other nodes; none for a node alone.
     cluster: Option<Transport>,
     /// Set when the node has left the cluster or its name was refused.
-    ending: Option<Ending>,
+    ending: Option<ExitReason>,
     /// What is checked here, by slot: in a cluster a part of all.
     defined: HashMap<Slot, Defined>,
     preparer: Preparer,
@@ -122,11 +120,11 @@ pub(crate) struct Driver {
     waiting: BTreeMap<Request, Reply>,
     last_request: Request,
     config_path: Option<PathBuf>,
-    courier: Courier,
+    dispatcher: Dispatcher,
     sections: Sections,
     /// When the windows that come next are looked up again.
     plan_at: Time,
-    fixed: Fixed,
+    fixed: RestartSettings,
     shortage: Shortage,
     reloading: Vec<oneshot::Sender<Result<Diff, Vec<ConfigError>>>>,
     is_reloading: bool,
@@ -154,12 +152,12 @@ pub(crate) struct Driver {
 enum Reply {
     Put(oneshot::Sender<Result<Answer, Vec<String>>>),
     Other(oneshot::Sender<Answer>),
-    Account(oneshot::Sender<Told>),
+    Account(oneshot::Sender<AccountResult>),
 }
 
 /// Why the driver ended by itself.
 #[derive(Debug)]
-pub(crate) enum Ending {
+pub(crate) enum ExitReason {
     /// It left the cluster.
     Left,
     /// Another live node has its name.
@@ -180,7 +178,7 @@ pub(crate) struct Parts {
     /// The node, nothing given to it yet.
     pub(crate) node: Node,
     /// What readers see.
-    pub(crate) front: Arc<Front>,
+    pub(crate) handle: Arc<NodeHandle>,
     /// The driver's own queue.
     pub(crate) queue: SyncSender<Message>,
     /// Where probes run.
@@ -192,15 +190,15 @@ pub(crate) struct Parts {
     /// The way to other nodes.
     pub(crate) cluster: Option<Transport>,
     /// Delivers alerts.
-    pub(crate) courier: Courier,
+    pub(crate) dispatcher: Dispatcher,
     /// The cluster-wide sections of this node's file.
     pub(crate) local: LocalFile,
     /// Where the config was read, for reloads.
     pub(crate) config_path: Option<PathBuf>,
     /// The cluster's settings as they were read.
-    pub(crate) fixed: Fixed,
+    pub(crate) fixed: RestartSettings,
     /// How many checks may run at once, and why.
-    pub(crate) room: Room,
+    pub(crate) room: Capacity,
 }
 
 impl Driver {
@@ -209,13 +207,13 @@ impl Driver {
     pub(crate) fn new(parts: Parts, records: Vec<health::Record>, file: File) -> Self {
         let Parts {
             node,
-            front,
+            handle,
             queue,
             workers,
             shared,
             disk,
             cluster,
-            courier,
+            dispatcher,
             local,
             config_path,
             fixed,
@@ -224,11 +222,11 @@ impl Driver {
         let targets = file.targets.as_ref();
         let targets = targets.filter(|_| config_path.is_none());
         let own = targets.map_or_else(Vec::new, |targets| targets.definitions.clone());
-        let guard = guard(&front);
+        let guard = guard(&handle);
         let mut driver = Self {
             guard,
             node,
-            front,
+            handle,
             queue,
             workers,
             shared,
@@ -244,7 +242,7 @@ impl Driver {
             waiting: BTreeMap::new(),
             last_request: Request(0),
             config_path,
-            courier,
+            dispatcher,
             sections: Sections::default(),
             plan_at: Time::ZERO,
             fixed,
@@ -263,12 +261,12 @@ impl Driver {
             api_refused: 0,
             remembered: Remembered::default(),
         };
-        let runs_programs = driver.front.settings.load().runs_programs;
+        let runs_programs = driver.handle.settings.load().runs_programs;
         driver.shared.allow_programs(runs_programs);
         driver.tell_wall_clock();
         driver.give(Input::Restored(records));
         let unreadable = driver.node.tally().unreadable;
-        driver.front.meters.store_unreadable.set(unreadable);
+        driver.handle.meters.store_unreadable.set(unreadable);
         if unreadable > 0 {
             tracing::warn!(
                 records = unreadable,
@@ -284,7 +282,7 @@ impl Driver {
 
     /// Runs until [`Message::Stop`], or tells why it ended by itself; on the way out writes what still
     /// waits.
-    pub(crate) fn run(mut self, messages: &Receiver<Message>) -> Option<Ending> {
+    pub(crate) fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
         let mut stopping = false;
         while !stopping {
             let first = messages.recv_timeout(self.until_wake());
@@ -303,7 +301,7 @@ impl Driver {
                 taken += 1;
             }
             // The channel has no length, so report how many were drained: a lower bound.
-            self.front.meters.queue_driver.set(taken as u64 - 1);
+            self.handle.meters.queue_driver.set(taken as u64 - 1);
             self.turn();
             stopping |= self.ending.is_some();
         }
@@ -316,7 +314,7 @@ impl Driver {
         if self.awaits_history() {
             return TICK;
         }
-        let now = self.front.clock.now();
+        let now = self.handle.clock.now();
         let wake = self
             .node
             .deadline()
@@ -329,10 +327,10 @@ impl Driver {
     fn turn(&mut self) {
         // Boot is not complete until the initial load is on disk.
         if self.synced >= self.loaded {
-            self.front.pulse.turn(self.front.clock.now());
+            self.handle.liveness.turn(self.handle.clock.now());
         }
         self.take_heartbeats();
-        if self.front.clock.now() >= self.wall_at {
+        if self.handle.clock.now() >= self.wall_at {
             self.report_refusals();
             self.tell_wall_clock();
         }
@@ -352,8 +350,8 @@ impl Driver {
     }
 
     fn tell_wall_clock(&mut self) {
-        let wall = self.front.clock.wall();
-        self.wall_at = self.front.clock.now() + WALL_CLOCK_EVERY;
+        let wall = self.handle.clock.wall();
+        self.wall_at = self.handle.clock.now() + WALL_CLOCK_EVERY;
         self.give(Input::WallClock(wall));
         self.look_up_windows();
     }
@@ -366,7 +364,7 @@ impl Driver {
             Message::Persisted(batch) => {
                 self.persisted(batch);
             }
-            Message::Ask(ask) => self.ask(ask),
+            Message::Request(ask) => self.ask(ask),
             Message::Arrived(Arrival { from, way, bytes }) => {
                 self.give(Input::Received(from, way, bytes));
             }
@@ -386,13 +384,13 @@ impl Driver {
     fn persisted(&mut self, batch: Batch) {
         self.synced = self.synced.max(batch);
         let waits = self.synced < self.last_batch;
-        self.unsynced_since = waits.then(|| self.front.clock.now());
+        self.unsynced_since = waits.then(|| self.handle.clock.now());
         self.give(Input::Persisted(batch));
     }
 
     /// Treats the writes of a hanging disk as done, so that it cannot hide outages from readers.
     fn mind_the_disk(&mut self) {
-        let now = self.front.clock.now();
+        let now = self.handle.clock.now();
         if self
             .unsynced_since
             .is_some_and(|since| now.since(since) > DISK_PATIENCE)
@@ -404,7 +402,7 @@ impl Driver {
 
     fn finished(&mut self, batch: Vec<Finished>) {
         for finished in batch {
-            self.front
+            self.handle
                 .meters
                 .lag
                 .observe(finished.started.since(finished.check.due));
@@ -431,12 +429,12 @@ impl Driver {
 
     fn give(&mut self, input: Input) {
         if let Input::Load(file) = &input {
-            let now = self.front.clock.now();
+            let now = self.handle.clock.now();
             let targets = file.targets.as_ref();
             let count = targets.map_or(0, |targets| targets.definitions.len());
-            self.front.pulse.take_in(now, count);
+            self.handle.liveness.take_in(now, count);
         }
-        self.node.handle(self.front.clock.now(), input);
+        self.node.handle(self.handle.clock.now(), input);
         while let Some(output) = self.node.poll() {
             self.carry_out(output);
         }
@@ -449,35 +447,38 @@ impl Driver {
             Output::Persist { batch, writes } => {
                 self.last_batch = batch;
                 self.unsynced_since
-                    .get_or_insert_with(|| self.front.clock.now());
+                    .get_or_insert_with(|| self.handle.clock.now());
                 self.disk.write(batch, writes);
             }
             Output::View(view) => {
                 if let Some(fleet) = view.fleet().filter(|_| !self.is_leaving) {
-                    self.front.ready.store(fleet.is_ready, Relaxed);
+                    self.handle.ready.store(fleet.is_ready, Relaxed);
                 }
-                self.front.view.store(view);
+                self.handle.view.store(view);
             }
             Output::Send(to, way, bytes) => self.send(to, way, bytes),
             Output::Notice(notice) => notices::say(&notice),
             Output::Alert(message) => self.alert(message),
             Output::Heartbeat(check, outcome) => self.job_checked(check, *outcome),
-            Output::Warned(target, warnings) => self.front.warned(target, warnings),
-            Output::Board(board) => self.front.board.store(board),
+            Output::Warned(target, warnings) => self.handle.warned(target, warnings),
+            Output::Board(board) => self.handle.board.store(board),
             Output::Refused { name, at } => {
-                self.ending.get_or_insert(Ending::Refused { name, at });
+                self.ending.get_or_insert(ExitReason::Refused { name, at });
             }
             Output::Left => {
-                self.ending.get_or_insert(Ending::Left);
+                self.ending.get_or_insert(ExitReason::Left);
             }
             Output::Event(event) => {
-                self.front.meters.transitions_to(event.transition.to).add(1);
+                self.handle
+                    .meters
+                    .transitions_to(event.transition.to)
+                    .add(1);
                 notices::transition(&event);
                 self.remember_turn(&event);
-                self.front.events.push(event);
+                self.handle.events.push(event);
             }
             Output::Past(version, events) => {
-                self.front
+                self.handle
                     .events
                     .restore(version.origin, version.seq, events)
             }
@@ -488,12 +489,12 @@ impl Driver {
             Output::Undefine(slot) => {
                 self.remembered.forget(slot);
                 self.undefine(slot);
-                self.front.figures.forget(slot);
+                self.handle.statistics.forget(slot);
                 self.workers.forget(slot);
             }
             Output::Answer(request, answer) => self.reply(request, answer),
             Output::Inquired(inquiry, slot) => {
-                let findings = self.front.figures.findings(slot);
+                let findings = self.handle.statistics.findings(slot);
                 self.give(Input::Tell(inquiry, Box::new(findings)));
             }
             Output::Told(request, told) => {
@@ -501,12 +502,13 @@ impl Driver {
                     let _ = reply.send(told);
                 }
             }
-            Output::Posted(from, bytes) if crate::latency::receive(&self.front, &from, &bytes) => {}
-            Output::Posted(from, bytes) => self.front.memory.heard(from, bytes),
+            Output::Posted(from, bytes)
+                if crate::handle::latency::receive(&self.handle, &from, &bytes) => {}
+            Output::Posted(from, bytes) => self.handle.history.heard(from, bytes),
             Output::Loaded(diff) => {
                 // A clustered node is ready only once it has also caught up with its peers.
                 if self.cluster.is_none() && !self.is_leaving {
-                    self.front.ready.store(true, Relaxed);
+                    self.handle.ready.store(true, Relaxed);
                 }
                 self.loaded(*diff);
             }
@@ -525,44 +527,49 @@ impl Driver {
     /// Hands everything over, then ends; a node alone ends at once.
     fn leave(&mut self) {
         self.is_leaving = true;
-        self.front.ready.store(false, Relaxed);
+        self.handle.ready.store(false, Relaxed);
         self.drain_and_leave();
     }
 
     fn judged(&mut self, slot: Slot, finding: Finding) {
-        self.front.meters.judged(finding);
+        self.handle.meters.judged(finding);
         let finished = self
             .in_hand
             .as_ref()
             .expect("a judgement follows its outcome");
         let (at, outcome) = (finished.finished, &finished.outcome);
-        let wall = self.front.clock.wall_at(at);
-        self.front.figures.record(slot, at, wall, finding, outcome);
+        let wall = self.handle.clock.wall_at(at);
+        self.handle
+            .statistics
+            .record(slot, at, wall, finding, outcome);
         let took = outcome.phases.total();
         self.remember(slot, wall, finding, took);
     }
 
-    fn ask(&mut self, ask: Ask) {
+    fn ask(&mut self, ask: NodeRequest) {
         // While the disk fails, writes are refused by dropping the reply channel.
-        let is_write = matches!(ask, Ask::Put(..) | Ask::Delete(..) | Ask::Silence(..));
+        let is_write = matches!(
+            ask,
+            NodeRequest::Put(..) | NodeRequest::Delete(..) | NodeRequest::Silence(..)
+        );
         if is_write && self.disk.state().is_failing.load(Relaxed) {
             return;
         }
         match ask {
-            Ask::Put(definition, reply) => self.put(definition, reply),
-            Ask::Delete(name, reply) => {
+            NodeRequest::Put(definition, reply) => self.put(definition, reply),
+            NodeRequest::Delete(name, reply) => {
                 let request = self.wait_for(Reply::Other(reply));
                 self.give(Input::Delete(request, name));
             }
-            Ask::Drain(reply) => {
+            NodeRequest::Drain(reply) => {
                 let request = self.wait_for(Reply::Other(reply));
                 self.give(Input::Drain(request));
             }
-            Ask::Forget(name, reply) => {
+            NodeRequest::Forget(name, reply) => {
                 let request = self.wait_for(Reply::Other(reply));
                 self.give(Input::Forget(request, name));
             }
-            Ask::Leave(reply) => {
+            NodeRequest::Leave(reply) => {
                 let answer = match self.cluster {
                     Some(_) => Answer::Accepted,
                     None => Answer::NoCluster,
@@ -572,19 +579,19 @@ impl Driver {
                     self.leave();
                 }
             }
-            Ask::Account(name, reply) => {
+            NodeRequest::Account(name, reply) => {
                 let request = self.wait_for(Reply::Account(reply));
                 self.give(Input::Inquire(request, name));
             }
-            Ask::Silence(silence, reply) => {
+            NodeRequest::Silence(silence, reply) => {
                 let request = self.wait_for(Reply::Other(reply));
                 self.give(Input::Silence(request, silence));
             }
-            Ask::Heartbeats(_) => self.take_heartbeats(),
-            Ask::Test(sink, reply) => self.test_sink(&sink, reply),
-            Ask::Backup(reply) => self.disk.snapshot(reply),
-            Ask::Post(to, bytes) => self.give(Input::Post(to, bytes)),
-            Ask::Reload(cause, reply) => {
+            NodeRequest::Heartbeats(_) => self.take_heartbeats(),
+            NodeRequest::Test(sink, reply) => self.test_sink(&sink, reply),
+            NodeRequest::Backup(reply) => self.disk.snapshot(reply),
+            NodeRequest::Post(to, bytes) => self.give(Input::Post(to, bytes)),
+            NodeRequest::Reload(cause, reply) => {
                 self.reloading.push(reply);
                 self.reload(cause);
             }
@@ -592,7 +599,7 @@ impl Driver {
     }
 
     fn put(&mut self, definition: Definition, reply: oneshot::Sender<Result<Answer, Vec<String>>>) {
-        let is_found = crate::discover::found_by(&definition).is_some();
+        let is_found = crate::handle::found_by(&definition).is_some();
         if !is_found && let Err(why) = self.outfit(&definition) {
             let _ = reply.send(Err(vec![why.to_string()]));
             return;
@@ -610,7 +617,7 @@ impl Driver {
     fn reply(&mut self, request: Request, answer: Answer) {
         // The write may not be on disk. Dropping the reply tells the client that it is unconfirmed.
         let is_failing = self.disk.state().is_failing.load(Relaxed);
-        self.front.meters.store_failing.set(u64::from(is_failing));
+        self.handle.meters.store_failing.set(u64::from(is_failing));
         if is_failing {
             self.waiting.remove(&request);
             return;
@@ -628,14 +635,14 @@ impl Driver {
         self.give(Input::Stop);
         self.remembered.is_due = true;
         self.hand_over();
-        self.front.memory.stop();
+        self.handle.history.stop();
         if let Some(transport) = self.cluster.take() {
             // Give the leave message time to go out.
             transport.close(Duration::from_millis(300));
         }
-        let end = self.front.clock.now() + Duration::from_secs(1);
+        let end = self.handle.clock.now() + Duration::from_secs(1);
         while self.synced < self.last_batch {
-            match messages.recv_timeout(end.since(self.front.clock.now())) {
+            match messages.recv_timeout(end.since(self.handle.clock.now())) {
                 Ok(Message::Persisted(batch)) => {
                     self.synced = batch;
                     self.give(Input::Persisted(batch));
@@ -647,6 +654,6 @@ impl Driver {
     }
 }
 
-fn guard(front: &Front) -> Arc<Guard> {
-    Arc::new(Guard::opening(front.settings.load().allow_targets.clone()))
+fn guard(handle: &NodeHandle) -> Arc<Guard> {
+    Arc::new(Guard::opening(handle.settings.load().allow_targets.clone()))
 }

@@ -1,26 +1,19 @@
-//! Sockets, disk, clock, probes, API and page around one [`health`] node.
+//! Runs one [`health`] node: its event loop, storage, HTTP API and web UI.
 //!
-//! Start reading at `driver.rs`: one loop, one queue, one node. Does not know how a verdict is
-//! reached or when a check is due; that is `health`'s.
+//! Start reading at `driver.rs`. The `health` crate schedules checks and decides their status; this
+//! crate performs the I/O. Each module imports only from the layers below it:
+//!
+//! 1. `run`: startup, signals and shutdown.
+//! 2. `driver` (the event loop), [`web`] (API and UI) and `discover` (target discovery).
+//! 3. [`handle`]: the state that the driver publishes and the requests that it accepts.
+//! 4. [`storage`] and [`telemetry`].
 
-pub mod api;
-mod applied;
-pub mod backup;
 mod discover;
-pub mod disk;
 mod driver;
-pub mod events;
-pub mod figures;
-pub mod front;
-pub mod history;
-mod latency;
-pub mod log;
-pub mod meters;
-mod notices;
-pub mod page;
-pub mod pulse;
+pub mod handle;
 mod run;
-mod supervisor;
+pub mod storage;
+pub mod telemetry;
 pub mod web;
 
 pub use run::{DATA_DIR, EarlySignals, RunError, RunOptions, check, run};

@@ -2,10 +2,10 @@
 //!
 //! Threads: the driver, one probe worker per core, the disk, and this one, which listens to signals
 //! and serves the API. Whatever may take long at a start (a large config, a slow disk, a silent name
-//! server) happens on another thread than this: `run/boot.rs`, `run/find.rs`.
+//! server) happens on another thread than this: `run/boot.rs`, `run/join.rs`.
 
 mod boot;
-mod find;
+mod join;
 mod limits;
 mod report;
 mod signals;
@@ -24,12 +24,12 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use transport::Address;
 
-use crate::disk::OpenError;
-use crate::driver::{Message, QUEUE, Queue};
-use crate::front::{Front, Identity, Settings};
-use crate::log::Log;
-use crate::pulse::Life;
-use crate::supervisor::Supervisor;
+use crate::driver::{Message, Queue};
+use crate::handle::{Identity, NodeHandle, QUEUE_CAPACITY, Settings};
+use crate::storage::disk::OpenError;
+use crate::telemetry::liveness::Liveness;
+use crate::telemetry::log::Log;
+use crate::telemetry::supervisor::Supervisor;
 use crate::web;
 use boot::Boot;
 use limits::Limits;
@@ -150,7 +150,7 @@ pub fn run(options: RunOptions) -> Result<(), RunError> {
 async fn serve(options: RunOptions) -> Result<(), RunError> {
     // First of all: a signal that comes while files are read must neither end the process nor wait.
     let mut signals = Signals::listen(&options.signals)?;
-    let (queue, messages) = sync_channel(QUEUE);
+    let (queue, messages) = sync_channel(QUEUE_CAPACITY);
     let path = options.config.clone();
     let reading = tokio::task::spawn_blocking(move || config::begin(path.as_deref()));
     let (config, rest) = tokio::select! {
@@ -165,12 +165,16 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     let address = listener
         .local_addr()
         .map_err(|error| RunError::Machine(error.to_string()))?;
-    let front = Arc::new(front(&config, address, &queue, options.log.clone()));
+    let handle = Arc::new(handle(&config, address, &queue, options.log.clone()));
     let is_clustered = config.cluster.listen.is_some();
-    let server = tokio::spawn(web::serve(listener, Arc::clone(&front), limits.connections));
-    tokio::spawn(report::watch(Arc::clone(&front)));
+    let server = tokio::spawn(web::serve(
+        listener,
+        Arc::clone(&handle),
+        limits.connections,
+    ));
+    tokio::spawn(report::watch(Arc::clone(&handle)));
     if let Some(own) = config.cluster.listen {
-        find::others((&config.cluster.join, own), &front, &queue);
+        join::others((&config.cluster.join, own), &handle, &queue);
     }
 
     let boot = Boot {
@@ -178,7 +182,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         rest,
         options,
         limits,
-        front: Arc::clone(&front),
+        handle: Arc::clone(&handle),
         queue: queue.clone(),
     };
     let driver = start(boot, messages)?;
@@ -187,8 +191,8 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         () = signals.wait_for_end(&queue) => None,
         ended = &mut driver => Some(ended),
     };
-    front.supervisor.stops();
-    if ended.is_none() && matches!(front.life(), Life::Loading(..)) {
+    handle.supervisor.stops();
+    if ended.is_none() && matches!(handle.liveness(), Liveness::Loading(..)) {
         // Nothing was checked yet, and the store file can be left at any moment.
         tracing::info!("stopped while loading");
         return Ok(());
@@ -201,7 +205,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
             ended = &mut driver => Some(ended),
         };
     }
-    front.stopping.send_replace(true);
+    handle.stopping.send_replace(true);
     if ended.is_none() {
         let stopping = async {
             insist(&queue, || Message::Stop).await;
@@ -308,12 +312,12 @@ async fn listen(address: SocketAddr) -> Result<TcpListener, RunError> {
         })
 }
 
-fn front(
+fn handle(
     config: &Config,
     address: SocketAddr,
     queue: &SyncSender<Message>,
     log: Option<Log>,
-) -> Front {
+) -> NodeHandle {
     let clock = Clock::start();
     let identity = Identity {
         name: Arc::clone(&config.node.name),
@@ -324,8 +328,8 @@ fn front(
         incarnation: clock.wall().0,
     };
     let settings = Settings::of(config);
-    let mut front = Front::new(clock, identity, settings, Box::new(Queue(queue.clone())));
-    front.log = log;
-    front.supervisor = Supervisor::of_this_process();
-    front
+    let mut handle = NodeHandle::new(clock, identity, settings, Box::new(Queue(queue.clone())));
+    handle.log = log;
+    handle.supervisor = Supervisor::of_this_process();
+    handle
 }

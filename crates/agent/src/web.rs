@@ -2,9 +2,11 @@
 //!
 //! Start reading at [`router`]. Does not know what is answered.
 
-mod admit;
-mod gate;
-mod serve;
+pub mod api;
+mod auth;
+mod loading;
+mod server;
+mod ui;
 
 use std::sync::Arc;
 
@@ -15,29 +17,28 @@ use axum::http::header::{self, HeaderValue};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::Response;
 
-use crate::api::{self, AppState, Problem, Said};
-use crate::front::Front;
-use crate::page;
+use crate::handle::NodeHandle;
+use api::{AppState, ErrorText, Problem};
 
-pub use serve::serve;
+pub use server::serve;
 
 /// API and page over `front`, with up to 512 streams of events.
-pub fn router(front: Arc<Front>) -> Router {
-    router_with(front, 512)
+pub fn router(handle: Arc<NodeHandle>) -> Router {
+    router_with(handle, 512)
 }
 
 /// API and page over `front`, with so many streams of events at a time.
-fn router_with(front: Arc<Front>, streams: usize) -> Router {
-    let app = Arc::new(AppState::new(front, streams));
+fn router_with(handle: Arc<NodeHandle>, streams: usize) -> Router {
+    let app = Arc::new(AppState::new(handle, streams));
     let mut router = Router::new();
-    for (path, methods) in api::routes().into_iter().chain(page::routes()) {
+    for (path, methods) in api::routes().into_iter().chain(ui::routes()) {
         router = router.route(path, methods);
     }
     router
         .fallback(nothing_here)
         .method_not_allowed_fallback(wrong_method)
-        .layer(from_fn_with_state(Arc::clone(&app), gate::gate))
-        .layer(from_fn_with_state(Arc::clone(&app), admit::admit))
+        .layer(from_fn_with_state(Arc::clone(&app), loading::gate))
+        .layer(from_fn_with_state(Arc::clone(&app), auth::admit))
         .layer(from_fn(in_alertmanagers_words))
         .layer(map_response(harden))
         .with_state(app)
@@ -54,7 +55,7 @@ fn accepts_html(request: &Request) -> bool {
 
 async fn nothing_here(State(app): State<Arc<AppState>>, request: Request) -> Response {
     if accepts_html(&request) {
-        return page::not_found(&app, "There is no such page.");
+        return ui::not_found(&app, "There is no such page.");
     }
     Problem::not_found(format!(
         "nothing is served at '{}'; /openapi.json lists what is",
@@ -80,8 +81,8 @@ async fn in_alertmanagers_words(request: Request, next: Next) -> Response {
     let accepted = request.headers().get(header::ACCEPT);
     let is_its_client = accepted.is_some_and(|accepted| accepted == "application/json");
     let mut response = next.run(request).await;
-    let said = response.extensions_mut().remove::<Said>();
-    if let Some(Said(said)) = said.filter(|_| is_its_path && is_its_client) {
+    let said = response.extensions_mut().remove::<ErrorText>();
+    if let Some(ErrorText(said)) = said.filter(|_| is_its_path && is_its_client) {
         *response.body_mut() = Body::from(serde_json::Value::from(said).to_string());
         let kind = HeaderValue::from_static("application/json");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);

@@ -6,8 +6,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use agent::backup::Unusable;
-use agent::disk::{self, RestoreError};
+use agent::storage::backup::InvalidBackup;
+use agent::storage::disk::{self, RestoreError};
 
 use crate::arguments::Restore;
 use crate::client::Client;
@@ -38,7 +38,7 @@ pub(crate) fn at_rest(directory: &Path, file: &Path) -> Result<ExitCode, Failure
     };
     write(file, |to| {
         snapshot
-            .write(agent::history::at_rest(directory)?, to)
+            .write(agent::storage::history::at_rest(directory)?, to)
             .map(drop)
     })
 }
@@ -85,7 +85,7 @@ fn beside(file: &Path) -> PathBuf {
 fn fill_and_check(
     new: &Path,
     fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> Result<u64, Unusable> {
+) -> Result<u64, InvalidBackup> {
     let mut options = OpenOptions::new();
     // It may hold passwords of targets.
     let options = options.write(true).create(true).truncate(true).mode(0o600);
@@ -94,14 +94,14 @@ fn fill_and_check(
     let written = to.into_inner().map_err(io::IntoInnerError::into_error)?;
     written.sync_all()?;
     let back = BufReader::new(File::open(new)?);
-    agent::backup::read(back, |_| Ok::<_, Unusable>(()))
+    agent::storage::backup::read(back, |_| Ok::<_, InvalidBackup>(()))
 }
 
 /// Puts a backup where a node keeps its store.
 pub(crate) fn restore(what: &Restore) -> Result<ExitCode, Failure> {
     let restored = disk::restore(&what.data_dir, &what.file, what.force);
     let restored = restored.map_err(|error| match error {
-        RestoreError::Unusable(..) => Failure::Input(error.to_string()),
+        RestoreError::InvalidBackup(..) => Failure::Input(error.to_string()),
         other => Failure::Other(other.to_string()),
     })?;
     let (directory, records) = (what.data_dir.display(), thousands_of(restored.records));

@@ -5,7 +5,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use agent::log::Log;
+use agent::telemetry::log::Log;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
 use tracing::level_filters::LevelFilter;

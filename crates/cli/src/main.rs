@@ -64,7 +64,7 @@ fn main() -> ExitCode {
 fn perform(
     arguments: &Arguments,
     signals: agent::EarlySignals,
-    log: Option<agent::log::Log>,
+    log: Option<agent::telemetry::log::Log>,
 ) -> Result<ExitCode, Failure> {
     let node = || Client::new(&arguments.node, arguments.verb.is_for_one_node());
     match &arguments.verb {

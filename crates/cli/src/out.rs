@@ -8,7 +8,7 @@ use std::process;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use agent::log::Log;
+use agent::telemetry::log::Log;
 
 /// One line of an answer.
 pub(crate) fn say(line: impl AsRef<str>) {

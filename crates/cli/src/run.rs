@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use agent::log::Log;
+use agent::telemetry::log::Log;
 use agent::{EarlySignals, RunError, RunOptions};
 use import::Source;
 

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use agent::history::percent_in_words;
+use agent::storage::history::percent_in_words;
 use serde_json::{Value, json};
 
 use crate::arguments::Uptime;

@@ -1,6 +1,6 @@
 //! Where alerts go and how they look: one message to one sink. Start reading at [`Way`].
 //!
-//! Does not know why anything is told, nor when (`driver/courier.rs`).
+//! Does not know why anything is told, nor when (`driver/dispatcher.rs`).
 
 mod alertmanager;
 mod channel;

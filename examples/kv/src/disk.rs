@@ -121,7 +121,7 @@ impl Inbox {
                 && let Err(error) = commit(database, writes)
             {
                 // Nothing is confirmed from here on; a real product would try again and say so
-                // to its callers (crates/agent/src/disk.rs does).
+                // to its callers (crates/agent/src/storage/disk.rs does).
                 tracing::error!(%error, "the disk has failed: restart this node when it is mended");
                 return;
             }

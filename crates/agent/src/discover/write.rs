@@ -8,13 +8,12 @@ use discovery::config::Discovery;
 use health::{Answer, Definition, Row, Source, View};
 use tokio::task::JoinSet;
 
-use super::found_by;
-use crate::front::{Front, Unanswered};
+use crate::handle::{NodeHandle, QUEUE_CAPACITY, RequestError, found_by};
 
 /// Writes under way at once; the disk takes many with one flush.
 const AT_ONCE: usize = 256;
 /// The same for long lists; a quarter of the driver's queue.
-const AT_ONCE_MAX: usize = crate::driver::QUEUE / 4;
+const AT_ONCE_MAX: usize = QUEUE_CAPACITY / 4;
 
 enum Change {
     Define(Box<Definition>),
@@ -23,13 +22,13 @@ enum Change {
 
 /// Defines what the list has and takes away what it has no more; whether all of it is written.
 pub(super) async fn write(
-    front: &Arc<Front>,
+    handle: &Arc<NodeHandle>,
     source: &Discovery,
     defined: BTreeMap<Arc<str>, Definition>,
     is_partial: bool,
 ) -> bool {
     let (list, targets) = (&*source.name, defined.len());
-    let changes = changes(&front.view.load(), source, defined, is_partial);
+    let changes = changes(&handle.view.load(), source, defined, is_partial);
     if changes.is_empty() {
         return true;
     }
@@ -38,14 +37,14 @@ pub(super) async fn write(
         .filter(|one| matches!(one, Change::Remove(_)));
     let removed = removed.count();
     let changed = changes.len() - removed;
-    let is_written = carry_out(front, changes).await;
+    let is_written = carry_out(handle, changes).await;
     tracing::info!(list, targets, changed, removed, "targets found");
     is_written
 }
 
 /// Takes away all targets of lists that are `over`.
-pub(super) async fn sweep(front: &Arc<Front>, is_over: impl Fn(&str) -> bool) {
-    let view = front.view.load_full();
+pub(super) async fn sweep(handle: &Arc<NodeHandle>, is_over: impl Fn(&str) -> bool) {
+    let view = handle.view.load_full();
     let mut over = BTreeMap::new();
     let mut changes = Vec::new();
     for row in view.rows(None).filter(|row| row.source == Source::Api) {
@@ -62,7 +61,7 @@ pub(super) async fn sweep(front: &Arc<Front>, is_over: impl Fn(&str) -> bool) {
     }
     if !changes.is_empty() {
         tracing::info!(removed = changes.len(), "the config has their list no more");
-        carry_out(front, changes).await;
+        carry_out(handle, changes).await;
     }
 }
 
@@ -100,7 +99,7 @@ fn is_changed(row: &Row, new: &Definition) -> bool {
     row.source == Source::Api && *row.definition() != *new
 }
 
-async fn carry_out(front: &Arc<Front>, changes: Vec<Change>) -> bool {
+async fn carry_out(handle: &Arc<NodeHandle>, changes: Vec<Change>) -> bool {
     // Every flush publishes a view at a cost that grows with the targets, so batches grow too.
     let at_once = (changes.len() / 40).clamp(AT_ONCE, AT_ONCE_MAX);
     let mut under_way = JoinSet::new();
@@ -109,7 +108,7 @@ async fn carry_out(front: &Arc<Front>, changes: Vec<Change>) -> bool {
         if under_way.len() >= at_once {
             is_written &= matches!(under_way.join_next().await, Some(Ok(true)));
         }
-        under_way.spawn(one(Arc::clone(front), change));
+        under_way.spawn(one(Arc::clone(handle), change));
     }
     while let Some(written) = under_way.join_next().await {
         is_written &= matches!(written, Ok(true));
@@ -117,17 +116,17 @@ async fn carry_out(front: &Arc<Front>, changes: Vec<Change>) -> bool {
     is_written
 }
 
-async fn one(front: Arc<Front>, change: Change) -> bool {
+async fn one(handle: Arc<NodeHandle>, change: Change) -> bool {
     loop {
         let answer = match &change {
             Change::Define(definition) => {
-                let answer = front.put((**definition).clone()).await;
+                let answer = handle.put((**definition).clone()).await;
                 answer.map(|answer| answer.unwrap_or(Answer::NotFound))
             }
-            Change::Remove(name) => front.delete(name).await,
+            Change::Remove(name) => handle.delete(name).await,
         };
         match answer {
-            Err(Unanswered::Busy) => tokio::time::sleep(Duration::from_millis(50)).await,
+            Err(RequestError::Busy) => tokio::time::sleep(Duration::from_millis(50)).await,
             Err(_) | Ok(Answer::Full) => return false,
             Ok(_) => return true,
         }

@@ -17,41 +17,42 @@ const LOOK_UP_EVERY: Duration = Duration::from_mins(10);
 impl Driver {
     /// Applies the sinks and windows in effect; `elsewhere` are the sinks left to other nodes.
     pub(super) fn take_alerting(&mut self, alerting: Alerting, elsewhere: Vec<Arc<str>>) {
-        let is_new = *self.courier.alerting() != alerting || self.sections.elsewhere != elsewhere;
+        let is_new =
+            *self.dispatcher.alerting() != alerting || self.sections.elsewhere != elsewhere;
         self.sections.elsewhere = elsewhere;
         if is_new || self.plan_at == base::Time::ZERO {
-            self.front
+            self.handle
                 .meters
                 .has_sinks(alerting.sinks.iter().map(|way| &*way.sink.name));
-            self.courier.configure(alerting);
+            self.dispatcher.configure(alerting);
             self.plan(true);
         }
     }
 
     fn plan(&mut self, is_new: bool) {
-        self.plan_at = self.front.clock.now() + LOOK_UP_EVERY;
+        self.plan_at = self.handle.clock.now() + LOOK_UP_EVERY;
         let mut plan = self
-            .courier
+            .dispatcher
             .alerting()
-            .plan(self.front.clock.wall(), is_new);
+            .plan(self.handle.clock.wall(), is_new);
         plan.elsewhere.clone_from(&self.sections.elsewhere);
         self.give(Input::Alerting(plan.into()));
     }
 
     /// Windows come and go while the config stays.
     pub(super) fn look_up_windows(&mut self) {
-        let has_windows = !self.courier.alerting().windows.is_empty();
-        if has_windows && self.front.clock.now() >= self.plan_at {
+        let has_windows = !self.dispatcher.alerting().windows.is_empty();
+        if has_windows && self.handle.clock.now() >= self.plan_at {
             self.plan(false);
         }
     }
 
     /// Sends a test notification, or explains why this node cannot.
     pub(super) fn test_sink(&self, sink: &str, reply: oneshot::Sender<Option<Answer>>) {
-        let item = self.front.applied.get(ALERTS, sink);
+        let item = self.handle.applied.get(ALERTS, sink);
         let item = item.filter(|_| self.sections.elsewhere.iter().any(|name| **name == *sink));
         let Some(item) = item else {
-            return self.courier.test(sink, self.front.clock.wall(), reply);
+            return self.dispatcher.test(sink, self.handle.clock.wall(), reply);
         };
         let (error, nodes) = (item.error.unwrap_or_default(), item.nodes.join(", "));
         let error = format!("this node cannot use the sink: {error} (nodes that can: [{nodes}])");
@@ -62,6 +63,6 @@ impl Driver {
         let (id, queue) = (alert.id, self.queue.clone());
         // A full queue holds up the thread of alerts, never a check.
         let done = move |answer| drop(queue.send(Message::Alerted(id, answer)));
-        self.courier.send(alert, done);
+        self.dispatcher.send(alert, done);
     }
 }

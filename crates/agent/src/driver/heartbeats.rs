@@ -9,7 +9,7 @@ use super::{Driver, Reply};
 impl Driver {
     /// Empties the inbox. Unlike other writes, heartbeats count even while the disk fails.
     pub(super) fn take_heartbeats(&mut self) {
-        for (target, waiting) in self.front.heartbeats.take() {
+        for (target, waiting) in self.handle.heartbeats.take() {
             for (heartbeat, reply) in waiting {
                 let request = self.wait_for(Reply::Other(reply));
                 self.give(Input::Heartbeat(
@@ -23,7 +23,7 @@ impl Driver {
 
     /// Reports connections that the API has refused since the last call.
     pub(super) fn report_refusals(&mut self) {
-        let refused = self.front.meters.api_refused.get();
+        let refused = self.handle.meters.api_refused.get();
         if std::mem::replace(&mut self.api_refused, refused) != refused {
             self.give(Input::RequestsRefused);
         }
@@ -31,7 +31,7 @@ impl Driver {
 
     /// Completes the check of a `push` target in this turn, without a worker.
     pub(super) fn job_checked(&mut self, check: Check, outcome: Outcome) {
-        let now = self.front.clock.now();
+        let now = self.handle.clock.now();
         self.unable.push(Finished {
             check,
             started: now,

@@ -8,14 +8,14 @@ use base::Way;
 use transport::Reason;
 
 use super::Driver;
-use crate::meters::IGNORED;
+use crate::telemetry::meters::IGNORED;
 
 impl Driver {
     pub(super) fn measure(&mut self) {
         self.count_dropped();
         let tally = self.node.tally();
-        self.shortage.look(self.front.clock.now(), &tally);
-        let meters = &self.front.meters;
+        self.shortage.look(self.handle.clock.now(), &tally);
+        let meters = &self.handle.meters;
         meters.skipped.set(tally.skipped);
         meters.queue_in_flight.set(u64::from(tally.in_flight));
         meters.queue_waiting.set(tally.waiting as u64);
@@ -26,7 +26,7 @@ impl Driver {
             meters.queue_streams_out.set(backlog.outgoing as u64);
         }
         self.count_ignored();
-        if let Some(log) = &self.front.log {
+        if let Some(log) = &self.handle.log {
             meters.log_dropped.set(log.dropped());
         }
         let disk = self.disk.state();
@@ -40,7 +40,7 @@ impl Driver {
     pub(super) fn count_dropped(&mut self) {
         let dropped = self.node.dropped();
         let before = std::mem::replace(&mut self.dropped, dropped);
-        let lane = self.front.meters.traffic.of(Way::Datagram);
+        let lane = self.handle.meters.traffic.of(Way::Datagram);
         lane.dropped(Reason::Version)
             .add(dropped.too_new - before.too_new);
         lane.dropped(Reason::Malformed)
@@ -60,7 +60,7 @@ impl Driver {
             dropped.accounts,
             dropped.origins,
         ];
-        let reasons = IGNORED.into_iter().zip(&self.front.meters.ignored);
+        let reasons = IGNORED.into_iter().zip(&self.handle.meters.ignored);
         for ((reason, meter), count) in reasons.zip(counts) {
             if meter.get() == 0 && count > 0 {
                 tracing::warn!(

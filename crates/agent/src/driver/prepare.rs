@@ -36,7 +36,7 @@ pub(super) struct Preparer(Option<Sender<(Slot, Arc<Definition>)>>);
 impl Driver {
     pub(super) fn define(&mut self, slot: Slot, definition: Arc<Definition>, source: Source) {
         // How it is checked stands in the config file, and whoever writes to the API can't say so.
-        let is_found = crate::discover::found_by(&definition).is_some();
+        let is_found = crate::handle::found_by(&definition).is_some();
         let source = if is_found { Source::File } else { source };
         let known = self.defined.remove(&slot);
         let is_same =
@@ -45,7 +45,7 @@ impl Driver {
             .as_ref()
             .is_some_and(|known| is_same(&known.definition))
         {
-            self.front.figures.clear(slot, self.front.clock.now());
+            self.handle.statistics.clear(slot, self.handle.clock.now());
         }
         self.workers.forget(slot);
         let mut defined = Defined {
@@ -61,7 +61,7 @@ impl Driver {
         for check in known.into_iter().flat_map(|known| known.held) {
             self.probe(check);
         }
-        self.front.pulse.count();
+        self.handle.liveness.count();
     }
 
     /// Takes a target out; checks of it that were held end undone.
@@ -100,7 +100,7 @@ impl Driver {
 
     /// A check that can't be made ends at once.
     fn give_back(&mut self, check: Check, timeout: Duration, why: &Arc<str>) {
-        let now = self.front.clock.now();
+        let now = self.handle.clock.now();
         let mut outcome = Outcome::new(Finding::Inconclusive(Doubt::Unable));
         outcome.detail = Some(Arc::clone(why));
         self.unable.push(Finished {

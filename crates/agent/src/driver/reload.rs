@@ -13,12 +13,12 @@ use health::{Cause, Diff, Input, Source};
 use transport::{Address, Keyring};
 
 use super::{Driver, LocalFile, Message, guard};
-use crate::front::Settings;
+use crate::handle::Settings;
 
 /// Settings of the cluster that hold until the process ends; `None` where the command line says
 /// it, whatever the file does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fixed {
+pub(crate) struct RestartSettings {
     /// Where the cluster port listens, if it does.
     pub(crate) listen: Option<Option<SocketAddr>>,
     /// Where others may be.
@@ -31,7 +31,7 @@ pub(crate) struct Fixed {
     pub(crate) api: Option<SocketAddr>,
 }
 
-impl Fixed {
+impl RestartSettings {
     /// The keys of the file that now say something else.
     fn changed(&self, file: &config::Cluster) -> Vec<&'static str> {
         let listen = self.listen.is_some_and(|listen| listen != file.listen);
@@ -52,7 +52,7 @@ impl Driver {
     /// Reads the config file on a thread of its own: a large one takes long, checks do not wait.
     pub(super) fn reload(&mut self, cause: Cause) {
         if cause != Cause::Wanted {
-            self.front.supervisor.reloads();
+            self.handle.supervisor.reloads();
         }
         self.cause = match (self.cause, cause) {
             (Some(Cause::Forced), _) | (_, Cause::Forced) => Some(Cause::Forced),
@@ -90,7 +90,7 @@ impl Driver {
         if let Err(error) = reader.spawn(read) {
             tracing::error!(%error, "can't start a thread to reload the config");
             self.is_reloading = false;
-            self.front.supervisor.has_reloaded();
+            self.handle.supervisor.has_reloaded();
         }
     }
 
@@ -118,8 +118,8 @@ impl Driver {
                 self.sections.load(LocalFile::of(&config));
                 self.rekey(config.cluster.keyring);
                 if self.config_path.is_some() {
-                    self.front.settings.store(Arc::new(settings));
-                    self.guard = guard(&self.front);
+                    self.handle.settings.store(Arc::new(settings));
+                    self.guard = guard(&self.handle);
                     self.shared.allow_programs(runs_programs);
                 }
                 self.refresh_outside();
@@ -128,8 +128,8 @@ impl Driver {
             }
             Err(faults) => {
                 self.is_reloading = false;
-                self.front.meters.reload_ok.set(0);
-                self.front.supervisor.has_reloaded();
+                self.handle.meters.reload_ok.set(0);
+                self.handle.supervisor.has_reloaded();
                 for fault in &faults {
                     tracing::error!("{fault}");
                 }
@@ -161,7 +161,7 @@ impl Driver {
 
     /// Says which changes of the file this process can't take in.
     fn name_what_needs_a_restart(&self, config: &Config) {
-        let identity = &self.front.identity;
+        let identity = &self.handle.identity;
         let node = &config.node;
         if self.config_path.is_some()
             && (node.zone != identity.zone || node.weight != identity.weight)
@@ -202,12 +202,12 @@ impl Driver {
     pub(super) fn loaded(&mut self, mut diff: Diff) {
         diff.sections = self.sections.changes();
         self.is_reloading = false;
-        let meters = &self.front.meters;
+        let meters = &self.handle.meters;
         meters.reload_ok.set(1);
-        self.front.supervisor.has_reloaded();
+        self.handle.supervisor.has_reloaded();
         meters
             .reloaded_at
-            .set(u64::try_from(self.front.clock.wall().0 / 1_000).unwrap_or(0));
+            .set(u64::try_from(self.handle.clock.wall().0 / 1_000).unwrap_or(0));
         for (what, names) in [
             ("added", &diff.added),
             ("changed", &diff.changed),
@@ -254,7 +254,7 @@ mod tests {
             label: "prod".into(),
             ..config::Cluster::default()
         };
-        let mut fixed = Fixed {
+        let mut fixed = RestartSettings {
             listen: Some(file.listen),
             join: Some(file.join.clone()),
             label: file.label.clone(),

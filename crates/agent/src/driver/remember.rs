@@ -10,7 +10,7 @@ use health::history::{Note, Seen, Terms};
 use health::{Definition, Event, Finding, Input, Reason, Seat, State};
 
 use super::{DRAIN, Driver};
-use crate::history::name_of;
+use crate::storage::history::name_of;
 
 /// What was seen since the last time.
 #[derive(Debug, Default)]
@@ -72,7 +72,7 @@ impl Driver {
 
     /// Moves recording together with ownership, without waiting for a check that may be hours away.
     fn follow_owners(&mut self) {
-        let (view, wall) = (Arc::clone(self.node.view()), self.front.clock.wall());
+        let (view, wall) = (Arc::clone(self.node.view()), self.handle.clock.wall());
         let this = &mut self.remembered;
         if let Some(fleet) = view
             .fleet()
@@ -107,7 +107,7 @@ impl Driver {
     pub(super) fn drain_and_leave(&mut self) {
         self.remembered
             .leaving_since
-            .get_or_insert(self.front.clock.now());
+            .get_or_insert(self.handle.clock.now());
         self.last_request.0 += 1;
         self.give(Input::Drain(self.last_request));
     }
@@ -127,19 +127,19 @@ impl Driver {
             .iter()
             .filter(|seat| matches!(seat.state, "alive" | "suspect"));
         let is_drained = |seat: &Seat| {
-            seat.name == self.front.identity.name && seat.is_draining && seat.owned == 0
+            seat.name == self.handle.identity.name && seat.is_draining && seat.owned == 0
         };
         let is_final = live.clone().any(is_drained) || live.clone().all(|seat| seat.is_draining);
         if is_final && !std::mem::replace(&mut self.remembered.has_left, true) {
-            self.front.memory.leave();
+            self.handle.history.leave();
         }
-        let remaining = DRAIN.saturating_sub(self.front.clock.now().since(since));
-        if !self.front.memory.is_handed_over() {
+        let remaining = DRAIN.saturating_sub(self.handle.clock.now().since(since));
+        if !self.handle.history.is_handed_over() {
             if !remaining.is_zero() {
                 return;
             }
             tracing::warn!(
-                backlog = self.front.memory.tally().backlog,
+                backlog = self.handle.history.tally().backlog,
                 "handing over the history timed out; keep this data directory until roundsman_history_backlog is 0 on the other nodes"
             );
         }
@@ -183,7 +183,7 @@ impl Driver {
             .get(&slot)
             .map(|defined| &defined.definition.name);
         let row = name.and_then(|name| self.node.view().get(name));
-        row.is_some_and(|row| self.front.is_maintained(row, now))
+        row.is_some_and(|row| self.handle.is_maintained(row, now))
     }
 
     /// Passes what was collected to the history thread.
@@ -194,19 +194,19 @@ impl Driver {
     }
 
     fn send_notes(&mut self) {
-        let now = self.front.clock.now();
+        let now = self.handle.clock.now();
         let is_due = now.since(self.remembered.at) >= EVERY || self.remembered.is_due;
         if !is_due && self.remembered.notes.len() < NOTES {
             return;
         }
         (self.remembered.at, self.remembered.is_due) = (now, false);
-        let wall = self.front.clock.wall();
-        let board = self.front.board.load();
+        let wall = self.handle.clock.wall();
+        let board = self.handle.board.load();
         let mut windows = board.quiet.windows.iter();
         self.remembered.has_window = windows.any(|window| window.is_active(wall));
         let notes = std::mem::take(&mut self.remembered.notes);
-        if let Err(mut refused) = self.front.memory.note(notes) {
-            self.front.meters.history_dropped.add(1);
+        if let Err(mut refused) = self.handle.history.note(notes) {
+            self.handle.meters.history_dropped.add(1);
             // Without these a target would not be remembered at all.
             refused.retain(|note| matches!(note, Note::Terms(..) | Note::Gone(_)));
             refused.push(Note::Dropped);

@@ -15,7 +15,7 @@ use health::section::{Changes, Item, MAINTENANCE, Section};
 use notify::Alerting;
 
 use super::Driver;
-use crate::applied::{Availability, Lists};
+use crate::handle::applied::{Availability, Lists};
 
 /// How often other nodes' items are resolved again: a secret file may appear or change.
 const RESOLVE_EVERY: Duration = Duration::from_secs(10);
@@ -235,8 +235,8 @@ struct Assignment {
 impl Driver {
     /// Passes changed sections on to alerting and discovery.
     pub(super) fn apply_sections(&mut self) {
-        let (sections, applied) = (&mut self.sections, &self.front.applied);
-        sections.resolve(self.front.clock.now());
+        let (sections, applied) = (&mut self.sections, &self.handle.applied);
+        sections.resolve(self.handle.clock.now());
         if sections.unreadable != *applied.unreadable() {
             sections.unreadable.clone_from(&applied.unreadable());
             sections.is_changed = true;

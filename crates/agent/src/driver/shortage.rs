@@ -10,7 +10,7 @@ const SILENCE: Duration = Duration::from_secs(3_600);
 
 /// What the process may have open, and what follows from it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Room {
+pub(crate) struct Capacity {
     /// File descriptors of the process at most.
     pub(crate) descriptors: usize,
     /// Checks at once at most.
@@ -20,13 +20,13 @@ pub(crate) struct Room {
 /// Notices when room is what is lacking.
 #[derive(Debug)]
 pub(super) struct Shortage {
-    room: Room,
+    room: Capacity,
     skipped: u64,
     silent_until: Time,
 }
 
 impl Shortage {
-    pub(super) const fn new(room: Room) -> Self {
+    pub(super) const fn new(room: Capacity) -> Self {
         Self {
             room,
             skipped: 0,
@@ -37,7 +37,7 @@ impl Shortage {
     /// Looks at the counts of now, and says so when checks were skipped while no room was left.
     pub(super) fn look(&mut self, now: Time, tally: &Tally) {
         if self.is_news(now, tally) {
-            let Room {
+            let Capacity {
                 descriptors,
                 in_flight,
             } = self.room;
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn skipping_for_want_of_room_is_said_once_an_hour_and_other_skipping_never() {
-        let mut shortage = Shortage::new(Room {
+        let mut shortage = Shortage::new(Capacity {
             descriptors: 64,
             in_flight: 4,
         });

@@ -16,10 +16,12 @@ use probes::{Shared, Workers};
 use transport::Transport;
 
 use super::limits::Limits;
-use super::{RunError, RunOptions, find};
-use crate::disk::{self, Disk};
-use crate::driver::{Courier, Driver, Ending, Fixed, LocalFile, Message, Parts, Room};
-use crate::front::Front;
+use super::{RunError, RunOptions, join};
+use crate::driver::{
+    Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts, RestartSettings,
+};
+use crate::handle::NodeHandle;
+use crate::storage::disk::{self, Disk};
 
 /// What a node is made of once its API answers.
 pub(super) struct Boot {
@@ -28,7 +30,7 @@ pub(super) struct Boot {
     pub(super) rest: Option<Rest>,
     pub(super) options: RunOptions,
     pub(super) limits: Limits,
-    pub(super) front: Arc<Front>,
+    pub(super) handle: Arc<NodeHandle>,
     pub(super) queue: SyncSender<Message>,
 }
 
@@ -43,35 +45,35 @@ impl Boot {
             self.config.discover = whole.discover;
             self.config.shared = whole.shared;
         }
-        let address = self.front.identity.address;
+        let address = self.handle.identity.address;
         let data_dir = self.options.data_dir();
         let opened = disk::open(&data_dir)?;
-        let transport = transport(&self.config, &self.front, &self.queue)?;
+        let transport = transport(&self.config, &self.handle, &self.queue)?;
         let mine = transport.as_ref().map_or(address, Transport::address);
         // Who keeps the targets is the node: they must not lie here, too, for as long as it runs.
         let count = self.config.targets.len();
         let file = self.config.take_file(health::Cause::Asked);
         let driver = self.driver(file, transport, opened)?;
         tracing::info!(
-            node = &*self.front.identity.name,
-            page = format!("{}/", self.front.page()),
+            node = &*self.handle.identity.name,
+            page = format!("{}/", self.handle.page()),
             targets = count,
             data = %data_dir.display(),
             "running"
         );
         drop(self);
         match driver.run(messages) {
-            Some(Ending::Refused { name, at }) => Err(RunError::NameTaken { name, mine, at }),
-            Some(Ending::Left) | None => Ok(()),
+            Some(ExitReason::Refused { name, at }) => Err(RunError::NameTaken { name, mine, at }),
+            Some(ExitReason::Left) | None => Ok(()),
         }
     }
 
     /// All of a long config.
     fn read(&self, rest: &Rest) -> Result<Config, RunError> {
-        let pulse = &self.front.pulse;
+        let pulse = &self.handle.liveness;
         pulse.expect(rest.targets_expected());
         tracing::info!(
-            page = format!("{}/", self.front.page()),
+            page = format!("{}/", self.handle.page()),
             "loading a long config; the page says how far it is"
         );
         rest.read(&|| pulse.count()).map_err(RunError::Config)
@@ -83,14 +85,14 @@ impl Boot {
         transport: Option<Transport>,
         (store, records): (disk::Store, Vec<health::Record>),
     ) -> Result<Driver, RunError> {
-        let (front, limits, queue) = (&self.front, &self.limits, &self.queue);
+        let (handle, limits, queue) = (&self.handle, &self.limits, &self.queue);
         let is_clustered = transport.is_some();
         let listen = transport.as_ref().map(Transport::address);
         let node = Node::new(health::Config {
             in_flight_max: limits.in_flight,
             calendar: health::Calendar(config_reader::cron::runs_around),
             patterns: health::alerting::Patterns(notify::fits),
-            fresh_origin: Origin(entropy(front.clock)),
+            fresh_origin: Origin(entropy(handle.clock)),
             cluster: self.seat(listen),
             probes: probes::PROBE_KINDS,
             ..health::Config::default()
@@ -101,7 +103,7 @@ impl Boot {
         let sink = move |finished| drop(to_driver.send(Message::Finished(finished)));
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let workers =
-            Workers::start(cores, &shared, front.clock, limits.idle, sink).map_err(|error| {
+            Workers::start(cores, &shared, handle.clock, limits.idle, sink).map_err(|error| {
                 RunError::Machine(format!("can't start the probe workers: {error}"))
             })?;
         let disk = Disk::start(store, move |batch| {
@@ -110,37 +112,37 @@ impl Boot {
         let file = if self.options.config.is_some() || is_clustered {
             file
         } else {
-            vec![itself(front)].into()
+            vec![itself(handle)].into()
         };
-        let courier = Courier::start(front).map_err(|error| {
+        let dispatcher = Dispatcher::start(handle).map_err(|error| {
             RunError::Machine(format!("can't start the thread of alerts: {error}"))
         })?;
-        crate::discover::start(front).map_err(|error| {
+        crate::discover::start(handle).map_err(|error| {
             RunError::Machine(format!("can't start the thread of discovery: {error}"))
         })?;
-        let (to_driver, seed) = (queue.clone(), entropy(front.clock));
+        let (to_driver, seed) = (queue.clone(), entropy(handle.clock));
         // A message that finds no room is said again: by the next period, or by who asks.
         let post = move |to, bytes| drop(to_driver.try_send(Message::Post(to, bytes)));
         let data_dir = self.options.data_dir();
-        let around: std::sync::Weak<Front> = Arc::downgrade(front);
-        let memory = &front.memory;
-        let started = memory.start(&data_dir, front.clock, around, (seed, Box::new(post)));
+        let around: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
+        let memory = &handle.history;
+        let started = memory.start(&data_dir, handle.clock, around, (seed, Box::new(post)));
         started.map_err(|error| {
             RunError::Machine(format!("can't start the thread of the history: {error}"))
         })?;
         let parts = Parts {
             node,
-            front: Arc::clone(front),
+            handle: Arc::clone(handle),
             queue: queue.clone(),
             workers,
             shared,
             disk,
             cluster: transport,
-            courier,
+            dispatcher,
             local: LocalFile::of(&self.config),
             config_path: self.options.config.clone(),
             fixed: self.fixed(),
-            room: Room {
+            room: Capacity {
                 descriptors: limits.descriptors,
                 in_flight: limits.in_flight,
             },
@@ -150,15 +152,15 @@ impl Boot {
 
     /// This node's place among others, with its cluster address; without one it is alone.
     fn seat(&self, listen: Option<SocketAddr>) -> ClusterConfig {
-        let (config, clock) = (&self.config, self.front.clock);
+        let (config, clock) = (&self.config, self.handle.clock);
         let join = &config.cluster.join;
         ClusterConfig {
             name: Arc::clone(&config.node.name),
             is_alone: listen.is_none(),
-            address: listen.unwrap_or(self.front.identity.address),
+            address: listen.unwrap_or(self.handle.identity.address),
             zone: Arc::clone(&config.node.zone),
             weight: u16::try_from(config.node.weight).unwrap_or(u16::MAX),
-            join: listen.map_or_else(Vec::new, |own| find::known(join, own)),
+            join: listen.map_or_else(Vec::new, |own| join::known(join, own)),
             seeks: listen.is_some() && !join.is_empty(),
             seed: entropy(clock),
             fresh_id: NodeId(entropy(clock)),
@@ -168,9 +170,9 @@ impl Boot {
     }
 
     /// What the file said of the cluster, where the command line does not.
-    fn fixed(&self) -> Fixed {
+    fn fixed(&self) -> RestartSettings {
         let (cluster, options) = (&self.config.cluster, &self.options);
-        Fixed {
+        RestartSettings {
             listen: options.cluster_listen.is_none().then_some(cluster.listen),
             join: options.join.is_empty().then(|| cluster.join.clone()),
             label: cluster.label.clone(),
@@ -186,7 +188,7 @@ impl Boot {
 /// The way to other nodes, if there is to be one.
 fn transport(
     config: &Config,
-    front: &Arc<Front>,
+    handle: &Arc<NodeHandle>,
     queue: &SyncSender<Message>,
 ) -> Result<Option<Transport>, RunError> {
     let Some(listen) = config.cluster.listen else {
@@ -196,7 +198,7 @@ fn transport(
         listen,
         label: config.cluster.label.clone(),
         keyring: config.cluster.keyring.clone(),
-        traffic: Arc::clone(&front.meters.traffic),
+        traffic: Arc::clone(&handle.meters.traffic),
     };
     let queue = queue.clone();
     let sink = move |arrival| {
@@ -214,8 +216,8 @@ fn transport(
 }
 
 /// The target of a node without a config: its own health page.
-fn itself(front: &Front) -> Arc<Definition> {
-    let address = front.identity.address;
+fn itself(handle: &NodeHandle) -> Arc<Definition> {
+    let address = handle.identity.address;
     Arc::new(Definition {
         name: "roundsman itself".into(),
         probe: ProbeSpec::http_get(&format!("http://{address}/healthz")),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use base::Duration;
 
-use crate::front::Front;
-use crate::pulse::Life;
+use crate::handle::NodeHandle;
+use crate::telemetry::liveness::Liveness;
 
 /// How often a node that starts says so, and is looked at.
 const WHILE_LOADING: Duration = Duration::from_millis(100);
@@ -23,29 +23,29 @@ const COPY_TIMEOUT: Duration = Duration::from_mins(5);
 ///
 /// A long start asks for more time. Signs of life
 /// are those of the loop that checks, so that a node which checks nothing any more is restarted.
-pub(super) async fn watch(front: Arc<Front>) {
-    let supervisor = &front.supervisor;
+pub(super) async fn watch(handle: Arc<NodeHandle>) {
+    let supervisor = &handle.supervisor;
     if !supervisor.listens() {
         return;
     }
     let (mut is_ready, mut said) = (false, String::new());
     let mut running_since = None;
     loop {
-        let mut life = front.life();
-        if !is_ready && life == Life::Running && !front.memory.is_ready() {
-            let (now, view) = (front.clock.now(), front.view.load());
+        let mut life = handle.liveness();
+        if !is_ready && life == Liveness::Running && !handle.history.is_ready() {
+            let (now, view) = (handle.clock.now(), handle.view.load());
             let has_peers = view.fleet().map(|fleet| fleet.seen_of_known().0 > 1);
             if now.since(*running_since.get_or_insert(now)) < history_timeout(has_peers) {
-                life = Life::Loading(0, None);
+                life = Liveness::Loading(0, None);
             }
         }
-        let status = status(&front, life);
+        let status = status(&handle, life);
         let mut message = sign(life, is_ready);
         if status != said {
             message += &format!("STATUS={status}\n");
         }
         if message.is_empty() || supervisor.tell(&message) {
-            is_ready |= life == Life::Running;
+            is_ready |= life == Liveness::Running;
             said = status;
         }
         let pause = match is_ready {
@@ -67,30 +67,30 @@ const fn history_timeout(has_peers: Option<bool>) -> Duration {
 }
 
 /// What a supervisor acts on; nothing from a node that checks nothing any more.
-fn sign(life: Life, is_ready: bool) -> String {
+fn sign(life: Liveness, is_ready: bool) -> String {
     match life {
-        Life::Loading(..) => format!("EXTEND_TIMEOUT_USEC={}\n", MORE_TIME.as_micros()),
-        Life::Running if is_ready => "WATCHDOG=1\n".to_owned(),
-        Life::Running => "READY=1\n".to_owned(),
-        Life::Still(_) => String::new(),
+        Liveness::Loading(..) => format!("EXTEND_TIMEOUT_USEC={}\n", MORE_TIME.as_micros()),
+        Liveness::Running if is_ready => "WATCHDOG=1\n".to_owned(),
+        Liveness::Running => "READY=1\n".to_owned(),
+        Liveness::Stalled(_) => String::new(),
     }
 }
 
 /// The node in a line.
-fn status(front: &Front, life: Life) -> String {
-    if let Some(told) = front.supervisor.told_to_stop() {
+fn status(handle: &NodeHandle, life: Liveness) -> String {
+    if let Some(told) = handle.supervisor.told_to_stop() {
         return told.to_owned();
     }
     match life {
-        Life::Loading(0, _) => return "loading".to_owned(),
-        Life::Loading(loaded, _) => return format!("loading, {loaded} targets so far"),
-        Life::Still(since) => {
+        Liveness::Loading(0, _) => return "loading".to_owned(),
+        Liveness::Loading(loaded, _) => return format!("loading, {loaded} targets so far"),
+        Liveness::Stalled(since) => {
             let seconds = since.as_secs();
             return format!("nothing is checked: the node's loop has stood still for {seconds} s");
         }
-        Life::Running => {}
+        Liveness::Running => {}
     }
-    let view = front.view.load();
+    let view = handle.view.load();
     let counts = view.counts();
     let targets = match counts.total() {
         1 => "1 target".to_owned(),
@@ -102,7 +102,7 @@ fn status(front: &Front, life: Life) -> String {
         let (seen, known) = fleet.seen_of_known();
         line += &format!("; {seen} of {known} nodes");
     }
-    if front.meters.reload_ok.get() == 0 {
+    if handle.meters.reload_ok.get() == 0 {
         line += "; the config file has mistakes, the one before it stays in force";
     }
     line
@@ -115,14 +115,14 @@ mod tests {
     /// Broken by: signs of life that do not ask whether the loop turns.
     #[test]
     fn a_node_whose_loop_stands_still_gives_no_sign_of_life() {
-        let still = Life::Still(Duration::from_secs(7));
+        let still = Liveness::Stalled(Duration::from_secs(7));
         assert_eq!(sign(still, true), "");
-        assert_eq!(sign(Life::Running, true), "WATCHDOG=1\n");
+        assert_eq!(sign(Liveness::Running, true), "WATCHDOG=1\n");
     }
 
     #[test]
     fn a_start_that_takes_long_asks_for_more_time_and_is_not_ready() {
-        let sign = sign(Life::Loading(7, None), false);
+        let sign = sign(Liveness::Loading(7, None), false);
         assert_eq!(sign, "EXTEND_TIMEOUT_USEC=30000000\n");
     }
 }

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use config::Readers;
 use config::secured::Secured;
 use config_reader::secret::Secret;
-use roundsman_agent::front::{Front, Settings};
+use roundsman_agent::handle::{NodeHandle, Settings};
 use roundsman_agent::web;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -17,26 +17,26 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::fake::{self, TOKEN};
 use crate::schema::ask;
 
-fn with(change: impl FnOnce(&mut Settings)) -> Arc<Front> {
-    let front = fake::populated(3);
+fn with(change: impl FnOnce(&mut Settings)) -> Arc<NodeHandle> {
+    let handle = fake::populated(3);
     let mut settings = Settings {
         token: Some(Secret::new(TOKEN)),
         ..Settings::default()
     };
     change(&mut settings);
-    front.settings.store(Arc::new(settings));
-    front
+    handle.settings.store(Arc::new(settings));
+    handle
 }
 
 #[tokio::test]
 async fn with_readers_named_nobody_else_reads_page_api_or_metrics() {
-    let front = with(|settings| {
+    let handle = with(|settings| {
         settings.readers = Some(Readers {
             token: Some(Secret::new("reader")),
             basic: Some(("ops".to_owned(), Secret::new("pass"))),
         });
     });
-    let router = web::router(front);
+    let router = web::router(handle);
     let basic = format!("Basic {}", STANDARD.encode("ops:pass"));
     let writer = format!("Bearer {TOKEN}");
     for path in [
@@ -74,10 +74,10 @@ async fn with_readers_named_nobody_else_reads_page_api_or_metrics() {
     );
 }
 
-async fn serve(front: Arc<Front>) -> std::net::SocketAddr {
+async fn serve(handle: Arc<NodeHandle>) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound");
-    tokio::spawn(web::serve(listener, front, 8));
+    tokio::spawn(web::serve(listener, handle, 8));
     address
 }
 
@@ -95,8 +95,8 @@ async fn said(address: std::net::SocketAddr, path: &str) -> String {
 
 #[tokio::test]
 async fn behind_a_proxy_every_link_leads_through_it() {
-    let front = with(|settings| settings.url = Some("https://ops.example/up".into()));
-    let address = serve(front).await;
+    let handle = with(|settings| settings.url = Some("https://ops.example/up".into()));
+    let address = serve(handle).await;
     // Some proxies take the prefix away, some don't.
     for path in ["/up/", "/up", "/"] {
         let page = said(address, path).await;

@@ -318,8 +318,8 @@ async fn write_owned(router: &Router, body: String) -> Answer {
 
 #[tokio::test]
 async fn writes_need_the_token() {
-    let front = fake::populated(3);
-    let router = web::router(front.clone());
+    let handle = fake::populated(3);
+    let router = web::router(handle.clone());
     let with = |value: Option<&str>| {
         let mut request = Request::builder()
             .method(Method::DELETE)
@@ -341,7 +341,7 @@ async fn writes_need_the_token() {
         assert_eq!(answer.status, StatusCode::UNAUTHORIZED, "{value:?}");
         assert!(answer.header("www-authenticate").starts_with("Bearer"));
     }
-    front.settings.store(Default::default());
+    handle.settings.store(Default::default());
     let answer = ask(&router, with(Some("Bearer correct-horse"))).await;
     assert_eq!(answer.status, StatusCode::FORBIDDEN);
     assert!(answer.text.contains("api.token_file"));
@@ -401,14 +401,14 @@ fn events(text: &str) -> Vec<(&str, Value)> {
 
 #[tokio::test]
 async fn events_resume_after_an_id_and_say_a_gap() {
-    let front = fake::populated(10);
-    let router = web::router(front.clone());
+    let handle = fake::populated(10);
+    let router = web::router(handle.clone());
     for (to, reason) in [
         (State::Down, Reason::Refused),
         (State::Up, Reason::None),
         (State::Down, Reason::Reset),
     ] {
-        fake::change(&front, "shop-eu-0000", to, reason);
+        fake::change(&handle, "shop-eu-0000", to, reason);
     }
     let all = get(&router, "/v1/events?follow=false").await;
     demand_documented("/v1/events", &Method::GET, &all);
@@ -440,8 +440,8 @@ async fn events_resume_after_an_id_and_say_a_gap() {
 
 #[tokio::test]
 async fn a_warning_is_seen_beside_the_state() {
-    let front = fake::populated(3);
-    let name = front
+    let handle = fake::populated(3);
+    let name = handle
         .view
         .load()
         .rows(None)
@@ -451,8 +451,8 @@ async fn a_warning_is_seen_beside_the_state() {
         .to_owned();
     let second = Duration::from_secs(1);
     let slow = Warning::Slow(Wall(0), second, second / 2);
-    front.warned(name.as_str().into(), [slow].into());
-    let router = web::router(front.clone());
+    handle.warned(name.as_str().into(), [slow].into());
+    let router = web::router(handle.clone());
     let path = "/v1/targets/{name}/explain";
     let explained = format!("/v1/targets/{name}/explain");
     let said = read(&router, path, &explained).await;
@@ -460,7 +460,7 @@ async fn a_warning_is_seen_beside_the_state() {
     assert_eq!(said["warnings"], json!([{ "kind": "slow", "text": text }]));
     let page = get(&router, &format!("/targets/{name}")).await;
     assert!(page.text.contains("1.00 s where 500ms"), "{}", page.text);
-    front.warned(name.into(), [].into());
+    handle.warned(name.into(), [].into());
     let said = read(&router, path, &explained).await;
     assert_eq!(said["warnings"], json!([]));
 }

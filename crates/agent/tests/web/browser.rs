@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use health::{Reason, State};
-use roundsman_agent::front::Front;
+use roundsman_agent::handle::NodeHandle;
 use roundsman_agent::web;
 
 use crate::devtools::{Browser, artifacts};
 use crate::{fake, uptime};
 
 /// Serves `front` on a thread of its own until the process ends.
-fn serve(front: Arc<Front>, port: u16) -> SocketAddr {
+fn serve(handle: Arc<NodeHandle>, port: u16) -> SocketAddr {
     let listener = std::net::TcpListener::bind(("127.0.0.1", port)).expect("a port");
     let address = listener.local_addr().expect("an address");
     listener.set_nonblocking(true).expect("a socket option");
@@ -21,7 +21,7 @@ fn serve(front: Arc<Front>, port: u16) -> SocketAddr {
             .build();
         runtime.expect("a runtime").block_on(async {
             let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
-            web::serve(listener, front, 100).await;
+            web::serve(listener, handle, 100).await;
         });
     });
     address
@@ -38,15 +38,15 @@ const FOCUSED: &str = "document.activeElement.textContent";
 #[test]
 fn the_page_lives_in_a_browser() {
     let Some(mut browser) = browser() else { return };
-    let front = fake::populated(60);
-    let place = serve(Arc::clone(&front), 0);
+    let handle = fake::populated(60);
+    let place = serve(Arc::clone(&handle), 0);
     browser.appear(1400, 900, "light");
     browser.open(&format!("http://{place}/"));
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
     browser.eval("window.isTheSamePage = true");
 
     // A change shows without a reload, and is said.
-    fake::change(&front, "shop-eu-0000", State::Down, Reason::Refused);
+    fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
     browser.until("document.querySelector('[data-key=\"shop-eu-0000\"]').className === 'down'");
     browser.until(
         "document.querySelector('#said').textContent.startsWith('shop-eu-0000 is down: refused')",
@@ -69,13 +69,13 @@ fn the_page_lives_in_a_browser() {
     let first = browser.eval(FIRST);
     assert_eq!(browser.eval(FOCUSED), first);
     let first = first.as_str().expect("a name").to_owned();
-    fake::change(&front, &first, State::Up, Reason::None);
+    fake::change(&handle, &first, State::Up, Reason::None);
     browser.until(&format!("{FIRST} !== '{first}'"));
     assert_eq!(browser.eval(FOCUSED), first.as_str());
     let last = "[...document.querySelectorAll('[data-row]')].at(-1)";
     browser.eval(&format!("{last}.focus()"));
     let worse = browser.eval(FOCUSED).as_str().expect("a name").to_owned();
-    fake::change(&front, &worse, State::Down, Reason::Reset);
+    fake::change(&handle, &worse, State::Down, Reason::Reset);
     browser.until(&format!("{last}.textContent !== '{worse}'"));
     assert_eq!(browser.eval(FOCUSED), worse.as_str());
     browser.eval(&format!(
@@ -94,9 +94,9 @@ fn the_page_lives_in_a_browser() {
 #[test]
 fn an_open_public_page_shows_nothing_as_up_while_it_cannot_be_updated() {
     let Some(mut browser) = browser() else { return };
-    let front = fake::populated(12);
-    fake::label(&front, "shop-eu-0000", "status_page", "Web shop");
-    browser.open(&format!("http://{}/status", serve(front, 0)));
+    let handle = fake::populated(12);
+    fake::label(&handle, "shop-eu-0000", "status_page", "Web shop");
+    browser.open(&format!("http://{}/status", serve(handle, 0)));
     let is_green = "!!document.querySelector('.why.up, .state.up')";
     browser.until(&format!("{is_green} && window.refresh"));
     browser.eval("window.realFetch = fetch; null");
@@ -116,15 +116,15 @@ fn an_open_public_page_shows_nothing_as_up_while_it_cannot_be_updated() {
 #[test]
 fn nothing_scrolls_sideways_on_a_narrow_screen() {
     let Some(mut browser) = browser() else { return };
-    let front = fake::populated(300);
-    uptime::remember(&front, 100);
+    let handle = fake::populated(300);
+    uptime::remember(&handle, 100);
     fake::label(
-        &front,
+        &handle,
         "shop-eu-0000",
         "status_page",
         &"Long name ".repeat(19),
     );
-    let place = serve(front, 0);
+    let place = serve(handle, 0);
     browser.appear(360, 800, "light");
     for path in [
         "/",
@@ -147,10 +147,10 @@ fn nothing_scrolls_sideways_on_a_narrow_screen() {
 #[test]
 fn months_are_shown_in_the_readers_own_time() {
     let Some(mut browser) = browser() else { return };
-    let front = fake::populated(12);
-    uptime::remember(&front, 1_500);
-    fake::label(&front, "shop-eu-0000", "status_page", "Web shop");
-    let place = serve(front, 0);
+    let handle = fake::populated(12);
+    uptime::remember(&handle, 1_500);
+    fake::label(&handle, "shop-eu-0000", "status_page", "Web shop");
+    let place = serve(handle, 0);
     browser.appear(1400, 900, "light");
     let moment = "document.querySelector('.axis time')";
     let mut said = Vec::new();
@@ -181,9 +181,9 @@ fn months_are_shown_in_the_readers_own_time() {
 #[test]
 fn a_target_is_silenced_by_hand() {
     let Some(mut browser) = browser() else { return };
-    let front = fake::populated(12);
-    fake::change(&front, "shop-eu-0000", State::Down, Reason::Refused);
-    let place = serve(front, 0);
+    let handle = fake::populated(12);
+    fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
+    let place = serve(handle, 0);
     browser.appear(1400, 900, "light");
     browser.open(&format!("http://{place}/targets/shop-eu-0000"));
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
@@ -220,15 +220,15 @@ fn pictures_of_every_face() {
         (390, 844, "dark"),
     ];
     for (count, world) in worlds {
-        let front = fake::populated(count);
-        uptime::remember(&front, 100);
+        let handle = fake::populated(count);
+        uptime::remember(&handle, 100);
         if count == 10 {
-            uptime::remember_a_year(&front);
+            uptime::remember_a_year(&handle);
             for (name, shown) in [("shop-eu-0000", "Web shop"), ("login-eu-0001", "Login")] {
-                fake::label(&front, name, "status_page", shown);
+                fake::label(&handle, name, "status_page", shown);
             }
         }
-        let place = serve(front, 0);
+        let place = serve(handle, 0);
         let paths = [
             ("/status", "public"),
             ("/targets/shop-eu-0000?over=7d", "week"),

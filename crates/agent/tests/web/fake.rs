@@ -15,7 +15,9 @@ use health::{
 use net::clock::Clock;
 use probes::Probe;
 use probes::tcp::Tcp;
-use roundsman_agent::front::{Ask, Asks, Front, Identity, Settings, Told};
+use roundsman_agent::handle::{
+    AccountResult, Identity, NodeHandle, NodeRequest, RequestQueue, Settings,
+};
 
 pub(crate) const TOKEN: &str = "correct-horse";
 const ORIGIN: Origin = Origin(0xfeed);
@@ -33,7 +35,7 @@ pub(crate) const ODD: [&str; 8] = [
 ];
 
 /// A front over `rows`, answered by a driver that does at once what it is asked.
-pub(crate) fn front(rows: Vec<OpenRow>) -> Arc<Front> {
+pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     let me = Arc::new(OnceLock::new());
     let driver = Driver {
         me: Arc::clone(&me),
@@ -52,7 +54,7 @@ pub(crate) fn front(rows: Vec<OpenRow>) -> Arc<Front> {
         allow_targets: Vec::new(),
         ..Settings::default()
     };
-    let front = Arc::new(Front::new(
+    let handle = Arc::new(NodeHandle::new(
         Clock::start(),
         identity,
         settings,
@@ -63,39 +65,39 @@ pub(crate) fn front(rows: Vec<OpenRow>) -> Arc<Front> {
         origin: ORIGIN,
         seq: 1,
     };
-    front.view.store(Arc::new(View::of(version, rows)));
-    front.events.restore(ORIGIN, 0, Vec::new());
+    handle.view.store(Arc::new(View::of(version, rows)));
+    handle.events.restore(ORIGIN, 0, Vec::new());
     slots
         .iter()
-        .for_each(|slot| front.figures.clear(*slot, Time::ZERO));
+        .for_each(|slot| handle.statistics.clear(*slot, Time::ZERO));
     // Nothing turns here: it is as if it had just done so, however long a test takes.
-    front.pulse.turn(Time(u64::MAX / 2));
-    front
+    handle.liveness.turn(Time(u64::MAX / 2));
+    handle
         .ready
         .store(true, std::sync::atomic::Ordering::Relaxed);
-    me.set(Arc::downgrade(&front)).expect("set once");
-    front
+    me.set(Arc::downgrade(&handle)).expect("set once");
+    handle
 }
 
 /// A front of `count` targets in every state, with figures.
-pub(crate) fn populated(count: u32) -> Arc<Front> {
+pub(crate) fn populated(count: u32) -> Arc<NodeHandle> {
     let rows: Vec<OpenRow> = (0..count).map(|n| row(n, &invented(n))).collect();
-    let front = front(rows);
-    let view = front.view.load_full();
+    let handle = handle(rows);
+    let view = handle.view.load_full();
     for row in view.rows(None) {
-        check(&front, &row.open());
+        check(&handle, &row.open());
     }
-    front
+    handle
 }
 
 /// A front of all odd names.
-pub(crate) fn odd() -> Arc<Front> {
+pub(crate) fn odd() -> Arc<NodeHandle> {
     let rows = (0_u32..).zip(ODD).map(|(n, name)| row(n, name)).collect();
-    let front = front(rows);
-    for row in front.view.load_full().rows(None) {
-        check(&front, &row.open());
+    let handle = handle(rows);
+    for row in handle.view.load_full().rows(None) {
+        check(&handle, &row.open());
     }
-    front
+    handle
 }
 
 fn invented(n: u32) -> String {
@@ -184,13 +186,13 @@ fn now() -> Wall {
 }
 
 /// Records two dozen outcomes that fit the row's state; some targets were never checked.
-pub(crate) fn check(front: &Front, row: &OpenRow) {
+pub(crate) fn check(handle: &NodeHandle, row: &OpenRow) {
     let n = row.slot.0;
     if n % 61 == 17 || row.status.state == State::Paused {
         return;
     }
     for k in 0..24_u32 {
-        let at = Time(front.clock.now().0.max(30_000_000) - u64::from(24 - k) * 1_000);
+        let at = Time(handle.clock.now().0.max(30_000_000) - u64::from(24 - k) * 1_000);
         let finding = match row.status.state {
             State::Down if k > 18 => Finding::Failed(row.status.reason),
             State::Unknown if k > 20 => Finding::Inconclusive(Doubt::Late),
@@ -199,9 +201,9 @@ pub(crate) fn check(front: &Front, row: &OpenRow) {
             }
             _ => Finding::Passed,
         };
-        let wall = front.clock.wall_at(at);
-        front
-            .figures
+        let wall = handle.clock.wall_at(at);
+        handle
+            .statistics
             .record(row.slot, at, wall, finding, &outcome(finding, n, k, row));
     }
 }
@@ -226,8 +228,8 @@ fn outcome(finding: Finding, n: u32, k: u32, row: &OpenRow) -> Outcome {
 }
 
 /// Brings a target into another state, as the driver would: figures, view, event.
-pub(crate) fn change(front: &Front, name: &str, to: State, reason: Reason) {
-    let view = front.view.load_full();
+pub(crate) fn change(handle: &NodeHandle, name: &str, to: State, reason: Reason) {
+    let view = handle.view.load_full();
     let old = view.get(name).expect("a target of this name");
     let seq = view.version.seq + 1;
     let detail: Option<Arc<str>> = (reason != Reason::None).then(|| "10.0.0.9:80".into());
@@ -240,14 +242,14 @@ pub(crate) fn change(front: &Front, name: &str, to: State, reason: Reason) {
     };
     let origin = (old.source, old.shadowed());
     let new = OpenRow::new(old.slot, old.definition(), origin, status, old.votes());
-    check(front, &new);
-    replace(front, seq, new);
-    front.events.push(event);
+    check(handle, &new);
+    replace(handle, seq, new);
+    handle.events.push(event);
 }
 
 /// Gives a target one more label.
-pub(crate) fn label(front: &Front, name: &str, key: &str, value: &str) {
-    let view = front.view.load_full();
+pub(crate) fn label(handle: &NodeHandle, name: &str, key: &str, value: &str) {
+    let view = handle.view.load_full();
     let old = view.get(name).expect("a target of this name");
     let mut definition = Definition::clone(&old.definition());
     let label = (Arc::from(key), Arc::from(value));
@@ -260,11 +262,11 @@ pub(crate) fn label(front: &Front, name: &str, key: &str, value: &str) {
         old.status(),
         old.votes(),
     );
-    replace(front, view.version.seq + 1, new);
+    replace(handle, view.version.seq + 1, new);
 }
 
-fn replace(front: &Front, seq: u64, row: OpenRow) {
-    let view = front.view.load_full();
+fn replace(handle: &NodeHandle, seq: u64, row: OpenRow) {
+    let view = handle.view.load_full();
     let mut rows: Vec<OpenRow> = view
         .rows(None)
         .filter(|old| old.name() != row.name())
@@ -275,27 +277,27 @@ fn replace(front: &Front, seq: u64, row: OpenRow) {
         origin: ORIGIN,
         seq,
     };
-    front.view.store(Arc::new(View::of(version, rows)));
+    handle.view.store(Arc::new(View::of(version, rows)));
 }
 
 #[derive(Debug)]
 struct Driver {
-    me: Arc<OnceLock<Weak<Front>>>,
+    me: Arc<OnceLock<Weak<NodeHandle>>>,
     seq: Mutex<u64>,
 }
 
 impl Driver {
-    fn front(&self) -> Arc<Front> {
+    fn handle(&self) -> Arc<NodeHandle> {
         let weak = self.me.get().expect("set before the first ask");
         weak.upgrade().expect("asked by the front itself")
     }
 
     fn silence(&self, silence: Silence) {
-        let front = self.front();
-        let mut board = Board::clone(&front.board.load());
+        let handle = self.handle();
+        let mut board = Board::clone(&handle.board.load());
         let silences = &mut Arc::make_mut(&mut board.quiet).silences;
         silences.insert(Arc::clone(&silence.id), Arc::new(silence));
-        front.board.store(Arc::new(board));
+        handle.board.store(Arc::new(board));
     }
 
     fn version(&self) -> Version {
@@ -308,11 +310,11 @@ impl Driver {
     }
 
     fn put(&self, definition: Definition) -> Result<Answer, Vec<String>> {
-        let (front, version) = (self.front(), self.version());
+        let (handle, version) = (self.handle(), self.version());
         if &*definition.name == "denied" {
             return Err(vec!["the address lies in a denied range".to_owned()]);
         }
-        let view = front.view.load_full();
+        let view = handle.view.load_full();
         let old = view.get(&definition.name);
         let next = view.rows(None).map(|row| row.slot.0 + 1).max().unwrap_or(0);
         let slot = old.map_or(Slot(next), |row| row.slot);
@@ -321,16 +323,16 @@ impl Driver {
         } else {
             Answer::Created(version)
         };
-        front.figures.clear(slot, Time::ZERO);
+        handle.statistics.clear(slot, Time::ZERO);
         let (definition, status) = (Arc::new(definition), Status::new(now()));
         let row = OpenRow::new(slot, definition, (Source::Api, false), status, None);
-        replace(&front, version.seq, row);
+        replace(&handle, version.seq, row);
         Ok(answer)
     }
 
     fn delete(&self, name: &str) -> Answer {
-        let front = self.front();
-        let view = front.view.load_full();
+        let handle = self.handle();
+        let view = handle.view.load_full();
         match view.get(name) {
             None => Answer::NotFound,
             Some(row) if row.source == Source::File => Answer::FromFile,
@@ -338,7 +340,7 @@ impl Driver {
                 let version = self.version();
                 let rows = view.rows(None).filter(|row| row.name() != name);
                 let rows = rows.map(Row::open);
-                front
+                handle
                     .view
                     .store(Arc::new(View::of(version, rows.collect())));
                 Answer::Deleted(version)
@@ -346,9 +348,9 @@ impl Driver {
         }
     }
 
-    fn account(&self, name: &str) -> Told {
-        let front = self.front();
-        let view = front.view.load_full();
+    fn account(&self, name: &str) -> AccountResult {
+        let handle = self.handle();
+        let view = handle.view.load_full();
         let row = view.get(name).ok_or(Missing::NoTarget)?;
         let slot = row.slot;
         let is_down = row.state() == State::Down;
@@ -359,39 +361,41 @@ impl Driver {
             window: if is_down { 0b111 } else { 0 },
             in_flight: slot.0.is_multiple_of(7),
             next_due: (row.state() != State::Paused)
-                .then(|| front.clock.now() + Duration::from_millis(3_200)),
+                .then(|| handle.clock.now() + Duration::from_millis(3_200)),
         };
         Ok(Box::new(Account {
-            by: Arc::clone(&front.identity.name),
+            by: Arc::clone(&handle.identity.name),
             explanation,
-            findings: front.figures.findings(slot),
+            findings: handle.statistics.findings(slot),
             unable: Vec::new(),
         }))
     }
 }
 
-impl Asks for Driver {
-    fn ask(&self, ask: Ask) -> bool {
+impl RequestQueue for Driver {
+    fn try_send(&self, ask: NodeRequest) -> bool {
         match ask {
-            Ask::Drain(reply) | Ask::Leave(reply) => drop(reply.send(Answer::NoCluster)),
-            Ask::Forget(_, reply) => drop(reply.send(Answer::NoCluster)),
-            Ask::Put(definition, reply) => drop(reply.send(self.put(definition))),
-            Ask::Delete(name, reply) => drop(reply.send(self.delete(&name))),
-            Ask::Account(name, reply) => drop(reply.send(self.account(&name))),
-            Ask::Silence(silence, reply) => {
+            NodeRequest::Drain(reply) | NodeRequest::Leave(reply) => {
+                drop(reply.send(Answer::NoCluster))
+            }
+            NodeRequest::Forget(_, reply) => drop(reply.send(Answer::NoCluster)),
+            NodeRequest::Put(definition, reply) => drop(reply.send(self.put(definition))),
+            NodeRequest::Delete(name, reply) => drop(reply.send(self.delete(&name))),
+            NodeRequest::Account(name, reply) => drop(reply.send(self.account(&name))),
+            NodeRequest::Silence(silence, reply) => {
                 self.silence(*silence);
                 let _ = reply.send(Answer::Accepted);
             }
-            Ask::Heartbeats(inbox) => {
+            NodeRequest::Heartbeats(inbox) => {
                 for (_, reply) in inbox.take().into_values().flatten() {
                     let _ = reply.send(Answer::Accepted);
                 }
             }
-            Ask::Test(_, reply) => drop(reply.send(None)),
+            NodeRequest::Test(_, reply) => drop(reply.send(None)),
             // There is no disk here.
-            Ask::Backup(reply) => drop(reply),
-            Ask::Post(..) => {}
-            Ask::Reload(_, reply) => drop(reply.send(self.reload())),
+            NodeRequest::Backup(reply) => drop(reply),
+            NodeRequest::Post(..) => {}
+            NodeRequest::Reload(_, reply) => drop(reply.send(self.reload())),
         }
         true
     }

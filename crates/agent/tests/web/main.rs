@@ -7,6 +7,7 @@ mod browser;
 #[path = "../../../cli/tests/page/devtools.rs"]
 mod devtools;
 mod fake;
+mod layers;
 mod metrics;
 mod openapi;
 mod page;

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use config::Metrics;
-use roundsman_agent::front::Settings;
+use roundsman_agent::handle::Settings;
 use roundsman_agent::web;
 
 use crate::fake;
@@ -62,16 +62,16 @@ async fn every_promised_name_has_its_help_and_type_once() {
 
 #[tokio::test]
 async fn series_of_targets_can_be_switched_off() {
-    let front = fake::populated(10);
+    let handle = fake::populated(10);
     let metrics = Metrics {
         per_target: false,
         ..Metrics::default()
     };
-    front.settings.store(Arc::new(Settings {
+    handle.settings.store(Arc::new(Settings {
         metrics,
         ..Settings::default()
     }));
-    let text = get(&web::router(front), "/metrics").await.text;
+    let text = get(&web::router(handle), "/metrics").await.text;
     assert!(!text.contains("probe_") && text.contains("roundsman_targets{"));
 }
 

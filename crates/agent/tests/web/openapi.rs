@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use axum::http::{Method, StatusCode};
-use roundsman_agent::{api, web};
+use roundsman_agent::web::{self, api};
 use serde_json::Value;
 
 use crate::fake;

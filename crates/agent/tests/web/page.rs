@@ -89,7 +89,7 @@ async fn search_and_paging_work_by_links_alone() {
 
 #[tokio::test]
 async fn a_newcomer_sees_how_to_begin() {
-    let page = html(&web::router(fake::front(Vec::new())), "/").await;
+    let page = html(&web::router(fake::handle(Vec::new())), "/").await;
     assert!(page.contains("No targets yet") && page.contains("roundsman run"));
 }
 

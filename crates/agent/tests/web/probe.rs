@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::http::{HeaderValue, Method, StatusCode};
-use roundsman_agent::front::Settings;
+use roundsman_agent::handle::Settings;
 use roundsman_agent::web;
 
 use crate::fake;
@@ -31,12 +31,12 @@ fn router_with(modules: &str) -> Router {
     file.write_all(modules.as_bytes()).expect("it takes text");
     let text = format!("probe_modules: {}", file.path().display());
     let config = config::parse("config", &text, &|_| None).expect("it is good");
-    let front = fake::front(Vec::new());
-    front.settings.store(Arc::new(Settings {
+    let handle = fake::handle(Vec::new());
+    handle.settings.store(Arc::new(Settings {
         modules: config.probe_modules,
         ..Settings::default()
     }));
-    web::router(front)
+    web::router(handle)
 }
 
 /// A server that answers each request with the headers that it got; its address.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use base::Slot;
 use health::{Definition, Doubt, Finding, OpenRow, Outcome, State};
-use roundsman_agent::front::Front;
+use roundsman_agent::handle::NodeHandle;
 use roundsman_agent::web;
 
 use crate::fake;
 use crate::schema::get;
 
 /// Targets `t0`, `t1`, … with these values of `status_page` and these states.
-fn front<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) -> Arc<Front> {
+fn handle<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) -> Arc<NodeHandle> {
     let rows = (0..).zip(targets).map(|(n, (label, state))| {
         let mut row = fake::row(0, &format!("t{n}"));
         row.status.state = state;
@@ -28,12 +28,12 @@ fn front<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) -> Arc<Front> 
             None,
         )
     });
-    fake::front(rows.collect())
+    fake::handle(rows.collect())
 }
 
 /// The words of the page, without markup.
-async fn text(front: &Arc<Front>) -> String {
-    let page = get(&web::router(Arc::clone(front)), "/status").await.text;
+async fn text(handle: &Arc<NodeHandle>) -> String {
+    let page = get(&web::router(Arc::clone(handle)), "/status").await.text;
     let texts = page.split('<').filter_map(|part| part.split_once('>'));
     let words = texts.flat_map(|(_, text)| text.split_whitespace());
     words.collect::<Vec<_>>().join(" ")
@@ -43,9 +43,12 @@ async fn text(front: &Arc<Front>) -> String {
 async fn no_spelling_of_false_is_published() {
     let spellings = "false|False|FALSE| No |n|OFF|0|0.0|| |null|Null|~|None|\"false\"|<no value>|\
         false,|$false|N/A|0x0";
-    let page = text(&front(spellings.split('|').map(|label| (label, State::Up)))).await;
+    let page = text(&handle(
+        spellings.split('|').map(|label| (label, State::Up)),
+    ))
+    .await;
     assert!(page.contains("Nothing is shown"), "{page}");
-    let page = text(&front([("True", State::Up), ("Office", State::Up)])).await;
+    let page = text(&handle([("True", State::Up), ("Office", State::Up)])).await;
     assert!(
         page.contains("t0 up") && page.contains("Office up"),
         "{page}"
@@ -54,30 +57,30 @@ async fn no_spelling_of_false_is_published() {
 
 #[tokio::test]
 async fn a_stale_target_is_not_up_on_the_page_or_its_badge() {
-    let front = front([("Shop", State::Up), ("Shop", State::Up)]);
+    let handle = handle([("Shop", State::Up), ("Shop", State::Up)]);
     // The status is from before a restart, and the only check since then was inconclusive.
-    let (finding, clock) = (Finding::Inconclusive(Doubt::NothingAnswers), front.clock);
-    front.figures.record(
+    let (finding, clock) = (Finding::Inconclusive(Doubt::NothingAnswers), handle.clock);
+    handle.statistics.record(
         Slot(1),
         clock.now(),
         clock.wall(),
         finding,
         &Outcome::new(finding),
     );
-    let page = text(&front).await;
+    let page = text(&handle).await;
     assert!(
         page.contains("Shop no recent result") && !page.contains("No outage"),
         "{page}"
     );
-    let badge = get(&web::router(front), "/v1/targets/t1/badge.svg").await;
+    let badge = get(&web::router(handle), "/v1/targets/t1/badge.svg").await;
     assert!(badge.text.contains("t1: stale"), "{}", badge.text);
 }
 
 #[tokio::test]
 async fn targets_with_one_public_name_are_one_service_with_the_worst_state_and_history() {
-    let front = front([State::Down, State::Down, State::Up].map(|state| ("Shop", state)));
-    crate::uptime::remember(&front, 50);
-    let page = text(&front).await;
+    let handle = handle([State::Down, State::Down, State::Up].map(|state| ("Shop", state)));
+    crate::uptime::remember(&handle, 50);
+    let page = text(&handle).await;
     assert_eq!(page.matches("Shop").count(), 1, "{page}");
     assert!(
         page.contains("One service is down") && page.contains("Shop down in part"),
@@ -89,16 +92,16 @@ async fn targets_with_one_public_name_are_one_service_with_the_worst_state_and_h
 #[tokio::test]
 async fn every_public_target_is_listed_and_missing_history_is_marked() {
     let states = (0..2_500).map(|n| if n == 999 { State::Down } else { State::Up });
-    let page = text(&front(states.map(|state| ("true", state)))).await;
+    let page = text(&handle(states.map(|state| ("true", state)))).await;
     assert!(page.contains("One service is down") && page.contains("t999 down"));
     assert!(page.matches("partial").count() >= 2_500);
 }
 
 #[tokio::test]
 async fn concurrent_visitors_share_one_rendering() {
-    let front = front([("true", State::Up); 200]);
-    crate::uptime::remember(&front, 5);
-    let router = web::router(front);
+    let handle = handle([("true", State::Up); 200]);
+    crate::uptime::remember(&handle, 5);
+    let router = web::router(handle);
     let mut visitors = tokio::task::JoinSet::new();
     for n in 0..100 {
         let router = router.clone();

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use proptest::prelude::*;
 use proptest::sample::select;
-use roundsman_agent::{api, web};
+use roundsman_agent::web::{self, api};
 
 use crate::fake;
 use crate::schema::{ask, demand_documented, get, request};

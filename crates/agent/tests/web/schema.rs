@@ -7,7 +7,7 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Method, Request, StatusCode};
 use jsonschema::Validator;
-use roundsman_agent::api;
+use roundsman_agent::web::api;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 

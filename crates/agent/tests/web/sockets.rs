@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use roundsman_agent::front::Front;
+use roundsman_agent::handle::NodeHandle;
 use roundsman_agent::web;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -12,12 +12,12 @@ use tokio::task::JoinHandle;
 
 use crate::fake;
 
-async fn serve(room: usize) -> (Arc<Front>, SocketAddr, JoinHandle<()>) {
-    let front = fake::populated(3);
+async fn serve(room: usize) -> (Arc<NodeHandle>, SocketAddr, JoinHandle<()>) {
+    let handle = fake::populated(3);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("bound");
-    let served = tokio::spawn(web::serve(listener, Arc::clone(&front), room));
-    (front, address, served)
+    let served = tokio::spawn(web::serve(listener, Arc::clone(&handle), room));
+    (handle, address, served)
 }
 
 async fn say(address: SocketAddr, request: &str) -> TcpStream {
@@ -37,7 +37,7 @@ async fn head(stream: &mut TcpStream) -> String {
 
 #[tokio::test]
 async fn one_connection_too_many_is_turned_away_and_counted() {
-    let (front, address, _served) = serve(2).await;
+    let (handle, address, _served) = serve(2).await;
     let mut open = Vec::new();
     for _ in 0..2 {
         let mut stream = say(address, "GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await;
@@ -50,7 +50,7 @@ async fn one_connection_too_many_is_turned_away_and_counted() {
         answer.starts_with("HTTP/1.1 503") && answer.contains("too many connections"),
         "{answer}"
     );
-    assert_eq!(front.meters.api_refused.get(), 1);
+    assert_eq!(handle.meters.api_refused.get(), 1);
     drop(open);
     tokio::time::sleep(Duration::from_millis(100)).await;
     let mut fourth = say(address, "GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await;
@@ -59,13 +59,13 @@ async fn one_connection_too_many_is_turned_away_and_counted() {
 
 #[tokio::test]
 async fn a_node_that_stops_ends_streams_and_idle_connections_at_once() {
-    let (front, address, served) = serve(9).await;
+    let (handle, address, served) = serve(9).await;
     let mut stream = say(address, "GET /v1/events HTTP/1.1\r\nhost: x\r\n\r\n").await;
     assert!(head(&mut stream).await.contains("text/event-stream"));
     let mut idle = say(address, "GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await;
     head(&mut idle).await;
     let start = Instant::now();
-    front.stopping.send_replace(true);
+    handle.stopping.send_replace(true);
     served.await.unwrap();
     assert!(
         start.elapsed() < Duration::from_millis(500),
@@ -82,11 +82,11 @@ async fn a_node_that_stops_ends_streams_and_idle_connections_at_once() {
 
 #[tokio::test]
 async fn a_client_that_never_finishes_its_request_is_cut_off_when_the_node_stops() {
-    let (front, address, served) = serve(9).await;
+    let (handle, address, served) = serve(9).await;
     let _half = say(address, "PUT /v1/targets/x HTTP/1.1\r\nhost: x\r\nauthorization: Bearer correct-horse\r\ncontent-length: 99\r\n\r\n{").await;
     tokio::time::sleep(Duration::from_millis(50)).await;
     let start = Instant::now();
-    front.stopping.send_replace(true);
+    handle.stopping.send_replace(true);
     served.await.unwrap();
     assert!(
         start.elapsed() < Duration::from_millis(1_500),

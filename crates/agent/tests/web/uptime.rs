@@ -10,7 +10,7 @@ use config::Readers;
 use config_reader::secret::Secret;
 use health::State;
 use health::history::{Cell, Message, Note, Record, Ring, Seen, Step, Terms};
-use roundsman_agent::front::{Front, Settings};
+use roundsman_agent::handle::{NodeHandle, Settings};
 use roundsman_agent::web;
 use serde_json::Value;
 
@@ -18,15 +18,15 @@ use crate::fake;
 use crate::schema::{ask, demand_documented, get};
 
 /// Has every target checked each minute for the last `minutes`; the first was down for the last five.
-pub(crate) fn remember(front: &Arc<Front>, minutes: i64) {
+pub(crate) fn remember(handle: &Arc<NodeHandle>, minutes: i64) {
     let directory = tempfile::tempdir().expect("a directory").keep();
-    let around: std::sync::Weak<Front> = Arc::downgrade(front);
-    let started = front
-        .memory
-        .start(&directory, front.clock, around, (1, Box::new(|_, _| {})));
+    let around: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
+    let started = handle
+        .history
+        .start(&directory, handle.clock, around, (1, Box::new(|_, _| {})));
     started.expect("a thread");
-    let view = front.view.load_full();
-    let now = front.clock.wall().0;
+    let view = handle.view.load_full();
+    let now = handle.clock.wall().0;
     let mut notes = Vec::new();
     for row in view.rows(None) {
         let terms = Terms {
@@ -50,12 +50,12 @@ pub(crate) fn remember(front: &Arc<Front>, minutes: i64) {
             notes.push(Note::Seen(row.slot, seen));
         }
     }
-    assert!(front.memory.note(notes).is_ok());
+    assert!(handle.history.note(notes).is_ok());
 }
 
 /// Has another node tell of the year before: an outage now and then, slower by day.
-pub(crate) fn remember_a_year(front: &Arc<Front>) {
-    let (view, now) = (front.view.load_full(), front.clock.wall());
+pub(crate) fn remember_a_year(handle: &Arc<NodeHandle>) {
+    let (view, now) = (handle.view.load_full(), handle.clock.wall());
     for row in view.rows(None) {
         let mut rng = base::Rng::new(row.slot.0.into());
         let mut records = Vec::new();
@@ -84,7 +84,7 @@ pub(crate) fn remember_a_year(front: &Arc<Front>) {
             }
         }
         let message = Message::Cells(records).encode();
-        front.memory.heard("bob".into(), message);
+        handle.history.heard("bob".into(), message);
     }
 }
 
@@ -99,9 +99,9 @@ const UPTIME: &str = "/v1/targets/{name}/uptime";
 
 #[tokio::test]
 async fn uptime_of_every_window_is_that_of_the_time_that_was_seen() {
-    let front = fake::populated(3);
-    remember(&front, 50);
-    let router = web::router(front);
+    let handle = fake::populated(3);
+    remember(&handle, 50);
+    let router = web::router(handle);
     for over in ["1h", "24h", "7d", "30d", "90d", "365d"] {
         let place = format!("/v1/targets/shop-eu-0000/uptime?over={over}&periods=true");
         let uptime = read(&router, UPTIME, &place).await;
@@ -150,9 +150,9 @@ async fn a_window_that_is_none_is_refused_with_the_way_out() {
 #[tokio::test]
 async fn badges_show_state_uptime_and_latency_and_are_not_kept_by_caches() {
     const BADGE: &str = "/v1/targets/{name}/badge.svg";
-    let front = fake::odd();
-    remember(&front, 50);
-    let router = web::router(front);
+    let handle = fake::odd();
+    remember(&handle, 50);
+    let router = web::router(handle);
     for name in fake::ODD {
         let name = percent_encoding::utf8_percent_encode(name, percent_encoding::NON_ALPHANUMERIC);
         for (show, text) in [("state", ""), ("uptime&over=30d", " %"), ("latency", " ms")] {
@@ -172,9 +172,9 @@ async fn badges_show_state_uptime_and_latency_and_are_not_kept_by_caches() {
 }
 
 /// Two targets: one that everybody may see under another name, one that nobody may hear of.
-fn half_public() -> Arc<Front> {
-    let front = fake::populated(2);
-    fake::label(&front, "shop-eu-0000", "status_page", "Web <shop>");
+fn half_public() -> Arc<NodeHandle> {
+    let handle = fake::populated(2);
+    fake::label(&handle, "shop-eu-0000", "status_page", "Web <shop>");
     let settings = Settings {
         readers: Some(Readers {
             token: Some(Secret::new("reader")),
@@ -182,9 +182,9 @@ fn half_public() -> Arc<Front> {
         }),
         ..Settings::default()
     };
-    front.settings.store(Arc::new(settings));
-    remember(&front, 50);
-    front
+    handle.settings.store(Arc::new(settings));
+    remember(&handle, 50);
+    handle
 }
 
 async fn stranger(router: &Router, place: &str) -> (StatusCode, String) {
@@ -247,8 +247,8 @@ async fn strangers_read_what_is_marked_public_and_learn_nothing_of_the_rest() {
 /// uptime-kuma #2287: a paused monitor was shown as up.
 #[tokio::test]
 async fn a_paused_target_is_not_shown_as_up() {
-    let front = half_public();
-    fake::change(&front, "shop-eu-0000", State::Paused, health::Reason::None);
-    let (_, page) = stranger(&web::router(front), "/status").await;
+    let handle = half_public();
+    fake::change(&handle, "shop-eu-0000", State::Paused, health::Reason::None);
+    let (_, page) = stranger(&web::router(handle), "/status").await;
     assert!(page.contains("not checked"), "{page}");
 }

@@ -1,0 +1,295 @@
+//! Sends the node's messages, and calls dead man's switches. Start reading at [`Dispatcher`].
+//!
+//! Each delivery has its own thread and timeout, so a slow sink, template or file delays no check
+//! and no other sink. Every message gets exactly one result.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use base::{Duration, Wall};
+use health::alerting::{Answer, Message};
+use net::http_client::HttpClient;
+use notify::{Alerting, Origin, over, sample};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use crate::handle::NodeHandle;
+
+/// Enough threads for every sink's messages in flight, each with a DNS lookup.
+const THREADS_MAX: usize = 2_048;
+/// A failed call to a dead man's switch is repeated after this, unless its interval is shorter.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// A message and the receiver of its result.
+struct Parcel {
+    message: Box<Message>,
+    done: Done,
+}
+
+type Done = Box<dyn FnOnce(Answer) + Send>;
+
+/// The thread that sends alerts.
+#[derive(Debug)]
+pub(crate) struct Dispatcher {
+    parcels: UnboundedSender<Parcel>,
+    ways: Arc<ArcSwap<Alerting>>,
+}
+
+impl Dispatcher {
+    /// Starts the thread; it ends with the courier.
+    pub(crate) fn start(handle: &Arc<NodeHandle>) -> std::io::Result<Self> {
+        // The node limits the messages in flight, which bounds this queue.
+        let (parcels, inbox) = unbounded_channel();
+        let ways = Arc::new(ArcSwap::from_pointee(Alerting::default()));
+        let office = Office {
+            handle: Arc::clone(handle),
+            ways: Arc::clone(&ways),
+            postman: Arc::new(HttpClient::new()),
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .thread_name("alerts")
+            .max_blocking_threads(THREADS_MAX)
+            .build()?;
+        let thread = std::thread::Builder::new().name("alerts".into());
+        thread.spawn(move || runtime.block_on(Arc::new(office).work(inbox)))?;
+        Ok(Self { parcels, ways })
+    }
+
+    /// Takes another config.
+    pub(crate) fn configure(&self, alerting: Alerting) {
+        self.ways.store(Arc::new(alerting));
+    }
+
+    /// The config in effect.
+    pub(crate) fn alerting(&self) -> Arc<Alerting> {
+        self.ways.load_full()
+    }
+
+    /// Sends a message; `done` hears of it in any case.
+    pub(crate) fn send(&self, message: Box<Message>, done: impl FnOnce(Answer) + Send + 'static) {
+        let done = Box::new(done);
+        // The thread ends with this process alone.
+        let _ = self.parcels.send(Parcel { message, done });
+    }
+
+    /// Sends somebody's test to a sink; `None` when there is no such sink.
+    pub(crate) fn test(&self, sink: &str, now: Wall, reply: oneshot::Sender<Option<Answer>>) {
+        let known = self.ways.load();
+        let Some(way) = known.sinks.iter().find(|way| *way.sink.name == *sink) else {
+            let _ = reply.send(None);
+            return;
+        };
+        let test = sample(sink, now);
+        let over = way.channel.keeps_open().then(|| over(&test));
+        let parcels = self.parcels.clone();
+        let done = move |answer| {
+            if let Some(over) = over.filter(|_| matches!(answer, Answer::Heard | Answer::Lost(_))) {
+                let (message, done) = (Box::new(over), Box::new(|_| ()));
+                let _ = parcels.send(Parcel { message, done });
+            }
+            let _ = reply.send(Some(answer));
+        };
+        self.send(Box::new(test), done);
+    }
+}
+
+struct Office {
+    handle: Arc<NodeHandle>,
+    ways: Arc<ArcSwap<Alerting>>,
+    postman: Arc<HttpClient>,
+}
+
+/// Runs a delivery on its own thread. `done` gets a result even after a timeout or a panic.
+fn dispatch(
+    delivery: impl Future<Output = Answer> + Send + 'static,
+    timeout: Duration,
+    done: impl FnOnce(Answer) + Send + 'static,
+) {
+    tokio::task::spawn_blocking(move || {
+        let runtime = tokio::runtime::Handle::current();
+        let run = || runtime.block_on(tokio::time::timeout(timeout, delivery));
+        done(match catch_unwind(AssertUnwindSafe(run)) {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(_)) => Answer::Lost(format!("no response within {timeout:?}").into()),
+            Err(_) => Answer::Lost("internal error; see the log".into()),
+        });
+    });
+}
+
+/// The latest call to a dead man's switch.
+struct Call {
+    at: Instant,
+    result: oneshot::Receiver<Answer>,
+    retry_after: Duration,
+}
+
+impl Call {
+    fn is_due(&mut self, now: Instant, every: Duration) -> bool {
+        match self.result.try_recv() {
+            Ok(Answer::Heard) | Err(_) => {}
+            Ok(Answer::Later(wait, _)) => self.retry_after = wait,
+            Ok(_) => self.retry_after = RETRY,
+        }
+        now.duration_since(self.at) >= every.min(self.retry_after)
+    }
+}
+
+impl Office {
+    async fn work(self: Arc<Self>, mut inbox: UnboundedReceiver<Parcel>) {
+        let mut calls = BTreeMap::new();
+        let mut second = tokio::time::interval(Duration::from_secs(1));
+        second.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        loop {
+            tokio::select! {
+                parcel = inbox.recv() => match parcel {
+                    Some(Parcel { message, done }) => self.deliver(*message, done),
+                    None => return,
+                },
+                now = second.tick() => self.call_while_well(now, &mut calls),
+            }
+        }
+    }
+
+    fn deliver(self: &Arc<Self>, message: Message, done: Done) {
+        let ways = self.ways.load();
+        let way = ways
+            .sinks
+            .iter()
+            .find(|way| way.sink.name == message.sink)
+            .cloned();
+        let timeout = way.as_ref().map_or(Duration::MAX, |way| way.sink.deadline);
+        let (origin, postman) = (self.origin(), Arc::clone(&self.postman));
+        let (office, message) = (Arc::clone(self), Arc::new(message));
+        let sent = Arc::clone(&message);
+        let delivery = async move {
+            match way {
+                Some(way) => way.channel.deliver(&sent, &origin, &postman).await,
+                None => Answer::Refused("the sink is no longer configured".into()),
+            }
+        };
+        dispatch(delivery, timeout, move |answer| {
+            office.note(&message, &answer);
+            done(answer);
+        });
+    }
+
+    fn origin(&self) -> Origin {
+        Origin {
+            node: Arc::clone(&self.handle.identity.name),
+            page: self.handle.page(),
+            now: self.handle.clock.wall(),
+        }
+    }
+
+    fn note(&self, message: &Message, answer: &Answer) {
+        let sink = &*message.sink;
+        let count = message.items.len();
+        let (result, why) = match answer {
+            Answer::Heard => ("heard", None),
+            Answer::Refused(why) => ("refused", Some(why)),
+            Answer::Rejected(why) => ("rejected", Some(why)),
+            Answer::Partial(_, why) => ("partial", Some(why)),
+            Answer::Lost(why) => ("lost", Some(why)),
+            Answer::Later(_, why) => ("postponed", Some(why)),
+        };
+        self.handle.meters.alerted(sink, result);
+        match why {
+            None => tracing::info!(sink, count, act = ?message.act, "alert delivered"),
+            Some(why) if matches!(answer, Answer::Rejected(_)) => tracing::error!(
+                sink,
+                count,
+                result,
+                why = &**why,
+                "alert rejected by the sink"
+            ),
+            Some(why) => tracing::warn!(
+                sink,
+                count,
+                result,
+                why = &**why,
+                "alert not delivered; this node or another will retry"
+            ),
+        }
+    }
+
+    /// Dead man's switches: called by one node, while it sees the cluster and no sink fails.
+    fn call_while_well(self: &Arc<Self>, now: Instant, calls: &mut BTreeMap<Arc<str>, Call>) {
+        let ways = self.ways.load();
+        let board = self.handle.board.load();
+        let is_well =
+            board.sinks.iter().all(|sink| sink.failure.is_none()) && self.handle.is_ready();
+        calls.retain(|name, _| ways.sinks.iter().any(|way| way.sink.name == *name));
+        for way in &ways.sinks {
+            let Some(every) = way.every else {
+                continue;
+            };
+            let standing = board.sinks.iter().find(|s| s.name == way.sink.name);
+            let is_mine = standing.is_some_and(|standing| {
+                let sender = standing.sender.as_deref();
+                self.handle.view.load().fleet().is_none()
+                    || sender == Some(&*self.handle.identity.name)
+            });
+            let last = calls.get_mut(&way.sink.name);
+            if is_mine && is_well && last.is_none_or(|last| last.is_due(now, every)) {
+                let (reply, result) = oneshot::channel();
+                calls.insert(
+                    Arc::clone(&way.sink.name),
+                    Call {
+                        at: now,
+                        result,
+                        retry_after: Duration::MAX,
+                    },
+                );
+                let message = sample(&way.sink.name, self.handle.clock.wall());
+                self.deliver(message, Box::new(|answer| drop(reply.send(answer))));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_delivery_that_blocks_hangs_or_panics_gets_a_result_and_delays_no_other() {
+        let (done, mut results) = unbounded_channel();
+        let done = || {
+            let done = done.clone();
+            move |answer| done.send(answer).unwrap()
+        };
+        let (release, blocked) = std::sync::mpsc::channel();
+        let minute = Duration::from_mins(1);
+        dispatch(
+            async move { blocked.recv_timeout(minute).unwrap() },
+            minute,
+            done(),
+        );
+        dispatch(std::future::pending(), Duration::from_millis(1), done());
+        dispatch(async { panic!("planted") }, minute, done());
+        for _ in 0..2 {
+            assert!(matches!(results.recv().await, Some(Answer::Lost(_))));
+        }
+        release.send(Answer::Heard).unwrap();
+        assert_eq!(results.recv().await, Some(Answer::Heard));
+    }
+
+    #[test]
+    fn a_failed_call_to_a_dead_mans_switch_is_repeated_early() {
+        let (at, every) = (Instant::now(), Duration::from_hours(1));
+        for (answer, due) in [(Answer::Heard, every), (Answer::Lost("".into()), RETRY)] {
+            let (reply, result) = oneshot::channel();
+            reply.send(answer).unwrap();
+            let mut call = Call {
+                at,
+                result,
+                retry_after: Duration::MAX,
+            };
+            assert!(!call.is_due(at + due / 2, every) && call.is_due(at + due, every));
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The cluster-wide sinks, windows and discovery sources as this node applies them.
+//!
+//! The driver writes it; discovery and the API read it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use arc_swap::ArcSwap;
+use discovery::config::{Discovery, FOUND_BY};
+use health::Definition;
+
+/// A section, and the name of an item in it.
+type ItemKey = (Arc<str>, Arc<str>);
+
+/// The state that the driver shares with discovery and the API.
+#[derive(Debug, Default)]
+pub(crate) struct Applied {
+    pub(crate) items: ArcSwap<BTreeMap<ItemKey, Availability>>,
+    pub(crate) lists: ArcSwap<Lists>,
+    unreadable: Mutex<BTreeMap<Arc<str>, String>>,
+}
+
+/// Where an item can be used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Availability {
+    /// The live nodes that have not reported it as unusable.
+    pub(crate) nodes: Vec<Arc<str>>,
+    /// Why this node cannot use it.
+    pub(crate) error: Option<String>,
+}
+
+/// The discovery sources in effect.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lists {
+    /// Those that this node has the secrets for.
+    pub(crate) usable: Vec<Discovery>,
+    /// The names of all sources; `None` if there may be others, whose targets must stay.
+    pub(crate) all: Option<Vec<Arc<str>>>,
+}
+
+/// The list by which a target was found.
+pub(crate) fn found_by(definition: &Definition) -> Option<&str> {
+    let mut labels = definition.labels.iter();
+    labels.find_map(|(key, value)| (**key == *FOUND_BY).then_some(&**value))
+}
+
+impl Applied {
+    pub(crate) fn get(&self, section: &str, name: &str) -> Option<Availability> {
+        self.items
+            .load()
+            .get(&(section.into(), name.into()))
+            .cloned()
+    }
+
+    /// The lists that discovery has tried and failed to read on this node, with the error.
+    pub(crate) fn unreadable(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, String>> {
+        self.unreadable
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}

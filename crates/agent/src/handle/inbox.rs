@@ -1,0 +1,76 @@
+//! Heartbeats that wait for the driver.
+//!
+//! They bypass the driver's queue, because a heartbeat that a full queue refused would become a
+//! false alert. The inbox holds one heartbeat per waiting request, and two more per target.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use health::{Answer, Heartbeat};
+use tokio::sync::oneshot::Sender;
+
+/// The heartbeats of each target in the order of their arrival.
+type Waiting = HashMap<Arc<str>, Vec<(Heartbeat, Sender<Answer>)>>;
+
+/// Heartbeats that the node has not received yet.
+#[derive(Debug, Default)]
+pub struct Inbox(Mutex<Waiting>);
+
+impl Inbox {
+    pub(crate) fn put(&self, target: &str, heartbeat: Heartbeat, reply: Sender<Answer>) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = all.entry(target.into()).or_default();
+        waiting.retain(|(old, reply)| old.is_well != heartbeat.is_well || !reply.is_closed());
+        waiting.push((heartbeat, reply));
+    }
+
+    /// Removes and returns all heartbeats.
+    pub fn take(&self) -> Waiting {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::handle::{Identity, NodeHandle, NodeRequest, RequestQueue, Settings};
+    use net::clock::Clock;
+
+    #[derive(Debug)]
+    struct FullQueue;
+
+    impl RequestQueue for FullQueue {
+        fn try_send(&self, _: NodeRequest) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn a_full_queue_loses_neither_the_last_heartbeat_nor_the_last_failure() {
+        let identity = Identity {
+            name: "a".into(),
+            label: "".into(),
+            zone: "".into(),
+            weight: 1,
+            address: ([127, 0, 0, 1], 0).into(),
+            incarnation: 0,
+        };
+        let handle = NodeHandle::new(
+            Clock::start(),
+            identity,
+            Settings::default(),
+            Box::new(FullQueue),
+        );
+        for run in 0..1_000 {
+            let heartbeat = Heartbeat {
+                is_well: run != 7,
+                took: None,
+                words: run.to_string().into(),
+            };
+            drop(handle.heartbeat("job", heartbeat));
+        }
+        let waiting = handle.heartbeats.take();
+        let runs: Vec<&str> = waiting["job"].iter().map(|(run, _)| &*run.words).collect();
+        assert_eq!(runs, ["7", "999"]);
+    }
+}

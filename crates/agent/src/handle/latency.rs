@@ -1,0 +1,218 @@
+//! The latest latency of targets that other nodes check.
+//!
+//! Latencies change with every check, so they are not replicated. A node requests those of one page
+//! from their owners and caches them. The messages travel in the wire's history section, under tags
+//! that history and older releases skip. No status or notification depends on them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use base::wire::{DecodeError, Reader, Writer};
+use base::{Duration, Time, hash64};
+use health::{Row, State, View};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use crate::handle::NodeHandle;
+
+/// The recipient's rank in the ownership order, then target names.
+const REQUEST: u64 = 0x7e;
+/// The rank, then for each name its hash and the latency in microseconds plus one, or 0.
+const RESPONSE: u64 = 0x7f;
+/// The size at which a request is split, so that it and its response fit in a datagram each.
+const MESSAGE_BYTES: usize = 1_100;
+/// The longest entry of a response.
+const ENTRY_BYTES: usize = 15;
+
+/// The longest time that a reader waits for other nodes.
+pub(crate) const TIMEOUT: Duration = Duration::from_millis(400);
+const RETRY: Duration = Duration::from_millis(150);
+/// How long a response is used without a new request.
+const MAX_AGE: Duration = Duration::from_secs(1);
+/// How long readers do not wait for a node that has timed out, unless it responds again.
+const BACKOFF: Duration = Duration::from_secs(30);
+
+/// The latencies received from other nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Latencies {
+    cache: Mutex<Cache>,
+    updated: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Cache {
+    /// By the hash of the target's name.
+    entries: HashMap<u64, Entry>,
+    timed_out: HashMap<Arc<str>, Time>,
+}
+
+#[derive(Debug, Default)]
+struct Entry {
+    micros: Option<u32>,
+    /// When the owner's response expires, and that of the first standby.
+    expires: [Time; 2],
+}
+
+impl Latencies {
+    fn lock(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn key(name: &str) -> u64 {
+    hash64(name.as_bytes())
+}
+
+fn measured_here(handle: &NodeHandle, row: &Row) -> Option<Duration> {
+    handle
+        .statistics
+        .read(row.slot)
+        .last
+        .map(|last| last.latency)
+}
+
+/// The last latency of `row` that this node knows.
+pub(crate) fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
+    measured_here(handle, row).or_else(|| {
+        let micros = handle
+            .latencies
+            .lock()
+            .entries
+            .get(&key(row.name()))?
+            .micros?;
+        Some(Duration::from_micros(micros.into()))
+    })
+}
+
+/// Updates the latencies of `rows` from their owners, waiting for at most `timeout`.
+pub(crate) async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: Duration) {
+    if view.fleet().is_none() {
+        return;
+    }
+    let (deadline, mut retry_at) = (Instant::now() + timeout, Instant::now());
+    let began = handle.clock.now();
+    loop {
+        let updated = handle.latencies.updated.notified();
+        let mut missing = missing(handle, view, rows, began);
+        if Instant::now() >= retry_at {
+            retry_at = Instant::now() + RETRY;
+            for ((node, rank), names) in &missing {
+                for request in requests(*rank, names) {
+                    handle.post(Arc::clone(node), request);
+                }
+            }
+        }
+        {
+            let timed_out = &mut handle.latencies.lock().timed_out;
+            timed_out.retain(|_, at| began.since(*at) < BACKOFF);
+            missing.retain(|(node, _), _| !timed_out.contains_key(*node));
+            if missing.is_empty() || Instant::now() >= deadline {
+                if timeout >= TIMEOUT {
+                    timed_out.extend(missing.keys().map(|(node, _)| (Arc::clone(node), began)));
+                }
+                return;
+            }
+        }
+        let _ = timeout_at(retry_at.min(deadline), updated).await;
+    }
+}
+
+/// The names to request, by node and the node's rank in their ownership order.
+fn missing<'a>(
+    handle: &NodeHandle,
+    view: &'a View,
+    rows: &[&'a Row],
+    now: Time,
+) -> BTreeMap<(&'a Arc<str>, usize), Vec<&'a str>> {
+    let mut missing: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let (cache, empty) = (handle.latencies.lock(), Entry::default());
+    for row in rows {
+        if row.state() == State::Paused || measured_here(handle, row).is_some() {
+            continue;
+        }
+        let entry = cache.entries.get(&key(row.name())).unwrap_or(&empty);
+        // A new owner has no latency before its first check. The previous owner is usually next in
+        // the order.
+        let nodes = 1 + usize::from(entry.micros.is_none());
+        for (rank, node) in view.owners(row.slot).take(nodes).enumerate() {
+            if *node != handle.identity.name && entry.expires[rank] <= now {
+                missing.entry((node, rank)).or_default().push(row.name());
+            }
+        }
+    }
+    missing
+}
+
+fn requests(rank: usize, mut names: &[&str]) -> Vec<Vec<u8>> {
+    let mut requests = Vec::new();
+    while !names.is_empty() {
+        let mut size = 0;
+        let fitting = names.iter().take_while(|name| {
+            size += ENTRY_BYTES.max(name.len() + 2);
+            size <= MESSAGE_BYTES
+        });
+        let (batch, rest) = names.split_at(fitting.count().max(1));
+        let mut w = Writer::new();
+        w.field(REQUEST, |w| {
+            w.number(rank as u64);
+            batch.iter().for_each(|name| w.bytes(name.as_bytes()));
+        });
+        requests.push(w.finish());
+        names = rest;
+    }
+    requests
+}
+
+/// Handles a message from another node. Returns `false` if it is not about latencies.
+pub(crate) fn receive(handle: &NodeHandle, from: &Arc<str>, bytes: &[u8]) -> bool {
+    let handled = match Reader::new(bytes).field() {
+        Ok(Some((REQUEST, request))) => respond(handle, from, request),
+        Ok(Some((RESPONSE, response))) => store(handle, from, response),
+        _ => return false,
+    };
+    if let Err(error) = handled {
+        tracing::debug!(%from, %error, "dropped a malformed latency message");
+    }
+    true
+}
+
+fn respond(handle: &NodeHandle, to: &Arc<str>, mut request: Reader<'_>) -> Result<(), DecodeError> {
+    let (view, mut entries) = (handle.view.load(), Writer::new());
+    entries.number(request.number()?);
+    while !request.is_empty() && entries.len() <= MESSAGE_BYTES {
+        let name = request.text()?;
+        let latency = view.get(name).and_then(|row| measured_here(handle, row));
+        entries.number(key(name));
+        entries.number(latency.map_or(0, |latency| latency.as_micros() as u64 + 1));
+    }
+    let mut w = Writer::new();
+    w.field_bytes(RESPONSE, &entries.finish());
+    handle.post(Arc::clone(to), w.finish());
+    Ok(())
+}
+
+fn store(handle: &NodeHandle, from: &str, mut response: Reader<'_>) -> Result<(), DecodeError> {
+    let rank = usize::from(response.number()? > 0);
+    let expires = handle.clock.now() + MAX_AGE;
+    let mut cache = handle.latencies.lock();
+    cache.timed_out.remove(from);
+    // This bounds the entries of deleted targets.
+    if cache.entries.len() > handle.view.load().len() * 2 + 1_000 {
+        cache.entries.clear();
+    }
+    while !response.is_empty() {
+        let entry = cache.entries.entry(response.number()?).or_default();
+        let micros = response.number()?.checked_sub(1);
+        entry.micros = micros
+            .and_then(|micros| micros.try_into().ok())
+            .or(entry.micros);
+        // A missing latency is requested again by the next reader: the first check may be running.
+        entry.expires[rank] = if entry.micros.is_some() {
+            expires
+        } else {
+            handle.clock.now()
+        };
+    }
+    handle.latencies.updated.notify_waiters();
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! Resolves the names in `cluster.join` for as long as the node runs.
+//!
+//! Each name is resolved on its own thread, so that a slow name server delays nothing else. The
+//! driver always receives the current addresses of all names together.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use base::Duration;
+use transport::{Address, peers_among, resolve};
+
+use crate::driver::Message;
+use crate::handle::NodeHandle;
+
+/// The time between lookups while the node has no peer.
+const WHILE_ALONE: Duration = Duration::from_secs(2);
+/// The time between lookups afterwards: a new record may lead to nodes that formed another group.
+const WITH_PEERS: Duration = Duration::from_secs(15);
+
+/// The join addresses that need no lookup, without this node's own.
+pub(super) fn known(join: &[Address], own: SocketAddr) -> Vec<SocketAddr> {
+    let literal = join.iter().filter_map(Address::literal);
+    literal
+        .flat_map(|one| peers_among(vec![one], own))
+        .collect()
+}
+
+/// Starts the lookups; `own` is this node's cluster address.
+pub(super) fn others(
+    (join, own): (&[Address], SocketAddr),
+    handle: &Arc<NodeHandle>,
+    queue: &SyncSender<Message>,
+) {
+    let results = Arc::new(Mutex::new(BTreeMap::new()));
+    for (index, name) in join.iter().cloned().enumerate() {
+        let (handle, queue, results) = (Arc::clone(handle), queue.clone(), Arc::clone(&results));
+        tokio::spawn(async move {
+            loop {
+                // A failed lookup keeps the previous addresses.
+                if let Some(peers) = look_up(name.clone(), own).await {
+                    let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
+                    results.insert(index, peers);
+                    let all = results.values().flatten().copied().collect();
+                    let _ = queue.try_send(Message::Found(all));
+                }
+                tokio::time::sleep(pause(&handle)).await;
+            }
+        });
+    }
+}
+
+async fn look_up(name: Address, own: SocketAddr) -> Option<Vec<SocketAddr>> {
+    let lookup = move || {
+        let found = resolve(&[name]);
+        (!found.is_empty()).then(|| peers_among(found, own))
+    };
+    tokio::task::spawn_blocking(lookup).await.ok()?
+}
+
+fn pause(handle: &NodeHandle) -> Duration {
+    let view = handle.view.load();
+    match view
+        .fleet()
+        .is_some_and(|fleet| fleet.seen_of_known().0 > 1)
+    {
+        true => WITH_PEERS,
+        false => WHILE_ALONE,
+    }
+}

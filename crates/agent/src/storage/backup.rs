@@ -1,0 +1,273 @@
+//! A backup: the store and the history as one stream of bytes that is whole or refused.
+//!
+//! A line that names the format, then each record as two lengths with their bytes, then an end that
+//! holds how many there were and the SHA-256 of all before it. So a download that broke off, a disk
+//! that filled up and a byte that flipped are all told from a whole one. Does not know what a record
+//! means, nor where it comes from.
+
+use std::io::{self, ErrorKind, Read, Write};
+
+use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use thiserror::Error;
+
+const HEAD: &[u8] = b"roundsman backup ";
+/// The format of this version's backups; one with a higher number is refused.
+const FORMAT: u32 = 2;
+/// Instead of a key's length: no record follows.
+const END: u32 = u32::MAX;
+/// No key is so long: what says so is damaged.
+const KEY_MAX: u32 = 1 << 20;
+
+/// A key with its value.
+pub type Pair = (Vec<u8>, Vec<u8>);
+
+/// A piece of the history file with its offset.
+pub type Piece = (u64, Vec<u8>);
+
+/// Since format 2, a record whose key is this and an offset holds a [`Piece`]. No store key starts so.
+const HISTORY: &[u8] = b"\xffhistory";
+
+/// The record that holds a piece of the history file.
+pub(crate) fn history_record((at, bytes): Piece) -> Pair {
+    ([HISTORY, &at.to_be_bytes()].concat(), bytes)
+}
+
+/// The offset in the history file, unless this is the key of a store record.
+pub(crate) fn history_offset(key: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(
+        key.strip_prefix(HISTORY)?.try_into().ok()?,
+    ))
+}
+
+/// Why a backup can't be used.
+#[derive(Debug, Error)]
+pub enum InvalidBackup {
+    /// It begins otherwise.
+    #[error("it is not a backup that `roundsman backup` wrote")]
+    Foreign,
+    /// A newer version wrote it.
+    #[error(
+        "it has format {0}, and this version reads up to {FORMAT}: restore it with the roundsman that wrote it, or a newer one"
+    )]
+    Newer(u32),
+    /// It ends too soon, or its sum is another.
+    #[error(
+        "it is cut short or damaged after {0} records: nothing of it was used; take another copy, or another backup"
+    )]
+    Damaged(u64),
+    /// It can't be read.
+    #[error(transparent)]
+    Unreadable(#[from] io::Error),
+}
+
+/// Writes `records` to `out`; how many there were.
+///
+/// # Errors
+/// When a record can't be read, or `out` takes no more. What was written then is no whole backup.
+pub fn write(records: impl Iterator<Item = io::Result<Pair>>, out: impl Write) -> io::Result<u64> {
+    let mut out = Summed::new(out);
+    out.write_all(HEAD)?;
+    out.write_all(format!("{FORMAT}\n").as_bytes())?;
+    let mut count = 0_u64;
+    for record in records {
+        let (key, value) = record?;
+        for part in [key, value] {
+            let length = u32::try_from(part.len()).map_err(|_| ErrorKind::FileTooLarge)?;
+            out.write_all(&length.to_be_bytes())?;
+            out.write_all(&part)?;
+        }
+        count += 1;
+    }
+    out.write_all(&END.to_be_bytes())?;
+    out.write_all(&count.to_be_bytes())?;
+    let sum = out.sum.finish();
+    out.inner.write_all(sum.as_ref())?;
+    out.inner.flush()?;
+    Ok(count)
+}
+
+/// Reads a backup to its end. What `take` was given may be used once this has returned without an
+/// error, and not before; how many records there were.
+///
+/// # Errors
+/// When it is not a whole backup of a format that this version knows, or `take` fails.
+pub fn read<E: From<InvalidBackup>>(
+    from: impl Read,
+    mut take: impl FnMut(Pair) -> Result<(), E>,
+) -> Result<u64, E> {
+    let mut from = Summed::new(from);
+    begin(&mut from)?;
+    let mut count = 0;
+    while let Some(pair) = next(&mut from).map_err(|error| broken(error, count))? {
+        take(pair)?;
+        count += 1;
+    }
+    end(from, count).map_err(|error| broken(error, count))?;
+    Ok(count)
+}
+
+fn broken(error: io::Error, count: u64) -> InvalidBackup {
+    match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::InvalidData => InvalidBackup::Damaged(count),
+        _ => InvalidBackup::Unreadable(error),
+    }
+}
+
+fn begin(from: &mut impl Read) -> Result<(), InvalidBackup> {
+    let mut head = [0; HEAD.len()];
+    match from.read_exact(&mut head) {
+        Ok(()) if head == HEAD => {}
+        Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(error.into()),
+        Ok(()) | Err(_) => return Err(InvalidBackup::Foreign),
+    }
+    let mut format = 0_u32;
+    loop {
+        let mut digit = [0];
+        from.read_exact(&mut digit)
+            .map_err(|error| broken(error, 0))?;
+        match digit[0] {
+            b'\n' if format > FORMAT => return Err(InvalidBackup::Newer(format)),
+            b'\n' => return Ok(()),
+            b'0'..=b'9' if format < 1_000 => format = format * 10 + u32::from(digit[0] - b'0'),
+            _ => return Err(InvalidBackup::Foreign),
+        }
+    }
+}
+
+/// The next record, if there is one.
+fn next(from: &mut impl Read) -> io::Result<Option<Pair>> {
+    let length = number(from)?;
+    if length == END {
+        return Ok(None);
+    }
+    if length > KEY_MAX {
+        return Err(ErrorKind::InvalidData.into());
+    }
+    let key = bytes(from, length)?;
+    let length = number(from)?;
+    Ok(Some((key, bytes(from, length)?)))
+}
+
+fn number(from: &mut impl Read) -> io::Result<u32> {
+    let mut number = [0; 4];
+    from.read_exact(&mut number)?;
+    Ok(u32::from_be_bytes(number))
+}
+
+/// Takes memory only for what is there: a damaged length names up to 4 GiB.
+fn bytes(from: &mut impl Read, length: u32) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    from.take(u64::from(length)).read_to_end(&mut bytes)?;
+    match bytes.len() == length as usize {
+        true => Ok(bytes),
+        false => Err(ErrorKind::UnexpectedEof.into()),
+    }
+}
+
+fn end(mut from: Summed<impl Read>, count: u64) -> io::Result<()> {
+    let mut counted = [0; 8];
+    from.read_exact(&mut counted)?;
+    let expected = from.sum.finish();
+    let mut sum = [0; SHA256_OUTPUT_LEN];
+    from.inner.read_exact(&mut sum)?;
+    let is_over = from.inner.read(&mut [0])? == 0;
+    match is_over && u64::from_be_bytes(counted) == count && sum == expected.as_ref() {
+        true => Ok(()),
+        false => Err(ErrorKind::InvalidData.into()),
+    }
+}
+
+/// Sums up what passes through.
+struct Summed<T> {
+    inner: T,
+    sum: Context,
+}
+
+impl<T> Summed<T> {
+    fn new(inner: T) -> Self {
+        let sum = Context::new(&SHA256);
+        Self { inner, sum }
+    }
+}
+
+impl<T: Read> Read for Summed<T> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let length = self.inner.read(into)?;
+        self.sum.update(&into[..length]);
+        Ok(length)
+    }
+}
+
+impl<T: Write> Write for Summed<T> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let length = self.inner.write(bytes)?;
+        self.sum.update(&bytes[..length]);
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pairs() -> Vec<Pair> {
+        let pair = |n: u8| (vec![n; 3], vec![n; usize::from(n) * 40]);
+        (0..5).map(pair).collect()
+    }
+
+    fn written() -> Vec<u8> {
+        let mut bytes = Vec::new();
+        write(pairs().into_iter().map(Ok), &mut bytes).unwrap();
+        bytes
+    }
+
+    fn back(bytes: &[u8]) -> Result<Vec<Pair>, InvalidBackup> {
+        let mut pairs = Vec::new();
+        read(bytes, |pair| {
+            pairs.push(pair);
+            Ok::<_, InvalidBackup>(())
+        })?;
+        Ok(pairs)
+    }
+
+    #[test]
+    fn what_was_written_is_read() {
+        assert_eq!(back(&written()).unwrap(), pairs());
+    }
+
+    #[test]
+    fn format_1_is_still_read() {
+        let mut bytes = b"roundsman backup 1\n\0\0\0\x01k\0\0\0\x01v\xff\xff\xff\xff".to_vec();
+        bytes.extend(1_u64.to_be_bytes());
+        bytes.extend(ring::digest::digest(&SHA256, &bytes).as_ref());
+        assert_eq!(back(&bytes).unwrap(), [(b"k".to_vec(), b"v".to_vec())]);
+    }
+
+    /// Broken by: the sum is not compared.
+    #[test]
+    fn a_backup_that_lost_or_changed_any_byte_is_refused() {
+        let whole = written();
+        for length in 0..whole.len() {
+            assert!(back(&whole[..length]).is_err(), "cut to {length}");
+        }
+        for at in 0..whole.len() {
+            let mut changed = whole.clone();
+            changed[at] ^= 1;
+            assert!(back(&changed).is_err(), "byte {at}");
+        }
+        assert!(back(&[&whole[..], b"x"].concat()).is_err());
+    }
+
+    #[test]
+    fn a_newer_format_and_a_strange_file_are_told_apart() {
+        let newer = [HEAD, b"3\nwhatever"].concat();
+        assert!(matches!(back(&newer), Err(InvalidBackup::Newer(3))));
+        let strange = back(b"targets: [{ name: a, tcp: 10.0.0.1:1 }]");
+        assert!(matches!(strange, Err(InvalidBackup::Foreign)));
+        assert!(matches!(back(b""), Err(InvalidBackup::Foreign)));
+    }
+}

@@ -1,0 +1,231 @@
+//! Runs `health::history` with its file on a dedicated thread.
+//!
+//! The driver hands over check results without waiting, so a stalled disk delays no check. Readers,
+//! backups, readiness and shutdown go through [`HistoryHandle`].
+
+mod export;
+mod file;
+mod inbox;
+mod uptime;
+mod worker;
+
+use std::io;
+use std::path::Path;
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, OnceLock, Weak};
+
+use arc_swap::ArcSwap;
+use base::{Duration, Time, Wall};
+use health::history::{Note, Past, Question, Ring, STALLED, Slice, Tally, mark_partial, reconcile};
+use health::{Row, View};
+use net::clock::Clock;
+
+use inbox::{Command, Inbox};
+use worker::Worker;
+
+pub use file::at_rest;
+pub(crate) use file::{FILE, MIGRATING};
+pub use uptime::percent_in_words;
+pub(crate) use uptime::{Uptime, cell_percent};
+
+/// How long a reader waits for one batch of targets; peers have 400 ms of that.
+const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// What the history needs to know about its node.
+pub trait NodeContext: Send + Sync {
+    /// The current view.
+    fn view(&self) -> Arc<View>;
+    /// The node's name.
+    fn name(&self) -> &Arc<str>;
+    /// Whether the node has loaded its targets and checks them.
+    fn is_checking(&self) -> bool;
+}
+
+/// Sends a history message to the peer with this name.
+pub type Post = Box<dyn Fn(Arc<str>, Vec<u8>) + Send>;
+
+/// The handle of the history thread.
+#[derive(Debug, Default)]
+pub struct HistoryHandle {
+    inbox: OnceLock<Arc<Inbox>>,
+    progress: Arc<ArcSwap<Progress>>,
+}
+
+/// What the thread publishes after each step.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    at: Time,
+    tally: Tally,
+    is_leaving: bool,
+}
+
+/// The result of a read.
+#[derive(Clone, Debug, Default)]
+pub struct HistoryResponse {
+    /// By target, in the order of the request.
+    pub pasts: Vec<Past>,
+    /// Nodes that did not respond in time.
+    pub silent: Vec<Arc<str>>,
+}
+
+impl HistoryHandle {
+    /// Starts the thread over the history file of this directory; `seed` is random.
+    ///
+    /// # Errors
+    /// If the thread cannot be started. An unusable file is only logged.
+    pub fn start(
+        &self,
+        directory: &Path,
+        clock: Clock,
+        around: Weak<dyn NodeContext>,
+        (seed, post): (u64, Post),
+    ) -> io::Result<()> {
+        let inbox = Arc::clone(self.inbox.get_or_init(|| Arc::new(Inbox::new(clock))));
+        let (directory, progress) = (directory.to_owned(), Arc::clone(&self.progress));
+        progress.store(Arc::new(Progress {
+            at: clock.now(),
+            ..Progress::default()
+        }));
+        let thread = std::thread::Builder::new().name("history".into());
+        // The thread opens the file, so that a stalled disk does not delay the start.
+        thread.spawn(move || {
+            Worker::new(&directory, clock.wall(), (seed, post)).run(&inbox, &around, &progress)
+        })?;
+        Ok(())
+    }
+
+    /// Hands over check results without waiting.
+    ///
+    /// # Errors
+    /// Returns them if their queue is full, which only a stalled disk can cause.
+    pub fn note(&self, notes: Vec<Note>) -> Result<(), Vec<Note>> {
+        self.inbox.get().map_or(Ok(()), |inbox| inbox.note(notes))
+    }
+
+    /// Hands over a message from a peer.
+    pub fn heard(&self, from: Arc<str>, bytes: Vec<u8>) {
+        if let Some(inbox) = self.inbox.get() {
+            inbox.heard(from, bytes);
+        }
+    }
+
+    pub(crate) fn tally(&self) -> Tally {
+        self.progress.load().tally
+    }
+
+    /// Whether the history has arrived from peers, or waiting for it has timed out.
+    pub(crate) fn is_ready(&self) -> bool {
+        let progress = self.progress.load();
+        let is_stalled = |inbox: &Arc<Inbox>| inbox.clock.now().since(progress.at) > 3 * STALLED;
+        progress.tally.is_ready || self.inbox.get().is_none_or(is_stalled)
+    }
+
+    /// Sends everything recorded so far to the replicas that remain.
+    pub(crate) fn leave(&self) {
+        self.command(Command::Leave);
+    }
+
+    /// Whether peers have acknowledged everything since [`Self::leave`].
+    pub(crate) fn is_handed_over(&self) -> bool {
+        let progress = self.progress.load();
+        progress.is_leaving && progress.tally.backlog == 0
+    }
+
+    /// Saves the period in progress and waits briefly for the disk.
+    pub(crate) fn stop(&self) {
+        let (done, is_done) = sync_channel(1);
+        self.command(Command::Stop(done));
+        let _ = is_done.recv_timeout(Duration::from_millis(500));
+    }
+
+    fn command(&self, command: Command) {
+        if let Some(inbox) = self.inbox.get() {
+            inbox.command(command);
+        }
+    }
+
+    /// The history of these targets from this node (`me`) and their replicas, checked against the
+    /// outages in their statuses. Missing data is marked in the cells.
+    pub(crate) async fn recall(
+        &self,
+        me: &Arc<str>,
+        (view, rows): (&View, &[&Row]),
+        slices: Vec<Slice>,
+    ) -> HistoryResponse {
+        let mut all = HistoryResponse::default();
+        let now = self.inbox.get().map(|inbox| inbox.clock.wall());
+        // Three dead nodes may have held all copies of a target.
+        let may_be_lost = view.fleet().is_some_and(|fleet| {
+            fleet
+                .members
+                .iter()
+                .filter(|seat| seat.state == "dead" && !fleet.lives(&seat.name))
+                .count()
+                >= 3
+        });
+        for rows in rows.chunks(Question::targets_max(&slices)) {
+            // A node that timed out is skipped in later batches, so it costs only one timeout.
+            let targets = rows.iter().map(|row| {
+                let peers = view
+                    .owners(row.slot)
+                    .filter(|node| *node != me && !all.silent.contains(node));
+                (name_of(row.name()), peers.cloned().collect())
+            });
+            let question = Question {
+                number: 0,
+                targets: targets.collect(),
+                slices: slices.clone(),
+            };
+            let batch = match all.silent.contains(me) {
+                true => HistoryResponse::default(),
+                false => self.ask(question).await.unwrap_or_else(|| HistoryResponse {
+                    pasts: Vec::new(),
+                    silent: vec![Arc::clone(me)],
+                }),
+            };
+            all.silent.extend(batch.silent);
+            let mut pasts = batch.pasts.into_iter();
+            for row in rows {
+                let mut past = pasts.next().unwrap_or_default();
+                if may_be_lost
+                    || view
+                        .owners(row.slot)
+                        .chain([me])
+                        .any(|node| all.silent.contains(node))
+                {
+                    mark_partial(&mut past, &slices);
+                }
+                // Without any history, the outages alone would read as 0 %.
+                if let Some(now) = now.filter(|_| !all.silent.contains(me)) {
+                    let status = row.status();
+                    slices
+                        .iter()
+                        .for_each(|slice| reconcile(&mut past, *slice, &status.recent, now));
+                }
+                all.pasts.push(past);
+            }
+        }
+        all
+    }
+
+    async fn ask(&self, question: Question) -> Option<HistoryResponse> {
+        let response = self.inbox.get()?.ask(question);
+        let recalled = tokio::time::timeout(READ_TIMEOUT, response)
+            .await
+            .ok()?
+            .ok()?;
+        Some(Arc::unwrap_or_clone(recalled))
+    }
+}
+
+/// The hash that identifies a target in the history.
+#[must_use]
+pub(crate) fn name_of(target: &str) -> u64 {
+    base::hash64(target.as_bytes())
+}
+
+/// The periods that cover the last `over`.
+pub(crate) fn slice(over: Duration, now: Wall) -> Slice {
+    let (ring, from) = Ring::for_the_last(over, now);
+    (ring, from, ring.period_at(now))
+}

@@ -1,0 +1,72 @@
+//! The history in a backup: this node's file, then the targets that only other nodes hold.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::sync_channel;
+
+use base::Wall;
+use health::history::{Export, Past, Ring, STALLED};
+use health::{Row, View};
+use tokio::runtime::Handle;
+
+use super::inbox::Command;
+use super::{HistoryHandle, name_of};
+use crate::storage::backup::Piece;
+
+/// How often replicas are queried before their targets are saved as partial.
+const ATTEMPTS: usize = 3;
+
+impl HistoryHandle {
+    /// A history file with all targets of the view. Call it on one of Tokio's blocking threads.
+    pub(crate) fn export(
+        &self,
+        me: &Arc<str>,
+        view: &View,
+    ) -> impl Iterator<Item = io::Result<Piece>> {
+        self.command(Command::Checkpoint);
+        let mut remote = view.rows(None).filter(move |row| {
+            view.fleet().is_some() && view.owners(row.slot).all(|node| node != me)
+        });
+        let mut export = Export::START;
+        std::iter::from_fn(move || {
+            let now = self.inbox.get()?.clock.wall();
+            let (reply, response) = sync_channel(1);
+            self.command(Command::Export(export, reply));
+            let Ok((next, piece)) = response.recv_timeout(STALLED) else {
+                return Some(Err(io::Error::other(
+                    "reading the history file timed out; check the disk",
+                )));
+            };
+            export = next;
+            if let Some(piece) = piece {
+                return Some(Ok(piece));
+            }
+            let rows: Vec<&Row> = remote.by_ref().take(Export::TARGETS).collect();
+            if rows.is_empty() {
+                return None;
+            }
+            let names = rows.iter().map(|row| name_of(row.name()));
+            Some(Ok(export.append(names.zip(self.fetch(
+                me,
+                (view, &rows),
+                now,
+            )))))
+        })
+    }
+
+    fn fetch(&self, me: &Arc<str>, rows: (&View, &[&Row]), now: Wall) -> Vec<Past> {
+        let slices = Ring::ALL.map(|ring| {
+            let last = ring.period_at(now);
+            (ring, last.saturating_sub(ring.count() - 1), last)
+        });
+        let read = || Handle::current().block_on(self.recall(me, rows, slices.to_vec()));
+        let mut attempts = std::iter::repeat_with(read).take(ATTEMPTS - 1);
+        let result = attempts
+            .find(|result| result.silent.is_empty())
+            .unwrap_or_else(read);
+        if !result.silent.is_empty() {
+            tracing::warn!(nodes = ?result.silent, "nodes did not respond; the history of their targets is marked partial in the backup");
+        }
+        result.pasts
+    }
+}

@@ -1,0 +1,202 @@
+//! The history file in the data directory: reads, writes, and what to do with other formats.
+//!
+//! Does not know what the bytes mean.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use base::{Duration, Wall};
+use health::history::{Broken, Format, History, Pages};
+
+use crate::storage::backup::Piece;
+
+/// The file's name.
+pub(crate) const FILE: &str = "history";
+/// The extension of a converted file until it is complete.
+pub(crate) const MIGRATING: &str = "new";
+/// How often a lasting error is logged.
+const LOG_EVERY: Duration = Duration::from_mins(10);
+
+/// Opens the history, and returns whether [`finish_migration`] is due once all of it is written.
+pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
+    let mut sheet = Sheet::open(path);
+    let open = |sheet: Sheet| History::new(Box::new(sheet), wall, seed);
+    let beside = || Sheet::open(&path.with_extension(MIGRATING));
+    let replacement = match Format::of(&mut sheet) {
+        // The first write follows the creation at once, so an empty file was truncated.
+        Ok(Format::Current) if sheet.file.is_some() && sheet.size() == 0 => sheet,
+        Ok(Format::Current) => return (open(sheet), false),
+        Ok(Format::One) => {
+            let mut history = open(beside());
+            let is_whole = history.import(&mut sheet).is_ok();
+            if !is_whole {
+                tracing::error!(path = %path.display(), "cannot convert all of the history file; check the disk and restart the node");
+            }
+            return (history, is_whole);
+        }
+        Ok(Format::Unknown) if fs::rename(path, path.with_extension("other")).is_ok() => {
+            tracing::warn!(path = %path.display(), "the history file has an unknown format and was renamed to history.other");
+            Sheet::open(path)
+        }
+        // A file that cannot be read now must not be overwritten.
+        Ok(Format::Unknown) | Err(Broken) => beside(),
+    };
+    let mut history = open(replacement);
+    history.lost_file();
+    (history, false)
+}
+
+/// Replaces the format 1 file with its conversion. After a failure, the next start tries again.
+pub(super) fn finish_migration(path: &Path) {
+    let new = path.with_extension(MIGRATING);
+    match File::open(&new)
+        .and_then(|file| file.sync_all())
+        .and_then(|()| fs::rename(&new, path))
+    {
+        Ok(()) => {
+            tracing::info!(path = %path.display(), "the history file was converted to format 2")
+        }
+        Err(error) => {
+            tracing::error!(%error, path = %path.display(), "cannot replace the history file with its conversion")
+        }
+    }
+}
+
+/// The history file of a stopped node, for a backup; empty if there is none.
+///
+/// # Errors
+/// If the file exists and cannot be opened.
+pub fn at_rest(directory: &Path) -> io::Result<impl Iterator<Item = io::Result<Piece>>> {
+    let file = match File::open(directory.join(FILE)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        opened => Some(opened?),
+    };
+    let size = 1 << 20;
+    Ok((0..).map_while(move |piece| {
+        let mut bytes = Vec::new();
+        match file.as_ref()?.take(size).read_to_end(&mut bytes) {
+            Ok(0) => None,
+            read => Some(read.map(|_| (piece * size, bytes))),
+        }
+    }))
+}
+
+/// A file that is opened for writing by the first write that succeeds in doing so.
+#[derive(Debug)]
+struct Sheet {
+    path: PathBuf,
+    file: Option<File>,
+    is_writable: bool,
+    logged_at: Option<Instant>,
+}
+
+impl Sheet {
+    fn open(path: &Path) -> Self {
+        Self {
+            path: path.to_owned(),
+            file: None,
+            is_writable: false,
+            logged_at: None,
+        }
+    }
+
+    fn file(&mut self, is_write: bool) -> io::Result<&File> {
+        if self.file.is_none() || is_write && !self.is_writable {
+            let mut options = OpenOptions::new();
+            options
+                .read(true)
+                .write(is_write)
+                .create(is_write)
+                .truncate(false)
+                .mode(0o600);
+            (self.file, self.is_writable) = (Some(options.open(&self.path)?), is_write);
+        }
+        Ok(self.file.as_ref().expect("it was just opened"))
+    }
+
+    fn failed(&mut self, error: &io::Error) -> Broken {
+        if self.logged_at.is_none_or(|at| at.elapsed() > LOG_EVERY) {
+            self.logged_at = Some(Instant::now());
+            tracing::error!(%error, path = %self.path.display(), "cannot read or write the history file; new history is kept in memory; check the disk");
+        }
+        Broken
+    }
+}
+
+impl Pages for Sheet {
+    fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken> {
+        let mut done = 0;
+        while done < into.len() {
+            match self
+                .file(false)
+                .and_then(|file| file.read_at(&mut into[done..], at + done as u64))
+            {
+                Ok(0) => break,
+                Ok(count) => done += count,
+                Err(error) if error.kind() == ErrorKind::NotFound => break,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(self.failed(&error)),
+            }
+        }
+        into[done..].fill(0);
+        Ok(())
+    }
+
+    fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), Broken> {
+        let written = self
+            .file(true)
+            .and_then(|file| file.write_all_at(bytes, at));
+        written.map_err(|error| self.failed(&error))
+    }
+
+    fn size(&self) -> u64 {
+        fs::metadata(&self.path).map_or(0, |metadata| metadata.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn written_bytes_survive_and_the_rest_reads_as_zeros() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
+        Sheet::open(&path).write(5_000_000, b"cell").unwrap();
+        let mut bytes = [7; 8];
+        Sheet::open(&path).read(5_000_000, &mut bytes).unwrap();
+        assert_eq!(&bytes, b"cell\0\0\0\0");
+    }
+
+    #[test]
+    fn an_empty_or_unknown_file_is_reported_and_the_unknown_one_is_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
+        assert_eq!(load(&path, Wall(1), 1).0.tally().damaged, 0);
+        for content in ["", "roundsman hist 3, from tomorrow"] {
+            fs::write(&path, content).unwrap();
+            let tally = load(&path, Wall(1), 1).0.tally();
+            assert!(tally.damaged > 0 && tally.has_gap);
+        }
+        assert!(
+            fs::read(path.with_extension("other"))
+                .unwrap()
+                .ends_with(b"tomorrow")
+        );
+    }
+
+    #[test]
+    fn a_format_1_file_stays_until_its_conversion_is_written() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
+        fs::write(&path, "roundsman hist 1").unwrap();
+        let (history, is_migrating) = load(&path, Wall(1), 1);
+        assert!(is_migrating && history.tally().unwritten == 0);
+        assert_eq!(fs::read(&path).unwrap(), b"roundsman hist 1");
+        finish_migration(&path);
+        assert!(fs::read(&path).unwrap().starts_with(b"roundsman hist 2"));
+    }
+}

@@ -1,0 +1,237 @@
+//! The thread that drives a [`History`]: commands in; messages, results and log lines out.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::thread::JoinHandle;
+
+use arc_swap::ArcSwap;
+use base::{Duration, Time, Wall};
+use health::View;
+use health::history::{History, Input, Layout, Output, Question, Tally};
+
+use super::inbox::{Command, Inbox, Readers};
+use super::{FILE, HistoryResponse, NodeContext, Post, Progress, file, name_of};
+
+/// How often the file is synced. Only a power failure can lose what was written since.
+const SYNC_EVERY: Duration = Duration::from_mins(1);
+/// How often the next part of the file is checked for damage.
+const VERIFY_EVERY: Duration = Duration::from_secs(10);
+/// The least time between two layouts, and what each target adds to keep their cost below 1 % CPU.
+const LAYOUT_EVERY: Duration = Duration::from_millis(20);
+const LAYOUT_EACH: Duration = Duration::from_micros(20);
+
+pub(super) struct Worker {
+    history: History,
+    path: PathBuf,
+    /// The converted file has yet to replace the one in format 1.
+    is_migrating: bool,
+    post: Post,
+    now: Time,
+    wall: Wall,
+    readers: BTreeMap<u64, Readers>,
+    last_number: u64,
+    /// The view and the readiness from which the layout was last made.
+    laid_out: (Weak<View>, bool),
+    layout_at: Time,
+    verify_at: Time,
+    sync_at: Time,
+    syncing: Option<JoinHandle<()>>,
+    is_leaving: bool,
+}
+
+impl Worker {
+    pub(super) fn new(directory: &Path, wall: Wall, (seed, post): (u64, Post)) -> Self {
+        let path = directory.join(FILE);
+        let (history, is_migrating) = file::load(&path, wall, seed);
+        Self {
+            history,
+            path,
+            is_migrating,
+            post,
+            now: Time::ZERO,
+            wall,
+            readers: BTreeMap::new(),
+            last_number: 0,
+            laid_out: (Weak::new(), false),
+            layout_at: Time::ZERO,
+            verify_at: Time::ZERO + VERIFY_EVERY,
+            sync_at: Time::ZERO + SYNC_EVERY,
+            syncing: None,
+            is_leaving: false,
+        }
+    }
+
+    /// Runs until the node is gone.
+    pub(super) fn run(
+        mut self,
+        inbox: &Inbox,
+        around: &Weak<dyn NodeContext>,
+        progress: &ArcSwap<Progress>,
+    ) {
+        let mut wake_at = Time::ZERO;
+        loop {
+            let (at, command) = inbox.take(wake_at.since(inbox.clock.now()));
+            (self.now, self.wall) = at;
+            let Some(around) = around.upgrade() else {
+                return;
+            };
+            match command {
+                Some(command) => self.execute(command),
+                None => self.give(Input::Tick),
+            }
+            let is_current = self.lay_out(&*around);
+            self.maintain_file();
+            let tally = self.history.tally();
+            let before = progress.swap(Arc::new(Progress {
+                at: self.now,
+                tally,
+                is_leaving: self.is_leaving,
+            }));
+            self.report(before.tally, tally);
+            wake_at = match is_current && tally.is_ready {
+                true => self.verify_at,
+                false => self.layout_at.max(self.now + LAYOUT_EVERY),
+            };
+            wake_at = self
+                .history
+                .deadline()
+                .map_or(wake_at, |due| due.min(wake_at));
+        }
+    }
+
+    fn execute(&mut self, command: Command) {
+        match command {
+            Command::Notes(notes) => self.give(Input::Notes(notes)),
+            Command::Heard(from, bytes) => self.give(Input::Heard(from, bytes)),
+            Command::Ask(_, readers) if readers.iter().all(|reader| reader.is_closed()) => {}
+            Command::Ask(question, readers) => {
+                self.last_number += 1;
+                self.readers.insert(self.last_number, readers);
+                self.give(Input::Ask(Question {
+                    number: self.last_number,
+                    ..question
+                }));
+            }
+            Command::Checkpoint => self.give(Input::Checkpoint),
+            Command::Export(mut export, reply) => {
+                let piece = self.history.export(&mut export);
+                let _ = reply.send((export, piece));
+            }
+            Command::Leave => {
+                (self.is_leaving, self.layout_at) = (true, Time::ZERO);
+                self.give(Input::Checkpoint);
+            }
+            Command::Stop(done) => {
+                self.give(Input::Checkpoint);
+                let blocks = self.history.tally().unwritten;
+                if blocks > 0 {
+                    tracing::error!(
+                        blocks,
+                        "recent history could not be written before the shutdown"
+                    );
+                }
+                sync(&self.path);
+                let _ = done.send(());
+            }
+        }
+    }
+
+    fn give(&mut self, input: Input) {
+        self.history.handle(self.now, self.wall, input);
+        while let Some(output) = self.history.poll() {
+            match output {
+                Output::Send(peer, bytes) => (self.post)(peer, bytes),
+                Output::Told(number, pasts, silent) => {
+                    let recalled = Arc::new(HistoryResponse { pasts, silent });
+                    for reader in self.readers.remove(&number).unwrap_or_default() {
+                        let _ = reader.send(Arc::clone(&recalled));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Passes on the members and replicas of a new view. Returns `false` if that has to wait.
+    fn lay_out(&mut self, around: &dyn NodeContext) -> bool {
+        let (is_checking, view, me) = (around.is_checking(), around.view(), around.name());
+        if self.laid_out.0.as_ptr() == Arc::as_ptr(&view) && self.laid_out.1 == is_checking {
+            return true;
+        }
+        if self.now < self.layout_at && self.laid_out.1 == is_checking {
+            return false;
+        }
+        self.laid_out = (Arc::downgrade(&view), is_checking);
+        self.layout_at = self.now + LAYOUT_EVERY + LAYOUT_EACH * view.len() as u32;
+        let seats = view
+            .fleet()
+            .into_iter()
+            .flat_map(|fleet| fleet.members.iter());
+        let live = seats.filter(|seat| matches!(seat.state, "alive" | "suspect"));
+        let peers = live.map(|seat| Arc::clone(&seat.name)).collect();
+        let is_joined = is_checking && view.fleet().is_none_or(|fleet| fleet.is_ready);
+        let targets = view
+            .rows(None)
+            .map(|row| (name_of(row.name()), view.owners(row.slot)));
+        self.give(Input::Layout(Layout::new(me, peers, is_joined, targets)));
+        true
+    }
+
+    fn maintain_file(&mut self) {
+        if self.is_migrating && self.history.tally().unwritten == 0 {
+            self.is_migrating = false;
+            file::finish_migration(&self.path);
+        }
+        if self.now >= self.verify_at {
+            self.verify_at = self.now + VERIFY_EVERY;
+            self.give(Input::Verify);
+        }
+        if self.now >= self.sync_at && self.syncing.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.sync_at = self.now + SYNC_EVERY;
+            // On another thread, because a slow disk may take longer than readers wait.
+            let (thread, path) = (
+                std::thread::Builder::new().name("history-sync".into()),
+                self.path.clone(),
+            );
+            self.syncing = thread.spawn(move || sync(&path)).ok();
+        }
+    }
+
+    fn report(&self, before: Tally, after: Tally) {
+        let path = self.path.display();
+        if after.damaged > before.damaged {
+            tracing::error!(%path, blocks = after.damaged - before.damaged, "the history file is damaged; all other blocks remain in use; check the disk");
+        }
+        match (before.has_gap, after.has_gap) {
+            (false, true) => {
+                tracing::warn!(%path, "history is missing; uptime is marked partial until a peer or a backup replaces it")
+            }
+            (true, false) => tracing::info!(%path, "missing history was copied from peers"),
+            _ => {}
+        }
+        if before.unwritten > 0 && after.unwritten == 0 {
+            tracing::info!(%path, "the history file is writable again");
+        }
+        if after.is_ready && !before.is_ready && after.incoming > 0 {
+            tracing::warn!(
+                targets = after.incoming,
+                "copying history from peers timed out; the node reports ready and keeps copying"
+            );
+        }
+        match after.clock_offset_ms {
+            offset if offset == before.clock_offset_ms => {}
+            0 => tracing::info!("history is recorded by this node's clock again"),
+            offset => tracing::warn!(
+                ahead_seconds = -offset / 1_000,
+                "this node's clock disagrees with most nodes; history uses their time; check NTP"
+            ),
+        }
+    }
+}
+
+fn sync(path: &Path) {
+    if let Err(error) = File::open(path).and_then(|file| file.sync_data()) {
+        tracing::warn!(%error, path = %path.display(), "cannot sync the history file");
+    }
+}

@@ -1,0 +1,8 @@
+//! The node's own logs, metrics, check statistics and liveness.
+
+pub mod liveness;
+pub mod log;
+pub mod meters;
+pub(crate) mod notices;
+pub mod statistics;
+pub(crate) mod supervisor;

@@ -1,0 +1,231 @@
+//! What the node counts about itself, for `/metrics`.
+//!
+//! Plain atomics with a fixed set of names; per-target figures are in `figures`.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use base::Duration;
+use health::{Finding, State};
+use transport::traffic::{Meter, Traffic};
+
+/// Why the node did not take what a member said: a newer version of the packets, none of them, its
+/// own id, watermarks of too many owners, too many members, a name that a living member bears, too many
+/// questions for accounts, accounts that nobody waits for, too many lives of nodes.
+pub const IGNORED: [&str; 9] = [
+    "newer",
+    "unreadable",
+    "own",
+    "marks",
+    "members",
+    "names",
+    "inquiries",
+    "accounts",
+    "origins",
+];
+
+/// All that a node counts.
+#[derive(Debug, Default)]
+pub struct Meters {
+    /// Checks that passed.
+    pub passed: Meter,
+    /// Checks that failed.
+    pub failed: Meter,
+    /// Checks that could not tell.
+    pub inconclusive: Meter,
+    /// Beats that were skipped: too late, no room, or the last check still running.
+    pub skipped: Meter,
+    /// Changes of state, by the state after; in the order of [`State::ALL`].
+    pub transitions: [Meter; 4],
+    /// How late checks started.
+    pub lag: Lag,
+    /// Messages that wait for the driver.
+    pub queue_driver: Meter,
+    /// Checks that are due and wait for room.
+    pub queue_waiting: Meter,
+    /// Checks under way.
+    pub queue_in_flight: Meter,
+    /// Writes that wait for the disk.
+    pub queue_disk: Meter,
+    /// Bytes of streams from other nodes that are being read or wait for the driver.
+    pub queue_streams_in: Meter,
+    /// Bytes that wait for streams to other nodes.
+    pub queue_streams_out: Meter,
+    /// What goes over the cluster port.
+    pub traffic: Arc<Traffic>,
+    /// What members said and this node did not take, in the order of [`IGNORED`].
+    pub ignored: [Meter; IGNORED.len()],
+    /// Seconds since the epoch of the last reload that took effect; 0 before the first.
+    pub reloaded_at: Meter,
+    /// 1 after a reload that took effect, 0 after one that did not.
+    pub reload_ok: Meter,
+    /// Connections to the API that were turned away because too many were open.
+    pub api_refused: Meter,
+    /// Log lines that nobody took and that were dropped.
+    pub log_dropped: Meter,
+    /// 1 while the store file can't be written.
+    pub store_failing: Meter,
+    /// Records of the store file that this version could not read at boot.
+    pub store_unreadable: Meter,
+    /// Records in the store file.
+    pub store_records: Meter,
+    /// Seconds of checks that the memory of months had no time to take in.
+    pub history_dropped: Meter,
+    /// Alerts by sink and what became of them.
+    alerts: Mutex<BTreeMap<Box<str>, [u64; ALERTED.len()]>>,
+    /// Lists of targets that this node follows.
+    lists: Mutex<BTreeMap<Arc<str>, DiscoveryMeters>>,
+}
+
+/// How a list of targets is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiscoveryMeters {
+    /// It could be read the last time.
+    pub is_readable: bool,
+    /// How many targets it had when it could be read last.
+    pub targets: usize,
+}
+
+/// What becomes of an alert: it was heard, refused, perhaps heard, or is wanted later.
+pub const ALERTED: [&str; 6] = [
+    "heard",
+    "refused",
+    "lost",
+    "postponed",
+    "rejected",
+    "partial",
+];
+
+impl Meters {
+    /// Counts an outcome as it was judged.
+    pub fn judged(&self, finding: Finding) {
+        match finding {
+            Finding::Passed => self.passed.add(1),
+            Finding::Failed(_) => self.failed.add(1),
+            Finding::Inconclusive(_) => self.inconclusive.add(1),
+        }
+    }
+
+    /// These sinks are shown from now on, also while nothing was sent to them.
+    pub(crate) fn has_sinks<'a>(&self, names: impl Iterator<Item = &'a str>) {
+        let mut alerts = self.alerts.lock().unwrap_or_else(PoisonError::into_inner);
+        for name in names {
+            alerts.entry(name.into()).or_default();
+        }
+    }
+
+    /// Counts an alert by what became of it, one of [`ALERTED`].
+    pub(crate) fn alerted(&self, sink: &str, result: &str) {
+        let mut alerts = self.alerts.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = alerts.entry(sink.into()).or_default();
+        let at = ALERTED.iter().position(|name| *name == result);
+        counts[at.expect("it is one of them")] += 1;
+    }
+
+    /// Alerts by sink, each with its counts in the order of [`ALERTED`].
+    #[must_use]
+    pub fn alerts(&self) -> BTreeMap<Box<str>, [u64; ALERTED.len()]> {
+        let alerts = self.alerts.lock().unwrap_or_else(PoisonError::into_inner);
+        alerts.clone()
+    }
+
+    /// The lists of targets that this node follows, by name.
+    pub fn lists(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, DiscoveryMeters>> {
+        self.lists.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The counter of changes to `state`.
+    #[must_use]
+    pub fn transitions_to(&self, state: State) -> &Meter {
+        let at = State::ALL
+            .into_iter()
+            .position(|s| s == state)
+            .expect("State::ALL holds every state");
+        &self.transitions[at]
+    }
+}
+
+/// A histogram of how late checks started.
+#[derive(Debug, Default)]
+pub struct Lag {
+    buckets: [Meter; Self::BOUNDS.len()],
+    count: Meter,
+    micros: Meter,
+}
+
+impl Lag {
+    /// The upper bounds of the buckets, in microseconds.
+    pub const BOUNDS: [u64; 10] = [
+        1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 250_000, 1_000_000, 5_000_000,
+    ];
+
+    /// Counts one check that started this late.
+    pub fn observe(&self, lag: Duration) {
+        let micros = u64::try_from(lag.as_micros()).unwrap_or(u64::MAX);
+        if let Some(at) = Self::BOUNDS.iter().position(|&bound| micros <= bound) {
+            self.buckets[at].add(1);
+        }
+        self.count.add(1);
+        self.micros.add(micros);
+    }
+
+    /// The buckets as Prometheus wants them: bound in seconds and how many were at most that late.
+    pub fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
+        let mut below = 0;
+        Self::BOUNDS
+            .iter()
+            .zip(&self.buckets)
+            .map(move |(&bound, bucket)| {
+                below += bucket.get();
+                (Duration::from_micros(bound).as_secs_f64(), below)
+            })
+    }
+
+    /// How many were counted.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.count.get()
+    }
+
+    /// Their sum in seconds.
+    #[must_use]
+    pub fn sum(&self) -> f64 {
+        Duration::from_micros(self.micros.get()).as_secs_f64()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lag_buckets_are_cumulative_and_what_is_later_is_in_none() {
+        let lag = Lag::default();
+        for millis in [0, 1, 3, 70, 9_000] {
+            lag.observe(Duration::from_millis(millis));
+        }
+        let counts: Vec<u64> = lag.cumulative().map(|(_, n)| n).collect();
+        assert_eq!(counts, [2, 2, 3, 3, 3, 3, 4, 4, 4, 4]);
+        assert_eq!(lag.count(), 5);
+        assert!((lag.sum() - 9.074).abs() < 1e-9);
+    }
+
+    #[test]
+    fn every_finding_and_every_state_has_its_counter() {
+        let meters = Meters::default();
+        meters.judged(Finding::Passed);
+        meters.judged(Finding::Inconclusive(health::Doubt::Late));
+        assert_eq!(
+            (
+                meters.passed.get(),
+                meters.failed.get(),
+                meters.inconclusive.get()
+            ),
+            (1, 0, 1)
+        );
+        for state in State::ALL {
+            meters.transitions_to(state).add(1);
+        }
+        assert!(meters.transitions.iter().all(|m| m.get() == 1));
+    }
+}

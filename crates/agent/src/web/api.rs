@@ -1,0 +1,121 @@
+//! The HTTP API of one node: JSON for programs, Prometheus text, server-sent events.
+//!
+//! Reads take the node's view and figures as they are and wait for nobody; writes and `explain`
+//! go through the driver's queue. Start reading at `routes`; `openapi.json` describes every route
+//! and is held to it by `tests/web`.
+//! Does not know how a verdict is reached, what is on disk, nor how connections are served.
+
+pub(crate) mod access;
+mod alerts;
+mod backup;
+mod badge;
+mod definition;
+mod detail;
+mod events;
+mod failure;
+mod filter;
+pub(crate) mod liveness;
+mod metrics;
+mod node;
+mod overview;
+mod probe;
+mod problem;
+mod push;
+mod query;
+mod silences;
+mod target;
+mod targets;
+mod token;
+mod uptime;
+mod writes;
+
+use std::sync::Arc;
+
+use axum::routing::{MethodRouter, get, post};
+use tokio::sync::Semaphore;
+
+use crate::handle::NodeHandle;
+
+pub(crate) use alerts::{quiet as held_back, quiet_in_a_word, warnings};
+pub(crate) use definition::to_json as definition_to_json;
+pub(crate) use detail::{Change, TargetDetails, missing};
+pub(crate) use failure::{error_of, failure};
+pub(crate) use filter::Filter;
+pub(crate) use overview::{Freshness, Group, Overview};
+pub(crate) use problem::{ErrorText, Problem};
+pub(crate) use query::Query;
+pub(crate) use target::order;
+pub(crate) use targets::{Name, name_of};
+
+/// The description of the API, OpenAPI 3.1.
+pub const OPENAPI: &str = include_str!("api/openapi.json");
+
+/// What every handler holds: the node's front, and the overview that is kept for a moment.
+#[derive(Debug)]
+pub(crate) struct AppState {
+    pub(crate) handle: Arc<NodeHandle>,
+    overview: overview::Kept,
+    /// Room for streams of events.
+    streams: Arc<Semaphore>,
+}
+
+impl AppState {
+    /// Over `front`, with so many streams of events at a time.
+    pub(crate) fn new(handle: Arc<NodeHandle>, streams: usize) -> Self {
+        Self {
+            handle,
+            overview: overview::Kept::default(),
+            streams: Arc::new(Semaphore::new(streams)),
+        }
+    }
+
+    /// What holds for all targets together, from this view or a recent one.
+    pub(crate) fn overview(&self, freshness: Freshness) -> Arc<Overview> {
+        self.overview.get(&self.handle, freshness)
+    }
+}
+
+/// Every route of the API by its path, as `openapi.json` names it.
+pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
+    vec![
+        ("/v1/targets", get(targets::list)),
+        (
+            "/v1/targets/{name}",
+            get(targets::one).put(writes::put).delete(writes::delete),
+        ),
+        ("/v1/targets/{name}/history", get(detail::history)),
+        ("/v1/targets/{name}/explain", get(detail::explain)),
+        ("/v1/push/{name}", get(push::push).post(push::push)),
+        ("/v1/targets/{name}/uptime", get(uptime::one)),
+        ("/v1/targets/{name}/badge.svg", get(badge::badge)),
+        ("/v1/uptime", get(uptime::list)),
+        ("/v1/summary", get(node::summary)),
+        ("/v1/config", get(node::config)),
+        ("/v1/members", get(node::members)),
+        ("/v1/members/{name}/forget", post(writes::forget)),
+        ("/v1/drain", post(writes::drain)),
+        ("/v1/leave", post(writes::leave)),
+        ("/v1/events", get(events::stream)),
+        ("/v1/backup", get(backup::backup)),
+        ("/v1/alerts", get(alerts::board)),
+        ("/v1/alerts/{name}/test", post(alerts::test)),
+        ("/v1/targets/{name}/ack", post(alerts::acknowledge)),
+        ("/api/v2/silences", get(silences::list).post(silences::put)),
+        (
+            "/api/v2/silence/{name}",
+            get(silences::one).delete(silences::end),
+        ),
+        ("/-/reload", post(writes::reload)),
+        ("/metrics", get(metrics::exposition)),
+        ("/healthz", get(liveness::healthz)),
+        ("/readyz", get(liveness::readyz)),
+        ("/probe", get(probe::probe).post(probe::probe)),
+        ("/openapi.json", get(node::openapi)),
+    ]
+}
+
+/// The paths of the API, those of the page left out.
+#[must_use]
+pub fn paths() -> Vec<&'static str> {
+    routes().into_iter().map(|(path, _)| path).collect()
+}

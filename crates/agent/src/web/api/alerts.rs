@@ -1,0 +1,261 @@
+//! Sinks and how it stands with them, tests of sinks, and who has an outage in hand.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use base::{Duration, Wall};
+use config_reader::text::{latency, rfc3339};
+use health::OpenRow;
+use health::alerting::{Answer, Kind, Matcher, Quieting, Silence, Standing, Subject, Warning};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use notify::span;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::silences::{fresh_id, keep, to_json};
+use super::targets::{Name, name_of};
+use super::writes::{authorize, read};
+use super::{AppState, Problem, Query};
+use crate::handle::NodeHandle;
+
+/// Whoever has an outage in hand and forgets it is reminded after this.
+const IN_HAND: Duration = Duration::from_hours(7 * 24);
+
+/// Of each maintenance window so many openings are listed.
+const OPENINGS: usize = 3;
+
+/// A target with more failed ancestors is not searched for a cycle, and not shown as dependent.
+const ANCESTORS_MAX: usize = 100;
+
+/// `GET /v1/alerts`.
+pub(super) async fn board(
+    State(app): State<Arc<AppState>>,
+    query: Query,
+) -> Result<Json<Value>, Problem> {
+    query.allow(&[], &[])?;
+    let (board, now) = (app.handle.board.load(), app.handle.clock.wall());
+    let mut named: BTreeMap<&str, usize> = BTreeMap::new();
+    let windows = board.quiet.windows.iter().filter(|window| {
+        let count = named.entry(&window.id).or_default();
+        *count += usize::from(window.until > now);
+        window.until > now && *count <= OPENINGS
+    });
+    let silences = board.quiet.silences.values();
+    Ok(Json(json!({
+        "sinks": board.sinks.iter().map(standing).collect::<Vec<Value>>(),
+        "windows": windows.map(|window| held(window)).collect::<Vec<Value>>(),
+        "silences": silences.map(|silence| to_json(&app.handle, silence)).collect::<Vec<Value>>(),
+    })))
+}
+
+fn standing(sink: &Standing) -> Value {
+    let failure = sink.failure.as_ref();
+    json!({
+        "name": &*sink.name,
+        "sender": sink.sender.as_deref(),
+        "failing_since": failure.map(|failure| rfc3339(failure.at)),
+        "failure": failure.map(|failure| &*failure.why),
+        "rejected": sink.rejected.as_ref().map(|rejected| &*rejected.why),
+    })
+}
+
+/// What holds alerts back, and until when in people's own time.
+fn held(silence: &Silence) -> Value {
+    let (kind, zone) = match &silence.kind {
+        Quieting::Silence => ("silence", None),
+        Quieting::Acknowledgement(_) => ("acknowledgement", None),
+        Quieting::Window(zone) => ("window", Some(&**zone)),
+    };
+    let until = moment(silence.until, zone);
+    let what = match kind {
+        "acknowledgement" => format!("{} has it in hand", silence.by),
+        _ => format!("in {kind} {} until {until}", silence.id),
+    };
+    json!({
+        "id": &*silence.id,
+        "kind": kind,
+        "from": rfc3339(silence.from),
+        "until": rfc3339(silence.until),
+        "by": &*silence.by,
+        "why": &*silence.why,
+        "text": what,
+    })
+}
+
+/// "06:40 Europe/Berlin".
+fn moment(at: Wall, zone: Option<&str>) -> String {
+    let zone = zone.unwrap_or("UTC");
+    let there = TimeZone::get(zone).unwrap_or(TimeZone::UTC);
+    let at = Timestamp::from_millisecond(at.0)
+        .unwrap_or_default()
+        .to_zoned(there);
+    format!("{} {zone}", at.strftime("%Y-%m-%d %H:%M"))
+}
+
+/// What is wrong with a target beside its state.
+pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
+    let now = handle.clock.wall();
+    let mut all: Vec<Value> = Vec::new();
+    let mut add = |kind: Kind, text: String| all.push(json!({ "kind": kind.name(), "text": text }));
+    if Subject::of_row(row, now, probes::PROBE_KINDS)
+        .trouble(Kind::Flapping)
+        .is_some()
+    {
+        let text = "it flaps: it went down three times or more within ten minutes";
+        add(Kind::Flapping, text.to_owned());
+    }
+    for warning in &*handle.warnings(&row.definition.name) {
+        match *warning {
+            Warning::Certificate(ends, _) => {
+                let left = u64::try_from(ends.0 - now.0).unwrap_or(0);
+                let left = span(Duration::from_millis(left));
+                add(Kind::Certificate, format!("its certificate ends in {left}"));
+            }
+            Warning::Slow(since, took, most) => {
+                let (took, since) = (latency(took), rfc3339(since));
+                let text = format!("it is slow since {since}: {took} where {most:?} are allowed");
+                add(Kind::Slow, text);
+            }
+        }
+    }
+    all
+}
+
+/// What holds back alerts of a target now; `None` when nothing does.
+pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Value> {
+    let now = handle.clock.wall();
+    let board = handle.board.load();
+    if !row.status.is_outage() && !board.quiet.is_any_active(now) {
+        return None;
+    }
+    let subject = Subject::of_row(row, now, probes::PROBE_KINDS);
+    match board.quiet.over(&subject, Kind::Outage, now) {
+        Some(silence) => Some(held(silence)),
+        None => explained(handle, row, &subject),
+    }
+}
+
+/// The same in a word, for a list.
+pub(crate) fn quiet_in_a_word(quiet: &Value) -> &'static str {
+    match quiet["kind"].as_str() {
+        Some("window") => "in maintenance",
+        Some("acknowledgement") => "in hand",
+        Some("dependency") => "dependent",
+        _ => "silenced",
+    }
+}
+
+/// An outage that is told only as what lies behind it.
+fn explained(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<Value> {
+    subject.trouble(Kind::Outage)?;
+    let view = handle.view.load();
+    let mut parents = subject.depends_on.iter().filter_map(|name| view.get(name));
+    let is_in_cycle = |parent: &health::Row| {
+        let (mut seen, mut next) = (BTreeSet::new(), vec![parent]);
+        while let Some(one) = next.pop() {
+            if *one.name() == *row.definition.name || seen.len() > ANCESTORS_MAX {
+                return true;
+            }
+            if one.is_outage()
+                && seen.insert(one.name())
+                && let Some(alerting) = &one.open().definition.alerting
+            {
+                next.extend(alerting.depends_on.iter().filter_map(|name| view.get(name)));
+            }
+        }
+        false
+    };
+    let parent = parents.find(|parent| parent.is_outage() && !is_in_cycle(parent))?;
+    let name = parent.name();
+    Some(json!({
+        "id": name,
+        "kind": "dependency",
+        "from": rfc3339(parent.since()),
+        "until": null,
+        "by": "",
+        "why": "",
+        "text": format!("it depends on {name}, which is down"),
+    }))
+}
+
+/// `POST /v1/alerts/{name}/test`.
+pub(super) async fn test(
+    State(app): State<Arc<AppState>>,
+    name: Name,
+    query: Query,
+    headers: HeaderMap,
+) -> Result<Json<Value>, Problem> {
+    authorize(&app.handle, &headers)?;
+    let name = name_of(name)?;
+    query.allow(&[], &[])?;
+    let unheard = |why: &str| {
+        let detail = format!("'{name}' did not hear it: {why}");
+        Err(Problem::new(StatusCode::BAD_GATEWAY, detail))
+    };
+    match app.handle.test_alert(&name).await? {
+        None => Err(Problem::not_found(format!("no sink is named '{name}'"))),
+        Some(Answer::Heard) => Ok(Json(json!({ "status": "heard" }))),
+        Some(
+            Answer::Refused(why)
+            | Answer::Lost(why)
+            | Answer::Rejected(why)
+            | Answer::Partial(_, why),
+        ) => unheard(&why),
+        Some(Answer::Later(wait, why)) => unheard(&format!("{why}; it wants {wait:?} of peace")),
+    }
+}
+
+/// Who has it in hand, and why.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct InHand {
+    by: String,
+    why: String,
+}
+
+/// `POST /v1/targets/{name}/ack`.
+pub(super) async fn acknowledge(
+    State(app): State<Arc<AppState>>,
+    name: Name,
+    query: Query,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Value>, Problem> {
+    let handle = &*app.handle;
+    authorize(handle, &headers)?;
+    let name = name_of(name)?;
+    query.allow(&[], &[])?;
+    let body = read(body).await?;
+    let given: Result<InHand, _> = match body.trim() {
+        "" => Ok(InHand::default()),
+        text => serde_json::from_str(text),
+    };
+    let given = given
+        .map_err(|why| Problem::bad_request(format!("the body is {{\"by\", \"why\"}}: {why}")))?;
+    let now = handle.clock.wall();
+    let row = handle.view.load().get(&name).map(health::Row::open);
+    let row = row.ok_or_else(|| Problem::no_target(&name))?;
+    let subject = Subject::of_row(&row, now, probes::PROBE_KINDS);
+    let Some(outage) = subject.trouble(Kind::Outage) else {
+        let state = row.status.state.name();
+        let detail = format!("'{name}' is {state}: there is nothing to have in hand");
+        return Err(Problem::new(StatusCode::CONFLICT, detail));
+    };
+    let millis = i64::try_from(IN_HAND.as_millis()).expect("a week");
+    let silence = Silence {
+        id: fresh_id(),
+        of: [Matcher::equal("target", &name)].into(),
+        from: now,
+        until: Wall(now.0 + millis),
+        by: given.by.into(),
+        why: given.why.into(),
+        kind: Quieting::Acknowledgement(outage.began),
+        updated: now,
+    };
+    keep(handle, silence).await
+}

@@ -1,0 +1,192 @@
+//! A target as a small picture for other pages: its state, its uptime or its response time.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse, Response};
+use base::Duration;
+use config_reader::text;
+use maud::{Markup, html};
+
+use super::targets::{Name, name_of};
+use super::uptime::{of_one, over};
+use super::{AppState, Problem, Query};
+use crate::storage::history::{Uptime, percent_in_words};
+
+/// What is shown of a name at most: longer ones would be wider than the pages that they stand on.
+const LETTERS: usize = 48;
+
+/// `GET /v1/targets/{name}/badge.svg`.
+pub(super) async fn badge(
+    State(app): State<Arc<AppState>>,
+    name: Name,
+    query: Query,
+) -> Result<Response, Problem> {
+    let name = name_of(name)?;
+    query.allow(&["show", "over", "label"], &[])?;
+    let handle = &*app.handle;
+    let over = over(&query)?;
+    let row = handle.view.load().get(&name).cloned();
+    let row = row.ok_or_else(|| Problem::no_target(&name))?;
+    let what = query.get("show").unwrap_or("state");
+    let (text, colour) = match what {
+        "state" if row.is_outage() && handle.is_maintained(&row, handle.clock.wall()) => {
+            ("in maintenance".to_owned(), GREY)
+        }
+        "state" if row.is_unconfirmed() => ("unconfirmed".to_owned(), RED),
+        "state"
+            if row.state() == health::State::Up && handle.is_stale(&row, handle.clock.now()) =>
+        {
+            ("stale".to_owned(), AMBER)
+        }
+        "state" => {
+            let state = row.state();
+            (state.name().to_owned(), colour_of(state))
+        }
+        "uptime" | "latency" => {
+            let window = of_one(handle, &name, over).await;
+            let window = window.ok_or_else(|| Problem::no_target(&name))?;
+            let (text, colour) = if what == "uptime" {
+                uptime(&window)
+            } else {
+                latency(&window)
+            };
+            // Incomplete data can show an outage, but not that there was none.
+            let is_doubtful = window.is_partial() && colour == GREEN;
+            (window.marked(text), if is_doubtful { GREY } else { colour })
+        }
+        other => {
+            return Err(Problem::bad_request(format!(
+                "'show' is state, uptime or latency, not '{other}'"
+            )));
+        }
+    };
+    let window = query.get("over").filter(|_| what != "state");
+    let label = query.get("label").map_or_else(
+        || match window {
+            Some(window) => format!("{} {window}", cut(&name)),
+            None => cut(&name),
+        },
+        cut,
+    );
+    let headers = [
+        (header::CONTENT_TYPE, "image/svg+xml; charset=utf-8"),
+        // Pages that show pictures through a cache of their own keep them for ever otherwise.
+        (header::CACHE_CONTROL, "no-cache, max-age=0"),
+        (header::CONTENT_SECURITY_POLICY, "default-src 'none'"),
+    ];
+    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
+    let picture = draw(&label, &text, colour).into_string();
+    Ok((headers, picture).into_response())
+}
+
+const GREEN: &str = "#267a45";
+const AMBER: &str = "#9a5b00";
+const RED: &str = "#c0271f";
+const GREY: &str = "#66707a";
+
+const fn colour_of(state: health::State) -> &'static str {
+    match state {
+        health::State::Up => GREEN,
+        health::State::Down => RED,
+        health::State::Unknown => AMBER,
+        health::State::Paused => GREY,
+    }
+}
+
+fn uptime(uptime: &Uptime) -> (String, &'static str) {
+    match uptime.percent() {
+        None => ("no data".to_owned(), GREY),
+        Some(percent) => {
+            let colour = match percent {
+                99.0.. => GREEN,
+                95.0..99.0 => AMBER,
+                _ => RED,
+            };
+            (percent_in_words(percent), colour)
+        }
+    }
+}
+
+fn latency(uptime: &Uptime) -> (String, &'static str) {
+    match uptime.latency(50) {
+        None => ("no data".to_owned(), GREY),
+        Some(median) => {
+            let colour = match median {
+                m if m < Duration::from_millis(500) => GREEN,
+                m if m < Duration::from_secs(2) => AMBER,
+                _ => RED,
+            };
+            (text::latency(median), colour)
+        }
+    }
+}
+
+fn cut(text: &str) -> String {
+    match text.char_indices().nth(LETTERS) {
+        None => text.to_owned(),
+        Some(_) => text.chars().take(LETTERS - 1).chain(['…']).collect(),
+    }
+}
+
+/// About how wide a text is; the picture then makes it exactly so.
+fn width(text: &str) -> u32 {
+    let wide = |c: char| match c {
+        'i' | 'j' | 'l' | 'I' | '.' | ',' | ':' | ';' | '|' | '\'' | '!' | ' ' | '(' | ')' => 4,
+        'm' | 'w' | 'M' | 'W' | '%' | '@' | '…' => 11,
+        'A'..='Z' => 8,
+        c if c > '\u{2e80}' => 12,
+        _ => 7,
+    };
+    text.chars().map(wide).sum::<u32>().max(4)
+}
+
+fn draw(label: &str, text: &str, colour: &str) -> Markup {
+    let (left, right) = (width(label), width(text));
+    let (middle, all) = (left + 12, left + right + 24);
+    html! {
+        svg xmlns="http://www.w3.org/2000/svg" width=(all) height="20" role="img" aria-label={ (label) ": " (text) } {
+            title { (label) ": " (text) }
+            clipPath id="r" { rect width=(all) height="20" rx="3" {} }
+            g clip-path="url(#r)" {
+                rect width=(middle) height="20" fill="#3d454c" {}
+                rect x=(middle) width=(right + 12) height="20" fill=(colour) {}
+            }
+            g fill="#fff" font-family="Verdana,DejaVu Sans,sans-serif" font-size="11" {
+                text x="6" y="14" textLength=(left) { (label) }
+                text x=(middle + 6) y="14" textLength=(right) { (text) }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// healthchecks #237 and #240, shields #1170: names that break the picture.
+    #[test]
+    fn whatever_a_target_is_called_its_badge_is_a_picture_that_runs_nothing() {
+        for name in [
+            "<script>alert(1)</script>",
+            "a & b",
+            "\"onload=\"x",
+            "läden ☕ 東京",
+        ] {
+            let picture = draw(&cut(name), "up", GREEN).into_string();
+            assert!(!picture.contains("<script") && !picture.contains("\"onload=\""));
+            assert!(picture.starts_with("<svg xmlns=") && picture.ends_with("</svg>"));
+        }
+    }
+
+    /// waffle #3155: a long title ran out of the badge.
+    #[test]
+    fn a_long_name_is_cut_and_fits_its_badge() {
+        let label = cut(&"long-name-".repeat(20));
+        assert_eq!(label.chars().count(), LETTERS);
+        assert!(label.ends_with('…'));
+        let picture = draw(&label, "up", GREEN).into_string();
+        assert!(picture.contains(&format!("textLength=\"{}\"", width(&label))));
+    }
+}

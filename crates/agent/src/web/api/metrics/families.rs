@@ -1,0 +1,407 @@
+//! The families of `/metrics`: names, help, and where each number comes from.
+
+use base::{Duration, Time, Way};
+use health::alerting::label_name;
+use health::{Finding, Phase, Row, State, View};
+use transport::Reason;
+use transport::traffic::Lane;
+
+use super::writer::Writer;
+use crate::handle::NodeHandle;
+use crate::telemetry::meters::{ALERTED, IGNORED, Meters};
+
+/// A family with series for each target; the names are blackbox_exporter's.
+#[derive(Debug)]
+pub(super) struct Family {
+    pub(super) name: &'static str,
+    pub(super) help: &'static str,
+    pub(super) write: fn(&Row, &NodeHandle, &mut Writer),
+}
+
+pub(super) const PER_TARGET: &[Family] = &[
+    Family {
+        name: "probe_success",
+        help: "Whether the last check that could tell passed.",
+        write: success,
+    },
+    Family {
+        name: "probe_duration_seconds",
+        help: "How long the last check took.",
+        write: duration,
+    },
+    Family {
+        name: "probe_http_duration_seconds",
+        help: "How long each phase of the last HTTP check took.",
+        write: http_duration,
+    },
+    Family {
+        name: "probe_ssl_earliest_cert_expiry",
+        help: "When the first certificate of the chain ends, in seconds since the epoch.",
+        write: cert_expiry,
+    },
+    Family {
+        name: "roundsman_target_state",
+        help: "1 for the state that the cluster decided on, with the labels of metrics.labels.",
+        write: state,
+    },
+];
+
+fn state(row: &Row, handle: &NodeHandle, out: &mut Writer) {
+    let settings = handle.settings.load();
+    let definition = (!settings.metrics.labels.is_empty()).then(|| row.definition());
+    let mut labels = vec![
+        ("target".to_owned(), row.name()),
+        ("group".to_owned(), row.group().unwrap_or("")),
+        ("state".to_owned(), row.state().name()),
+    ];
+    for wanted in &settings.metrics.labels {
+        let own = definition.iter().flat_map(|definition| &definition.labels);
+        let value = own.into_iter().find(|(key, _)| **key == **wanted);
+        let name = label_name(wanted);
+        if !labels.iter().any(|(known, _)| *known == name) {
+            labels.push((name, value.map_or("", |(_, value)| value)));
+        }
+    }
+    let labels: Vec<(&str, &str)> = labels
+        .iter()
+        .map(|(name, value)| (&**name, *value))
+        .collect();
+    out.sample("roundsman_target_state", &labels, 1);
+}
+
+fn success(row: &Row, handle: &NodeHandle, out: &mut Writer) {
+    let statistics = &handle.statistics;
+    let mut last = statistics.read(row.slot).last.map(|last| last.finding);
+    if matches!(last, Some(Finding::Inconclusive(_))) {
+        let recent = statistics.recent(row.slot);
+        let told = recent
+            .iter()
+            .rev()
+            .find(|past| !matches!(past.finding, Finding::Inconclusive(_)));
+        last = told.map(|past| past.finding);
+    }
+    if let Some(finding) = last {
+        let value = u8::from(finding == Finding::Passed);
+        out.sample("probe_success", &[("target", row.name())], value);
+    }
+}
+
+fn duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
+    let statistics = &handle.statistics;
+    if let Some(last) = statistics.read(row.slot).last {
+        let labels = [("target", row.name())];
+        out.sample("probe_duration_seconds", &labels, seconds(last.latency));
+    }
+}
+
+fn http_duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
+    let statistics = &handle.statistics;
+    let reading = statistics.read(row.slot);
+    if reading.last.is_none() || probes::kind_of(row.probe_tag()) != "http" {
+        return;
+    }
+    for phase in Phase::ALL {
+        let labels = [("target", row.name()), ("phase", phase.name())];
+        let span = reading.phases.get(phase);
+        out.sample("probe_http_duration_seconds", &labels, seconds(span));
+    }
+}
+
+fn cert_expiry(row: &Row, handle: &NodeHandle, out: &mut Writer) {
+    let statistics = &handle.statistics;
+    if let Some(at) = statistics.read(row.slot).cert_expiry {
+        let labels = [("target", row.name())];
+        out.sample(
+            "probe_ssl_earliest_cert_expiry",
+            &labels,
+            at.0.div_euclid(1_000),
+        );
+    }
+}
+
+fn seconds(span: Duration) -> f64 {
+    span.as_secs_f64()
+}
+
+/// What the node counts about itself.
+pub(super) fn node(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
+    checks(&handle.meters, out);
+    targets(handle, view, now, out);
+    cluster(&handle.meters, view, out);
+    queues(&handle.meters, out);
+    alerts(handle, out);
+    lists(&handle.meters, out);
+    config_items(handle, out);
+    history(handle, out);
+    process(&handle.meters, out);
+}
+
+fn checks(meters: &Meters, out: &mut Writer) {
+    let name = "roundsman_checks_total";
+    out.family(
+        name,
+        "counter",
+        "Checks by what they counted as; skipped ones were never made.",
+    );
+    let results = [
+        ("passed", &meters.passed),
+        ("failed", &meters.failed),
+        ("inconclusive", &meters.inconclusive),
+        ("skipped", &meters.skipped),
+    ];
+    for (result, meter) in results {
+        out.sample(name, &[("result", result)], meter.get());
+    }
+    let name = "roundsman_check_lag_seconds";
+    out.family(name, "histogram", "How much later than due checks started.");
+    // Counted first: what comes in while the buckets are read must not exceed it.
+    let buckets: Vec<(f64, u64)> = meters.lag.cumulative().collect();
+    let count = meters.lag.count().max(buckets.last().map_or(0, |b| b.1));
+    let bucket = "roundsman_check_lag_seconds_bucket";
+    for (bound, below) in buckets {
+        out.sample(bucket, &[("le", &bound.to_string())], below);
+    }
+    out.sample(bucket, &[("le", "+Inf")], count);
+    out.sample("roundsman_check_lag_seconds_sum", &[], meters.lag.sum());
+    out.sample("roundsman_check_lag_seconds_count", &[], count);
+    let name = "roundsman_transitions_total";
+    out.family(name, "counter", "Changes of state, by the state after.");
+    for state in State::ALL {
+        let meter = meters.transitions_to(state);
+        out.sample(name, &[("to", state.name())], meter.get());
+    }
+}
+
+fn targets(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
+    let name = "roundsman_targets";
+    out.family(name, "gauge", "Targets by state.");
+    for state in State::ALL {
+        out.sample(name, &[("state", state.name())], view.counts().of(state));
+    }
+    let name = "roundsman_targets_unconfirmed";
+    let help =
+        "Targets that fail while too few members answer to confirm it; their state is unknown.";
+    let unconfirmed = view.rows(None).filter(|row| row.is_unconfirmed());
+    out.single(name, "gauge", help, unconfirmed.count());
+    let stale = view
+        .rows(None)
+        .filter(|row| handle.is_stale(row, now))
+        .count();
+    let help = "Targets whose last check is older than it should be.";
+    out.single("roundsman_targets_stale", "gauge", help, stale);
+    let help = "Targets that no live node checks.";
+    let freshness = view.rows(None).filter_map(|row| view.freshness(row, now));
+    let unowned = freshness.filter(|freshness| !freshness.is_owned).count();
+    out.single("roundsman_targets_unowned", "gauge", help, unowned);
+    let help = "Targets that this node checks.";
+    let owned = view
+        .rows(None)
+        .filter(|row| handle.is_checked_here(row))
+        .count();
+    out.single("roundsman_owned_targets", "gauge", help, owned);
+}
+
+fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
+    let name = "roundsman_config_in_effect";
+    let help = "Whether the cluster-wide sections of this node's config file are in effect; 1 if it has none.";
+    let is_in_effect = view.fleet().is_none_or(|fleet| {
+        let mut seats = fleet.members.iter();
+        !seats.any(|seat| seat.name == fleet.me && seat.file == Some(false))
+    });
+    out.single(name, "gauge", help, u64::from(is_in_effect));
+    let name = "roundsman_members";
+    out.family(name, "gauge", "Members by state, this node among them.");
+    for state in ["alive", "suspect", "dead", "left"] {
+        let members = match view.fleet() {
+            Some(fleet) => fleet.members.iter().filter(|m| m.state == state).count(),
+            None => usize::from(state == "alive"),
+        };
+        out.sample(name, &[("state", state)], members);
+    }
+    let ways = [("datagram", Way::Datagram), ("stream", Way::Stream)];
+    let lanes = ways.map(|(kind, way)| (kind, meters.traffic.of(way)));
+    let name = "roundsman_gossip_bytes_total";
+    out.family(name, "counter", "Bytes exchanged with other nodes.");
+    for (kind, lane) in lanes {
+        let sample = |direction| [("direction", direction), ("kind", kind)];
+        out.sample(name, &sample("in"), lane.bytes_in.get());
+        out.sample(name, &sample("out"), lane.bytes_out.get());
+    }
+    let name = "roundsman_gossip_messages_total";
+    out.family(name, "counter", "Messages exchanged with other nodes.");
+    for (kind, lane) in lanes {
+        let sample = |direction| [("direction", direction), ("kind", kind)];
+        out.sample(name, &sample("in"), lane.messages_in.get());
+        out.sample(name, &sample("out"), lane.messages_out.get());
+    }
+    let name = "roundsman_datagrams_dropped_total";
+    out.family(name, "counter", "Datagrams that were not taken, by why.");
+    dropped(name, &Reason::OF_DATAGRAMS, lanes[0].1, out);
+    let name = "roundsman_streams_dropped_total";
+    let help = "Connections between nodes, and messages on them, that were not taken, by why.";
+    out.family(name, "counter", help);
+    dropped(name, &Reason::OF_STREAMS, lanes[1].1, out);
+    let name = "roundsman_cluster_ignored_total";
+    let help = "What members said and this node did not take, by why.";
+    out.family(name, "counter", help);
+    for (reason, meter) in IGNORED.into_iter().zip(&meters.ignored) {
+        out.sample(name, &[("reason", reason)], meter.get());
+    }
+}
+
+fn dropped(name: &str, reasons: &[Reason], lane: &Lane, out: &mut Writer) {
+    for &reason in reasons {
+        out.sample(
+            name,
+            &[("reason", reason.name())],
+            lane.dropped(reason).get(),
+        );
+    }
+}
+
+fn queues(meters: &Meters, out: &mut Writer) {
+    let help = "Records in the store file.";
+    out.single(
+        "roundsman_store_dots",
+        "gauge",
+        help,
+        meters.store_records.get(),
+    );
+    out.single(
+        "roundsman_store_failing",
+        "gauge",
+        "1 while the store file can't be written; checking goes on, API writes are refused.",
+        meters.store_failing.get(),
+    );
+    out.single(
+        "roundsman_store_unreadable",
+        "gauge",
+        "Records of the store file that this version could not read at boot.",
+        meters.store_unreadable.get(),
+    );
+    let name = "roundsman_queue_depth";
+    out.family(
+        name,
+        "gauge",
+        "What waits, by where; of streams to and from other nodes in bytes.",
+    );
+    let queues = [
+        ("driver", &meters.queue_driver),
+        ("waiting", &meters.queue_waiting),
+        ("in_flight", &meters.queue_in_flight),
+        ("disk", &meters.queue_disk),
+        ("streams_in_bytes", &meters.queue_streams_in),
+        ("streams_out_bytes", &meters.queue_streams_out),
+    ];
+    for (queue, meter) in queues {
+        out.sample(name, &[("queue", queue)], meter.get());
+    }
+    let name = "roundsman_api_connections_refused_total";
+    let help = "Connections to the API that were turned away because too many were open.";
+    out.single(name, "counter", help, meters.api_refused.get());
+}
+
+fn alerts(handle: &NodeHandle, out: &mut Writer) {
+    let name = "roundsman_alerts_total";
+    let help = "Messages that this node sent, by sink and what became of them.";
+    out.family(name, "counter", help);
+    for (sink, counts) in handle.meters.alerts() {
+        for (result, count) in ALERTED.into_iter().zip(counts) {
+            out.sample(name, &[("sink", &sink), ("result", result)], count);
+        }
+    }
+    let name = "roundsman_alert_sink_failing";
+    out.family(name, "gauge", "1 while no node reaches the sink.");
+    for sink in &handle.board.load().sinks {
+        let is_failing = u8::from(sink.failure.is_some());
+        out.sample(name, &[("sink", &sink.name)], is_failing);
+    }
+    let name = "roundsman_alert_sink_rejecting";
+    out.family(
+        name,
+        "gauge",
+        "1 while the sink does not accept a pending message.",
+    );
+    for sink in &handle.board.load().sinks {
+        let is_rejecting = u8::from(sink.rejected.is_some());
+        out.sample(name, &[("sink", &sink.name)], is_rejecting);
+    }
+}
+
+fn config_items(handle: &NodeHandle, out: &mut Writer) {
+    let name = "roundsman_config_item_nodes";
+    let help = "Live nodes that can use a sink, maintenance window or discovery source.";
+    out.family(name, "gauge", help);
+    for ((section, item), availability) in handle.applied.items.load().iter() {
+        out.sample(
+            name,
+            &[("section", section), ("name", item)],
+            availability.nodes.len(),
+        );
+    }
+}
+
+fn lists(meters: &Meters, out: &mut Writer) {
+    let lists = meters.lists().clone();
+    let name = "roundsman_discovery_successful";
+    let help =
+        "Whether the list of targets could be read the last time; told by the node that does.";
+    out.family(name, "gauge", help);
+    for (list, listed) in &lists {
+        out.sample(name, &[("list", list)], u8::from(listed.is_readable));
+    }
+    let name = "roundsman_discovery_targets";
+    out.family(
+        name,
+        "gauge",
+        "Targets in the list when it could be read last.",
+    );
+    for (list, listed) in &lists {
+        out.sample(name, &[("list", list)], listed.targets);
+    }
+}
+
+fn history(handle: &NodeHandle, out: &mut Writer) {
+    let (meters, tally) = (&handle.meters, handle.history.tally());
+    let name = "roundsman_history_targets";
+    let help = "Targets in this node's history file.";
+    out.single(name, "gauge", help, tally.targets);
+    let name = "roundsman_history_backlog";
+    let help = "Items of history that have yet to be copied to or from peers.";
+    out.single(name, "gauge", help, tally.backlog + tally.incoming);
+    let name = "roundsman_history_failures_total";
+    let help = "Reads and writes of the history file that failed or found damage.";
+    out.single(name, "counter", help, tally.failures + tally.damaged);
+    let name = "roundsman_history_damaged_blocks_total";
+    let help = "Damaged or missing blocks found in the history file.";
+    out.single(name, "counter", help, tally.damaged);
+    let name = "roundsman_history_unwritten_blocks";
+    let help = "Blocks of history that exist only in memory.";
+    out.single(name, "gauge", help, tally.unwritten);
+    let name = "roundsman_history_clock_offset_seconds";
+    let help = "Correction of this node's clock for recording history.";
+    out.single(name, "gauge", help, tally.clock_offset_ms / 1_000);
+    let name = "roundsman_history_dropped_total";
+    let help = "Batches of checks that are missing in the uptime because the disk stood still.";
+    out.single(name, "counter", help, meters.history_dropped.get());
+}
+
+fn process(meters: &Meters, out: &mut Writer) {
+    let name = "roundsman_log_lines_dropped_total";
+    let help =
+        "Log lines that were dropped because nobody took what was written to standard error.";
+    out.single(name, "counter", help, meters.log_dropped.get());
+    let name = "roundsman_config_last_reload_successful";
+    let help = "Whether the last reload of the config took effect.";
+    out.single(name, "gauge", help, meters.reload_ok.get());
+    let name = "roundsman_config_last_reload_success_timestamp_seconds";
+    let help = "When a reload of the config last took effect, in seconds since the epoch.";
+    out.single(name, "gauge", help, meters.reloaded_at.get());
+    out.family(
+        "roundsman_build_info",
+        "gauge",
+        "Always 1; the version is in the label.",
+    );
+    let labels = [("version", env!("CARGO_PKG_VERSION"))];
+    out.sample("roundsman_build_info", &labels, 1);
+}

@@ -1,0 +1,126 @@
+//! The node itself: its counts and its members.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use health::{Counts, Seat};
+use serde_json::{Value, json};
+
+use super::{AppState, Freshness, OPENAPI, Problem, Query};
+use crate::telemetry::meters::Lag;
+
+/// `GET /v1/summary`.
+pub(super) async fn summary(
+    State(app): State<Arc<AppState>>,
+    query: Query,
+) -> Result<Json<Value>, Problem> {
+    query.allow(&[], &[])?;
+    let overview = app.overview(Freshness::ThisView);
+    let groups: Vec<Value> = overview
+        .groups
+        .iter()
+        .map(|group| {
+            json!({
+                "group": group.name.as_deref(),
+                "counts": counts(group.counts),
+                "stale": group.stale,
+            })
+        })
+        .collect();
+    Ok(Json(json!({
+        "version": super::token::token(&app.handle, overview.view.version),
+        "counts": counts(overview.view.counts()),
+        "stale": overview.stale,
+        "unconfirmed": overview.unconfirmed,
+        "groups": groups,
+        "node": &*app.handle.identity.name,
+        "lag": lag(&app.handle.meters.lag),
+    })))
+}
+
+fn counts(counts: Counts) -> Value {
+    json!({
+        "up": counts.up,
+        "down": counts.down,
+        "unknown": counts.unknown,
+        "paused": counts.paused,
+        "total": counts.total(),
+    })
+}
+
+/// How late checks started since the process did; a percentile is the bound of its bucket, and
+/// null beyond the last.
+fn lag(lag: &Lag) -> Value {
+    let count = lag.count();
+    let percentile = |hundredths: u64| {
+        lag.cumulative()
+            .find(|(_, below)| count > 0 && below * 100 >= count * hundredths)
+            .map(|(bound, _)| bound * 1_000.0)
+    };
+    json!({ "checks": count, "p50_ms": percentile(50), "p99_ms": percentile(99) })
+}
+
+/// `GET /v1/members`.
+pub(super) async fn members(
+    State(app): State<Arc<AppState>>,
+    query: Query,
+) -> Result<Json<Value>, Problem> {
+    query.allow(&[], &[])?;
+    let identity = &app.handle.identity;
+    let view = app.handle.view.load_full();
+    if let Some(fleet) = view.fleet() {
+        let items: Vec<Value> = fleet.members.iter().map(member).collect();
+        return Ok(Json(json!({ "items": items })));
+    }
+    Ok(Json(json!({
+        "items": [{
+            "name": &*identity.name,
+            "address": identity.address.to_string(),
+            "state": "alive",
+            "incarnation": identity.incarnation,
+            "zone": &*identity.zone,
+            "weight": identity.weight,
+            "owned": view.len(),
+            "draining": false,
+            "version": env!("CARGO_PKG_VERSION"),
+            "file_in_effect": true,
+        }],
+    })))
+}
+
+fn member(seat: &Seat) -> Value {
+    json!({
+        "name": &*seat.name,
+        "address": seat.address.to_string(),
+        "state": seat.state,
+        "incarnation": seat.incarnation,
+        "zone": &*seat.zone,
+        "weight": seat.weight,
+        "owned": seat.owned,
+        "draining": seat.is_draining,
+        "version": format!("wire {}", seat.wire),
+        "file_in_effect": seat.file,
+    })
+}
+
+/// `GET /v1/config`.
+pub(super) async fn config(
+    State(app): State<Arc<AppState>>,
+    query: Query,
+) -> Result<Json<Value>, Problem> {
+    query.allow(&[], &[])?;
+    let items = app.handle.applied.items.load();
+    let items = items.iter().map(|((section, name), item)| {
+        let nodes: Vec<&str> = item.nodes.iter().map(|node| &**node).collect();
+        json!({ "section": &**section, "name": &**name, "nodes": nodes, "error": item.error })
+    });
+    Ok(Json(json!({ "items": items.collect::<Value>() })))
+}
+
+/// `GET /openapi.json`.
+pub(super) async fn openapi() -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response()
+}

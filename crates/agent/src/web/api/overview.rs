@@ -1,0 +1,180 @@
+//! What holds for all targets together: fresh, stale, by group.
+//!
+//! An overview costs a pass over all targets, so it is cached. Lists reuse it for a time that grows
+//! with the number of targets, which keeps its share of their cost constant.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use base::{Duration, Time};
+use health::{Counts, View};
+
+use crate::handle::NodeHandle;
+
+/// How long an overview may be shown although targets were checked since.
+const KEPT_FOR: Duration = Duration::from_millis(250);
+/// How long lists reuse an overview, per target: 5 s at 100,000 targets.
+const KEPT_PER_TARGET: Duration = Duration::from_micros(50);
+
+/// All targets together, at one moment.
+#[derive(Debug)]
+pub(crate) struct Overview {
+    /// What it was made from.
+    pub(crate) view: Arc<View>,
+    /// When the pass ended. Counted from its start, a slow pass would expire at once.
+    at: Time,
+    /// How many targets were checked too long ago.
+    pub(crate) stale: usize,
+    /// How many targets fail without enough others to confirm it: `unknown`, and outages to people.
+    pub(crate) unconfirmed: usize,
+    /// How many targets nobody who lives checks.
+    pub(crate) unowned: usize,
+    /// By name; targets without a group last.
+    pub(crate) groups: Vec<Group>,
+}
+
+/// The targets of one group together.
+#[derive(Clone, Debug)]
+pub(crate) struct Group {
+    /// `None` for the targets without one.
+    pub(crate) name: Option<Arc<str>>,
+    pub(crate) counts: Counts,
+    pub(crate) stale: usize,
+    pub(crate) unconfirmed: usize,
+}
+
+/// How old an overview may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    /// 250 ms, or longer above 5,000 targets, even if a target has changed its state since.
+    Recent,
+    /// Made from the view of now; which targets are stale may be 250 ms old.
+    ThisView,
+}
+
+/// The last overview.
+#[derive(Debug, Default)]
+pub(super) struct Kept(Mutex<Option<Arc<Overview>>>);
+
+impl Kept {
+    pub(super) fn get(&self, handle: &NodeHandle, freshness: Freshness) -> Arc<Overview> {
+        let mut kept = self.0.lock().expect("nobody panics while holding it");
+        let (view, now) = (handle.view.load_full(), handle.clock.now());
+        if let Some(last) = kept.as_ref()
+            && last.is_valid(&view, now, freshness)
+        {
+            return Arc::clone(last);
+        }
+        let made = Arc::new(Overview::of(handle, view, now));
+        *kept = Some(Arc::clone(&made));
+        made
+    }
+}
+
+impl Overview {
+    /// How many targets people are to take for outages.
+    pub(crate) fn outages(&self) -> usize {
+        self.view.counts().down + self.unconfirmed
+    }
+
+    fn is_valid(&self, view: &Arc<View>, now: Time, freshness: Freshness) -> bool {
+        let age = now.since(self.at);
+        let targets = self.view.len().min(view.len()) as u32;
+        match freshness {
+            Freshness::Recent => age <= KEPT_FOR.max(KEPT_PER_TARGET * targets),
+            Freshness::ThisView => age <= KEPT_FOR && Arc::ptr_eq(&self.view, view),
+        }
+    }
+
+    fn of(handle: &NodeHandle, view: Arc<View>, now: Time) -> Self {
+        let (mut stale, mut unowned, mut unconfirmed) = (0, 0, 0);
+        let mut groups: BTreeMap<Option<&str>, (Counts, usize, usize)> = BTreeMap::new();
+        for row in view.rows(None) {
+            let is_stale = usize::from(handle.is_stale(row, now));
+            let group = groups.entry(row.group()).or_default();
+            group.0.add(row.state());
+            group.1 += is_stale;
+            stale += is_stale;
+            let is_unconfirmed = usize::from(row.is_unconfirmed());
+            group.2 += is_unconfirmed;
+            unconfirmed += is_unconfirmed;
+            let freshness = view.freshness(row, now);
+            unowned += usize::from(freshness.is_some_and(|freshness| !freshness.is_owned));
+        }
+        let ungrouped = groups.remove(&None).map(|counted| (None, counted));
+        let groups = groups
+            .into_iter()
+            .chain(ungrouped)
+            .map(|(name, (counts, stale, unconfirmed))| Group {
+                name: name.map(Arc::from),
+                counts,
+                stale,
+                unconfirmed,
+            })
+            .collect();
+        Self {
+            view,
+            at: handle.clock.now(),
+            stale,
+            unconfirmed,
+            unowned,
+            groups,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::{Slot, Version, Wall};
+    use health::{Definition, OpenRow, Rule, Source, Status};
+
+    use super::*;
+
+    fn row(n: u32) -> OpenRow {
+        let definition = Definition {
+            name: format!("t{n:05}").into(),
+            probe: health::ProbeSpec::http_get("http://db.example/"),
+            interval: Duration::from_secs(10),
+            timeout: Duration::from_secs(2),
+            rule: Rule::default(),
+            confirm: 0,
+            paused: false,
+            labels: Box::default(),
+            group: None,
+            alerting: None,
+            networks: None,
+        };
+        let status = Status::new(Wall(0));
+        OpenRow::new(
+            Slot(n),
+            definition.into(),
+            (Source::File, false),
+            status,
+            None,
+        )
+    }
+
+    #[test]
+    fn the_targets_visited_per_page_do_not_grow_with_the_fleet() {
+        for targets in [5_000, 30_000] {
+            let view = View::of(Version::default(), (0..targets).map(row).collect());
+            let mut overview = Overview {
+                view: Arc::new(view.clone()),
+                at: Time::ZERO,
+                stale: 0,
+                unconfirmed: 0,
+                unowned: 0,
+                groups: Vec::new(),
+            };
+            let (newer_view, mut visited) = (Arc::new(view), 0);
+            // A thousand pages, 20 ms apart.
+            for now in (0..1_000).map(|page| Time(page * 20_000)) {
+                if !overview.is_valid(&newer_view, now, Freshness::Recent) {
+                    overview.at = now;
+                    visited += targets;
+                }
+            }
+            assert!((300..=400).contains(&(visited / 1_000)), "{visited}");
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Receives the heartbeats of `push` targets.
+//!
+//! Every authorized request counts, whatever its query and body. `GET` is accepted because that is
+//! what `curl` sends by default. Start reading at [`push`]. Does not know when a heartbeat is due.
+
+mod excerpt;
+mod fields;
+mod report;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::{Body, BodyDataStream};
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use base::Duration;
+use config_reader::expand::expand;
+use config_reader::secret;
+use health::{Answer, SecretSource, Source};
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+use tokio_stream::StreamExt as _;
+
+use super::access::{has_writers_token, may_read, shown_token};
+use super::targets::{Name, name_of};
+use super::writes::is_same;
+use super::{AppState, Problem, Query};
+use crate::handle::{NodeHandle, RequestError};
+use report::Report;
+
+/// How long an unfinished body delays a success, which has a deadline to meet.
+const SUCCESS_WAIT: Duration = Duration::from_millis(500);
+/// How long an unfinished body delays a failure, whose notification should carry the last lines.
+const FAILURE_WAIT: Duration = Duration::from_secs(5);
+/// Reading ends after a pause this long, or after this time in all.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+const BODY_MAX: Duration = Duration::from_secs(60);
+
+/// `POST` and `GET /v1/push/{name}`.
+pub(super) async fn push(
+    State(app): State<Arc<AppState>>,
+    name: Name,
+    query: Query,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Value>, Problem> {
+    let handle = &*app.handle;
+    let name = name_of(name)?;
+    let (token, source) = expected(handle, &name, &headers)?;
+    let shown = query.get("token").or_else(|| shown_token(&headers));
+    if let Some(token) = token {
+        authorize(handle, (&token, source), shown, &headers)?;
+    }
+    let mut report = Report::new(shown);
+    let is_complete = receive(handle, &name, &query, body, &mut report).await;
+    let (heartbeat, mut warnings) = report.heartbeat(&query);
+    if !is_complete {
+        warnings.push("the body was cut off or too slow; only its beginning was read".to_owned());
+    }
+    match handle.heartbeat(&name, heartbeat).await {
+        Ok(Answer::NotFound) => Err(Problem::no_target(&name)),
+        Ok(_) if warnings.is_empty() => Ok(Json(json!({ "status": "heard" }))),
+        Ok(_) => Ok(Json(json!({ "status": "heard", "warnings": warnings }))),
+        Err(RequestError::Disk) => {
+            let detail = "the heartbeat counts, but the store file cannot be written (disk full?), so a restart may lose it";
+            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with("retry-after", "1"))
+        }
+        Err(why) => Err(why.into()),
+    }
+}
+
+/// Reads a body, and returns whether it was complete. If it is slow, the result so far is
+/// submitted in the meantime.
+async fn receive(
+    handle: &NodeHandle,
+    name: &str,
+    query: &Query,
+    body: Body,
+    report: &mut Report,
+) -> bool {
+    let mut body = body.into_data_stream();
+    let began = Instant::now();
+    for (wait, is_well) in [(SUCCESS_WAIT, true), (FAILURE_WAIT, false)] {
+        if let Ok(is_complete) = timeout_at(began + wait, read(&mut body, report)).await {
+            return is_complete;
+        }
+        let (heartbeat, _) = report.heartbeat(query);
+        // The rest of the body may still report a failure, so this must not end an outage.
+        let is_down = handle
+            .view
+            .load()
+            .get(name)
+            .is_some_and(|row| row.is_outage());
+        if heartbeat.is_well == is_well && !is_down {
+            drop(handle.heartbeat(name, heartbeat));
+        }
+    }
+    let ended = timeout_at(began + BODY_MAX, read(&mut body, report)).await;
+    ended == Ok(true)
+}
+
+async fn read(body: &mut BodyDataStream, report: &mut Report) -> bool {
+    loop {
+        match tokio::time::timeout(IDLE_MAX, body.next()).await {
+            Ok(Some(Ok(bytes))) => report.extend(&bytes),
+            Ok(None) => return true,
+            Ok(Some(Err(_))) | Err(_) => return false,
+        }
+    }
+}
+
+/// What a heartbeat of this target must show, and who says so; `None` if that was shown or nothing
+/// is needed.
+fn expected(
+    handle: &NodeHandle,
+    name: &str,
+    headers: &HeaderMap,
+) -> Result<(Option<SecretSource>, Source), Problem> {
+    let settings = handle.settings.load();
+    let is_reader = || match &settings.readers {
+        Some(readers) => may_read(readers, &settings, headers),
+        None => true,
+    };
+    let view = handle.view.load();
+    let row = view.get(name);
+    let definition = row.map(|row| row.definition());
+    let push = match definition
+        .as_deref()
+        .map(|it| it.probe.push().ok_or(&it.probe))
+    {
+        Some(Ok(push)) => push,
+        // Who may not read learns nothing of what there is.
+        _ if !is_reader() => return Err(not_let_in()),
+        None => return Err(Problem::no_target(name)),
+        Some(Err(probe)) => {
+            let kind = probes::kind_of(probe.tag());
+            let detail = format!(
+                "'{name}' is asked by '{kind}' and sends no heartbeats; they are for targets with 'push'"
+            );
+            return Err(Problem::new(StatusCode::CONFLICT, detail));
+        }
+    };
+    let source = row.map_or(Source::Api, |row| row.source);
+    match &push.token {
+        Some(token) => Ok((Some(token.clone()), source)),
+        None if is_reader() || has_writers_token(&settings, headers) => Ok((None, source)),
+        None => Err(not_let_in()),
+    }
+}
+
+fn authorize(
+    handle: &NodeHandle,
+    (token, source): (&SecretSource, Source),
+    shown: Option<&str>,
+    headers: &HeaderMap,
+) -> Result<(), Problem> {
+    if has_writers_token(&handle.settings.load(), headers) {
+        return Ok(());
+    }
+    let expected = match (source, token) {
+        (Source::File, token) => {
+            secret::resolve(token, &|name| std::env::var(name).ok()).map_err(|why| why.to_string())
+        }
+        // Whoever made it through the API may not read this node's environment or files.
+        (Source::Api, SecretSource::Text(text)) => expand(text, &|_| None)
+            .map(|text| secret::Secret::new(&text))
+            .map_err(|why| why.to_string()),
+        (Source::Api, SecretSource::File(_)) => Err("its token lies in a file".to_owned()),
+    };
+    let expected = expected.map_err(|why| {
+        Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("this node can't tell what the heartbeat must show: {why}"),
+        )
+    })?;
+    let shown = shown.unwrap_or_default();
+    match is_same(shown.as_bytes(), expected.expose().as_bytes()) {
+        true => Ok(()),
+        false => Err(not_let_in()),
+    }
+}
+
+fn not_let_in() -> Problem {
+    Problem::new(
+        StatusCode::UNAUTHORIZED,
+        "a heartbeat needs the target's token, in the header 'Authorization: Bearer TOKEN' or as '?token=TOKEN'",
+    )
+    .with("www-authenticate", "Bearer realm=\"roundsman\"")
+}

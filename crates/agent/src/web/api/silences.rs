@@ -1,0 +1,401 @@
+//! Silences as Alertmanager has them: `amtool` and its relatives speak to a node as to one.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use base::{Duration, Wall};
+use config_reader::text::{parse_rfc3339, rfc3339};
+use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence, Subject};
+use notify::patterns::{self, PATTERNS_MAX};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::targets::{Name, name_of};
+use super::writes::{authorize, read};
+use super::{AppState, Problem, Query};
+use crate::handle::NodeHandle;
+
+/// Conditions of one silence at most.
+const MATCHERS_MAX: usize = 100;
+/// The longest text in one, in bytes.
+const TEXT_MAX: usize = 4_096;
+
+/// What somebody posts.
+#[derive(Debug, Deserialize)]
+struct Posted {
+    id: Option<String>,
+    matchers: Vec<PostedMatcher>,
+    #[serde(rename = "startsAt")]
+    starts_at: String,
+    #[serde(rename = "endsAt")]
+    ends_at: String,
+    #[serde(rename = "createdBy", default)]
+    created_by: String,
+    #[serde(default)]
+    comment: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PostedMatcher {
+    name: String,
+    value: String,
+    #[serde(default)]
+    is_regex: bool,
+    #[serde(default = "yes")]
+    is_equal: bool,
+}
+
+const fn yes() -> bool {
+    true
+}
+
+/// `GET /api/v2/silences`.
+pub(super) async fn list(
+    State(app): State<Arc<AppState>>,
+    query: Query,
+) -> Result<Json<Value>, Problem> {
+    query.allow(&[], &["filter"])?;
+    let filters = query
+        .all("filter")
+        .map(filter)
+        .collect::<Result<Vec<_>, _>>()?;
+    let board = app.handle.board.load();
+    let silences = board.quiet.silences.values();
+    // As in Alertmanager, a filter selects the silences that contain that very matcher.
+    let fits = |silence: &&Arc<Silence>| filters.iter().all(|m| silence.of.contains(m));
+    let listed = silences
+        .filter(fits)
+        .map(|silence| to_json(&app.handle, silence));
+    Ok(Json(listed.collect()))
+}
+
+/// Parses a filter: a name, one of `=`, `!=`, `=~` and `!~`, and a value. Quotes are optional.
+fn filter(text: &str) -> Result<Matcher, Problem> {
+    let parse = || {
+        let (name, rest) = word(text, &['=', '!'])?;
+        let operator = ["=~", "!~", "!=", "="]
+            .into_iter()
+            .find(|op| rest.starts_with(op))?;
+        let (value, rest) = word(&rest[operator.len()..], &[])?;
+        (!name.is_empty() && rest.is_empty()).then(|| Matcher {
+            name: name.into(),
+            value: value.into(),
+            is_regex: operator.ends_with('~'),
+            is_equal: operator.starts_with('='),
+        })
+    };
+    let matcher = parse().ok_or_else(|| {
+        Problem::bad_request(format!(
+            "'filter' must be name=\"value\", with =, !=, =~ or !~, not '{text}'"
+        ))
+    })?;
+    check_pattern(&matcher)?;
+    Ok(matcher)
+}
+
+/// Splits off a quoted string, or the text before one of `ends`.
+fn word<'a>(text: &'a str, ends: &[char]) -> Option<(String, &'a str)> {
+    let Some(quoted) = text.trim_start().strip_prefix('"') else {
+        let (word, rest) = text.split_at(text.find(ends).unwrap_or(text.len()));
+        return Some((word.trim().to_owned(), rest));
+    };
+    let (mut word, mut chars) = (String::new(), quoted.chars());
+    loop {
+        match chars.next()? {
+            '"' => return Some((word, chars.as_str().trim_start())),
+            '\\' => match chars.next()? {
+                'n' => word.push('\n'),
+                escaped @ ('"' | '\\') => word.push(escaped),
+                other => word.extend(['\\', other]),
+            },
+            other => word.push(other),
+        }
+    }
+}
+
+fn check_pattern(matcher: &Matcher) -> Result<(), Problem> {
+    let Matcher {
+        value,
+        is_regex: true,
+        ..
+    } = matcher
+    else {
+        return Ok(());
+    };
+    patterns::check(value).map_err(|why| {
+        Problem::bad_request(format!(
+            "'{value}' is no regular expression that a matcher can use: {why}"
+        ))
+    })
+}
+
+/// A silence in Alertmanager's words.
+pub(super) fn to_json(handle: &NodeHandle, silence: &Silence) -> Value {
+    let now = handle.clock.wall();
+    let state = match silence {
+        over if over.until <= now || is_well_again(handle, over) => "expired",
+        later if later.from > now => "pending",
+        _ => "active",
+    };
+    let matcher = |m: &Matcher| {
+        json!({
+            "name": &*m.name, "value": &*m.value, "isRegex": m.is_regex, "isEqual": m.is_equal,
+        })
+    };
+    json!({
+        "id": &*silence.id,
+        "status": { "state": state },
+        "matchers": silence.of.iter().map(matcher).collect::<Vec<Value>>(),
+        "startsAt": rfc3339(silence.from),
+        "endsAt": rfc3339(silence.until),
+        "updatedAt": rfc3339(silence.updated),
+        "createdBy": &*silence.by,
+        "comment": &*silence.why,
+    })
+}
+
+/// Whoever had an outage in hand is done with it.
+fn is_well_again(handle: &NodeHandle, silence: &Silence) -> bool {
+    let Quieting::Acknowledgement(_) = silence.kind else {
+        return false;
+    };
+    let view = handle.view.load();
+    let target = silence.of.iter().find(|matcher| *matcher.name == *"target");
+    let row = target.and_then(|matcher| view.get(&matcher.value));
+    row.is_none_or(|row| {
+        let now = handle.clock.wall();
+        let subject = Subject::of_row(&row.open(), now, probes::PROBE_KINDS);
+        !silence.covers(&subject, Kind::Outage, now, Patterns::default())
+    })
+}
+
+/// `POST /api/v2/silences`.
+pub(super) async fn put(
+    State(app): State<Arc<AppState>>,
+    query: Query,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Value>, Problem> {
+    authorize(&app.handle, &headers)?;
+    query.allow(&[], &[])?;
+    let body = read(body).await?;
+    let posted: Posted = serde_json::from_str(&body)
+        .map_err(|why| Problem::bad_request(format!("this is no silence: {why}")))?;
+    // Compiling patterns and matching every target takes too long for a request thread.
+    let handle = Arc::clone(&app.handle);
+    let prepare =
+        move || silence(&handle, posted).map(|silence| (covered(&handle, &silence), silence));
+    let (count, silence) = tokio::task::spawn_blocking(prepare)
+        .await
+        .map_err(|why| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why.to_string()))??;
+    let Json(mut answer) = keep(&app.handle, silence).await?;
+    answer["targets"] = count.into();
+    Ok(Json(answer))
+}
+
+/// How many targets there are now that it is for.
+fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
+    let view = handle.view.load();
+    let patterns = Patterns(notify::fits);
+    let is_for = |row: &health::Row| {
+        let target = row.open().definition;
+        silence
+            .of
+            .iter()
+            .all(|matcher| matcher.selects(&target, Kind::Outage, patterns))
+    };
+    view.rows(None).filter(|row| is_for(row)).count()
+}
+
+/// Writes a silence down on this node and another.
+pub(super) async fn keep(handle: &NodeHandle, silence: Silence) -> Result<Json<Value>, Problem> {
+    let id = Arc::clone(&silence.id);
+    tracing::info!(id = &*id, by = &*silence.by, why = &*silence.why, "silence");
+    let updated = silence.updated;
+    handle.silence(silence).await?;
+    show(handle, &id, updated).await;
+    Ok(Json(json!({ "silenceID": &*id })))
+}
+
+/// Waits until readers see it: whoever writes and then lists finds what was written.
+async fn show(handle: &NodeHandle, id: &str, updated: Wall) {
+    let is_there = || {
+        let board = handle.board.load();
+        let silence = board.quiet.silences.get(id);
+        silence.is_some_and(|silence| silence.updated >= updated)
+    };
+    for _ in 0..100 {
+        if is_there() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+fn silence(handle: &NodeHandle, posted: Posted) -> Result<Silence, Problem> {
+    let now = handle.clock.wall();
+    let time = |key: &str, text: &str| {
+        let wrong =
+            || Problem::bad_request(format!("'{key}' is a time such as 2026-01-31T08:00:00Z"));
+        parse_rfc3339(text).ok_or_else(wrong)
+    };
+    let from = time("startsAt", &posted.starts_at)?;
+    let until = time("endsAt", &posted.ends_at)?;
+    if until <= from || until <= now {
+        return Err(Problem::bad_request(
+            "a silence ends after it starts, and not in the past",
+        ));
+    }
+    if is_too_long(&posted) {
+        return Err(Problem::bad_request(
+            "a silence has at most 100 matchers, and texts of 4 KiB",
+        ));
+    }
+    let of: Vec<Matcher> = posted.matchers.into_iter().map(Matcher::from).collect();
+    if of.iter().any(|m| m.name.is_empty()) {
+        return Err(Problem::bad_request("a matcher needs a label name"));
+    }
+    of.iter().try_for_each(check_pattern)?;
+    // One that only asks for what is missing would silence everything.
+    let says_something = |m: &Matcher| {
+        let fits_nothing = match m.is_regex {
+            true => notify::fits(&m.value, ""),
+            false => m.value.is_empty(),
+        };
+        fits_nothing != m.is_equal
+    };
+    if !of.iter().any(says_something) {
+        return Err(Problem::bad_request(
+            "at least one matcher must not match the empty string",
+        ));
+    }
+    let board = handle.board.load();
+    let id = match posted.id.filter(|id| !id.is_empty()) {
+        None => fresh_id(),
+        Some(id) if board.quiet.silences.contains_key(&*id) => id.into(),
+        Some(id) => return Err(Problem::not_found(format!("there is no silence '{id}'"))),
+    };
+    let others = board
+        .quiet
+        .silences
+        .values()
+        .filter(|s| s.until > now && s.id != id);
+    let count = others
+        .flat_map(|s| &s.of)
+        .chain(&of)
+        .filter(|m| m.is_regex)
+        .count();
+    if count > PATTERNS_MAX && of.iter().any(|m| m.is_regex) {
+        return Err(Problem::bad_request(format!(
+            "silences would contain {count} regular expressions (limit: {PATTERNS_MAX}); end some first"
+        )));
+    }
+    Ok(Silence {
+        id,
+        of: of.into(),
+        from,
+        until,
+        by: posted.created_by.into(),
+        why: posted.comment.into(),
+        kind: Quieting::Silence,
+        updated: now,
+    })
+}
+
+fn is_too_long(posted: &Posted) -> bool {
+    let texts = posted.matchers.iter().flat_map(|m| [&m.name, &m.value]);
+    let mut texts = texts.chain([&posted.created_by, &posted.comment]);
+    posted.matchers.len() > MATCHERS_MAX || texts.any(|text| text.len() > TEXT_MAX)
+}
+
+impl From<PostedMatcher> for Matcher {
+    fn from(posted: PostedMatcher) -> Self {
+        Self {
+            name: posted.name.into(),
+            value: posted.value.into(),
+            is_regex: posted.is_regex,
+            is_equal: posted.is_equal,
+        }
+    }
+}
+
+/// A random name, in the shape that Alertmanager's have.
+pub(super) fn fresh_id() -> Arc<str> {
+    let mut bytes = [0_u8; 16];
+    getrandom::fill(&mut bytes).expect("the kernel has randomness");
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    let part = |from: usize, until: usize| &hex[from..until];
+    let parts = [
+        part(0, 8),
+        part(8, 12),
+        part(12, 16),
+        part(16, 20),
+        part(20, 32),
+    ];
+    parts.join("-").into()
+}
+
+fn find(handle: &NodeHandle, id: &str) -> Result<Arc<Silence>, Problem> {
+    let board = handle.board.load();
+    let silence = board.quiet.silences.get(id).cloned();
+    silence.ok_or_else(|| Problem::not_found(format!("there is no silence '{id}'")))
+}
+
+/// `GET /api/v2/silence/{id}`.
+pub(super) async fn one(
+    State(app): State<Arc<AppState>>,
+    id: Name,
+    query: Query,
+) -> Result<Json<Value>, Problem> {
+    let id = name_of(id)?;
+    query.allow(&[], &[])?;
+    let silence = find(&app.handle, &id)?;
+    Ok(Json(to_json(&app.handle, &silence)))
+}
+
+/// `DELETE /api/v2/silence/{id}`: it is over, and stays to be read for some days.
+pub(super) async fn end(
+    State(app): State<Arc<AppState>>,
+    id: Name,
+    query: Query,
+    headers: HeaderMap,
+) -> Result<StatusCode, Problem> {
+    authorize(&app.handle, &headers)?;
+    let id = name_of(id)?;
+    query.allow(&[], &[])?;
+    let (silence, now) = (find(&app.handle, &id)?, app.handle.clock.wall());
+    let ended = Silence {
+        until: silence.until.min(now),
+        updated: now,
+        ..Silence::clone(&silence)
+    };
+    app.handle.silence(ended).await?;
+    show(&app.handle, &id, now).await;
+    tracing::info!(id, "silence ended");
+    Ok(StatusCode::OK)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_keep_their_operator_and_escapes() {
+        for (text, expected) in [
+            ("team=pay", ("team", "pay", false, true)),
+            (r#"team != "a=\"b\"""#, ("team", "a=\"b\"", false, false)),
+            (r#"team=~"\\d\.""#, ("team", r"\d\.", true, true)),
+            (r#""a=b"!~"~""#, ("a=b", "~", true, false)),
+        ] {
+            let m = filter(text).ok().unwrap();
+            assert_eq!((&*m.name, &*m.value, m.is_regex, m.is_equal), expected);
+        }
+        for text in ["team", "=pay", "team!pay", "team=\"pay", "team=~("] {
+            assert!(filter(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! TARGET: one target as the API writes it.
+
+use std::borrow::Cow;
+
+use base::Time;
+use config_reader::text::{millis, rfc3339, whole_millis};
+use health::{Finding, OpenRow, Row};
+use serde::Serialize;
+use serde::ser::{SerializeMap, Serializer};
+use serde_json::Value;
+
+use super::failure::{code, error_of};
+use crate::handle::NodeHandle;
+use crate::handle::found_by;
+use crate::telemetry::statistics::Reading;
+
+/// One target, borrowed from the view.
+#[derive(Debug, Serialize)]
+pub(crate) struct Target<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) state: &'static str,
+    pub(crate) since: String,
+    pub(crate) transition: u32,
+    pub(crate) reason: Option<String>,
+    /// `None` when nobody who lives could check it.
+    pub(crate) owner: Option<String>,
+    standbys: Vec<String>,
+    pub(crate) checked_at: Option<String>,
+    pub(crate) age_ms: Option<u64>,
+    pub(crate) stale: bool,
+    contested: bool,
+    votes: Vec<Ballot<'a>>,
+    pub(crate) latency_ms: Option<f64>,
+    pub(crate) error: Option<String>,
+    pub(crate) doubt: Option<&'static str>,
+    pub(crate) probe: &'static str,
+    pub(crate) interval_ms: u64,
+    pub(crate) timeout_ms: u64,
+    pub(crate) labels: Labels<'a>,
+    pub(crate) group: Option<&'a str>,
+    pub(crate) source: &'static str,
+    pub(crate) address: Cow<'a, str>,
+    pub(crate) shadowed: bool,
+    /// What holds back alerts of it.
+    quiet: Option<Value>,
+}
+
+/// What one node saw when the last verdict was made.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Ballot<'a> {
+    node: &'a str,
+    /// `null`: it has not said anything.
+    passed: Option<bool>,
+}
+
+/// The owner and its standbys; this node itself on a node alone.
+pub(crate) fn order(handle: &NodeHandle, row: &Row) -> Vec<String> {
+    let view = handle.view.load();
+    if view.fleet().is_none() {
+        return vec![handle.identity.name.to_string()];
+    }
+    view.owners(row.slot).map(ToString::to_string).collect()
+}
+
+/// What others saw when the last verdict was made.
+pub(crate) fn ballots(row: &OpenRow) -> Vec<Ballot<'_>> {
+    let votes = row.votes.iter().flat_map(|votes| &votes.votes);
+    votes
+        .map(|vote| Ballot {
+            node: &vote.node,
+            passed: vote.passed,
+        })
+        .collect()
+}
+
+/// Labels, written as one object.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Labels<'a>(pub(crate) &'a [(std::sync::Arc<str>, std::sync::Arc<str>)]);
+
+impl Serialize for Labels<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(self.0.len()))?;
+        for (key, value) in self.0 {
+            map.serialize_entry(&**key, &**value)?;
+        }
+        map.end()
+    }
+}
+
+impl<'a> Target<'a> {
+    /// `row` as `front` knows it at `now`.
+    pub(crate) fn of(handle: &'a NodeHandle, row: &'a OpenRow, now: Time) -> Self {
+        Self::read(handle, row, &handle.statistics.read(row.slot), now)
+    }
+
+    /// The same with figures that were already read.
+    pub(crate) fn read(
+        handle: &'a NodeHandle,
+        row: &'a OpenRow,
+        reading: &Reading,
+        now: Time,
+    ) -> Self {
+        let (definition, status) = (&*row.definition, &row.status);
+        let latency = reading.last.map(|last| last.latency);
+        let latency = latency.or_else(|| crate::handle::latency::last_known(handle, row));
+        let is_here = handle.is_checked_here(row);
+        let nothing = Reading::default();
+        let reading = if is_here { reading } else { &nothing };
+        let checked_at = handle.checked_at(row, now);
+        let mut order = order(handle, row).into_iter();
+        Self {
+            name: row.name(),
+            state: status.state.name(),
+            since: rfc3339(status.since),
+            transition: status.transition,
+            reason: code(status.reason),
+            owner: order.next(),
+            standbys: order.collect(),
+            checked_at: checked_at.map(|at| rfc3339(handle.clock.wall_at(at))),
+            age_ms: checked_at.map(|at| whole_millis(now.since(at))),
+            stale: handle.is_stale(row, now),
+            contested: row.votes.as_ref().is_some_and(|votes| votes.contested),
+            votes: ballots(row),
+            latency_ms: latency.map(millis),
+            error: error_of(row, reading),
+            doubt: match reading.last.map(|last| last.finding) {
+                Some(Finding::Inconclusive(doubt)) => Some(doubt.words()),
+                _ => None,
+            },
+            probe: probes::kind_of(definition.probe.tag()),
+            interval_ms: whole_millis(definition.interval),
+            timeout_ms: whole_millis(definition.timeout),
+            labels: Labels(&definition.labels),
+            group: definition.group.as_deref(),
+            source: match found_by(definition) {
+                Some(_) => "discover",
+                None => row.source.name(),
+            },
+            address: probes::safe_address(&definition.probe).into(),
+            shadowed: row.shadowed(),
+            quiet: super::alerts::quiet(handle, row),
+        }
+    }
+}

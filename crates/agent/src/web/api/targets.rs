@@ -1,0 +1,227 @@
+//! Reading targets: one, or page by page.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use base::Duration;
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use health::{OpenRow, Reach, Row, View};
+use serde::Serialize;
+
+use super::target::Target;
+use super::{AppState, Filter, Freshness, Problem, Query, token};
+use crate::handle::NodeHandle;
+use crate::handle::latency;
+
+const LIMIT: usize = 100;
+const LIMIT_MAX: usize = 1_000;
+/// How long a reader waits for a version unless told otherwise, and at most.
+const WAIT: Duration = Duration::from_secs(5);
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+
+/// A name in a path; a problem when it is no UTF-8.
+pub(crate) type Name = Result<Path<String>, PathRejection>;
+
+/// The name in the path, decoded.
+pub(crate) fn name_of(name: Name) -> Result<String, Problem> {
+    match name {
+        Ok(Path(name)) => Ok(name),
+        Err(why) => Err(Problem::bad_request(why.body_text())),
+    }
+}
+
+#[derive(Serialize)]
+struct List<'a> {
+    version: String,
+    coverage: Coverage,
+    items: Vec<Target<'a>>,
+    next: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Coverage {
+    targets: usize,
+    fresh: usize,
+    stale: usize,
+    unowned: usize,
+    members_seen: usize,
+    members_known: usize,
+}
+
+/// `GET /v1/targets`.
+pub(super) async fn list(
+    State(app): State<Arc<AppState>>,
+    query: Query,
+) -> Result<Response, Problem> {
+    let known: Vec<&str> = Filter::ONCE
+        .into_iter()
+        .chain(["limit", "cursor", "min_version", "within"])
+        .collect();
+    query.allow(&known, &Filter::REPEATED)?;
+    let page = Page::read(&query)?;
+    let filter = Filter::read(&query)?;
+    let handle = &*app.handle;
+    wait_for_version(handle, &query).await?;
+    let view = handle.view.load_full();
+    let (rows, next) = page.of(handle, &view, &filter);
+    latency::refresh(handle, &view, &rows, latency_timeout(&query)).await;
+    let now = handle.clock.now();
+    let rows: Vec<OpenRow> = rows.into_iter().map(Row::open).collect();
+    let overview = app.overview(Freshness::Recent);
+    let targets = view.len();
+    let stale = overview.stale.min(targets);
+    let (members_seen, members_known) = token::members(&view);
+    let list = List {
+        version: token::token(handle, view.version),
+        coverage: Coverage {
+            targets,
+            fresh: targets - stale,
+            stale,
+            unowned: overview.unowned.min(targets),
+            members_seen,
+            members_known,
+        },
+        items: rows
+            .iter()
+            .map(|row| Target::of(handle, row, now))
+            .collect(),
+        next,
+    };
+    // `Json` makes a call for each token, which is a fifth of the cost of a long list.
+    let mut body = Vec::with_capacity(512 * (rows.len() + 1));
+    serde_json::to_writer(&mut body, &list).expect("all keys are strings");
+    Ok(([("content-type", "application/json")], body).into_response())
+}
+
+/// Waits until this node has seen the write that 'min_version' names: for as long as 'within'
+/// says, or 5 s.
+async fn wait_for_version(handle: &NodeHandle, query: &Query) -> Result<(), Problem> {
+    let within = match query.get("within") {
+        None => WAIT,
+        Some(text) => parse_span(text)
+            .filter(|span| *span <= WAIT_MAX)
+            .ok_or_else(|| {
+                Problem::bad_request(format!(
+                    "'within' is a span of at most 60 s as 50ms or 2s, not '{text}'"
+                ))
+            })?,
+    };
+    let Some(text) = query.get("min_version") else {
+        return Ok(());
+    };
+    let version = token::parse(handle, text)?;
+    let end = handle.clock.now() + within;
+    while handle.view.load().reach(version) != Reach::Shown {
+        let left = end.since(handle.clock.now());
+        if left.is_zero() {
+            return Err(token::late(handle, version, within));
+        }
+        tokio::time::sleep(left.min(LOOK_EVERY)).await;
+    }
+    Ok(())
+}
+
+/// A client that sets 'within' has a deadline, so it gets the cached latencies without a wait.
+fn latency_timeout(query: &Query) -> Duration {
+    query
+        .get("within")
+        .map_or(latency::TIMEOUT, |_| Duration::ZERO)
+}
+
+/// A span as `50ms` or `2s`.
+fn parse_span(text: &str) -> Option<Duration> {
+    if let Some(ms) = text.strip_suffix("ms") {
+        return ms.parse().ok().map(Duration::from_millis);
+    }
+    text.strip_suffix('s')?
+        .parse()
+        .ok()
+        .map(Duration::from_secs)
+}
+
+/// Which targets by name a list shows.
+#[derive(Debug)]
+pub(super) struct Page {
+    limit: usize,
+    after: Option<String>,
+}
+
+impl Page {
+    pub(super) fn read(query: &Query) -> Result<Self, Problem> {
+        Ok(Self {
+            limit: limit(query)?,
+            after: cursor(query)?,
+        })
+    }
+
+    /// A page of fewer targets, where each costs more.
+    pub(super) fn at_most(mut self, limit: usize) -> Self {
+        self.limit = self.limit.min(limit);
+        self
+    }
+
+    /// The rows, and the cursor of the next page.
+    pub(super) fn of<'a>(
+        &self,
+        handle: &NodeHandle,
+        view: &'a View,
+        filter: &Filter,
+    ) -> (Vec<&'a Row>, Option<String>) {
+        let now = handle.clock.now();
+        let mut found = filter
+            .candidates(view, self.after.as_deref())
+            .filter(|row| filter.matches(handle, row, now));
+        let rows: Vec<&Row> = found.by_ref().take(self.limit).collect();
+        let last = rows.last().filter(|_| found.next().is_some());
+        let next = last.map(|row| BASE64_URL_SAFE_NO_PAD.encode(row.name()));
+        (rows, next)
+    }
+}
+
+fn limit(query: &Query) -> Result<usize, Problem> {
+    let Some(text) = query.get("limit") else {
+        return Ok(LIMIT);
+    };
+    text.parse()
+        .ok()
+        .filter(|limit| (1..=LIMIT_MAX).contains(limit))
+        .ok_or_else(|| {
+            Problem::bad_request(format!(
+                "'limit' is a number from 1 to {LIMIT_MAX}, not '{text}'"
+            ))
+        })
+}
+
+fn cursor(query: &Query) -> Result<Option<String>, Problem> {
+    let Some(text) = query.get("cursor") else {
+        return Ok(None);
+    };
+    let name = BASE64_URL_SAFE_NO_PAD
+        .decode(text)
+        .ok()
+        .and_then(|bytes| String::from_utf8(bytes).ok());
+    name.map(Some).ok_or_else(|| {
+        Problem::bad_request("'cursor' is what an earlier answer gave as 'next', unchanged")
+    })
+}
+
+/// `GET /v1/targets/{name}`.
+pub(super) async fn one(
+    State(app): State<Arc<AppState>>,
+    name: Name,
+    query: Query,
+) -> Result<Response, Problem> {
+    let name = name_of(name)?;
+    query.allow(&["min_version", "within"], &[])?;
+    let handle = &*app.handle;
+    wait_for_version(handle, &query).await?;
+    let view = handle.view.load_full();
+    let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
+    latency::refresh(handle, &view, &[row], latency_timeout(&query)).await;
+    Ok(Json(Target::of(handle, &row.open(), handle.clock.now())).into_response())
+}

@@ -1,0 +1,166 @@
+//! Uptime and response times over the last hour to the last year, of one target or of many.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use base::{Duration, Wall};
+use config_reader::text::{millis, rfc3339, whole_millis};
+use health::Row;
+use health::history::{Cell, Past, Ring, Sum};
+use serde_json::{Value, json};
+
+use super::targets::{Name, Page, name_of};
+use super::{AppState, Filter, Problem, Query};
+use crate::handle::NodeHandle;
+use crate::storage::history::{Uptime, cell_percent, slice};
+
+/// What another node knows of so many targets over a week fits one message.
+const TARGETS: usize = 400;
+const DAY: Duration = Duration::from_hours(24);
+const MOST: Duration = Duration::from_hours(366 * 24);
+const LEAST: Duration = Duration::from_mins(5);
+
+/// `GET /v1/targets/{name}/uptime`.
+pub(super) async fn one(
+    State(app): State<Arc<AppState>>,
+    name: Name,
+    query: Query,
+) -> Result<Json<Value>, Problem> {
+    let name = name_of(name)?;
+    query.allow(&["over", "periods"], &[])?;
+    let (over, asked) = (over(&query)?, asked(&query));
+    let with_periods = query.flag("periods", false)?;
+    let handle = &*app.handle;
+    let view = handle.view.load_full();
+    let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
+    let now = handle.clock.wall();
+    let slices = vec![slice(over, now)];
+    let memory = &handle.history;
+    let recalled = memory
+        .recall(&handle.identity.name, (&view, &[row]), slices)
+        .await;
+    let past = recalled.pasts.into_iter().next().unwrap_or_default();
+    let mut answer = to_json(row, &past, (asked, over), now);
+    answer["silent"] = names(&recalled.silent);
+    if with_periods {
+        answer["periods"] = periods(&past);
+    }
+    Ok(Json(answer))
+}
+
+/// `GET /v1/uptime`: page by page, as the list of targets.
+pub(super) async fn list(
+    State(app): State<Arc<AppState>>,
+    query: Query,
+) -> Result<Json<Value>, Problem> {
+    let known: Vec<&str> = Filter::ONCE
+        .into_iter()
+        .chain(["limit", "cursor", "over"])
+        .collect();
+    query.allow(&known, &Filter::REPEATED)?;
+    let (over, asked) = (over(&query)?, asked(&query));
+    let filter = Filter::read(&query)?;
+    let handle = &*app.handle;
+    let (view, now) = (handle.view.load_full(), handle.clock.wall());
+    let page = Page::read(&query)?.at_most(TARGETS);
+    let (rows, next) = page.of(handle, &view, &filter);
+    let slices = vec![slice(over, now)];
+    let memory = &handle.history;
+    let recalled = memory
+        .recall(&handle.identity.name, (&view, &rows), slices)
+        .await;
+    let items = rows.iter().zip(&recalled.pasts);
+    let items = items.map(|(row, past)| to_json(row, past, (asked, over), now));
+    let items: Vec<Value> = items.collect();
+    let is_partial = items.iter().any(|item| item["partial"] == true);
+    Ok(Json(json!({
+        "items": items,
+        "next": next,
+        "partial": is_partial,
+        "silent": names(&recalled.silent),
+    })))
+}
+
+fn names(nodes: &[Arc<str>]) -> Value {
+    nodes
+        .iter()
+        .map(|name| &**name)
+        .collect::<Vec<&str>>()
+        .into()
+}
+
+/// The window that was asked for; a day where none was.
+pub(super) fn over(query: &Query) -> Result<Duration, Problem> {
+    let Some(text) = query.get("over") else {
+        return Ok(DAY);
+    };
+    let span = humantime::parse_duration(text).ok();
+    span.filter(|span| (LEAST..=MOST).contains(span))
+        .ok_or_else(|| {
+            Problem::bad_request(format!(
+                "'over' is a span from 5m to 365d, as 24h or 30d, not '{text}'"
+            ))
+        })
+}
+
+/// The same as it was written.
+fn asked(query: &Query) -> &str {
+    query.get("over").unwrap_or("24h")
+}
+
+fn to_json(row: &Row, past: &Past, (asked, over): (&str, Duration), now: Wall) -> Value {
+    let uptime = Uptime::of(past, over, now);
+    json!({
+        "target": row.name(),
+        "over": asked,
+        "from": rfc3339(uptime.from),
+        "until": rfc3339(uptime.until),
+        "uptime_percent": uptime.percent(),
+        "up_ms": whole_millis(uptime.up()),
+        "down_ms": whole_millis(uptime.down()),
+        "unseen_ms": whole_millis(uptime.unseen()),
+        "latency_ms": latencies(|rank| uptime.latency(rank)),
+        "apdex": uptime.apdex(),
+        "partial": uptime.is_partial(),
+    })
+}
+
+fn latencies(of: impl Fn(u64) -> Option<Duration>) -> Value {
+    let at = |rank| of(rank).map(millis);
+    json!({ "p50": at(50), "p95": at(95), "p99": at(99), "max": at(100) })
+}
+
+/// Period by period, oldest first; those that nobody saw are left out.
+fn periods(past: &Past) -> Value {
+    let one = |((ring, period), cell): (&(Ring, u32), &Cell)| {
+        let sum = Sum::of([*cell]);
+        json!({
+            "from": rfc3339(ring.start(*period)),
+            "until": rfc3339(ring.start(period + 1)),
+            "uptime_percent": cell_percent(cell),
+            "up_ms": cell.up_ms,
+            "down_ms": cell.down_ms,
+            "latency_ms": latencies(|rank| sum.latency(rank).map(Duration::from_micros)),
+        })
+    };
+    past.iter()
+        .filter(|(_, cell)| !cell.is_empty())
+        .map(one)
+        .collect::<Vec<Value>>()
+        .into()
+}
+
+/// How one target was in the last `over`.
+pub(super) async fn of_one(handle: &NodeHandle, name: &str, over: Duration) -> Option<Uptime> {
+    let view = handle.view.load_full();
+    let row = view.get(name)?;
+    let now = handle.clock.wall();
+    let slices = vec![slice(over, now)];
+    let memory = &handle.history;
+    let recalled = memory
+        .recall(&handle.identity.name, (&view, &[row]), slices)
+        .await;
+    let past = recalled.pasts.into_iter().next()?;
+    Some(Uptime::of(&past, over, now))
+}

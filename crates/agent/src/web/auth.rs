@@ -1,0 +1,73 @@
+//! Who may read: everybody, unless `api.read` asks for a token or for a name with its password.
+//!
+//! `/healthz` and `/readyz` answer everybody, for who asks them has no secrets. So does what is
+//! marked as public: `/status` and its badges.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::Response;
+use config::Readers;
+
+use crate::handle::NodeHandle;
+use crate::web::api::access::may_read;
+use crate::web::api::{AppState, Problem};
+use crate::web::ui::{is_asset, public_name};
+
+/// Lets a request in, or says what it lacks.
+pub(super) async fn admit(
+    State(app): State<Arc<AppState>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let settings = app.handle.settings.load_full();
+    let reads =
+        matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().path() == "/probe";
+    let is_open = is_open(&app.handle, request.uri().path());
+    match &settings.readers {
+        Some(readers) if reads && !is_open && !may_read(readers, &settings, request.headers()) => {
+            refuse(readers).into_answer()
+        }
+        _ => next.run(request).await,
+    }
+}
+
+/// What answers everybody: signs of life, and what is marked as public.
+fn is_open(handle: &NodeHandle, path: &str) -> bool {
+    match path {
+        "/healthz" | "/readyz" | "/status" => true,
+        // A heartbeat shows what its target wants to see.
+        _ if path.starts_with("/v1/push/") => true,
+        _ if is_asset(path) => true,
+        _ => badge_of(path).is_some_and(|name| {
+            let view = handle.view.load();
+            view.get(&name)
+                .is_some_and(|row| public_name(row).is_some())
+        }),
+    }
+}
+
+/// The target whose badge a path means.
+fn badge_of(path: &str) -> Option<String> {
+    let name = path
+        .strip_prefix("/v1/targets/")?
+        .strip_suffix("/badge.svg")?;
+    let name = percent_encoding::percent_decode_str(name).decode_utf8();
+    name.ok().map(std::borrow::Cow::into_owned)
+}
+
+fn refuse(readers: &Readers) -> Problem {
+    let (detail, way) = match readers.basic {
+        Some(_) => (
+            "reading needs a name and its password, or a token",
+            "Basic realm=\"roundsman\", charset=\"UTF-8\"",
+        ),
+        None => (
+            "reading needs the header 'Authorization: Bearer TOKEN'",
+            "Bearer realm=\"roundsman\"",
+        ),
+    };
+    Problem::new(StatusCode::UNAUTHORIZED, detail).with("www-authenticate", way)
+}

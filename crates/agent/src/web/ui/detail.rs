@@ -1,0 +1,335 @@
+//! `/targets/{name}`: one target in full.
+
+mod chart;
+mod months;
+mod outages;
+mod quiet;
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use base::{Duration, Time, Wall};
+use config_reader::text::encode_segment;
+use health::history::Past;
+use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condition, View};
+use maud::{Markup, html};
+
+use super::layout::Frame;
+use super::{answer, format, not_found, parts, trouble};
+use crate::handle::NodeHandle;
+use crate::handle::found_by;
+use crate::storage::history::{Uptime, slice};
+use crate::web::api::{
+    AppState, Change, Name, Query, TargetDetails, definition_to_json, failure, missing, name_of,
+    order,
+};
+
+/// How long the page waits for the driver, which gives the owner half a second.
+const PATIENCE: Duration = Duration::from_millis(750);
+
+/// `GET /targets/{name}`.
+pub(super) async fn show(State(app): State<Arc<AppState>>, name: Name, query: Query) -> Response {
+    let name = match name_of(name) {
+        Ok(name) => name,
+        Err(why) => return trouble(&app, StatusCode::BAD_REQUEST, "No such name", why.detail()),
+    };
+    let handle = &*app.handle;
+    if handle.view.load().get(&name).is_none() {
+        return not_found(&app, &format!("There is no target “{name}”."));
+    }
+    // Without an answer the owner's part is missing, and all else is shown.
+    let answer_in_time = tokio::time::timeout(PATIENCE, handle.account(&name));
+    let (answer_in_time, past) = tokio::join!(answer_in_time, remembered(handle, &name));
+    let told = answer_in_time.ok().and_then(Result::ok);
+    let told = told.unwrap_or(Err(Missing::TooMany));
+    let Some(details) = TargetDetails::tell(handle, &name, told) else {
+        return not_found(&app, &format!("There is no target “{name}”."));
+    };
+    let content = html! {
+        div.one data-live="target" {
+            p.back { a href="/" data-back { "← All targets" } }
+            (head(handle, &details))
+            div.cards {
+                (last(&details))
+                (counters(&details))
+                (quiet::card(handle, &details))
+                (months::card(&past, query.get("over"), details.wall))
+                (outages::card(&details))
+                (recent(&details))
+                (changes(&details))
+                (definition(&details))
+            }
+        }
+    };
+    let frame = Frame {
+        app: &app,
+        title: name,
+        is_live: true,
+    };
+    let is_fragment = query.get("fragment").is_some();
+    let markup = match is_fragment {
+        true => frame.fragment(&content),
+        false => frame.around(&content),
+    };
+    answer(handle, markup)
+}
+
+/// Every window of a target's past, as its owner and standbys know it.
+async fn remembered(handle: &NodeHandle, name: &str) -> Past {
+    let (view, now) = (handle.view.load_full(), handle.clock.wall());
+    let Some(row) = view.get(name) else {
+        return Past::new();
+    };
+    // The longest window of each ring holds the others.
+    let windows = [0, 2, 4, 5].map(|at| slice(Uptime::WINDOWS[at].1, now));
+    let memory = &handle.history;
+    let rows: (&View, &[&Row]) = (&view, &[row]);
+    let recalled = memory
+        .recall(&handle.identity.name, rows, windows.to_vec())
+        .await;
+    recalled.pasts.into_iter().next().unwrap_or_default()
+}
+
+/// Where the target's definition comes from.
+fn origin(row: &OpenRow) -> String {
+    match (found_by(&row.definition), row.source) {
+        (Some(list), _) => format!("found by the list {list}"),
+        (None, Source::Api) => "defined in the API".to_owned(),
+        (None, Source::File) => "defined in the file".to_owned(),
+    }
+}
+
+fn head(handle: &NodeHandle, details: &TargetDetails) -> Markup {
+    let (definition, row) = (&details.row.definition, &details.row);
+    let is_stale = handle.is_stale(row, details.now);
+    html! {
+        header.who {
+            h1 {
+                (parts::status(&row.status)) " " span.name { (row.name()) } " "
+                small { "for " (parts::ago(row.status.since, details.wall)) }
+            }
+            @if is_stale { span.badge.stale { (parts::shape("stale")) "stale" } }
+            @if row.votes.as_ref().is_some_and(|votes| votes.contested) {
+                span.badge { "contested: others see it answer" }
+            }
+            @if row.shadowed() { span.badge { "the API's definition is shadowed by the file's" } }
+            p.where {
+                span { (probes::safe_address(&definition.probe)) }
+                span { (probes::kind_of(definition.probe.tag())) " every " (format::exact(definition.interval))
+                    ", timeout " (format::exact(definition.timeout)) }
+                @if let Some(group) = definition.group.as_deref() {
+                    span { "group " a href={ "/?group=" (encode_segment(group)) } { (group) } }
+                }
+                @let order = order(handle, row);
+                @match order.split_first() {
+                    Some((owner, standbys)) => span {
+                        "checked by " (owner)
+                        @if !standbys.is_empty() { ", then " (standbys.join(", ")) }
+                    }
+                    None => span { "checked by nobody who answers" }
+                }
+                span { (origin(row)) }
+            }
+            @if !definition.labels.is_empty() {
+                ul.labels {
+                    @for (key, value) in &definition.labels {
+                        @let pair = format!("{key}={value}");
+                        li { a href={ "/?label=" (encode_segment(&pair)) } { (key) "=" b { (value) } } }
+                    }
+                }
+            }
+            p class={ "why " (parts::look(&row.status)) } { (details.why()) "." }
+            @if let Some(votes) = &row.votes { p.quiet { "Votes: " (ballots(&votes.votes)) } }
+            @let accused = accused(details);
+            @if !accused.is_empty() { p.quiet { "Do not answer: " (accused) } }
+        }
+    }
+}
+
+fn ballots(votes: &[health::Vote]) -> String {
+    let said = |vote: &health::Vote| {
+        let word = match vote.passed {
+            Some(true) => "passed",
+            Some(false) => "failed",
+            None => "silent",
+        };
+        format!("{} {word}", vote.node)
+    };
+    votes.iter().map(said).collect::<Vec<_>>().join(", ")
+}
+
+/// Accusations that are shown at most, the newest; `explain` has more, and those of whoever is back.
+const ACCUSED_SHOWN: usize = 6;
+
+fn accused(details: &TargetDetails) -> String {
+    let silent = details.accusations.iter().filter(|said| !said.is_back);
+    let said = silent.map(|said| format!("{} ({} says)", said.member, said.by));
+    let said: Vec<String> = said.collect();
+    said[said.len().saturating_sub(ACCUSED_SHOWN)..].join(", ")
+}
+
+fn last(details: &TargetDetails) -> Markup {
+    let reading = &details.reading;
+    html! {
+        section.card.wide aria-label="Last check" {
+            h2 { "Last check" }
+            @if let Some(last) = reading.last {
+                p.result {
+                    (verdict(last.finding, reading.detail.as_deref()))
+                    " · " (parts::ago(last.at, details.wall)) " ago"
+                }
+                (chart::phases(&reading.phases))
+                dl {
+                    @if let Some(status) = reading.http_status { dt { "HTTP status" } dd { (status) } }
+                    @if let Some(address) = reading.address { dt { "Address" } dd { (address) } }
+                    @if let Some(at) = reading.cert_expiry { (certificate(at, details.wall)) }
+                }
+            } @else {
+                p.quiet { (details.by.as_ref().err().map_or_else(|| "Not checked yet.".to_owned(), missing)) }
+            }
+        }
+    }
+}
+
+fn verdict(finding: Finding, detail: Option<&str>) -> Markup {
+    match finding {
+        Finding::Passed => html! { b.up { "passed" } },
+        Finding::Failed(reason) => html! {
+            b.down { "failed" } " " (failure(reason, detail).unwrap_or_default())
+        },
+        Finding::Inconclusive(doubt) => html! {
+            b.unknown { "could not tell" } " " (doubt.words())
+        },
+    }
+}
+
+fn certificate(ends: Wall, now: Wall) -> Markup {
+    let left = format::between(now, ends);
+    let soon = left < Duration::from_hours(14 * 24);
+    html! {
+        dt { "Certificate" }
+        dd .unknown[soon && !left.is_zero()] .down[left.is_zero()] {
+            @if left.is_zero() { "ended " } @else { "ends in " (format::span(left)) ", " }
+            (format::moment(ends)) " UTC"
+        }
+    }
+}
+
+fn counters(details: &TargetDetails) -> Markup {
+    let rule = details.row.definition.rule;
+    let Some(counters) = details.counters.as_ref() else {
+        return html! {
+            section.card aria-label="Counters" {
+                h2 { "Counters" }
+                p.quiet { (details.by.as_ref().err().map(missing).unwrap_or_default()) }
+            }
+        };
+    };
+    let (window, failures) = if rule.of > rule.fall {
+        let seen = u64::MAX >> (64 - u32::from(rule.of).clamp(1, 64));
+        let failures = (counters.window & seen).count_ones();
+        (
+            format!("of the last {}", rule.of),
+            u16::try_from(failures).unwrap_or(u16::MAX),
+        )
+    } else {
+        ("in a row".to_owned(), counters.failures)
+    };
+    // Only what leads away from the present state: the rest stands still.
+    let state = details.row.status.state;
+    html! {
+        section.card aria-label="Counters" {
+            h2 { "Counters" }
+            dl {
+                @if matches!(state, Condition::Up | Condition::Unknown) {
+                    dt { "Failures " (window) " until down" }
+                    dd { (chart::pips(failures, rule.fall, "down")) }
+                }
+                @if state == Condition::Down {
+                    dt { "Successes in a row until up" }
+                    dd { (chart::pips(counters.successes, rule.rise, "up")) }
+                }
+                dt { "Next check" }
+                dd { (next_check(counters, details.now)) }
+            }
+        }
+    }
+}
+
+fn next_check(counters: &Explanation, now: Time) -> Markup {
+    html! {
+        @if counters.in_flight { "under way" }
+        @else if let Some(due) = counters.next_due {
+            "in " (format::span(due.since(now) + Duration::from_millis(500)))
+        } @else { "none while paused" }
+    }
+}
+
+fn recent(details: &TargetDetails) -> Markup {
+    html! {
+        section.card.wide aria-label="Recent checks" {
+            h2 { "Recent checks " small { "latency, newest right" } }
+            @if details.recent.is_empty() { p.quiet { "None since its owner started." } }
+            @else { (chart::recent(&details.recent)) }
+        }
+    }
+}
+
+fn changes(details: &TargetDetails) -> Markup {
+    let changes = &details.changes;
+    html! {
+        section.card.wide aria-label="Changes" {
+            h2 { "Changes " small { (details.row.status.transition) " in all" } }
+            @if changes.is_empty() { p.quiet { "None yet." } }
+            @else {
+                table.changes {
+                    thead { tr {
+                        th scope="col" { "When (" span data-zone { "UTC" } ")" } th scope="col" { "State" }
+                        th scope="col" { "Lasted" } th.error scope="col" { "Why" }
+                    } }
+                    tbody {
+                        @for (at, change) in changes.iter().enumerate().rev() {
+                            (one_change(change, changes.get(at + 1), details.wall))
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn one_change(change: &Change, next: Option<&Change>, now: Wall) -> Markup {
+    let transition = &change.transition;
+    html! {
+        tr data-key=(transition.number) {
+            td.when { (parts::moment(transition.at)) }
+            td { (parts::state(transition.to)) }
+            td.lasted {
+                @if let Some(next) = next {
+                    (format::span(format::between(transition.at, next.transition.at)))
+                } @else { (parts::ago(transition.at, now)) " so far" }
+            }
+            td.error { (change.error().unwrap_or_default()) }
+        }
+    }
+}
+
+fn definition(details: &TargetDetails) -> Markup {
+    let definition = &details.row.definition;
+    let json = serde_json::to_string_pretty(&definition_to_json(definition)).unwrap_or_default();
+    let api = format!("/v1/targets/{}", encode_segment(details.row.name()));
+    html! {
+        section.card.wide aria-label="Definition" {
+            h2 { "Definition" }
+            pre { code { (json) } }
+            p.quiet {
+                "As JSON: " a href=(api) { "target" } " · " a href={ (api) "/explain" } { "explain" }
+                " · " a href={ (api) "/history" } { "history" }
+                " · " a href={ (api) "/uptime?over=30d" } { "uptime" }
+                " · " a href={ (api) "/badge.svg?show=uptime&over=30d" } { "badge" }
+            }
+        }
+    }
+}

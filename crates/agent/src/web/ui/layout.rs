@@ -1,0 +1,83 @@
+//! What stands around every page: head, top bar, and the places that the script writes to.
+
+use config_reader::text::rfc3339;
+use maud::{DOCTYPE, Markup, html};
+
+use super::{assets, format, parts};
+use crate::web::api::{AppState, Freshness};
+
+/// A page's outside.
+#[derive(Debug)]
+pub(super) struct Frame<'a> {
+    pub(super) app: &'a AppState,
+    pub(super) title: String,
+    /// Whether the script keeps it up to date.
+    pub(super) is_live: bool,
+}
+
+impl Frame<'_> {
+    /// The whole document.
+    pub(super) fn around(&self, content: &Markup) -> Markup {
+        let down = self.app.overview(Freshness::ThisView).outages();
+        html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    meta name="color-scheme" content="light dark";
+                    (title(down, &self.title))
+                    link rel="icon" href=(assets::ICON.place());
+                    link rel="stylesheet" href=(assets::STYLE.place());
+                    script defer src=(assets::CLOCK.place()) {}
+                    @if self.is_live {
+                        script defer src=(assets::SCRIPT.place()) {}
+                        script defer src=(assets::QUIET.place()) {}
+                    }
+                }
+                body {
+                    (parts::shapes())
+                    (self.bar())
+                    main { (content) }
+                    p #said .unseen role="status" aria-live="polite" {}
+                }
+            }
+        }
+    }
+
+    /// What the script fetches: the title and the content alone.
+    pub(super) fn fragment(&self, content: &Markup) -> Markup {
+        let down = self.app.overview(Freshness::ThisView).outages();
+        html! { (title(down, &self.title)) (self.pulse()) (content) }
+    }
+
+    fn bar(&self) -> Markup {
+        let node = &*self.app.handle.identity.name;
+        html! {
+            header.bar {
+                a.brand href="/" { img src=(assets::ICON.place()) alt="" width="22" height="22"; "roundsman" }
+                span.node { "node " b { (node) } }
+                (self.pulse())
+            }
+        }
+    }
+
+    fn pulse(&self) -> Markup {
+        let now = self.app.handle.clock.wall();
+        html! {
+            span #pulse data-now=(rfc3339(now)) {
+                "as of " (&format::moment(now)[11..]) " UTC"
+            }
+        }
+    }
+}
+
+fn title(down: usize, title: &str) -> Markup {
+    html! {
+        title {
+            @if down > 0 { "(" (down) " down) " }
+            @if !title.is_empty() { (title) " · " }
+            "roundsman"
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The table of targets, a hundred to a page.
+
+use base::{Duration, Time, Wall};
+use config_reader::text::{self, encode_segment};
+use health::history::Past;
+use health::{Finding, OpenRow, Row};
+use maud::{Markup, html};
+
+use super::overview::{ListOptions, Piles};
+use super::{parts, timeline};
+use crate::handle::NodeHandle;
+use crate::storage::history::Uptime;
+use crate::web::api::{error_of, held_back, quiet_in_a_word};
+
+const ROWS: usize = 100;
+
+/// What a newcomer needs to see a first target.
+const FIRST_STEPS: &str = "\
+targets:
+  - name: shop
+    http: https://shop.example/healthz
+    interval: 10s
+  - name: database
+    tcp: 10.0.0.9:5432
+";
+
+/// The heartbeat bar of a row: its hours.
+pub(super) const BEATS: Duration = Duration::from_hours(24);
+
+/// The rows of the page that was asked for.
+#[derive(Debug)]
+pub(super) struct Shown<'a> {
+    pub(super) rows: Vec<&'a Row>,
+    found: usize,
+    page: usize,
+    pages: usize,
+}
+
+impl<'a> Shown<'a> {
+    pub(super) fn of(piles: &Piles<'a>, page: usize) -> Self {
+        let found: usize = piles.iter().map(Vec::len).sum();
+        let pages = found.div_ceil(ROWS).max(1);
+        let page = page.min(pages);
+        let rows = piles.iter().flatten().skip((page - 1) * ROWS).take(ROWS);
+        Self {
+            rows: rows.copied().collect(),
+            found,
+            page,
+            pages,
+        }
+    }
+}
+
+/// The rows with what is remembered of them, and the way to the others.
+pub(super) fn show(
+    handle: &NodeHandle,
+    shown: &Shown<'_>,
+    pasts: &[Past],
+    options: &ListOptions,
+    has_none: bool,
+) -> Markup {
+    let (now, wall) = (handle.clock.now(), handle.clock.wall());
+    html! {
+        div data-live="list" {
+            @if has_none {
+                (no_targets())
+            } @else if shown.found == 0 {
+                section.empty {
+                    h1 { "Nothing matches" }
+                    p { a href="/" { "Show all targets" } }
+                }
+            } @else {
+                table {
+                    caption.unseen { "Targets, worst first" }
+                    thead { tr {
+                        th scope="col" { "State" } th scope="col" { "Target" } th.since scope="col" { "For" }
+                        th.beats scope="col" { "24 hours" }
+                        th.latency scope="col" { "Latency" } th.error scope="col" { "Error" }
+                    } }
+                    tbody { @for (row, past) in shown.rows.iter().zip(pasts) {
+                        (line(handle, &row.open(), past, (now, wall)))
+                    } }
+                }
+                (paging(options, shown))
+            }
+        }
+    }
+}
+
+fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wall)) -> Markup {
+    let reading = handle.statistics.read(row.slot);
+    let name = row.name();
+    let doubt = match reading.last.map(|last| last.finding) {
+        Some(Finding::Inconclusive(doubt)) => Some(doubt.words()),
+        _ => None,
+    };
+    html! {
+        tr data-key=(name) class=(parts::look(&row.status)) {
+            td.state-cell {
+                (parts::status(&row.status))
+                @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
+                @if let Some(quiet) = held_back(handle, row) {
+                    " " span.badge title=(quiet["text"].as_str().unwrap_or_default()) { (quiet_in_a_word(&quiet)) }
+                }
+            }
+            th scope="row" {
+                a href={ "/targets/" (encode_segment(name)) } data-row { (name) }
+                span.address { (probes::safe_address(&row.definition.probe)) }
+            }
+            td.since { (parts::ago(row.status.since, wall)) }
+            @let uptime = Uptime::of(past, BEATS, wall);
+            td.beats {
+                (timeline::beat(past, &uptime))
+                @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) } }
+            }
+            td.latency { @if let Some(latency) = crate::handle::latency::last_known(handle, row) { (text::latency(latency)) } }
+            td.error {
+                @if let Some(error) = error_of(row, &reading) { (error) }
+                @else if let Some(doubt) = doubt { span.doubt { "could not tell: " (doubt) } }
+            }
+        }
+    }
+}
+
+fn paging(options: &ListOptions, shown: &Shown<'_>) -> Markup {
+    let (page, pages, found) = (shown.page, shown.pages, shown.found);
+    let to = |page: usize| options.address("page", Some(&page.to_string()));
+    let (first, last) = ((page - 1) * ROWS + 1, (page * ROWS).min(found));
+    html! {
+        nav.paging aria-label="Pages" {
+            span { (first) "–" (last) " of " (found) }
+            @if page > 1 { a rel="prev" href=(to(page - 1)) { "← Previous" } }
+            @if page < pages { a rel="next" href=(to(page + 1)) { "Next →" } }
+        }
+    }
+}
+
+fn no_targets() -> Markup {
+    html! {
+        section.empty {
+            h1 { "No targets yet" }
+            p { "Name what to check in a file, and start with it:" }
+            pre { code { (FIRST_STEPS) } }
+            pre { code { "roundsman run targets.yaml" } }
+            p { "Targets also come and go through the API, with " code { "PUT /v1/targets/NAME" }
+                "; see " a href="/openapi.json" { "/openapi.json" } "." }
+        }
+    }
+}

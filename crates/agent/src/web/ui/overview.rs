@@ -1,0 +1,243 @@
+//! `/`: counts, groups, the wall, and the targets, worst first.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use base::Time;
+use health::{Row, View};
+use maud::{Markup, html};
+use url::form_urlencoded::Serializer;
+
+use super::layout::Frame;
+use super::{answer, groups, list, nodes, parts, sinks, trouble, wall};
+use crate::handle::NodeHandle;
+use crate::handle::latency;
+use crate::storage::history::slice;
+use crate::web::api::{AppState, Filter, Freshness, Overview, Query};
+
+/// Parameters of the page besides the filter's.
+const OWN: [&str; 3] = ["page", "fragment", "wall"];
+
+/// What the page was asked for.
+#[derive(Debug)]
+pub(super) struct ListOptions {
+    pub(super) filter: Filter,
+    query: Query,
+    /// From 1.
+    pub(super) page: usize,
+    is_fragment: bool,
+}
+
+/// The targets that are meant, in five piles, worst first.
+pub(super) type Piles<'a> = [Vec<&'a Row>; 5];
+
+/// `GET /`.
+pub(super) async fn show(State(app): State<Arc<AppState>>, query: Query) -> Response {
+    let options = match ListOptions::read(query) {
+        Ok(options) => options,
+        Err(why) => {
+            return trouble(
+                &app,
+                StatusCode::BAD_REQUEST,
+                "This address is not understood",
+                &why,
+            );
+        }
+    };
+    let handle = &*app.handle;
+    let overview = app.overview(Freshness::ThisView);
+    let view = Arc::clone(&overview.view);
+    let now = handle.clock.now();
+    let piles = pile(handle, &view, &options.filter, now);
+    let shown = list::Shown::of(&piles, options.page);
+    latency::refresh(handle, &view, &shown.rows, latency::TIMEOUT).await;
+    let wall = handle.clock.wall();
+    let slices = vec![slice(list::BEATS, wall)];
+    let memory = &handle.history;
+    let rows = (&*view, &*shown.rows);
+    let recalled = memory.recall(&handle.identity.name, rows, slices).await;
+    let content = html! {
+        (tiles(&overview, &options))
+        div.floor {
+            (sinks::strip(&handle.board.load()))
+            (nodes::strip(view.fleet().map(|fleet| &**fleet)))
+            (groups::strip(&overview, &options))
+            (wall::show(&view, &piles, handle, now, options.query.get("wall")))
+            section.list aria-label="Targets" {
+                @if !options.is_fragment { (search(&overview, &options)) }
+                (list::show(handle, &shown, &recalled.pasts, &options, view.is_empty()))
+            }
+        }
+    };
+    let frame = Frame {
+        app: &app,
+        title: String::new(),
+        is_live: true,
+    };
+    let markup = match options.is_fragment {
+        true => frame.fragment(&content),
+        false => frame.around(&content),
+    };
+    answer(handle, markup)
+}
+
+impl ListOptions {
+    fn read(query: Query) -> Result<Self, String> {
+        let known: Vec<&str> = Filter::ONCE.into_iter().chain(OWN).collect();
+        let filter = query
+            .allow(&known, &Filter::REPEATED)
+            .and_then(|()| Filter::read(&query))
+            .map_err(|problem| problem.detail().to_owned())?;
+        let page = match query.get("page") {
+            None => 1,
+            Some(text) => text
+                .parse()
+                .ok()
+                .filter(|page| (1..=1_000_000).contains(page))
+                .ok_or_else(|| format!("'page' is a number from 1, not '{text}'"))?,
+        };
+        let is_fragment = query.get("fragment").is_some();
+        Ok(Self {
+            filter,
+            query,
+            page,
+            is_fragment,
+        })
+    }
+
+    /// This page's address with `key` set to `value`, or without it; back on the first page.
+    pub(super) fn address(&self, key: &str, value: Option<&str>) -> String {
+        let mut out = Serializer::new(String::new());
+        let kept = Filter::ONCE.into_iter().chain(Filter::REPEATED);
+        for name in kept.filter(|name| *name != key) {
+            for text in self.query.all(name) {
+                out.append_pair(name, text);
+            }
+        }
+        if let Some(value) = value {
+            out.append_pair(key, value);
+        }
+        let text = out.finish();
+        if text.is_empty() {
+            "/".to_owned()
+        } else {
+            format!("/?{text}")
+        }
+    }
+
+    /// What was given as `key`.
+    pub(super) fn given<'a>(&'a self, key: &'a str) -> &'a str {
+        self.query.get(key).unwrap_or_default()
+    }
+}
+
+fn pile<'a>(handle: &NodeHandle, view: &'a View, filter: &Filter, now: Time) -> Piles<'a> {
+    let mut piles = Piles::default();
+    let all = filter.is_empty();
+    for row in filter.candidates(view, None) {
+        if all || filter.matches(handle, row, now) {
+            piles[rank(handle, row, now)].push(row);
+        }
+    }
+    piles
+}
+
+fn rank(handle: &NodeHandle, row: &Row, now: Time) -> usize {
+    match row.state() {
+        health::State::Down => 0,
+        health::State::Unknown if row.is_unconfirmed() => 0,
+        health::State::Unknown => 1,
+        health::State::Up if handle.is_stale(row, now) => 2,
+        health::State::Up => 3,
+        health::State::Paused => 4,
+    }
+}
+
+fn tiles(overview: &Overview, options: &ListOptions) -> Markup {
+    let counts = overview.view.counts();
+    html! {
+        nav.tiles data-live="tiles" aria-label="Targets by state" {
+            @for state in health::State::ALL {
+                @let name = state.name();
+                @if state == health::State::Unknown && overview.unconfirmed > 0 {
+                    (unconfirmed(overview.unconfirmed, counts.of(state), options))
+                } @else {
+                    (tile(name, counts.of(state), ("state", name), options))
+                }
+            }
+            (tile("stale", overview.stale, ("stale", "true"), options))
+        }
+    }
+}
+
+/// A count that leads to the targets that it counts, and back when it is chosen.
+fn tile(name: &str, count: usize, chooses: (&str, &str), options: &ListOptions) -> Markup {
+    let title = (name == "stale").then_some("Not checked for longer than it should be");
+    let look = if count == 0 {
+        [name, " none"]
+    } else {
+        [name, ""]
+    };
+    let word = html! { (parts::shape(name)) (name) };
+    tile_of(&look.concat(), title, (count, &word), chooses, options)
+}
+
+/// The unknown, some of which fail without enough others to confirm it: outages to people.
+fn unconfirmed(failing: usize, count: usize, options: &ListOptions) -> Markup {
+    let title = Some("They fail, and too few members answer to confirm it");
+    let word = html! { (parts::shape("down")) "unknown, " (failing) " unconfirmed" };
+    tile_of("down", title, (count, &word), ("state", "unknown"), options)
+}
+
+fn tile_of(
+    look: &str,
+    title: Option<&str>,
+    (count, word): (usize, &Markup),
+    (key, value): (&str, &str),
+    options: &ListOptions,
+) -> Markup {
+    let is_chosen = options.given(key) == value;
+    html! {
+        a class={ "tile " (look) } href=(options.address(key, (!is_chosen).then_some(value)))
+            aria-current=[is_chosen.then_some("true")] title=[title] {
+            span.number { (count) } " "
+            span.word { (word) }
+        }
+    }
+}
+
+fn search(overview: &Overview, options: &ListOptions) -> Markup {
+    let groups: Vec<&str> = overview
+        .groups
+        .iter()
+        .filter_map(|g| g.name.as_deref())
+        .collect();
+    html! {
+        form #search role="search" method="get" action="/" {
+            input #q type="search" name="q" value=(options.given("q")) autocomplete="off"
+                spellcheck="false" maxlength="200" aria-label="Search targets" aria-keyshortcuts="/"
+                placeholder="Search name, address, label, error";
+            select name="state" aria-label="State" {
+                option value="" { "any state" }
+                @for state in health::State::ALL {
+                    @let name = state.name();
+                    option value=(name) selected[options.given("state") == name] { (name) }
+                }
+            }
+            @if !groups.is_empty() {
+                select name="group" aria-label="Group" {
+                    option value="" { "any group" }
+                    @for group in groups.iter().take(500) {
+                        option value=(group) selected[options.given("group") == *group] { (group) }
+                    }
+                }
+            }
+            @for key in ["stale", "label"] {
+                @for value in options.query.all(key) { input type="hidden" name=(key) value=(value); }
+            }
+            button type="submit" { "Search" }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! The last 30 days of each public service, read from history in batches and cached.
+
+use std::collections::HashMap;
+
+use base::{Duration, Time, Wall, hash64};
+use health::history::Past;
+use health::{Row, View};
+use maud::{Markup, html};
+
+use super::service::{Condition, Service, Services};
+use crate::handle::NodeHandle;
+use crate::storage::history::{Uptime, slice};
+use crate::web::ui::timeline;
+
+const MONTH: Duration = Duration::from_hours(30 * 24);
+/// Targets per history query.
+const BATCH: usize = 500;
+/// A refresh starts no query after this time. The next one continues with the remaining services.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The cache lifetime per public target, which limits visitors to 200 history reads a second.
+const MAX_AGE_PER_TARGET: Duration = Duration::from_millis(5);
+
+/// Rendered uptime with the time when it was read, by [`fingerprint`].
+#[derive(Debug, Default)]
+pub(super) struct Months(HashMap<u64, (Time, Markup)>);
+
+/// Changes with a service's targets and their transitions, so that the cache hides no outage.
+fn fingerprint(service: &Service<'_>) -> u64 {
+    let terms = service
+        .rows
+        .iter()
+        .map(|row| hash64(row.name().as_bytes()).wrapping_mul(u64::from(row.transition()) * 2 + 1));
+    terms.fold(0, u64::wrapping_add)
+}
+
+impl Months {
+    /// Reads the history of the services that are not cached.
+    pub(super) async fn refresh(
+        &mut self,
+        handle: &NodeHandle,
+        view: &View,
+        services: &Services<'_>,
+        wall: Wall,
+    ) {
+        let now = handle.clock.now();
+        let targets: usize = services.values().map(|service| service.rows.len()).sum();
+        let is_current = |(at, _): &(Time, _)| now.since(*at) < MAX_AGE_PER_TARGET * targets as u32;
+        let (mut old, mut due) = (std::mem::take(&mut self.0), Vec::new());
+        for service in services.values() {
+            let key = fingerprint(service);
+            match old.remove(&key).filter(is_current) {
+                Some(cached) => drop(self.0.insert(key, cached)),
+                None => due.extend(service.rows.iter().map(|row| (service, *row))),
+            }
+        }
+        // A service can span several batches.
+        let (mut merged, mut count) = (Past::new(), 0);
+        for batch in due.chunks(BATCH) {
+            if handle.clock.now().since(now) > TIMEOUT {
+                return;
+            }
+            let rows: Vec<&Row> = batch.iter().map(|(_, row)| *row).collect();
+            let (me, slices) = (&handle.identity.name, vec![slice(MONTH, wall)]);
+            let recalled = handle.history.recall(me, (view, &rows), slices).await;
+            for ((service, _), past) in batch.iter().zip(&recalled.pasts) {
+                merge(&mut merged, past);
+                count += 1;
+                if count == service.rows.len() {
+                    // The start of an outage takes a moment to reach history.
+                    let is_behind = service.condition == Condition::Down
+                        && merged.values().all(|cell| cell.down_ms == 0);
+                    let markup = render(
+                        &merged,
+                        is_behind || merged.is_empty() && !recalled.silent.is_empty(),
+                        wall,
+                    );
+                    self.0.insert(fingerprint(service), (now, markup));
+                    (merged, count) = (Past::new(), 0);
+                }
+            }
+        }
+    }
+
+    /// The bar and the percentage of a service.
+    pub(super) fn show(&self, service: &Service<'_>, wall: Wall) -> Markup {
+        match self.0.get(&fingerprint(service)) {
+            Some((_, markup)) => markup.clone(),
+            None => render(&Past::new(), true, wall),
+        }
+    }
+}
+
+/// Keeps the longest downtime of each period. History does not record whether outages overlapped.
+fn merge(merged: &mut Past, past: &Past) {
+    for (period, cell) in past {
+        let worst = merged.entry(*period).or_default();
+        let seen = worst.seen_ms().max(cell.seen_ms()) as u32;
+        worst.down_ms = worst.down_ms.max(cell.down_ms);
+        worst.is_partial |= cell.is_partial;
+        worst.up_ms = seen.saturating_sub(worst.down_ms);
+    }
+}
+
+fn render(past: &Past, is_partial: bool, wall: Wall) -> Markup {
+    let uptime = Uptime::of(past, MONTH, wall);
+    html! {
+        (timeline::beat(past, &uptime))
+        span.quiet {
+            (uptime.label())
+            @if is_partial && !uptime.is_partial() { " (partial)" }
+        }
+    }
+}

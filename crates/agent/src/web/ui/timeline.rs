@@ -1,0 +1,126 @@
+//! The heartbeat bar: one stroke for each period, red as far as the target was down in it.
+//!
+//! A period that nobody saw is a gap, not a green one. Does not know which periods are asked for.
+
+use health::history::{Cell, Past, Ring};
+use maud::{Markup, html};
+
+use super::format;
+use crate::storage::history::{Uptime, percent_in_words};
+
+/// How wide a stroke is with the space behind it.
+const STEP: u32 = 4;
+const HEIGHT: f64 = 16.0;
+
+/// The periods of a window, and in words what they add up to.
+pub(super) fn beat(past: &Past, uptime: &Uptime) -> Markup {
+    let (first, last) = uptime.periods;
+    let width = (last + 1 - first) * STEP;
+    let said = say(uptime);
+    html! {
+        svg.beat viewBox={ "0 0 " (width) " 16" } preserveAspectRatio="none" role="img" aria-label=(said) {
+            title { (said) }
+            path.none d={ "M0 8h" (width) } {}
+            @let seen = seen(past, uptime);
+            @if !seen.is_empty() { path.seen d=(seen) {} }
+            @let down = down(past, uptime);
+            @if !down.is_empty() { path.down d=(down) {} }
+        }
+    }
+}
+
+/// "99.98 % up, down for 12 m 5 s".
+pub(super) fn say(uptime: &Uptime) -> String {
+    let Some(percent) = uptime.percent() else {
+        return uptime.marked("nothing seen yet".to_owned());
+    };
+    let mut said = format!("{} up", percent_in_words(percent));
+    if !uptime.down().is_zero() {
+        said += &format!(", down for {}", format::span(uptime.down()));
+    }
+    uptime.marked(said)
+}
+
+fn cell(past: &Past, ring: Ring, period: u32) -> Cell {
+    past.get(&(ring, period)).copied().unwrap_or_default()
+}
+
+/// Runs of periods of which something is known; the style breaks them into strokes.
+fn seen(past: &Past, uptime: &Uptime) -> String {
+    let (first, last) = uptime.periods;
+    let mut path = String::new();
+    let mut from = None;
+    for period in first..=last + 1 {
+        let is_seen = period <= last && !cell(past, uptime.ring, period).is_empty();
+        match (from, is_seen) {
+            (None, true) => from = Some(period),
+            (Some(begin), false) => {
+                let (x, width) = ((begin - first) * STEP, (period - begin) * STEP);
+                path += &format!("M{x} 8h{width}");
+                from = None;
+            }
+            (None, false) | (Some(_), true) => {}
+        }
+    }
+    path
+}
+
+/// As high as the share of the time that it was down, and never too low to be seen.
+fn down(past: &Past, uptime: &Uptime) -> String {
+    let (first, last) = uptime.periods;
+    let mut path = String::new();
+    for period in first..=last {
+        let cell = cell(past, uptime.ring, period);
+        if cell.down_ms > 0 {
+            let share = f64::from(cell.down_ms) / cell.seen_ms() as f64;
+            let height = (share * HEIGHT).max(4.0);
+            let x = (period - first) * STEP + 1;
+            path += &format!("M{x}.5 16v-{height:.0}");
+        }
+    }
+    path
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::{Duration, Wall};
+
+    const NOW: Wall = Wall(1_760_000_123_456);
+
+    fn day(cells: &[(u32, u32, u32)]) -> String {
+        let hour = Ring::Hours.period_at(NOW);
+        let mut past = Past::new();
+        for (ago, up_s, down_s) in cells {
+            let cell = Cell {
+                up_ms: up_s * 1_000,
+                down_ms: down_s * 1_000,
+                ..Cell::default()
+            };
+            past.insert((Ring::Hours, hour - ago), cell);
+        }
+        let uptime = Uptime::of(&past, Duration::from_hours(24), NOW);
+        beat(&past, &uptime).into_string()
+    }
+
+    /// pangolin #3007: days without any data were green.
+    #[test]
+    fn what_nobody_saw_is_no_green() {
+        let young = day(&[(0, 60, 0), (1, 3_600, 0)]);
+        assert!(young.contains("class=\"seen\" d=\"M92 8h8\""), "{young}");
+        assert!(!day(&[]).contains("class=\"seen\""));
+        assert!(day(&[]).contains("nothing seen yet"));
+    }
+
+    /// uptime-kuma #7620: two minutes of an outage coloured a whole day.
+    #[test]
+    fn a_short_outage_colours_a_part_of_its_period_and_can_be_seen() {
+        let short = day(&[(0, 3_590, 10)]);
+        assert!(
+            short.contains("class=\"down\" d=\"M97.5 16v-4\""),
+            "{short}"
+        );
+        assert!(short.contains("99.72 % up, down for 10 s"), "{short}");
+        assert!(day(&[(0, 0, 3_600)]).contains("16v-16"));
+    }
+}
