@@ -1,6 +1,6 @@
-//! Tells the program which commit it is made of, for `--version`.
+//! Embeds the git commit for `--version`.
 //!
-//! Only a build that people install asks git: the others would be built anew after each commit.
+//! Only release builds query git; debug builds would otherwise be rebuilt after every commit.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +15,7 @@ fn main() {
     println!("cargo::rustc-env=ROUNDSMAN_VERSION={version}");
 }
 
-/// The commit and its day. Sources without a repository have none.
+/// The commit hash and date, or `None` outside a repository.
 fn commit() -> Option<String> {
     if std::env::var("PROFILE").as_deref() != Ok("release") {
         return None;
@@ -30,7 +30,7 @@ fn commit() -> Option<String> {
     git(&["show", "-s", "--format=%h, %cs", "HEAD"])
 }
 
-/// What git says, if there is a git and a repository.
+/// Runs git and returns its output, or `None` if it fails.
 fn git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").args(arguments).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;

@@ -9,35 +9,42 @@ use crate::tools;
 /// What can be measured.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Name {
-    /// Outcomes per second of the pure core, from 1,000 to 1,000,000 targets
+    /// Check results processed per second by the pure core, with 1,000 to 1,000,000 targets
     Core,
-    /// CPU of status, reload and a mass outage at 10,000 and 100,000 targets; bytes written per day
+    /// CPU time of status, reload and a mass outage at 10,000 and 100,000 targets; bytes written
+    /// per day
     Cost,
-    /// What a memory of months costs: time for each check, writes, bytes on disk
+    /// Cost of keeping months of history: time per check, writes and disk usage
     History,
-    /// Who owns what: moves, shares and times
+    /// Target assignment: moves, balance and computation time
     Ownership,
-    /// Bytes, memory and time of the replicated store at a million keys
+    /// Traffic, memory and time of the replicated store with a million keys
     Store,
-    /// CPU, lateness and memory of real checks, beside HAProxy and a bare loop
+    /// CPU time, scheduling delay and memory of real checks, compared with HAProxy and a minimal
+    /// loop
     Probes,
-    /// CPU of http, tcp, icmp and dns probes, beside blackbox_exporter
+    /// CPU time of HTTP, TCP, ICMP and DNS probes, compared with blackbox_exporter
     Exporter,
-    /// Rebalanser's hand-overs with 100 members, on memory, a log of its own, etcd and ZooKeeper
+    /// Rebalanser handovers with 100 members on the in-memory, log, etcd and ZooKeeper backends
     Groups,
-    /// The same status changes by gossip, through a log of its own and through etcd: speed, price, and what a minority may do
+    /// Replication of state changes by gossip, a log and etcd: latency, cost and behaviour in a
+    /// minority partition
     Convergence,
-    /// How many resources move when a member comes or goes, beside kazoo's `SetPartitioner` on the same ZooKeeper
+    /// Resources moved when a member joins or leaves, compared with kazoo's `SetPartitioner` on the
+    /// same ZooKeeper
     Moves,
-    /// Crash, joining and idling of 30 agents over real sockets, beside HashiCorp's serf
+    /// Crash detection, join time and idle traffic of 30 agents on real sockets, compared with
+    /// HashiCorp Serf
     Membership,
-    /// The same in simulated time, and at 1,000 members, over a day and across partitions
+    /// The membership benchmark in simulated time, also with 1,000 members, for a full day and
+    /// across partitions
     MembershipSim,
-    /// How fast and at what cost changes spread between stores, in simulated time
+    /// Latency and cost of replication between stores, in simulated time
     Spread,
-    /// How far a fleet goes: memory per target, idle traffic, 1,000 nodes; in the simulator
+    /// Scalability in the simulator: memory per target, idle traffic and 1,000 nodes
     Scale,
-    /// Five real nodes under every fault: each requirement beside what the targets saw. Minutes
+    /// Five real nodes under fault injection, with each requirement verified at the targets (takes
+    /// minutes)
     Fleet,
 }
 

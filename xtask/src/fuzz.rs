@@ -43,13 +43,13 @@ pub(crate) fn run_all(seconds: u64, chosen: &[String]) -> Result<()> {
     .arg(&corpus)
     .output()
     .context("names")?;
-    ensure!(names.status.success(), "the corpus could not be written");
+    ensure!(names.status.success(), "cannot write the corpus");
     let names = String::from_utf8(names.stdout).context("names")?;
     let all: Vec<&str> = names.lines().collect();
     for name in chosen {
         ensure!(
             all.contains(&name.as_str()),
-            "there is no target {name}; there are {}",
+            "unknown fuzz target {name}; expected one of {}",
             all.join(", ")
         );
     }
@@ -76,7 +76,7 @@ pub(crate) fn run_all(seconds: u64, chosen: &[String]) -> Result<()> {
         return Ok(());
     }
     bail!(
-        "{} broke; the inputs are in target/fuzz/broken",
+        "{} failed; the failing inputs are in target/fuzz/broken",
         broken.join(", ")
     )
 }
@@ -86,5 +86,7 @@ fn machine() -> Result<String> {
     let version = Command::new("rustc").arg("-vV").output().context("rustc")?;
     let text = String::from_utf8_lossy(&version.stdout).into_owned();
     let host = text.lines().find_map(|line| line.strip_prefix("host: "));
-    Ok(host.context("rustc does not say its host")?.to_owned())
+    Ok(host
+        .context("cannot find the host triple in rustc's output")?
+        .to_owned())
 }

@@ -1,11 +1,10 @@
-//! The project's own commands: what guards a landing, the long runs, the benches.
+//! Development tasks: lints, tests, long simulation runs, benchmarks and packaging.
 //!
-//! `check` never edits; `fix` does. Start reading at [`Command`]. Knows cargo and Debian's
-//! package tool; does not know what roundsman does.
+//! [`Command`] lists them. `check` never modifies files; `fix` does.
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
-    reason = "a tool for people: its output is its purpose"
+    reason = "a command-line tool has to print"
 )]
 
 mod bench;
@@ -27,7 +26,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// The project's own commands.
+/// Development tasks for this repository
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Arguments {
@@ -37,57 +36,57 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Format, clippy with warnings as errors, floors, docs, licences. Never edits
+    /// Check formatting, clippy lints, crate layering, docs and licences without modifying files
     Check {
         /// Fail if a check is skipped because a tool is missing
         #[arg(long)]
         strict: bool,
-        /// Leave out clippy and the docs, which `test --lints` runs
+        /// Skip clippy and the docs, which `test --lints` also runs
         #[arg(long)]
         quick: bool,
     },
-    /// Edits what `check` would complain about and a program can mend
+    /// Automatically fix the problems found by `check`, where possible
     Fix,
-    /// Which crate may import which, and what a core may depend on
+    /// Check the crate layering rules and the dependencies of the pure crates
     Floors,
-    /// Everything that guards a landing; installs Debian packages that are missing, if it may
+    /// Run all tests required before merging. Installs missing Debian packages if run as root
     Test {
-        /// Only what takes a minute: unit tests and a few seeds of every promise
+        /// Run only the unit tests and a few seeds of each simulation (about a minute)
         #[arg(long)]
         quick: bool,
         /// Fail if a test is skipped because a tool or a permission is missing
         #[arg(long, conflicts_with = "quick")]
         strict: bool,
-        /// Also run clippy and build the docs, with the CPU time that the tests leave idle
+        /// Also run clippy and build the docs, using the CPU time that the tests leave idle
         #[arg(long, conflicts_with = "quick")]
         lints: bool,
     },
-    /// The long runs: ignored tests, in release, many seeds
+    /// Run the long, normally ignored tests in release mode with many seeds
     Campaign {
-        /// How many seeds each seeded test takes
+        /// Number of seeds for each seeded test
         #[arg(long, default_value_t = 100_000)]
         seeds: u64,
     },
-    /// Every decoder under libFuzzer, one after the other
+    /// Run the libFuzzer targets for the internal formats, one at a time
     Fuzz {
-        /// How long each target runs, in seconds
+        /// Time to run each target, in seconds
         #[arg(long, default_value_t = 600)]
         seconds: u64,
-        /// Only these targets
+        /// Fuzz targets to run [default: all]
         targets: Vec<String>,
     },
-    /// The specs, checked by TLC: what must hold, and what must fail
+    /// Model-check the TLA+ specs with TLC, including the configurations that are expected to fail
     Specs(specs::Options),
-    /// All nodes' logs as one story; for a planted defect in the simulator, its first wrong step
+    /// Merge the logs of all nodes into one timeline, or find the first effect of an injected bug
     Timeline(timeline::Options),
-    /// What people install, into target/dist: static programs, a Debian package, a container
+    /// Build the static binaries, the Debian package and the container image in target/dist
     Dist(dist::Options),
-    /// Build in release and measure
+    /// Build a benchmark in release mode and run it
     Bench {
-        /// What to measure
+        /// Benchmark to run
         #[arg(value_enum)]
         name: bench::Name,
-        /// Given on to the bench; see `cargo xtask bench NAME -- --help`
+        /// Arguments for the benchmark; see `cargo xtask bench NAME -- --help`
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         rest: Vec<String>,
     },
@@ -112,9 +111,8 @@ fn perform(command: Command) -> anyhow::Result<()> {
         Command::Test { strict, lints, .. } => test::run_all(strict, lints),
         Command::Campaign { seeds } => campaign::run(seeds),
         Command::Fuzz { seconds, targets } => fuzz::run_all(seconds, &targets),
-        Command::Specs(options) => {
-            specs::run(&options).map(|checked| println!("{checked} as they must be"))
-        }
+        Command::Specs(options) => specs::run(&options)
+            .map(|checked| println!("{checked} checks gave the expected result")),
         Command::Timeline(options) => timeline::run(&options),
         Command::Dist(options) => dist::dist(&options),
         Command::Bench { name, rest } => bench::run(name, &rest),

@@ -27,7 +27,10 @@ pub(crate) fn run() -> Result<()> {
     if lost.is_empty() {
         return Ok(());
     }
-    bail!("no such file: {}", lost.join(", "))
+    bail!(
+        "comments or docs refer to files that do not exist: {}",
+        lost.join(", ")
+    )
 }
 
 fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> Result<()> {

@@ -35,9 +35,9 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     eprintln!("$ {}", line(command));
     let status = command
         .status()
-        .with_context(|| format!("can't start {}", line(command)))?;
+        .with_context(|| format!("cannot start {}", line(command)))?;
     if !status.success() {
-        bail!("{} ended with {status}", line(command));
+        bail!("{} failed ({status})", line(command));
     }
     Ok(())
 }
@@ -47,9 +47,9 @@ pub(crate) fn read(command: &mut Command) -> Result<String> {
     let output = command
         .stderr(Stdio::inherit())
         .output()
-        .with_context(|| format!("can't start {}", line(command)))?;
+        .with_context(|| format!("cannot start {}", line(command)))?;
     if !output.status.success() {
-        bail!("{} ended with {}", line(command), output.status);
+        bail!("{} failed ({})", line(command), output.status);
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -71,7 +71,7 @@ pub(crate) fn run_and_read(command: &mut Command) -> Result<(bool, Vec<String>)>
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .with_context(|| format!("can't start {}", line(command)))?;
+        .with_context(|| format!("cannot start {}", line(command)))?;
     let stdout = child.stdout.take().expect("piped above");
     let stderr = child.stderr.take().expect("piped above");
     let beside = thread::spawn(move || echo(stderr));

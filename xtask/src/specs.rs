@@ -28,10 +28,10 @@ use tlc::{Check, Tlc};
 
 pub(crate) use tlc::is_to_be_had;
 
-/// What is asked for on the command line.
+/// Arguments of `cargo xtask specs`.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
-    /// The larger constants too; for nights
+    /// Also check the configurations with larger constants (slow)
     #[arg(long)]
     long: bool,
     /// Skip configurations that are unchanged since the last `--write`
@@ -40,10 +40,10 @@ pub(crate) struct Options {
     /// Update the table in specs/README.md and, unless `--only` is given, specs/checked.sha256
     #[arg(long)]
     write: bool,
-    /// Only the configurations whose names contain this
+    /// Check only the configurations whose names contain this text
     #[arg(long, default_value = "")]
     only: String,
-    /// Check these recorded traces instead; a trace that its spec does not allow is an error
+    /// Check these recorded traces instead, and fail if a spec rejects one
     #[arg(long)]
     trace: Vec<PathBuf>,
 }
@@ -100,7 +100,7 @@ pub(crate) fn run(options: &Options) -> Result<usize> {
     let bad = rows.iter().filter(|row| !row.is_right);
     wrong.extend(bad.map(|row| format!("{}: {}", row.name, row.came)));
     if !wrong.is_empty() {
-        bail!("not as it must be: {}", wrong.join("; "));
+        bail!("unexpected results: {}", wrong.join("; "));
     }
     if options.write {
         let folder = root().join("specs");
@@ -237,8 +237,8 @@ fn check_trace(tlc: &Tlc, file: &Path, must_be_good: bool) -> Result<()> {
     println!("trace {name}: {said} ({steps} steps, {} s)", run.seconds);
     if is_good != must_be_good {
         let next = run.consumed + 1;
-        let line = module.line(next).unwrap_or("its end");
-        bail!("trace {name} is {said}; step {next} is: {line}");
+        let line = module.line(next).unwrap_or("the end of the trace");
+        bail!("trace {name} was unexpectedly {said}; step {next}: {line}");
     }
     Ok(())
 }

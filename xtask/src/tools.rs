@@ -173,11 +173,11 @@ pub(crate) fn install(tools: &[Tool]) {
     }
     let packages = missing.join(" ");
     if !works(Command::new("apt-get").arg("--version")) {
-        eprintln!("missing, and there is no apt-get to install it: {packages}");
+        eprintln!("cannot install missing packages, because apt-get is not available: {packages}");
         return;
     }
     if !is_root() {
-        eprintln!("missing, and only root may install: apt-get install {packages}");
+        eprintln!("packages are missing; run as root: apt-get install {packages}");
         return;
     }
     let names: Vec<&str> = tools
@@ -186,14 +186,14 @@ pub(crate) fn install(tools: &[Tool]) {
         .map(|tool| tool.name)
         .collect();
     eprintln!(
-        "this needs programs that the machine does not have ({}): installing Debian's packages {packages}",
+        "required programs are missing ({}); installing the Debian packages {packages}",
         names.join(", ")
     );
     let installed = run(&mut apt(&["update", "-qq"])).and_then(|()| {
         run(apt(&["install", "-y", "-qq", "--no-install-recommends"]).args(&missing))
     });
     if let Err(error) = installed {
-        eprintln!("could not install {packages}: {error:#}");
+        eprintln!("cannot install {packages}: {error:#}");
     }
 }
 
@@ -208,7 +208,7 @@ pub(crate) fn from_conda(name: &str) -> Option<PathBuf> {
         let mut create = Command::new("micromamba");
         create.args(["create", "-q", "-y", "-c", "conda-forge", name, "-p"]);
         if let Err(error) = run(create.arg(&prefix)) {
-            eprintln!("could not install {name}: {error:#}");
+            eprintln!("cannot install {name}: {error:#}");
         }
     }
     program.is_file().then_some(program)

@@ -10,7 +10,7 @@ use thiserror::Error;
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DecodeError {
     /// The bytes ended early.
-    #[error("ends after {got} bytes, expected at least {need}")]
+    #[error("unexpected end of data: {got} bytes left, {need} needed")]
     Truncated {
         /// How many bytes were left.
         got: usize,
@@ -18,13 +18,13 @@ pub enum DecodeError {
         need: usize,
     },
     /// A number has more than 64 bits.
-    #[error("number longer than 64 bits")]
+    #[error("number exceeds 64 bits")]
     TooLong,
     /// Text is not UTF-8.
-    #[error("text is not UTF-8")]
+    #[error("text is not valid UTF-8")]
     NotText,
     /// A value outside its range.
-    #[error("{what} is {value}, which this version does not know")]
+    #[error("unsupported {what}: {value}")]
     Unknown {
         /// Which value.
         what: &'static str,

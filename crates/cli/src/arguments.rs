@@ -1,4 +1,4 @@
-//! What can be said on the command line. The comments are the help that people read.
+//! Command-line arguments. The doc comments are the `--help` text.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,10 +10,10 @@ use health::State;
 use tracing_subscriber::filter::Targets;
 use transport::Address;
 
-/// Checks the health of servers and says what it found.
+/// A distributed health checker for servers and services
 ///
-/// `roundsman run CONFIG` starts a node; its page and API answer on http://127.0.0.1:7717.
-/// The other verbs ask a node, or check something once.
+/// `roundsman run CONFIG` starts a node, which serves its web UI and HTTP API at
+/// http://127.0.0.1:7717 by default. Most other subcommands send requests to a running node.
 #[derive(Debug, Parser)]
 #[command(name = "roundsman", version, long_version = env!("ROUNDSMAN_VERSION"), max_term_width = 100)]
 pub(crate) struct Arguments {
@@ -23,21 +23,21 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     pub(crate) node: NodeAddress,
 
-    /// What to log on standard error: a level, or `target=level,…` [default: info for run,
-    /// otherwise warn]
+    /// Log filter: a level, or `MODULE=LEVEL,…`. Logs go to standard error [default: info for
+    /// `run`, otherwise warn]
     #[arg(long, global = true, value_name = "FILTER")]
     pub(crate) log: Option<Targets>,
 
-    /// How log lines look
+    /// Log format
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log_format: LogFormat,
 }
 
-/// Which node is asked, and with what token.
+/// The node to connect to, and the API token.
 #[derive(Debug, Args)]
 pub(crate) struct NodeAddress {
-    /// The node to ask; of several, separated by commas, the first that answers.
-    /// $ROUNDSMAN_API is used where this is not given
+    /// URL of the node's API. If you specify several, separated by commas, the first reachable node
+    /// is used
     #[arg(
         long,
         global = true,
@@ -49,136 +49,161 @@ pub(crate) struct NodeAddress {
     )]
     pub(crate) api: Vec<String>,
 
-    /// A file that holds the token for writes; goes before $ROUNDSMAN_TOKEN
+    /// File that contains the API token; overrides $ROUNDSMAN_TOKEN
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
 }
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    /// For people
+    /// Human-readable text
     Text,
-    /// One JSON document per line
+    /// One JSON object per line
     Json,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Run one node in the foreground; SIGHUP reloads, SIGTERM stops
+    /// Run a node in the foreground
+    ///
+    /// SIGHUP reloads the config file. SIGTERM stops the node.
     Run(Run),
-    /// Read a config and name every mistake in it, each with line and column
+    /// Validate a config file and report every error with its line and column
     Validate {
-        /// The config file
+        /// Path of the config file
         config: PathBuf,
     },
-    /// Write the config of another checker as one of ours
+    /// Convert the configuration of another monitoring tool
     ///
-    /// The config goes to standard output, what it leaves out to standard error.
+    /// The converted config is written to standard output. Settings that cannot be converted are
+    /// listed on standard error.
     Import {
-        /// Whose it is
-        #[arg(value_enum)]
+        /// Tool to import from
+        #[arg(value_enum, value_name = "TOOL")]
         from: Origin,
-        /// Its files; for prometheus also the module files of blackbox_exporter
+        /// Files to convert. For prometheus, also specify the blackbox_exporter module files
         #[arg(required = true, value_name = "FILE")]
         files: Vec<PathBuf>,
     },
-    /// Make one check now and print its phases
+    /// Check a URL or configured targets once and print the duration of each phase
     ///
-    /// Exits 0 when every check passed, 1 when one did not, 2 on bad input.
+    /// No running node is needed. The exit status is 0 if all checks passed, 1 if any check did not
+    /// pass, and 2 if the input is invalid.
+    #[command(after_help = CHECK_URLS)]
     Check(Check),
-    /// List the targets as a node sees them, worst first
+    /// List targets and their states, failing targets first
     ///
-    /// Exits 1 when the node can't be reached, 2 when --fail-on is given and nothing has the group or the
-    /// labels, 3 when --fail-on matches.
+    /// The exit status is 1 if the node is unreachable. With --fail-on, it is 2 if no target
+    /// matches --group and --label, and 3 if a listed target is in one of the specified states.
     Status(Status),
-    /// Say how much of the time targets were up, and how fast they answered
+    /// Show uptime and latency statistics
     ///
-    /// Any node knows it of all. Time that nobody saw, pauses and maintenance count neither as up nor
-    /// as down.
+    /// Any node can report on all targets. Pauses, maintenance windows and periods without check
+    /// results count as neither uptime nor downtime.
     Uptime(Uptime),
-    /// List the nodes
+    /// List the nodes of the cluster
     Members {
-        /// Print one JSON document
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Say which node would check which target, computed from names alone
+    /// Compute which nodes would check each target
     ///
-    /// The first is the owner, the next two its standbys. Exits 2 on bad input.
+    /// The assignment is computed from the arguments; no running node is needed. The first node
+    /// listed for a target is its owner, and the next two are its standbys. The exit status is 2 if
+    /// the input is invalid.
     Owners(Owners),
-    /// Print changes of state, oldest first
+    /// Print state changes, oldest first
     Events(Events),
-    /// Say why a target is in its state
+    /// Show why a target is in its current state
     Explain {
-        /// The target's name
+        /// Name of the target
         target: String,
-        /// Print one JSON document
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Have the node read its config again; needs the token
+    /// Reload a node's config file (requires the API token)
     ///
-    /// Among several nodes, what has changed since the node read its file last takes effect on all.
+    /// In a cluster, the changes made to the file since this node last read it are applied to all
+    /// nodes.
     Reload {
-        /// Put this node's file in effect on all nodes, changed or not
+        /// Apply this node's config file to all nodes, even if the file has not changed
         #[arg(long)]
         force: bool,
-        /// Print one JSON document
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
-    /// Have the node give all its targets to the others, and go on; needs the token
+    /// Hand over a node's targets to other nodes and keep it running (requires the API token)
     Drain,
-    /// Have the node hand everything over, say farewell and end; needs the token
+    /// Hand over a node's targets, leave the cluster and stop the node (requires the API token)
     Leave,
-    /// Have a dead member taken out for good; needs the token
+    /// Permanently remove a dead node from the cluster (requires the API token)
     Forget {
-        /// The member's name
+        /// Name of the node
         member: String,
     },
-    /// Tell nobody of some targets for a time; needs the token
+    /// Suppress notifications for a period of time (requires the API token)
     ///
-    /// `roundsman silence shop --for 2h --why "new disk"`. The end of what was told before is told all
-    /// the same, and what is still down when the silence ends is told then.
+    /// If an alert was sent before the silence began, its recovery is still sent. Targets that are
+    /// still down when the silence ends trigger an alert at that time.
+    ///
+    /// Example: roundsman silence shop --for 2h --why "disk replacement"
     #[command(args_conflicts_with_subcommands = true)]
     Silence(Silence),
-    /// Say that you have an outage in hand: nobody is told of it again; needs the token
+    /// Acknowledge an outage to stop repeat notifications (requires the API token)
     Ack(Ack),
-    /// Try out where alerts go; needs the token
+    /// Test notification sinks (requires the API token)
     Alert {
         #[command(subcommand)]
         verb: AlertVerb,
     },
-    /// Try out a fleet: the same nodes in a virtual world, measured
+    /// Simulate a cluster and report detection times, false alarms and traffic
     ///
-    /// Nodes are n1, n2 and so on, targets t1, t2 and so on; times count from the begin. Nothing is
-    /// sent anywhere. The same arguments give the same bytes. Exits 0 when every promise was kept,
-    /// 1 when one was broken, 2 on bad input.
+    /// The simulation runs the real node logic with a virtual clock and network, and sends no
+    /// network traffic. Nodes are named n1, n2, and so on; targets are named t1, t2, and so on.
+    /// Times are measured from the start of the simulation.
+    ///
+    /// The output is deterministic. The exit status is 0 if all invariants held, 1 if an invariant
+    /// was violated, and 2 if the input is invalid.
     Simulate(Simulate),
-    /// Copy a node's store into a file, while it runs; needs the token
+    /// Back up a node's data to a file (requires the API token)
     ///
-    /// A file of this name is replaced once the new one is whole. It may hold passwords of targets.
+    /// The node keeps running during the backup. An existing file is replaced only after the new
+    /// backup is complete. The backup may contain target credentials.
     Backup(Backup),
-    /// Put a backup into the data directory of a node that does not run
+    /// Restore a backup into the data directory of a stopped node
     ///
-    /// All of it or nothing. A node that comes back beside others takes from them what has changed
-    /// since. Exits 2 when the file is no whole backup.
+    /// The restore is atomic. When the node rejoins its cluster, it receives newer changes from the
+    /// other nodes. The exit status is 2 if the file is not a complete backup.
     Restore(Restore),
-    /// Print a fresh key for a cluster, as one line of its key file
+    /// Generate a cluster key and print it as one line for the key file
     Keygen,
-    /// Print completions for a shell
+    /// Print a shell completion script
     Completions {
-        /// Which shell
+        /// Shell to generate the script for
         #[arg(value_enum)]
         shell: clap_complete::Shell,
     },
-    /// Print the manual, for `man -l`
+    /// Print the man page (view it with `roundsman man | man -l -`)
     Man,
 }
 
+const CHECK_URLS: &str = "\
+URL schemes:
+  http://HOST[:PORT][/PATH]    Send an HTTP GET request
+  https://HOST[:PORT][/PATH]   Send an HTTP GET request over TLS
+  tcp://HOST:PORT              Open a TCP connection
+  tls://HOST[:PORT]            Connect with TLS and verify the certificate
+  dns://[SERVER/]NAME          Resolve a name
+  icmp://HOST                  Send an ICMP echo request (ping)
+  grpc://HOST:PORT[/SERVICE]   Call the gRPC health service
+  grpcs://HOST:PORT[/SERVICE]  Call the gRPC health service over TLS";
+
 impl Verb {
-    /// Whether it is about the very node that is asked: any other would be a wrong one.
+    /// Whether the subcommand acts on one specific node, so that failing over would be wrong.
     pub(crate) const fn is_for_one_node(&self) -> bool {
         matches!(
             self,
@@ -187,296 +212,298 @@ impl Verb {
     }
 }
 
-/// What is silenced, and for how long.
+/// Arguments of `silence`.
 #[derive(Debug, Args)]
 pub(crate) struct Silence {
     #[command(subcommand)]
     pub(crate) verb: Option<SilenceVerb>,
 
-    /// The targets; without any, all that have the labels
+    /// Targets to silence [default: all targets that match --label]
     pub(crate) target: Vec<String>,
 
-    /// Only with this label; may be given more than once
+    /// Silence only targets with this label (can be repeated)
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     pub(crate) label: Vec<(String, String)>,
 
-    /// For how long, such as 30m or 2h
-    #[arg(long = "for", value_name = "SPAN", value_parser = crate::silence::span)]
+    /// Duration of the silence, such as 30m or 2h
+    #[arg(long = "for", value_name = "DURATION", value_parser = crate::silence::span)]
     pub(crate) span: Option<Duration>,
 
-    /// From when, such as 2026-12-24T22:00:00Z [default: now]
+    /// Start time, such as 2026-12-24T22:00:00Z [default: now]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_rfc3339_weak)]
     pub(crate) from: Option<SystemTime>,
 
-    /// Why, for those who wonder
+    /// Reason for the silence
     #[arg(long, value_name = "TEXT")]
     pub(crate) why: Option<String>,
 
-    /// Who wants it [default: $USER]
+    /// Author of the silence [default: $USER]
     #[arg(long, value_name = "NAME")]
     pub(crate) by: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SilenceVerb {
-    /// List what holds alerts back, now and next
+    /// List active and upcoming silences and maintenance windows
     List {
-        /// Print one JSON document
+        /// Print JSON
         #[arg(long)]
         json: bool,
     },
     /// End a silence
     End {
-        /// As `silence list` shows it
+        /// ID of the silence, as shown by `silence list`
         id: String,
     },
 }
 
-/// Which outage is in hand.
+/// Arguments of `ack`.
 #[derive(Debug, Args)]
 pub(crate) struct Ack {
-    /// The target
+    /// Name of the target
     pub(crate) target: String,
 
-    /// What you know of it
+    /// Comment to attach to the acknowledgement
     #[arg(long, value_name = "TEXT")]
     pub(crate) why: Option<String>,
 
-    /// Who has it in hand [default: $USER]
+    /// Author of the acknowledgement [default: $USER]
     #[arg(long, value_name = "NAME")]
     pub(crate) by: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertVerb {
-    /// Send a test to a sink
+    /// Send a test notification to a sink
     Test {
-        /// The sink's name in the config
+        /// Name of the sink in the config file
         sink: String,
     },
 }
 
-/// Where a backup goes.
+/// Arguments of `backup`.
 #[derive(Debug, Args)]
 pub(crate) struct Backup {
-    /// The file to write; `-` is standard output
+    /// Output file, or `-` for standard output
     pub(crate) file: PathBuf,
 
-    /// Read this data directory, whose node does not run, instead of asking a node
+    /// Back up the data directory of a stopped node instead of using the API
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
 }
 
-/// What is restored, and where.
+/// Arguments of `restore`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
-    /// What `roundsman backup` wrote
+    /// Backup file created by `roundsman backup`
     pub(crate) file: PathBuf,
 
-    /// The data directory, as `run` is given it
+    /// Data directory of the node
     #[arg(long, value_name = "DIR", default_value = agent::DATA_DIR)]
     pub(crate) data_dir: PathBuf,
 
-    /// Restore although there is a store file already; it is kept under another name
+    /// Restore even if a store file exists. The existing file is renamed and kept
     #[arg(long)]
     pub(crate) force: bool,
 }
 
-/// A label with its value.
+/// Parses a `KEY=VALUE` label.
 fn pair(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
     let pair = pair.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    pair.ok_or_else(|| "write a label as KEY=VALUE".to_owned())
+    pair.ok_or_else(|| "expected KEY=VALUE".to_owned())
 }
 
-/// Who owns what, offline.
+/// Arguments of `owners`.
 #[derive(Debug, Args)]
 pub(crate) struct Owners {
-    /// The nodes: `NAME[=WEIGHT][@ZONE]`, separated by commas
+    /// Comma-separated list of nodes, each as `NAME[=WEIGHT][@ZONE]`
     #[arg(long, value_name = "MEMBERS")]
     pub(crate) members: String,
-    /// Targets; without any, one a line is read from standard input
+    /// Target names [default: read from standard input, one per line]
     pub(crate) targets: Vec<String>,
-    /// Print `[{"target","owners"}]`
+    /// Print a JSON array of objects with the fields `target` and `owners`
     #[arg(long)]
     pub(crate) json: bool,
-    /// Print how many targets each node would own instead
+    /// Print only the number of targets that each node would own
     #[arg(long, conflicts_with = "json")]
     pub(crate) summary: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Run {
-    /// The config file; without one the node checks itself and shows the page
+    /// Path of the config file. Without one, the node checks only itself
     pub(crate) config: Option<PathBuf>,
 
-    /// Where statuses and API-made targets are kept
+    /// Directory that stores target states and the targets created through the API
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
 
-    /// Where API and page answer; goes before the config
+    /// Listen address of the HTTP API and web UI; overrides the config file
     #[arg(long, value_name = "ADDR")]
     pub(crate) listen: Option<SocketAddr>,
 
-    /// The cluster port, by the address that other nodes know this one by; goes before the config
+    /// Listen address for cluster traffic, which other nodes use to reach this node; overrides the
+    /// config file
     #[arg(long, value_name = "ADDR")]
     pub(crate) cluster_listen: Option<SocketAddr>,
 
-    /// Where other nodes may be found; goes before the config
+    /// Comma-separated addresses of nodes to join; overrides the config file
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     pub(crate) join: Vec<Address>,
 
-    /// The node's name; goes before the config
+    /// Name of this node; overrides the config file
     #[arg(long, value_name = "NAME")]
     pub(crate) node: Option<String>,
 
-    /// Speak no newer wire version than this: for the way back to an older release
+    /// Highest wire protocol version to use, to allow a rollback to an older release
     #[arg(long, value_name = "N", hide = true, value_parser = wire_version())]
     pub(crate) wire_version: Option<u8>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Check {
-    /// `http(s)://…` `tcp://HOST:PORT`, `dns://[SERVER/]NAME` or `icmp://HOST`; or a config file, and which of its targets
+    /// A URL, or a config file followed by the names of the targets to check
     #[arg(value_name = "URL | CONFIG NAME", required = true, num_args = 1..)]
     pub(crate) what: Vec<String>,
 
-    /// Time for a check of a URL; targets of a config have their own
-    #[arg(long, default_value = "2s", value_parser = humantime::parse_duration)]
+    /// Timeout for a URL check. Targets from a config file use their configured timeout
+    #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = humantime::parse_duration)]
     pub(crate) timeout: Duration,
 
-    /// Print one JSON document: the check of a URL, or {"items": […]} for targets of a config
+    /// Print JSON: one result for a URL, or {"items": […]} for targets from a config file
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Status {
-    /// Only targets in one of these states
+    /// List only targets in these states (comma-separated)
     #[arg(long, value_delimiter = ',', value_parser = states())]
     pub(crate) state: Vec<State>,
 
-    /// Only targets with this label; may be given more than once
+    /// List only targets with this label (can be repeated)
     #[arg(long, value_name = "KEY=VALUE", value_parser = label)]
     pub(crate) label: Vec<String>,
 
-    /// Only targets of this group
+    /// List only targets in this group
     #[arg(long)]
     pub(crate) group: Option<String>,
 
-    /// Print one JSON document: {"version", "coverage", "items"}
+    /// Print a JSON object with the fields `version`, `coverage` and `items`
     #[arg(long)]
     pub(crate) json: bool,
 
-    /// Exit 3 when a listed target is in one of these states
+    /// Exit with status 3 if a listed target is in one of these states (comma-separated)
     #[arg(long, value_name = "STATE", value_delimiter = ',', value_parser = states())]
     pub(crate) fail_on: Vec<State>,
 }
 
-/// Whose uptime, and since when.
+/// Arguments of `uptime`.
 #[derive(Debug, Args)]
 pub(crate) struct Uptime {
-    /// The targets; without any, all
+    /// Target names [default: all targets]
     pub(crate) targets: Vec<String>,
 
-    /// The window that ends now, from 5m to 365d
-    #[arg(long, value_name = "SPAN", default_value = "30d")]
+    /// Length of the reporting period, which ends now (5m to 365d)
+    #[arg(long, value_name = "DURATION", default_value = "30d")]
     pub(crate) over: String,
 
-    /// Only targets of this group
+    /// Show only targets in this group
     #[arg(long, conflicts_with = "targets")]
     pub(crate) group: Option<String>,
 
-    /// Only targets with this label; may be given more than once
+    /// Show only targets with this label (can be repeated)
     #[arg(long, value_name = "KEY=VALUE", value_parser = label, conflicts_with = "targets")]
     pub(crate) label: Vec<String>,
 
-    /// Print one JSON document: {"items"}
+    /// Print a JSON object with the field `items`
     #[arg(long)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Events {
-    /// Stay and print what happens next
+    /// Keep running and print new events as they occur
     #[arg(long)]
     pub(crate) follow: bool,
 
-    /// Print one JSON document per line
+    /// Print one JSON object per line
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// A fleet, and what happens to it.
+/// Arguments of `simulate`.
 #[derive(Debug, Args)]
 pub(crate) struct Simulate {
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 5)]
     pub(crate) nodes: u32,
 
-    /// How many targets
+    /// Number of targets
     #[arg(long, value_name = "N", default_value_t = 100)]
     pub(crate) targets: u32,
 
-    /// How long, in simulated time
-    #[arg(long = "for", value_name = "TIME", default_value = "10m", value_parser = humantime::parse_duration)]
+    /// Simulated duration
+    #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = humantime::parse_duration)]
     pub(crate) span: Duration,
 
-    /// What chance is drawn from
+    /// Random seed
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) seed: u64,
 
-    /// How many of a hundred datagrams between nodes are lost; tenths are possible
+    /// Packet loss between nodes, in percent with at most one decimal place
     #[arg(long, value_name = "PERCENT", default_value = "0")]
     pub(crate) loss: String,
 
-    /// Kill a node as `kill -9` does: `2@60s`. It stays dead, unless told when it is started
-    /// again: `2@60s-90s`. May be given more than once
+    /// Kill a node, as `kill -9` does. `2@60s` kills node 2 at 60s; `2@60s-90s` also restarts it at
+    /// 90s (can be repeated)
     #[arg(long, value_name = "NODE@TIME[-TIME]")]
     pub(crate) kill: Vec<String>,
 
-    /// Let nothing pass between the sides: `1,2/3-5@60s-120s`; one side alone stands against all
-    /// others. All nodes still reach all targets. May be given more than once
+    /// Partition the network between nodes, as in `1,2/3-5@60s-120s`. If you specify only one side,
+    /// it is separated from all other nodes. All nodes can still reach all targets (can be
+    /// repeated)
     #[arg(long, value_name = "NODES[/NODES…]@TIME-TIME")]
     pub(crate) partition: Vec<String>,
 
-    /// How many targets fail once, each for about a minute with the default interval
-    /// [default: a fifth of them, if the time suffices]
+    /// Number of targets that have one outage. An outage lasts about a minute at the default
+    /// interval [default: 20% of the targets, if the simulation is long enough]
     #[arg(long, value_name = "N")]
     pub(crate) outages: Option<u32>,
 
-    /// How often each target is checked
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration)]
+    /// Check interval
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = humantime::parse_duration)]
     pub(crate) interval: Duration,
 
-    /// How long a check may take [default: 2s, or the interval where that is shorter]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    /// Check timeout [default: 2s or the interval, whichever is shorter]
+    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     pub(crate) timeout: Option<Duration>,
 
-    /// How many failures in a row make a target down
+    /// Number of consecutive failures that mark a target as down
     #[arg(long, value_name = "N", default_value_t = 3)]
     pub(crate) fall: u16,
 
-    /// How many successes in a row bring it back
+    /// Number of consecutive successes that mark a target as up
     #[arg(long, value_name = "N", default_value_t = 2)]
     pub(crate) rise: u16,
 
-    /// How many other nodes are asked before a target is down
+    /// Number of other nodes that probe a failing target before it is marked as down
     #[arg(long, value_name = "N", default_value_t = 2)]
     pub(crate) confirm: u8,
 
-    /// Print one JSON document
+    /// Print JSON
     #[arg(long)]
     pub(crate) json: bool,
 
-    /// A rule that every node breaks on purpose: shows what a broken promise looks like
+    /// Inject a bug into every node to demonstrate an invariant violation
     #[arg(long, value_name = "NAME", hide = true)]
     pub(crate) mutation: Option<String>,
 }
 
 fn states() -> impl TypedValueParser<Value = State> {
     PossibleValuesParser::new(State::ALL.map(State::name))
-        .map(|name| State::from_name(&name).expect("the parser lets only names of states through"))
+        .map(|name| State::from_name(&name).expect("the parser accepts only state names"))
 }
 
 fn wire_version() -> impl TypedValueParser<Value = u8> {
@@ -486,19 +513,19 @@ fn wire_version() -> impl TypedValueParser<Value = u8> {
 fn label(text: &str) -> Result<String, String> {
     match text.split_once('=') {
         Some((key, _)) if !key.is_empty() => Ok(text.to_owned()),
-        _ => Err("write a label as KEY=VALUE".to_owned()),
+        _ => Err("expected KEY=VALUE".to_owned()),
     }
 }
 
-/// Whose config is brought along.
+/// The tool whose configuration is imported.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Origin {
-    /// Gatus' YAML
+    /// Gatus YAML config
     Gatus,
-    /// Uptime Kuma's backup, or `sqlite3 -json kuma.db 'select * from monitor'`
+    /// Uptime Kuma backup, or the output of `sqlite3 -json kuma.db 'select * from monitor'`
     Kuma,
-    /// A module file of blackbox_exporter
+    /// blackbox_exporter module file
     Blackbox,
-    /// Prometheus' scrape configs
+    /// Prometheus scrape configs
     Prometheus,
 }

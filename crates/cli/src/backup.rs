@@ -1,4 +1,4 @@
-//! `backup` and `restore`: all that a node keeps, as one file.
+//! `backup` and `restore`: copy a node's data to and from a single file.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Write};
@@ -15,17 +15,17 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::thousands;
 
-/// Copies what a running node keeps.
+/// Backs up a running node through its API.
 pub(crate) fn of_a_node(node: &Client, file: &Path) -> Result<ExitCode, Failure> {
     let mut from = node.download("/v1/backup")?;
     write(file, |mut to| io::copy(&mut from, &mut to).map(drop))
 }
 
-/// Copies what a node that does not run keeps.
+/// Backs up the data directory of a stopped node.
 pub(crate) fn at_rest(directory: &Path, file: &Path) -> Result<ExitCode, Failure> {
     let found = disk::at_rest(directory).map_err(|error| match error {
         disk::OpenError::InUse(path) => Failure::Other(format!(
-            "{} is in use: leave --data-dir out to have its node make the backup",
+            "{} is in use by a running node; omit --data-dir to back it up through the API",
             path.display()
         )),
         other => Failure::Other(other.to_string()),
@@ -33,7 +33,7 @@ pub(crate) fn at_rest(directory: &Path, file: &Path) -> Result<ExitCode, Failure
     let Some((_store, snapshot)) = found else {
         let directory = directory.display();
         return Err(Failure::Input(format!(
-            "--data-dir {directory}: there is no store file (store.redb) in it"
+            "--data-dir {directory}: no store file (store.redb) found"
         )));
     };
     write(file, |to| {
@@ -43,12 +43,12 @@ pub(crate) fn at_rest(directory: &Path, file: &Path) -> Result<ExitCode, Failure
     })
 }
 
-/// Has `fill` write to `file`, which is replaced only by a whole backup.
+/// Writes a backup with `fill`. `file` is replaced only if the backup is complete.
 fn write(
     file: &Path,
     fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<ExitCode, Failure> {
-    let failed = |why: String| Failure::Other(format!("no backup was made: {why}"));
+    let failed = |why: String| Failure::Other(format!("backup failed: {why}"));
     if file.as_os_str() == "-" {
         let mut stdout = io::stdout().lock();
         let filled = fill(&mut stdout).and_then(|()| stdout.flush());
@@ -56,7 +56,7 @@ fn write(
             .map(|()| ExitCode::SUCCESS)
             .map_err(|error| failed(error.to_string()));
     }
-    let new = beside(file);
+    let new = temporary_path(file);
     let made = fill_and_check(&new, fill).and_then(|records| {
         fs::rename(&new, file)?;
         Ok(records)
@@ -64,7 +64,7 @@ fn write(
     match made {
         Ok(records) => {
             let (file, records) = (file.display(), thousands_of(records));
-            out::say(format!("{file}: a backup of {records} records"));
+            out::say(format!("{file}: backed up {records} records"));
             Ok(ExitCode::SUCCESS)
         }
         Err(error) => {
@@ -74,20 +74,20 @@ fn write(
     }
 }
 
-/// The name of a backup that is not whole yet.
-fn beside(file: &Path) -> PathBuf {
+/// The path of the temporary file.
+fn temporary_path(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(".unfinished");
     name.into()
 }
 
-/// Writes the file and reads it back from the disk; how many records it has.
+/// Writes the file, verifies it by reading it back, and returns the number of records.
 fn fill_and_check(
     new: &Path,
     fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<u64, InvalidBackup> {
     let mut options = OpenOptions::new();
-    // It may hold passwords of targets.
+    // The backup may contain target credentials.
     let options = options.write(true).create(true).truncate(true).mode(0o600);
     let mut to = BufWriter::new(options.open(new)?);
     fill(&mut to)?;
@@ -97,17 +97,20 @@ fn fill_and_check(
     agent::storage::backup::read(back, |_| Ok::<_, InvalidBackup>(()))
 }
 
-/// Puts a backup where a node keeps its store.
-pub(crate) fn restore(what: &Restore) -> Result<ExitCode, Failure> {
-    let restored = disk::restore(&what.data_dir, &what.file, what.force);
+/// Restores a backup into a data directory.
+pub(crate) fn restore(arguments: &Restore) -> Result<ExitCode, Failure> {
+    let restored = disk::restore(&arguments.data_dir, &arguments.file, arguments.force);
     let restored = restored.map_err(|error| match error {
         RestoreError::InvalidBackup(..) => Failure::Input(error.to_string()),
         other => Failure::Other(other.to_string()),
     })?;
-    let (directory, records) = (what.data_dir.display(), thousands_of(restored.records));
+    let (directory, records) = (arguments.data_dir.display(), thousands_of(restored.records));
     out::say(format!("{directory}: {records} records restored"));
     if let Some(former) = restored.former {
-        out::say(format!("what was there is now {}", former.display()));
+        out::say(format!(
+            "the previous store file was renamed to {}",
+            former.display()
+        ));
     }
     Ok(ExitCode::SUCCESS)
 }

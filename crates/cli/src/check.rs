@@ -17,13 +17,14 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{millis, pad, plain, span};
 
-/// Makes each check once; 0 when all passed.
+/// Runs each check once. The exit status is 0 if all passed.
 pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
     let (first, names) = check.what.split_first().expect("clap demands one");
     let is_url = first.contains("://");
     let targets = if is_url {
         if let Some(second) = names.first() {
-            let text = format!("a URL is checked alone; what is '{second}' for?");
+            let text =
+                format!("unexpected argument '{second}': only one URL can be checked at a time");
             return Err(Failure::Input(text));
         }
         vec![Arc::new(from_url(first, check.timeout)?)]
@@ -77,7 +78,8 @@ fn from_config(path: &Path, names: &[String]) -> Result<Vec<Arc<Definition>>, Fa
     let config = config::load(path).map_err(Failure::Config)?;
     let shown = path.display();
     if names.is_empty() {
-        let text = format!("which target of {shown}? name at least one, or give a URL");
+        let text =
+            format!("no target specified; name at least one target from {shown}, or specify a URL");
         return Err(Failure::Input(text));
     }
     let find = |name: &String| {
@@ -95,10 +97,10 @@ fn from_config(path: &Path, names: &[String]) -> Result<Vec<Arc<Definition>>, Fa
     names.iter().map(find).collect()
 }
 
-/// What to write instead of `given`, which is no URL and names no file.
+/// The error for an argument that is neither a URL nor an existing file.
 fn neither(given: &str) -> String {
     let given = plain(given);
-    // A host may be meant, or a target that a node checks.
+    // The user may have meant a host name or a target name.
     let url = match given.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
             format!("tcp://{given}")
@@ -106,12 +108,13 @@ fn neither(given: &str) -> String {
         _ => format!("https://{given}/"),
     };
     format!(
-        "'{given}' is neither a URL nor a config file. A server is checked by `roundsman check {url}`, \
-         a target by `roundsman check CONFIG {given}`; `roundsman explain {given}` says what a running node knows of it"
+        "'{given}' is neither a URL nor a config file; use `roundsman check {url}` to check a server, \
+         `roundsman check CONFIG {given}` to check a configured target, \
+         or `roundsman explain {given}` to query a running node"
     )
 }
 
-/// Up to three known names that look like `name`, best first.
+/// Returns up to three known names that are similar to `name`, best match first.
 fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut scored: Vec<(f64, &str)> = known
         .map(|candidate| (strsim::jaro_winkler(name, candidate), candidate))
@@ -127,10 +130,10 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::Other(format!("can't start: {error}")))?;
+        .map_err(|error| Failure::Other(format!("cannot start the async runtime: {error}")))?;
     runtime.block_on(async {
         let shared = Shared::new();
-        // Whoever types this could run the program without us.
+        // Allowing `exec` probes grants nothing: the user could run the program directly.
         shared.allow_programs(true);
         let mut results = Vec::new();
         for target in targets {
@@ -148,7 +151,7 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
     })
 }
 
-/// What a check of a target yielded.
+/// The result of checking one target.
 struct Checked {
     target: Arc<str>,
     at: SystemTime,
@@ -156,7 +159,7 @@ struct Checked {
 }
 
 impl Checked {
-    /// "passed", and for the other two why.
+    /// The result's name and, unless the check passed, the reason.
     fn words(&self) -> (&'static str, Option<String>) {
         match self.outcome.finding {
             Finding::Passed => ("passed", None),
@@ -234,7 +237,7 @@ impl Checked {
     }
 }
 
-/// To the microsecond, as the API writes it.
+/// Converts with microsecond precision, as the API does.
 fn in_millis(span: Duration) -> f64 {
     span.as_micros() as f64 / 1e3
 }
@@ -244,7 +247,7 @@ fn moment(wall: Wall) -> Option<SystemTime> {
     SystemTime::UNIX_EPOCH.checked_add(since_epoch)
 }
 
-/// `None` for a moment that RFC 3339 can't write.
+/// Returns `None` for a time that RFC 3339 cannot represent.
 fn rfc3339(wall: Wall) -> Option<String> {
     let last = Duration::from_secs(253_402_300_799);
     let moment = moment(wall)?;
@@ -252,14 +255,14 @@ fn rfc3339(wall: Wall) -> Option<String> {
     in_range.then(|| humantime::format_rfc3339_seconds(moment).to_string())
 }
 
-/// "ends 2026-12-01T00:00:00Z, in 23d4h".
+/// "expires 2026-12-01T00:00:00Z, in 23d4h".
 fn expiry(wall: Wall) -> String {
-    let when = rfc3339(wall).unwrap_or_else(|| "at a time that no calendar holds".to_owned());
+    let when = rfc3339(wall).unwrap_or_else(|| "at an out-of-range date".to_owned());
     let left = moment(wall).map(|moment| moment.duration_since(SystemTime::now()));
     match left {
-        Some(Ok(left)) => format!("ends {when}, in {}", span(left)),
-        Some(Err(past)) => format!("ended {when}, {} ago", span(past.duration())),
-        None => format!("ends {when}"),
+        Some(Ok(left)) => format!("expires {when}, in {}", span(left)),
+        Some(Err(past)) => format!("expired {when}, {} ago", span(past.duration())),
+        None => format!("expires {when}"),
     }
 }
 
@@ -297,8 +300,8 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_that_ended_says_so() {
-        assert!(expiry(Wall(0)).starts_with("ended 1970-01-01T00:00:00Z, "));
-        assert!(expiry(Wall(i64::MAX)).starts_with("ends at a time"));
+    fn an_expired_certificate_is_reported() {
+        assert!(expiry(Wall(0)).starts_with("expired 1970-01-01T00:00:00Z, "));
+        assert!(expiry(Wall(i64::MAX)).starts_with("expires at an out-of-range date"));
     }
 }

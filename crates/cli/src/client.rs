@@ -1,7 +1,6 @@
-//! Asks a node over its HTTP API.
+//! A blocking client for a node's HTTP API.
 //!
-//! Blocking: one question at a time is all that the verbs need. Every answer is bounded in time
-//! and size, except the stream of events. Does not know what the answers mean.
+//! Every response has a time limit and a size limit, except for the event stream and backups.
 
 use std::fs;
 use std::io::{self, BufReader};
@@ -20,66 +19,57 @@ use crate::arguments::NodeAddress;
 use crate::failure::Failure;
 use crate::table::plain;
 
-/// The longest answer that is read, in bytes; a page of targets has far less.
-const ANSWER_MAX: u64 = 256 << 20;
+/// Maximum response size in bytes. A page of targets is much smaller.
+const RESPONSE_MAX: u64 = 256 << 20;
 
 /// A stream that is read line by line.
 pub(crate) type Lines = BufReader<BodyReader<'static>>;
 
-/// Mail servers may look at a message for minutes.
-const PATIENCE: Duration = Duration::from_mins(15);
+/// Timeout for test notifications. A mail server can take minutes to accept a message.
+const LONG_TIMEOUT: Duration = Duration::from_mins(15);
 
-/// How long a node may take to say that it lives, where there are others to ask.
-const ALIVE_WITHIN: Duration = Duration::from_secs(2);
+/// Timeout of the health check that selects one of several nodes.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node.
+/// A client for one node, selected from those in `--api`.
 pub(crate) struct Client {
     http: Agent,
     base: String,
-    /// All that may be asked, that one included.
+    /// All base URLs, including the selected one.
     bases: Vec<String>,
     token: Option<String>,
 }
 
-/// Why a node did not answer as asked.
+/// The reason that a request failed.
 #[derive(Debug, Error)]
 pub(crate) enum Trouble {
-    /// Nobody answers there.
-    #[error("can't reach {bases}: {why}; is `roundsman run` up? --api URL names another node")]
-    Unreachable {
-        /// Where.
-        bases: String,
-        /// What went wrong.
-        why: String,
-    },
-    /// The node said no.
+    /// The connection failed or timed out.
+    #[error(
+        "cannot reach {bases}: {why}; start a node with `roundsman run`, or specify another node with --api URL"
+    )]
+    Unreachable { bases: String, why: String },
+    /// The node returned an error.
     #[error("{title}: {detail}{}", listed(.errors))]
     Problem {
-        /// HTTP's status.
         status: u16,
-        /// What kind of thing went wrong.
         title: String,
-        /// What went wrong.
         detail: String,
-        /// One line per mistake, where there are several.
+        /// One line per validation error.
         errors: Vec<String>,
     },
-    /// Something answers, but not as a node does.
-    #[error("{base} does not answer like a roundsman node: {what}")]
-    NotANode {
-        /// Where.
-        base: String,
-        /// What it does instead.
-        what: String,
-    },
+    /// The server is not a roundsman node.
+    #[error(
+        "unexpected response from {base}: {what}; check that this is the address of a \
+         roundsman node"
+    )]
+    NotANode { base: String, what: String },
 }
 
-/// What a node answered, if it did.
-type Answered = Result<Response<Body>, ureq::Error>;
+type HttpResult = Result<Response<Body>, ureq::Error>;
 
 impl From<Trouble> for Failure {
-    fn from(trouble: Trouble) -> Self {
-        Self::Other(trouble.to_string())
+    fn from(error: Trouble) -> Self {
+        Self::Other(error.to_string())
     }
 }
 
@@ -88,8 +78,7 @@ fn listed(errors: &[String]) -> String {
 }
 
 impl Client {
-    /// The node that the arguments name; of several the first that answers, unless only one can be
-    /// meant.
+    /// Selects the first reachable node in `--api`. With `is_for_one`, only one URL is allowed.
     pub(crate) fn new(node: &NodeAddress, is_for_one: bool) -> Result<Self, Failure> {
         let bases: Vec<String> = node
             .api
@@ -97,7 +86,7 @@ impl Client {
             .map(|api| base(api))
             .collect::<Result<_, _>>()?;
         if is_for_one && bases.len() > 1 {
-            let text = "this changes the node that is asked: name that one alone with --api URL";
+            let text = "this command acts on a single node; specify exactly one URL with --api";
             return Err(Failure::Input(text.to_owned()));
         }
         let http = Agent::config_builder()
@@ -114,7 +103,7 @@ impl Client {
         let first = bases.first().cloned();
         let mut client = Self {
             http,
-            base: first.ok_or_else(|| Failure::Input("--api: no address is given".to_owned()))?,
+            base: first.ok_or_else(|| Failure::Input("--api requires a URL".to_owned()))?,
             bases,
             token: token(node)?,
         };
@@ -122,24 +111,24 @@ impl Client {
         Ok(client)
     }
 
-    /// Goes on with the first node that answers, if there are several.
+    /// Switches to the first reachable node if there are several.
     pub(crate) fn choose(&mut self) {
         if self.bases.len() < 2 {
             return;
         }
         let is_alive = |base: &&String| {
-            let asked = self.http.get(format!("{base}/healthz")).config();
-            let asked = asked.timeout_global(Some(ALIVE_WITHIN)).build();
-            asked
+            let request = self.http.get(format!("{base}/healthz")).config();
+            let request = request.timeout_global(Some(HEALTH_TIMEOUT)).build();
+            request
                 .call()
-                .is_ok_and(|answer| answer.status().is_success())
+                .is_ok_and(|result| result.status().is_success())
         };
         if let Some(alive) = self.bases.iter().find(is_alive) {
             self.base = alive.clone();
         }
     }
 
-    /// The document at `path`. The token is shown only to a node that wants to see it.
+    /// Sends a GET request and parses the JSON response.
     pub(crate) fn get(&self, path: &str) -> Result<Value, Trouble> {
         let request = || self.http.get(format!("{}{path}", self.base));
         self.document(self.read(request))
@@ -152,44 +141,44 @@ impl Client {
         serde_json::from_str(&text).map_err(|error| self.not_a_node(error))
     }
 
-    /// What a request for reading is answered with.
-    fn read(&self, request: impl Fn() -> RequestBuilder<WithoutBody>) -> Answered {
-        let answer = request().call();
-        let is_refused = |answer: &Response<Body>| answer.status() == StatusCode::UNAUTHORIZED;
-        match &answer {
+    /// Sends a read request without the token, and repeats it with the token after a 401.
+    fn read(&self, request: impl Fn() -> RequestBuilder<WithoutBody>) -> HttpResult {
+        let result = request().call();
+        let is_refused = |result: &Response<Body>| result.status() == StatusCode::UNAUTHORIZED;
+        match &result {
             Ok(refused) if self.token.is_some() && is_refused(refused) => {
-                self.signed(request()).call()
+                self.with_token(request()).call()
             }
-            _ => answer,
+            _ => result,
         }
     }
 
-    /// The document that a write to `path` is answered with.
+    /// Sends a POST request without a body.
     pub(crate) fn post(&self, path: &str) -> Result<Value, Trouble> {
         let request = self.http.post(format!("{}{path}", self.base));
-        self.document(self.signed(request).send_empty())
+        self.document(self.with_token(request).send_empty())
     }
 
-    /// The same where the node waits for others, each of which has a deadline of its own.
+    /// Like [`Self::post`], for requests in which the node waits for an external service.
     pub(crate) fn post_patiently(&self, path: &str) -> Result<Value, Trouble> {
         let request = self.http.post(format!("{}{path}", self.base)).config();
-        let request = request.timeout_recv_response(Some(PATIENCE)).build();
-        self.document(self.signed(request).send_empty())
+        let request = request.timeout_recv_response(Some(LONG_TIMEOUT)).build();
+        self.document(self.with_token(request).send_empty())
     }
 
-    /// The same with a document to write.
+    /// Sends a POST request with a JSON body.
     pub(crate) fn post_json(&self, path: &str, body: &Value) -> Result<Value, Trouble> {
         let request = self.http.post(format!("{}{path}", self.base));
-        self.document(self.signed(request).send_json(body))
+        self.document(self.with_token(request).send_json(body))
     }
 
-    /// Takes what is at `path` away.
+    /// Sends a DELETE request.
     pub(crate) fn delete(&self, path: &str) -> Result<Value, Trouble> {
         let request = self.http.delete(format!("{}{path}", self.base));
-        self.document(self.signed(request).call())
+        self.document(self.with_token(request).call())
     }
 
-    /// The lines of the stream at `path`, from after event `last` on.
+    /// Opens the event stream at `path`, resuming after event `last`.
     pub(crate) fn stream(&self, path: &str, last: Option<&str>) -> Result<Lines, Trouble> {
         let request = || {
             let request = self.http.get(format!("{}{path}", self.base));
@@ -203,23 +192,23 @@ impl Client {
         Ok(BufReader::new(response.into_body().into_reader()))
     }
 
-    /// The bytes at `path`, which the node gives only to who shows the token.
+    /// Streams the body of an authenticated GET request.
     pub(crate) fn download(&self, path: &str) -> Result<BodyReader<'static>, Trouble> {
         let request = self.http.get(format!("{}{path}", self.base));
-        let response = self.accepted(self.signed(request).call())?;
+        let response = self.accepted(self.with_token(request).call())?;
         Ok(response.into_body().into_reader())
     }
 
-    /// The request with the token, where there is one: reading may need it, too.
-    fn signed<Any>(&self, request: RequestBuilder<Any>) -> RequestBuilder<Any> {
+    /// Adds the token to the request, if one is configured.
+    fn with_token<Any>(&self, request: RequestBuilder<Any>) -> RequestBuilder<Any> {
         match &self.token {
             Some(token) => request.header("Authorization", format!("Bearer {token}")),
             None => request,
         }
     }
 
-    fn document(&self, answer: Answered) -> Result<Value, Trouble> {
-        let mut response = self.accepted(answer)?;
+    fn document(&self, result: HttpResult) -> Result<Value, Trouble> {
+        let mut response = self.accepted(result)?;
         let text = self.body(&mut response)?;
         if text.is_empty() {
             return Ok(Value::Null);
@@ -227,9 +216,9 @@ impl Client {
         serde_json::from_str(&text).map_err(|error| self.not_a_node(error))
     }
 
-    /// The answer if the node said yes.
-    fn accepted(&self, answer: Answered) -> Result<Response<Body>, Trouble> {
-        let mut response = answer.map_err(|error| self.unreachable(&error))?;
+    /// Returns the response if its status is 2xx, and an error otherwise.
+    fn accepted(&self, result: HttpResult) -> Result<Response<Body>, Trouble> {
+        let mut response = result.map_err(|error| self.unreachable(&error))?;
         if response.status().is_success() {
             return Ok(response);
         }
@@ -244,14 +233,13 @@ impl Client {
         }
     }
 
-    /// The node speaks of headers; whoever runs a command gives a file.
+    /// Replaces the node's 401 message, which refers to HTTP headers, with one about CLI options.
     fn unauthorized(&self) -> Trouble {
         let detail = match self.token {
-            None => {
-                "this needs the node's token: give the file that holds it with --token-file, or set ROUNDSMAN_TOKEN"
-            }
+            None => "this command requires the API token; use --token-file or set ROUNDSMAN_TOKEN",
             Some(_) => {
-                "this is not the node's token; it is what api.token_file or api.token of its config says"
+                "invalid API token; it must match api.token_file or api.token in the \
+                     node's config"
             }
         };
         Trouble::Problem {
@@ -266,31 +254,39 @@ impl Client {
         response
             .body_mut()
             .with_config()
-            .limit(ANSWER_MAX)
+            .limit(RESPONSE_MAX)
             .read_to_string()
             .map_err(|error| match error {
-                ureq::Error::BodyExceedsLimit(_) => self.not_a_node("the answer is too large"),
+                ureq::Error::BodyExceedsLimit(_) => self.not_a_node("the response is too large"),
                 other => self.unreachable(&other),
             })
     }
 
     fn unreachable(&self, error: &ureq::Error) -> Trouble {
         let why = match error {
-            ureq::Error::Io(error) => words(error),
+            ureq::Error::Io(error) => io_message(error),
             ureq::Error::HostNotFound => "name not found".to_owned(),
-            ureq::Error::Timeout(_) => "no answer in time".to_owned(),
+            ureq::Error::Timeout(_) => "timed out".to_owned(),
             ureq::Error::ConnectionFailed => "connection failed".to_owned(),
             ureq::Error::Protocol(_) => return self.not_a_node(error),
             other => other.to_string(),
         };
         let lower = why.to_lowercase();
         let why = match () {
-            () if lower.contains("causedasendentity") => "its certificate is an authority's (CA:TRUE), not a server's; make one with `-addext basicConstraints=critical,CA:FALSE`".to_owned(),
-            () if lower.contains("unknownissuer") => "nobody whom this machine trusts has signed its certificate; name the authority's file in SSL_CERT_FILE".to_owned(),
+            () if lower.contains("causedasendentity") => {
+                "the server uses a CA certificate (CA:TRUE) as its own; create a server \
+                 certificate with `-addext basicConstraints=critical,CA:FALSE`"
+                    .to_owned()
+            }
+            () if lower.contains("unknownissuer") => {
+                "the server's certificate is not signed by a trusted CA; set SSL_CERT_FILE to \
+                 the path of the CA certificate"
+                    .to_owned()
+            }
             () => why,
         };
         Trouble::Unreachable {
-            // Where there are several, none answered when one was chosen, or that one has ended since.
+            // List all URLs: either none was reachable, or the selected node has since stopped.
             bases: self.bases.join(" or "),
             why,
         }
@@ -304,12 +300,12 @@ impl Client {
     }
 }
 
-/// `name` as one segment of a path.
+/// Percent-encodes `name` as one path segment.
 pub(crate) fn segment(name: &str) -> String {
     utf8_percent_encode(name, NON_ALPHANUMERIC).to_string()
 }
 
-/// `pairs` as a query string with its question mark; empty when there are none.
+/// Encodes `pairs` as a query string with a leading `?`, or as "" if there are none.
 pub(crate) fn query(pairs: &[(&str, &str)]) -> String {
     let pairs: Vec<String> = pairs
         .iter()
@@ -329,15 +325,15 @@ fn read_problem(status: u16, problem: &Value) -> Trouble {
         status,
         title: text("title"),
         detail: text("detail"),
-        errors: errors.map_or_else(Vec::new, |all| all.iter().map(mistake).collect()),
+        errors: errors.map_or_else(Vec::new, |all| all.iter().map(error_line).collect()),
     }
 }
 
-/// A mistake as `file:line:column: message`, as far as it says where it is.
-fn mistake(error: &Value) -> String {
+/// Formats an error as `file:line:column: message`, omitting unknown parts.
+fn error_line(error: &Value) -> String {
     let message = error.as_str().or(error["message"].as_str());
     let message = message.map_or_else(|| error.to_string(), str::to_owned);
-    let place: String = [
+    let location: String = [
         error["file"].as_str().map(str::to_owned),
         error["line"].as_u64().map(|line| line.to_string()),
         error["column"].as_u64().map(|column| column.to_string()),
@@ -346,11 +342,11 @@ fn mistake(error: &Value) -> String {
     .flatten()
     .map(|part| part + ":")
     .collect();
-    let gap = if place.is_empty() { "" } else { " " };
-    plain(&format!("{place}{gap}{message}"))
+    let gap = if location.is_empty() { "" } else { " " };
+    plain(&format!("{location}{gap}{message}"))
 }
 
-/// What the machine trusts, or the file that `SSL_CERT_FILE` names; read only where it is needed.
+/// Loads the system's root certificates or `SSL_CERT_FILE`, but only if a URL uses HTTPS.
 fn trust(bases: &[String]) -> TlsConfig {
     let roots = match bases.iter().any(|base| base.starts_with("https://")) {
         true => net::tls::trust::machine_roots(),
@@ -371,7 +367,7 @@ fn base(api: &str) -> Result<String, Failure> {
         Some(("http" | "https", host)) if !host.is_empty() => Ok(api.to_owned()),
         None if !api.is_empty() => Ok(format!("http://{api}")),
         _ => Err(Failure::Input(format!(
-            "--api {api}: write it as http://HOST:PORT or https://HOST:PORT"
+            "--api {api}: expected http://HOST:PORT or https://HOST:PORT"
         ))),
     }
 }
@@ -381,23 +377,23 @@ fn token(node: &NodeAddress) -> Result<Option<String>, Failure> {
         None => std::env::var("ROUNDSMAN_TOKEN").ok(),
         Some(path) => Some(fs::read_to_string(path).map_err(|error| {
             Failure::Input(format!(
-                "--token-file {}: {}",
+                "cannot read --token-file {}: {}",
                 path.display(),
-                words(&error)
+                io_message(&error)
             ))
         })?),
     };
     let token = token.map(|token| token.trim().to_owned());
     match token {
         Some(token) if token.chars().any(|c| !c.is_ascii_graphic()) => Err(Failure::Input(
-            "the token holds a character that no header can carry".to_owned(),
+            "the API token must contain only printable ASCII characters, without spaces".to_owned(),
         )),
         other => Ok(other.filter(|token| !token.is_empty())),
     }
 }
 
-/// What the system said, without its number and in lower case.
-fn words(error: &io::Error) -> String {
+/// Formats an OS error in lower case, without the error number.
+fn io_message(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or(&text);
     text.to_lowercase()
@@ -408,7 +404,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_travel_as_one_segment_whatever_they_hold() {
+    fn a_name_is_encoded_as_one_path_segment() {
         assert_eq!(segment("a/b c?ü.."), "a%2Fb%20c%3F%C3%BC%2E%2E");
     }
 
@@ -428,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_lists_its_mistakes_with_their_places() {
+    fn a_problem_lists_its_errors_with_their_locations() {
         let problem = serde_json::json!({
             "title": "Unprocessable Content", "detail": "2 mistakes",
             "errors": [{"file": "a.yaml", "line": 3, "column": 5, "message": "no"}, {"message": "x"}],

@@ -1,4 +1,4 @@
-//! `events`: changes of state as server-sent events, one line each.
+//! `events`: prints state changes from the server-sent event stream, one per line.
 
 use std::io::BufRead;
 use std::process::ExitCode;
@@ -13,12 +13,12 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::text;
 
-/// How long to wait before a lost stream is asked for again.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// The longest line that is read, in bytes.
+/// Delay before reconnecting to the stream.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+/// Maximum line length in bytes.
 const LINE_MAX: u64 = 1 << 20;
 
-/// Prints what is known, and with `--follow` what comes.
+/// Prints past events and, with `--follow`, new ones.
 pub(crate) fn events(mut node: Client, events: &Events) -> Result<ExitCode, Failure> {
     let mut stream = Stream::default();
     let print = |event: &Received| {
@@ -35,21 +35,21 @@ pub(crate) fn events(mut node: Client, events: &Events) -> Result<ExitCode, Fail
     let mut lines = node.stream("/v1/events", None)?;
     loop {
         stream.read(lines, print);
-        lines = again(&mut node, stream.last.as_deref())?;
+        lines = reconnect(&mut node, stream.last.as_deref())?;
     }
 }
 
-/// Asks for the stream until somebody answers; a node that says no is believed.
-fn again(node: &mut Client, last: Option<&str>) -> Result<Lines, Trouble> {
-    let mut said = false;
+/// Reconnects until a node responds. An error response is not retried.
+fn reconnect(node: &mut Client, last: Option<&str>) -> Result<Lines, Trouble> {
+    let mut is_reported = false;
     loop {
-        thread::sleep(AGAIN_AFTER);
+        thread::sleep(RECONNECT_DELAY);
         node.choose();
         match node.stream("/v1/events", last) {
-            Err(trouble @ Trouble::Unreachable { .. }) => {
-                if !said {
-                    out::complain(format!("roundsman: {trouble}; trying again"));
-                    said = true;
+            Err(error @ Trouble::Unreachable { .. }) => {
+                if !is_reported {
+                    out::complain(format!("roundsman: {error}; retrying"));
+                    is_reported = true;
                 }
             }
             other => return other,
@@ -57,14 +57,14 @@ fn again(node: &mut Client, last: Option<&str>) -> Result<Lines, Trouble> {
     }
 }
 
-/// A stream of events, and how far it was read.
+/// The read position in the event stream.
 #[derive(Debug, Default)]
 struct Stream {
     last: Option<String>,
 }
 
 impl Stream {
-    /// Reads until the stream ends and hands every event on.
+    /// Calls `print` for each event until the stream ends.
     fn read(&mut self, mut lines: impl BufRead, mut print: impl FnMut(&Received)) {
         let mut event = Received::default();
         let mut bytes = Vec::new();
@@ -92,7 +92,7 @@ impl Stream {
     }
 }
 
-/// One event as it came.
+/// One server-sent event.
 #[derive(Debug, Default)]
 struct Received {
     id: Option<String>,
@@ -101,7 +101,7 @@ struct Received {
 }
 
 impl Received {
-    /// Takes one line of the event in; comments and unknown fields are skipped.
+    /// Parses one line of the event. Comments and unknown fields are skipped.
     fn take(&mut self, line: &str) {
         let (field, value) = line.split_once(':').unwrap_or((line, ""));
         let value = value.strip_prefix(' ').unwrap_or(value);
@@ -118,7 +118,7 @@ impl Received {
         }
     }
 
-    /// For programs: the node's document, with the event's kind and id where they are missing.
+    /// The event's JSON data, with `event` and `id` added if missing.
     fn document(&self) -> Value {
         let mut document: Value =
             serde_json::from_str(&self.content).unwrap_or_else(|_| json!({ "text": self.content }));
@@ -135,7 +135,7 @@ impl Received {
         document
     }
 
-    /// For people.
+    /// The human-readable form.
     fn line(&self) -> String {
         let document = self.document();
         let nested = &document["transition"];
@@ -148,12 +148,12 @@ impl Received {
             found => found,
         };
         if target.is_empty() {
-            let said = match self.kind.as_str() {
+            let summary = match self.kind.as_str() {
                 "gap" => "some changes were missed".to_owned(),
                 kind => kind.to_owned(),
             };
             let detail = part("detail");
-            return format!("-- {said} {detail}").trim_end().to_owned();
+            return format!("-- {summary} {detail}").trim_end().to_owned();
         }
         let error = part("error");
         let reasons = match error.is_empty() {
@@ -189,14 +189,14 @@ mod tests {
     }
 
     #[test]
-    fn an_error_says_more_than_its_reason() {
+    fn an_error_is_preferred_to_its_reason() {
         let stream = "data: {\"target\":\"web\",\"at\":\"T\",\"from\":\"up\",\"to\":\"down\",\"reason\":\"refused\",\"error\":\"refused: 10.0.0.1:80\"}\n\n";
         let (lines, _) = received(stream);
         assert_eq!(lines, ["T  web  up -> down: refused: 10.0.0.1:80"]);
     }
 
     #[test]
-    fn a_gap_is_said() {
+    fn a_gap_is_reported() {
         let (lines, _) = received("event: gap\r\ndata: {}\r\n\r\n");
         assert_eq!(lines, ["-- some changes were missed"]);
     }

@@ -1,4 +1,4 @@
-//! `explain`: why a target is in its state, in sentences.
+//! `explain`: shows why a target is in its current state.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{ago, millis, pad, plain, span, text};
 
-/// Tells what the node knows about `target`.
+/// Prints the node's explanation for `target`.
 pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<ExitCode, Failure> {
     let document = node.get(&format!("/v1/targets/{}/explain", segment(target)))?;
     if json {
@@ -27,7 +27,7 @@ fn details(document: &Value) -> Vec<String> {
     let mut lines = headline(&document["target"]);
     let quiet = text(&document["quiet"], "text");
     if !quiet.is_empty() {
-        lines.push(format!("nobody is told: {quiet}"));
+        lines.push(format!("notifications suppressed: {quiet}"));
     }
     let warnings = document["warnings"].as_array().into_iter().flatten();
     lines.extend(warnings.map(|warning| format!("warning: {}", text(warning, "text"))));
@@ -35,10 +35,12 @@ fn details(document: &Value) -> Vec<String> {
     lines.extend(next(document));
     if document["partial"] == Value::Bool(true) {
         let why = match text(document, "missing") {
-            why if why.is_empty() => "the owner can't be reached".to_owned(),
+            why if why.is_empty() => "the owner is unreachable".to_owned(),
             why => why,
         };
-        lines.push(format!("{why}: this is what other nodes know"));
+        lines.push(format!(
+            "{why}; showing only the data available from other nodes"
+        ));
     }
     section(&mut lines, "last check", last(&document["last"]));
     section(
@@ -54,7 +56,7 @@ fn details(document: &Value) -> Vec<String> {
     section(&mut lines, "votes", each(&document["votes"], vote));
     section(
         &mut lines,
-        "was said not to answer",
+        "reported as unreachable",
         each(&document["accused"], accused),
     );
     let mut definition = Vec::new();
@@ -83,7 +85,7 @@ fn headline(target: &Value) -> Vec<String> {
         line += &format!(" since {}", plain(since));
         line += &ago(since).map_or_else(String::new, |ago| format!(", for {}", span(ago)));
     }
-    // An error is a sentence, a reason a code.
+    // Prefer the error message to the reason code.
     let why = match text(target, "error") {
         error if error.is_empty() => text(target, "reason").replace('_', " "),
         error => error,
@@ -94,27 +96,27 @@ fn headline(target: &Value) -> Vec<String> {
     let mut lines = vec![line];
     let doubt = text(target, "doubt");
     if !doubt.is_empty() {
-        lines.push(format!("the last check could not tell: {doubt}"));
+        lines.push(format!("the last check was inconclusive: {doubt}"));
     }
     if target["stale"] == Value::Bool(true) {
-        lines.push("stale: it has not been checked for longer than it should".to_owned());
+        lines.push("stale: the next check result is overdue".to_owned());
     }
     lines
 }
 
-/// What is missing on the way to another state; both ways while it is in neither.
+/// Progress towards each state that the target is not in.
 fn counters(document: &Value) -> Vec<String> {
     let (state, counters) = (&document["target"]["state"], &document["counters"]);
     let number = |key: &str| counters[key].as_u64();
     let mut lines = Vec::new();
     if let (Some(failures), Some(fall)) = (number("failures"), number("fall")) {
         let window = match number("of") {
-            Some(of) if of > fall => format!("among the last {of} checks"),
+            Some(of) if of > fall => format!("within the last {of} checks"),
             _ => "in a row".to_owned(),
         };
         if state != "down" {
             lines.push(format!(
-                "{failures} of {fall} failures {window} that make it down"
+                "{failures} of {fall} failures {window} needed to mark it as down"
             ));
         }
     }
@@ -122,7 +124,7 @@ fn counters(document: &Value) -> Vec<String> {
         && state != "up"
     {
         lines.push(format!(
-            "{successes} of {rise} successes in a row that make it up"
+            "{successes} of {rise} successes in a row needed to mark it as up"
         ));
     }
     lines
@@ -147,10 +149,12 @@ fn next(document: &Value) -> Vec<String> {
     }
     let unable = document["unable"].as_array().map_or(&[][..], Vec::as_slice);
     for name in unable.iter().filter_map(Value::as_str).map(plain) {
-        lines.push(format!("not by {name}: it can't probe it, or was outvoted"));
+        lines.push(format!(
+            "not checked by {name}: that node cannot probe the target or was outvoted"
+        ));
     }
     if document["in_flight"] == Value::Bool(true) {
-        lines.push("a check is under way".to_owned());
+        lines.push("a check is in progress".to_owned());
     } else if let Some(due) = document["next_due_in_ms"].as_f64() {
         lines.push(format!("next check in {}", wait(due)));
     }
@@ -182,7 +186,7 @@ fn last(last: &Value) -> Vec<String> {
     for (key, title) in [
         ("address", "address"),
         ("http_status", "status"),
-        ("cert_expires", "certificate ends"),
+        ("cert_expires", "certificate expires"),
     ] {
         let value = text(last, key);
         if !value.is_empty() {
@@ -204,20 +208,25 @@ fn recent(check: &Value) -> String {
     line
 }
 
-/// "n1 failed", "n2 silent".
+/// "n1 failed", "n2 did not respond".
 fn vote(vote: &Value) -> String {
-    let said = match vote["passed"].as_bool() {
+    let result = match vote["passed"].as_bool() {
         Some(true) => "passed",
         Some(false) => "failed",
-        None => "silent",
+        None => "did not respond",
     };
-    format!("{} {said}", text(vote, "node"))
+    format!("{} {result}", text(vote, "node"))
 }
 
-/// "2026-01-02T03:04:05Z  n2, says n1".
-fn accused(said: &Value) -> String {
-    let part = |key| text(said, key);
-    format!("{}  {}, says {}", part("at"), part("member"), part("by"))
+/// "2026-01-02T03:04:05Z  n2, reported by n1".
+fn accused(report: &Value) -> String {
+    let part = |key| text(report, key);
+    format!(
+        "{}  {}, reported by {}",
+        part("at"),
+        part("member"),
+        part("by")
+    )
 }
 
 fn transition(transition: &Value) -> String {
@@ -233,7 +242,7 @@ fn transition(transition: &Value) -> String {
     line.trim_end().to_owned()
 }
 
-/// A document as `path: value` lines.
+/// Formats a JSON value as `path: value` lines.
 fn flatten(path: &str, value: &Value, lines: &mut Vec<String>) {
     let under = |key: &str| match path.is_empty() {
         true => key.to_owned(),

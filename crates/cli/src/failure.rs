@@ -1,31 +1,31 @@
-//! Why a verb could not do its work, and the exit code that says so.
+//! Subcommand errors and their exit statuses.
 
 use std::process::ExitCode;
 
 use config_reader::error::ConfigError;
 
-/// Why a verb could not do its work.
+/// The reason that a subcommand failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// What the user gave is wrong: exit 2.
+    /// Invalid input: exit status 2.
     Input(String),
-    /// A config is wrong: exit 2, one line per fault.
+    /// Invalid config: exit status 2, one line per error.
     Config(Vec<ConfigError>),
-    /// Anything else: exit 1.
+    /// Any other error: exit status 1.
     Other(String),
 }
 
 impl Failure {
-    /// What to print, line by line.
+    /// The lines to print on standard error.
     pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
         match self {
             Self::Input(text) | Self::Other(text) => vec![format!("roundsman: {text}")],
-            Self::Config(faults) => faults.iter().map(ToString::to_string).collect(),
+            Self::Config(errors) => errors.iter().map(ToString::to_string).collect(),
         }
         .into_iter()
     }
 
-    /// The contract's exit code.
+    /// The exit status, which is part of the public interface.
     pub(crate) fn code(&self) -> ExitCode {
         match self {
             Self::Input(_) | Self::Config(_) => ExitCode::from(2),

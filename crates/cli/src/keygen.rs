@@ -1,4 +1,4 @@
-//! A fresh key for the cluster.
+//! `keygen`: generates a cluster key.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `drain`, `leave` and `forget`: what an operator has a member do, or has done with one.
+//! `drain`, `leave` and `forget`: cluster membership operations.
 
 use std::process::ExitCode;
 
@@ -7,24 +7,27 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::plain;
 
-/// Has the node give all its targets to the others.
+/// Makes the node hand over all its targets.
 pub(crate) fn drain(node: &Client) -> Result<ExitCode, Failure> {
     node.post("/v1/drain")?;
-    out::say("draining: the others take its targets; `roundsman members` shows when it owns none");
+    out::say(
+        "draining: other nodes are taking over this node's targets; run `roundsman members` \
+         to see the progress",
+    );
     Ok(ExitCode::SUCCESS)
 }
 
-/// Has the node hand over, say farewell and end.
+/// Makes the node hand over its targets, leave the cluster and exit.
 pub(crate) fn leave(node: &Client) -> Result<ExitCode, Failure> {
     node.post("/v1/leave")?;
-    out::say("leaving: it ends once the others have its targets, at the latest in 10 s");
+    out::say("leaving: the node will exit when its targets have been handed over, within 10 s");
     Ok(ExitCode::SUCCESS)
 }
 
-/// Has a dead member taken out for good.
+/// Permanently removes a dead member.
 pub(crate) fn forget(node: &Client, member: &str) -> Result<ExitCode, Failure> {
     let name = segment(member);
     node.post(&format!("/v1/members/{name}/forget"))?;
-    out::say(format!("forgotten: {}", plain(member)));
+    out::say(format!("removed {} from the cluster", plain(member)));
     Ok(ExitCode::SUCCESS)
 }

@@ -1,7 +1,7 @@
-//! Log lines on standard error.
+//! Logging to standard error.
 //!
-//! A node's go through a queue: whoever reads them may stand still. Other verbs say little and write
-//! it themselves.
+//! A node logs through a queue, because the reader of standard error may stall. Other subcommands
+//! log little and write directly.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -17,11 +17,11 @@ use tracing_subscriber::{fmt, registry};
 use crate::arguments::{Arguments, LogFormat, Verb};
 use crate::out;
 
-/// Starts logging as `arguments` ask; the queue of a node's lines.
+/// Initializes logging. Returns the log queue if the subcommand is `run`.
 pub(crate) fn start(arguments: &Arguments) -> Option<Log> {
     let is_node = matches!(arguments.verb, Verb::Run(_));
     let log = is_node.then(|| Log::start(io::stderr()).ok()).flatten();
-    let quiet = if is_node {
+    let default_level = if is_node {
         LevelFilter::INFO
     } else {
         LevelFilter::WARN
@@ -29,7 +29,7 @@ pub(crate) fn start(arguments: &Arguments) -> Option<Log> {
     let filter = arguments
         .log
         .clone()
-        .unwrap_or_else(|| Targets::new().with_default(quiet));
+        .unwrap_or_else(|| Targets::new().with_default(default_level));
     let writer = match log.clone() {
         Some(log) => BoxMakeWriter::new(move || -> Box<dyn Write> { Box::new(log.clone()) }),
         None => BoxMakeWriter::new(io::stderr),
@@ -45,8 +45,10 @@ pub(crate) fn start(arguments: &Arguments) -> Option<Log> {
     registry().with(layer).init();
     if let Some(log) = &log {
         out::complain_through(log.clone());
-        // What a thread says as it panics takes the same way.
-        std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
+        // Panic messages go through the queue too.
+        std::panic::set_hook(Box::new(|panic| {
+            tracing::error!(event = "panic", "{panic}")
+        }));
     }
     log
 }

@@ -1,8 +1,7 @@
-//! The one binary, `roundsman`: reads arguments, calls the rooms below, prints.
+//! The `roundsman` binary: parses arguments, calls the library crates and prints the results.
 //!
-//! Start reading at [`main`]: each verb is one arm and one file. The only crate that writes to
-//! standard output and error, and that in one place, `out.rs`. Does not know how a check is made
-//! or when; verbs that ask a node know nothing but its HTTP API.
+//! Each subcommand is one match arm in [`execute`]. All output goes through `out.rs`. Subcommands
+//! that contact a node use only its HTTP API.
 
 mod arguments;
 mod backup;
@@ -34,12 +33,12 @@ use arguments::{Arguments, Verb};
 use client::Client;
 use failure::Failure;
 
-/// The root `Cargo.toml` says why.
+/// See the root `Cargo.toml` for the reason.
 #[global_allocator]
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // Before anything else: a reload or a stop may be asked for at any moment of a node's life.
+    // This must come first: a reload or stop signal can arrive while the node is still starting.
     let signals = agent::EarlySignals::keep();
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
@@ -52,8 +51,8 @@ fn main() -> ExitCode {
         signals.let_go();
     }
     let log = logs::start(&arguments);
-    let ended = perform(&arguments, signals, log);
-    let code = ended.unwrap_or_else(|failure| {
+    let result = execute(&arguments, signals, log);
+    let code = result.unwrap_or_else(|failure| {
         failure.lines().for_each(out::complain);
         failure.code()
     });
@@ -61,7 +60,7 @@ fn main() -> ExitCode {
     code
 }
 
-fn perform(
+fn execute(
     arguments: &Arguments,
     signals: agent::EarlySignals,
     log: Option<agent::telemetry::log::Log>,

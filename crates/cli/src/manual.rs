@@ -1,4 +1,4 @@
-//! Completions and the manual, made from the same definition as the arguments.
+//! Shell completions and the man page, both generated from the argument definitions.
 
 use std::process::ExitCode;
 
@@ -17,10 +17,10 @@ pub(crate) fn completions(shell: clap_complete::Shell) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Prints one page with every verb and its options.
+/// Prints one man page that covers every subcommand.
 pub(crate) fn man() -> Result<ExitCode, Failure> {
-    let unwritten =
-        |error: std::io::Error| Failure::Other(format!("can't make the manual: {error}"));
+    let failure =
+        |error: std::io::Error| Failure::Other(format!("cannot generate the man page: {error}"));
     let mut command = Arguments::command();
     command.build();
     let mut page = Vec::new();
@@ -30,15 +30,15 @@ pub(crate) fn man() -> Result<ExitCode, Failure> {
         .and_then(|()| head.render_synopsis_section(&mut page))
         .and_then(|()| head.render_description_section(&mut page))
         .and_then(|()| head.render_options_section(&mut page))
-        .map_err(unwritten)?;
+        .map_err(failure)?;
     for verb in command.get_subcommands().filter(|v| v.get_name() != "help") {
-        page.extend(section(verb).map_err(unwritten)?);
+        page.extend(section(verb).map_err(failure)?);
     }
     out::bytes(&page);
     Ok(ExitCode::SUCCESS)
 }
 
-/// A verb's section: its synopsis, what it does, its own options.
+/// Renders a subcommand's synopsis, description and non-global options.
 fn section(verb: &Command) -> std::io::Result<Vec<u8>> {
     let own = verb.clone().mut_args(|argument| {
         let is_hidden = argument.is_global_set() || argument.is_hide_set();
@@ -49,6 +49,10 @@ fn section(verb: &Command) -> std::io::Result<Vec<u8>> {
     man.render_synopsis_section(&mut parts)?;
     man.render_description_section(&mut parts)?;
     man.render_options_section(&mut parts)?;
+    if let Some(extra) = verb.get_after_help() {
+        // No-fill mode keeps the columns aligned.
+        parts.extend(format!(".PP\n.nf\n{extra}\n.fi\n").into_bytes());
+    }
     let parts = String::from_utf8_lossy(&parts)
         .lines()
         .map(|line| {

@@ -1,4 +1,4 @@
-//! `members`: the nodes as one of them sees them.
+//! `members`: lists the cluster's nodes as seen by one node.
 
 use std::process::ExitCode;
 
@@ -38,7 +38,8 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<ExitCode, Failure> {
     }
     if !differing.is_empty() {
         out::say(format!(
-            "not in effect: the config file of {}; give all nodes the same file, or run `roundsman reload --force` on the node whose file is right",
+            "the config file on {} is not in effect; deploy the same file to all nodes, \
+                 or run `roundsman reload --force` on the node with the correct file",
             differing.join(", ")
         ));
     }

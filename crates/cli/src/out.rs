@@ -1,7 +1,7 @@
-//! The one place that prints.
+//! All output of the CLI.
 //!
-//! Standard output is for answers, standard error for everything else. A reader that goes away
-//! (`roundsman status | head`) ends the program quietly.
+//! Results go to standard output and everything else to standard error. A broken pipe (`roundsman
+//! status | head`) ends the program without an error.
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::process;
@@ -10,43 +10,45 @@ use std::time::Duration;
 
 use agent::telemetry::log::Log;
 
-/// One line of an answer.
+/// Prints one line on standard output.
 pub(crate) fn say(line: impl AsRef<str>) {
     let mut text = line.as_ref().to_owned();
     text.push('\n');
     bytes(text.as_bytes());
 }
 
-/// A part of an answer as it is.
+/// Writes raw bytes to standard output.
 pub(crate) fn bytes(bytes: &[u8]) {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => process::exit(0),
         Err(error) => {
-            complain(format!("roundsman: can't write the answer: {error}"));
+            complain(format!(
+                "roundsman: cannot write to standard output: {error}"
+            ));
             process::exit(1);
         }
     }
 }
 
-/// One JSON document, on a line of its own.
+/// Prints a JSON document on one line.
 pub(crate) fn json(document: &impl serde::Serialize) {
-    say(serde_json::to_string(document).expect("answers have text keys and finite numbers"));
+    say(serde_json::to_string(document).expect("output has string keys and finite numbers"));
 }
 
-/// How long the last lines may take to be read before the process ends all the same.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+/// How long the process waits for queued log lines to be written before it exits.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The queue that everything on standard error goes through, in a node.
+/// The queue for standard error. Set only by `run`.
 static LOG: OnceLock<Log> = OnceLock::new();
 
-/// Has [`complain`] wait for nobody: what it says goes behind the log lines.
+/// Routes [`eprint_line`] through the log queue, so that it never blocks.
 pub(crate) fn complain_through(log: Log) {
     let _ = LOG.set(log);
 }
 
-/// One line on standard error.
+/// Prints one line on standard error.
 pub(crate) fn complain(line: impl AsRef<str>) {
     let line = format!("{}\n", line.as_ref());
     match LOG.get() {
@@ -55,35 +57,34 @@ pub(crate) fn complain(line: impl AsRef<str>) {
     }
 }
 
-/// Waits a moment until what was said is read.
+/// Waits briefly for queued lines to be written.
 pub(crate) fn flush() {
     if let Some(log) = LOG.get() {
-        log.flush(LAST_WORDS);
+        log.flush(FLUSH_TIMEOUT);
     }
 }
 
-/// Whether states are coloured: for people at a terminal who did not say otherwise.
+/// Whether to colour states: only on a terminal, and only without `NO_COLOR`.
 pub(crate) fn is_coloured() -> bool {
     io::stdout().is_terminal() && wants_colour()
 }
 
-/// `NO_COLOR`, set to anything but nothing, asks for none (no-color.org).
+/// A non-empty `NO_COLOR` disables colour (no-color.org).
 pub(crate) fn wants_colour() -> bool {
     std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
 
-/// How many columns a line of a table may have: what is known of it, else any number. Whoever reads a
-/// pipe misses what was cut off.
+/// The maximum width of a table. Unlimited if unknown, so that piped output is not truncated.
 pub(crate) fn columns() -> usize {
     known_columns().unwrap_or(usize::MAX)
 }
 
-/// How many columns a line of prose may have.
+/// The width at which text is wrapped.
 pub(crate) fn prose_columns() -> usize {
     known_columns().unwrap_or(80)
 }
 
-/// The terminal's columns, else `COLUMNS`.
+/// The terminal width, or else `COLUMNS`.
 fn known_columns() -> Option<usize> {
     let terminal = rustix::termios::tcgetwinsize(io::stdout())
         .ok()

@@ -1,7 +1,7 @@
-//! `owners`: who would check what, computed offline from names alone.
+//! `owners`: computes target ownership offline, with the same function that nodes use.
 //!
-//! The very function that nodes decide by. Targets come as arguments or one a line; a list of a
-//! million is answered as it is read.
+//! Targets are read from the arguments or from standard input. Output is streamed, so the list can
+//! be arbitrarily long.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,42 +16,43 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{cut, plain, rows};
 
-/// What a line of standard input may hold.
+/// Maximum length of an input line in bytes.
 const LINE_MAX: usize = 64 << 10;
-/// Targets answered before what they yield is written.
-const AT_ONCE: usize = 1_000;
+/// Number of targets buffered before output is written.
+const BATCH_SIZE: usize = 1_000;
 
-/// Prints the order of every target, or how many targets each member gets.
+/// Prints the owners of every target, or the number of targets per member.
 pub(crate) fn owners(owners: &Owners) -> Result<ExitCode, Failure> {
     let members = members(&owners.members)?;
-    let mut answer = Answer::new(owners, &members);
+    let mut output = Output::new(owners, &members);
     if owners.targets.is_empty() {
         let input = io::stdin();
         if input.is_terminal() {
-            let text = "which targets? name them, or give one a line on standard input";
+            let text = "no targets specified; pass their names as arguments or on standard input, \
+                 one per line";
             return Err(Failure::Input(text.to_owned()));
         }
-        each_line(input.lock(), |target| answer.target(target))?;
+        each_line(input.lock(), |target| output.target(target))?;
     } else if owners.targets.iter().any(String::is_empty) {
-        let text = "a target is an empty word; leave it out";
+        let text = "a target name must not be empty";
         return Err(Failure::Input(text.to_owned()));
     } else {
         let targets = owners.targets.iter();
-        targets.for_each(|target| answer.target(target));
+        targets.for_each(|target| output.target(target));
     }
-    answer.end();
+    output.end();
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reads `a,b=2,c@zone`; weight and zone of one member in either order.
+/// Parses `a,b=2,c@zone`. Weight and zone may be in either order.
 fn members(text: &str) -> Result<Vec<Member>, Failure> {
-    let wrong = |text: String| Failure::Input(format!("--members: {text}"));
+    let invalid = |text: String| Failure::Input(format!("--members: {text}"));
     let mut all: Vec<Member> = Vec::new();
     for part in text.split(',').map(str::trim) {
-        let member = member(part).map_err(wrong)?;
+        let member = member(part).map_err(invalid)?;
         if all.iter().any(|other| other.name == member.name) {
-            let text = format!("'{}' is given twice; keep one", plain(&member.name));
-            return Err(wrong(text));
+            let text = format!("'{}' is listed twice", plain(&member.name));
+            return Err(invalid(text));
         }
         all.push(member);
     }
@@ -62,13 +63,9 @@ fn member(part: &str) -> Result<Member, String> {
     let end = part.find(['=', '@']).unwrap_or(part.len());
     let (name, mut rest) = part.split_at(end);
     if name.is_empty() {
-        let what = if part.is_empty() {
-            "an empty part"
-        } else {
-            part
-        };
         return Err(format!(
-            "{what} names no member; write NAME[=WEIGHT][@ZONE],…"
+            "missing member name in '{}'; expected NAME[=WEIGHT][@ZONE]",
+            plain(part)
         ));
     }
     let mut member = Member::new(name);
@@ -82,19 +79,20 @@ fn member(part: &str) -> Result<Member, String> {
             &mut has_zone
         };
         if std::mem::replace(seen, true) {
-            return Err(format!("'{}' has two of '{kind}'; keep one", plain(part)));
+            return Err(format!("'{}' contains more than one '{kind}'", plain(part)));
         }
         if kind == '=' {
             let weight = value.parse().ok().filter(|w| (1..=WEIGHT_MAX).contains(w));
             member.weight = weight.ok_or_else(|| {
                 let (name, value) = (plain(name), plain(value));
                 format!(
-                    "the weight of '{name}' is '{value}'; it is a number from 1 to {WEIGHT_MAX}"
+                    "invalid weight '{value}' for '{name}'; expected a number from 1 to \
+                         {WEIGHT_MAX}"
                 )
             })?;
         } else if value.is_empty() {
             return Err(format!(
-                "'{}' has an empty zone; leave '@' out",
+                "'{}' has an empty zone; specify a zone or remove the '@'",
                 plain(part)
             ));
         } else {
@@ -105,22 +103,25 @@ fn member(part: &str) -> Result<Member, String> {
     Ok(member)
 }
 
-/// Calls `take` with every line that is not empty.
+/// Calls `take` for each non-empty line.
 fn each_line(mut input: impl BufRead, mut take: impl FnMut(&str)) -> Result<(), Failure> {
     let mut line = Vec::new();
     for number in 1_u64.. {
         line.clear();
         let mut bounded = io::Read::take(&mut input, LINE_MAX as u64 + 1);
         let read = bounded.read_until(b'\n', &mut line);
-        let read = read.map_err(|error| Failure::Other(format!("standard input: {error}")))?;
+        let read =
+            read.map_err(|error| Failure::Other(format!("cannot read standard input: {error}")))?;
         if read == 0 {
             return Ok(());
         }
-        let wrong = |what: &str| Failure::Input(format!("standard input, line {number}: {what}"));
+        let invalid = |what: &str| Failure::Input(format!("standard input, line {number}: {what}"));
         if line.len() > LINE_MAX {
-            return Err(wrong("longer than 64 KiB; is it a list of names?"));
+            return Err(invalid(
+                "the line is longer than 64 KiB; expected one target name per line",
+            ));
         }
-        let text = std::str::from_utf8(&line).map_err(|_| wrong("not UTF-8"))?;
+        let text = std::str::from_utf8(&line).map_err(|_| invalid("invalid UTF-8"))?;
         let text = text.trim_end_matches(['\n', '\r']);
         if !text.is_empty() {
             take(text);
@@ -136,13 +137,13 @@ struct Item<'a> {
     owners: Vec<&'a str>,
 }
 
-/// What is printed, gathered for some targets at a time.
-struct Answer<'a> {
+/// Buffered output.
+struct Output<'a> {
     members: &'a [Member],
     form: Form,
-    /// How wide the targets' column is; a longer name is shown whole all the same.
+    /// Width of the target column. Longer names are not truncated.
     width: usize,
-    /// Where lines are cut: at the edge of a terminal, and nowhere for a program.
+    /// Maximum line width: the terminal's width, or unlimited for a pipe.
     columns: usize,
     count: usize,
     owned: BTreeMap<&'a str, usize>,
@@ -156,7 +157,7 @@ enum Form {
     Summary,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> Output<'a> {
     fn new(owners: &Owners, members: &'a [Member]) -> Self {
         let form = match (owners.summary, owners.json) {
             (true, _) => Form::Summary,
@@ -201,7 +202,7 @@ impl<'a> Answer<'a> {
                 self.text.push('\n');
             }
         }
-        if self.count.is_multiple_of(AT_ONCE) {
+        if self.count.is_multiple_of(BATCH_SIZE) {
             self.write();
         }
     }
@@ -268,26 +269,26 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_with_a_way_out() {
-        for (text, said) in [
-            ("", "an empty part names no member"),
-            ("a,,b", "an empty part names no member"),
-            ("a,a", "'a' is given twice"),
+    fn invalid_members_are_reported() {
+        for (text, expected) in [
+            ("", "missing member name in ''"),
+            ("a,,b", "missing member name in ''"),
+            ("a,a", "'a' is listed twice"),
             (
                 "a=0",
-                "the weight of 'a' is '0'; it is a number from 1 to 1000",
+                "invalid weight '0' for 'a'; expected a number from 1 to 1000",
             ),
-            ("a=x", "is 'x'"),
-            ("a=", "is ''"),
-            ("a=-1", "is '-1'"),
-            ("a=1=2", "two of '='"),
+            ("a=x", "invalid weight 'x'"),
+            ("a=", "invalid weight ''"),
+            ("a=-1", "invalid weight '-1'"),
+            ("a=1=2", "more than one '='"),
             ("a@", "an empty zone"),
-            ("=2", "=2 names no member"),
+            ("=2", "missing member name in '=2'"),
         ] {
             let Err(Failure::Input(message)) = members(text) else {
-                panic!("{text} was taken");
+                panic!("{text} was accepted");
             };
-            assert!(message.contains(said), "{text}: {message}");
+            assert!(message.contains(expected), "{text}: {message}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! `reload`: has a node read its config again and says what changed.
+//! `reload`: makes a node reload its config file and prints the changes.
 
 use std::process::ExitCode;
 
@@ -9,9 +9,9 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{plain, thousands};
 
-/// Has the node read its config again.
+/// Reloads the node's config file.
 pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<ExitCode, Failure> {
-    // A node of a release before this one knows no parameter.
+    // Older releases reject the parameter, so send it only when needed.
     let diff = node.post(if force {
         "/-/reload?force=true"
     } else {
@@ -59,7 +59,7 @@ fn print_section(changes: &Value) {
     }
 }
 
-/// A number, or how many names a list has.
+/// Formats a number, or the length of a list.
 fn count(value: &Value) -> String {
     let number = value.as_array().map(Vec::len);
     let number = number.or_else(|| usize::try_from(value.as_u64()?).ok());

@@ -1,4 +1,4 @@
-//! Verbs that take a config: `run`, `validate` and `import`.
+//! Subcommands that read a config file: `run`, `validate` and `import`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -11,7 +11,7 @@ use crate::arguments::{Origin, Run};
 use crate::failure::Failure;
 use crate::out;
 
-/// Runs a node until it is told to stop.
+/// Runs a node until it is stopped.
 pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<ExitCode, Failure> {
     let options = RunOptions {
         config: run.config.clone(),
@@ -38,7 +38,7 @@ fn failure(error: RunError) -> Failure {
     }
 }
 
-/// Reads a config and says what is wrong with it.
+/// Validates a config file and prints its errors and warnings.
 pub(crate) fn validate(path: &Path) -> Result<ExitCode, Failure> {
     let config = config::load_unless_emptied(path).map_err(Failure::Config)?;
     agent::check(&config).map_err(failure)?;
@@ -58,7 +58,7 @@ pub(crate) fn validate(path: &Path) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Writes another checker's config as one of ours.
+/// Converts another tool's configuration.
 pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<ExitCode, Failure> {
     let source = match from {
         Origin::Gatus => Source::Gatus,

@@ -1,4 +1,4 @@
-//! `silence`, `ack` and `alert`: who is told of what, and when nobody is.
+//! `silence`, `ack` and `alert`: control notifications.
 
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
@@ -11,13 +11,13 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{plain, text};
 
-/// Holds alerts back, lists what does, or ends it.
+/// Creates, lists or ends silences.
 pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<ExitCode, Failure> {
     match &silence.verb {
         Some(SilenceVerb::List { json }) => return list(node, *json),
         Some(SilenceVerb::End { id }) => {
             node.delete(&format!("/api/v2/silence/{}", segment(id)))?;
-            out::say(format!("ended: {}", plain(id)));
+            out::say(format!("ended silence {}", plain(id)));
             return Ok(ExitCode::SUCCESS);
         }
         None => {}
@@ -35,8 +35,8 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<ExitCode, Fail
     };
     let matchers: Vec<Value> = target.into_iter().chain(labels).collect();
     let (Some(span), false) = (silence.span, matchers.is_empty()) else {
-        let message =
-            "say what to silence and for how long: roundsman silence TARGET --for 2h --why TEXT";
+        let message = "a silence requires a target or --label, and a duration; for example: \
+                 roundsman silence TARGET --for 2h --why TEXT";
         return Err(Failure::Input(message.to_owned()));
     };
     let from = silence.from.unwrap_or_else(SystemTime::now);
@@ -44,26 +44,27 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<ExitCode, Fail
         "matchers": matchers,
         "startsAt": time(from),
         "endsAt": time(from + span),
-        "createdBy": silence.by.clone().unwrap_or_else(somebody),
+        "createdBy": silence.by.clone().unwrap_or_else(current_user),
         "comment": silence.why.clone().unwrap_or_default(),
     });
-    let answer = node.post_json("/api/v2/silences", &body)?;
-    let id = text(&answer, "silenceID");
+    let response = node.post_json("/api/v2/silences", &body)?;
+    let id = text(&response, "silenceID");
     let until = time(from + span);
     let since = silence.from.map(|from| format!(" from {}", time(from)));
     let since = since.unwrap_or_default();
-    let of = match answer["targets"].as_u64() {
-        Some(0) => " (no target fits now: look at its spelling)".to_owned(),
+    let of = match response["targets"].as_u64() {
+        Some(0) => " (no target currently matches; check the spelling)".to_owned(),
         Some(many) if many > 1 => format!(" for {many} targets"),
         _ => String::new(),
     };
     out::say(format!(
-        "silent{since} until {until}{of}; `roundsman silence end {id}` ends it"
+        "silenced{since} until {until}{of}; to end the silence early, run `roundsman \
+             silence end {id}`"
     ));
     Ok(ExitCode::SUCCESS)
 }
 
-/// A pattern that fits this text alone.
+/// Escapes `text` for use in a regular expression.
 fn escaped(text: &str) -> String {
     let mut pattern = String::new();
     for c in text.chars() {
@@ -83,9 +84,9 @@ fn time(at: SystemTime) -> String {
     humantime::format_rfc3339_seconds(at).to_string()
 }
 
-/// Who types this, as the system knows it.
-fn somebody() -> String {
-    std::env::var("USER").unwrap_or_else(|_| "somebody".to_owned())
+/// The default author of silences and acknowledgements.
+fn current_user() -> String {
+    std::env::var("USER").unwrap_or_else(|_| "unknown".to_owned())
 }
 
 fn list(node: &Client, json: bool) -> Result<ExitCode, Failure> {
@@ -125,7 +126,7 @@ fn list(node: &Client, json: bool) -> Result<ExitCode, Failure> {
     let mut named = Vec::new();
     for window in &items("windows") {
         let part = |key| text(window, key);
-        // The open one, or the next; `validate` shows more.
+        // Show only the current or next occurrence of each window; `validate` shows more.
         if named.contains(&part("id")) {
             continue;
         }
@@ -140,27 +141,28 @@ fn list(node: &Client, json: bool) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Says that somebody has an outage in hand.
+/// Acknowledges an outage.
 pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<ExitCode, Failure> {
-    let by = ack.by.clone().unwrap_or_else(somebody);
+    let by = ack.by.clone().unwrap_or_else(current_user);
     let body = json!({ "by": by, "why": ack.why.clone().unwrap_or_default() });
     node.post_json(&format!("/v1/targets/{}/ack", segment(&ack.target)), &body)?;
     let name = plain(&ack.target);
     out::say(format!(
-        "{name} is in hand: nobody is told of it again until it is up"
+        "acknowledged {name}: no further notifications will be sent until it recovers"
     ));
     Ok(ExitCode::SUCCESS)
 }
 
-/// Tries a sink out.
+/// Sends a test notification.
 pub(crate) fn alert(node: &Client, verb: &AlertVerb) -> Result<ExitCode, Failure> {
     let AlertVerb::Test { sink } = verb;
     node.post_patiently(&format!("/v1/alerts/{}/test", segment(sink)))?;
-    out::say(format!("{} heard the test", plain(sink)));
+    out::say(format!("test notification delivered to {}", plain(sink)));
     Ok(ExitCode::SUCCESS)
 }
 
-/// `2h`, as people write it.
+/// Parses a duration such as `2h`.
 pub(crate) fn span(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|error| format!("{error}; write 30m or 2h"))
+    humantime::parse_duration(text)
+        .map_err(|error| format!("{error}; expected a duration such as 30m or 2h"))
 }

@@ -1,13 +1,13 @@
-//! `simulate`: what would a fleet like this do?
+//! `simulate`: runs a cluster in the simulator.
 //!
-//! Reads the words into a [`sim::fleet::rehearsal::Rehearsal`] (`words.rs`), lets it happen, and prints what came of it for
-//! people (`report.rs`) or programs (`document.rs`). Everything that decides is in the simulator.
+//! `scenario.rs` converts the arguments to a [`sim::fleet::rehearsal::Rehearsal`]. `report.rs`
+//! formats the results as text and `document.rs` as JSON.
 
 mod document;
 mod report;
+mod scenario;
 mod spans;
 mod traffic;
-mod words;
 
 use std::process::ExitCode;
 
@@ -17,9 +17,9 @@ use crate::arguments::Simulate;
 use crate::failure::Failure;
 use crate::out;
 
-/// Prints the report of a rehearsal; exit 1 when a promise was broken.
+/// Runs the simulation and prints the report. The exit status is 1 if an invariant was violated.
 pub(crate) fn simulate(simulate: &Simulate) -> Result<ExitCode, Failure> {
-    let rehearsal = words::rehearsal(simulate).map_err(Failure::Input)?;
+    let rehearsal = scenario::rehearsal(simulate).map_err(Failure::Input)?;
     let forecast = rehearse(&rehearsal);
     if simulate.json {
         out::json(&document::document(&rehearsal, &forecast));
@@ -27,8 +27,8 @@ pub(crate) fn simulate(simulate: &Simulate) -> Result<ExitCode, Failure> {
         let lines = report::lines(&rehearsal, &forecast, out::prose_columns());
         lines.iter().for_each(out::say);
     }
-    let is_kept = forecast.broken.is_empty();
-    Ok(if is_kept {
+    let is_ok = forecast.broken.is_empty();
+    Ok(if is_ok {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(1)

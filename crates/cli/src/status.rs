@@ -1,4 +1,4 @@
-//! `status`: the targets as a node sees them, worst first.
+//! `status`: lists targets and their states, failing targets first.
 
 use std::process::ExitCode;
 
@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{ago, cut, millis, pad, plain, span, thousands};
 
-/// How many targets are asked for at once.
+/// Number of targets per request.
 const PAGE: &str = "1000";
 
 /// One page of targets, or all pages as one document.
@@ -60,7 +60,7 @@ pub(crate) fn status(node: &Client, status: &Status) -> Result<ExitCode, Failure
         && is_filtered
         && (status.state.is_empty() || selects_nothing(node, status)?)
     {
-        out::complain("no target is in this group or has these labels: look at their spelling");
+        out::complain("no target matches the specified group and labels; check the spelling");
         if !status.fail_on.is_empty() {
             return Ok(ExitCode::from(2));
         }
@@ -97,7 +97,7 @@ fn print_table(targets: &mut [Target]) {
         out::say(layout.heading());
     }
     let coloured = out::is_coloured();
-    // Each call of `say` is a system call.
+    // Print in batches, because each call is a system call.
     for rows in rows.chunks(1_000) {
         let lines: Vec<String> = rows.iter().map(|row| layout.line(row, coloured)).collect();
         out::say(lines.join("\n"));
@@ -149,8 +149,7 @@ fn state(target: &Target) -> Option<State> {
     State::from_name(&target.state)
 }
 
-/// Whether it is down, or fails while too few members answer to confirm it: people need to know
-/// of both.
+/// Whether the target is down, or is failing while too few members respond to confirm it.
 fn is_outage(target: &Target) -> bool {
     state(target) == Some(State::Down) || is_unconfirmed(target)
 }
@@ -159,7 +158,7 @@ fn is_unconfirmed(target: &Target) -> bool {
     state(target) == Some(State::Unknown) && target.reason.as_deref() == Some("unconfirmed")
 }
 
-/// Worst first; a state of a later version after the ones that we know.
+/// Sort key: worst state first, states from newer versions last.
 fn rank(target: &Target) -> usize {
     let state = match is_outage(target) {
         true => Some(State::Down),
@@ -169,7 +168,7 @@ fn rank(target: &Target) -> usize {
     known.unwrap_or(State::ALL.len())
 }
 
-/// The last line: how many targets are in each state, and what the answer does not cover.
+/// The summary line: the number of targets per state, and how many are stale or unowned.
 fn totals(targets: &[Target]) -> String {
     let all = targets.len();
     let count = |wanted| {
@@ -231,8 +230,8 @@ impl Row {
         let quiet = match target.quiet["kind"].as_str() {
             None => "",
             Some("window") => "in maintenance",
-            Some("acknowledgement") => "in hand",
-            Some("dependency") => "told as what it depends on",
+            Some("acknowledged") => "in hand",
+            Some("dependency") => "suppressed by a dependency",
             Some(_) => "silenced",
         };
         let parts = [quiet, &error];
@@ -249,7 +248,7 @@ impl Row {
     }
 }
 
-/// How wide each column is, so that every line fits.
+/// Column widths that make every line fit.
 struct Layout {
     name: usize,
     error: usize,
@@ -261,20 +260,21 @@ impl Layout {
     const LATENCY: usize = 8;
     const GAP: usize = 2;
 
-    /// Names get what they need, but an error that needs room keeps half of what there is.
+    /// Names are shown in full unless long errors need the space; errors get at most half of it
+    /// then.
     fn of(rows: &[Row], columns: usize) -> Self {
         let widest = |cell: fn(&Row) -> &str| {
             let widths = rows.iter().map(|row| cell(row).chars().count());
             widths.max().unwrap_or(0)
         };
         let fixed = Self::STATE + Self::SPAN + Self::LATENCY + 4 * Self::GAP;
-        let room = columns.saturating_sub(fixed);
+        let available = columns.saturating_sub(fixed);
         let error = widest(|row| &row.error).max("ERROR".len());
         let name = widest(|row| &row.name).max("NAME".len());
-        let name = name.min(room.saturating_sub(error).max(room / 2));
+        let name = name.min(available.saturating_sub(error).max(available / 2));
         Self {
             name,
-            error: room.saturating_sub(name),
+            error: available.saturating_sub(name),
         }
     }
 

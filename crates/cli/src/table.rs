@@ -1,26 +1,26 @@
-//! Text for people: columns that fit, spans of time, nothing that steers a terminal.
+//! Formatting of human-readable output: tables, durations and sanitized text.
 
 use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
-/// `text` without characters that could steer a terminal: what a server answered is shown as
-/// text and never obeyed.
+/// Replaces control and bidirectional characters, so that a server's response cannot control the
+/// terminal.
 pub(crate) fn plain(text: &str) -> String {
-    let steers = |c: char| {
+    let is_control = |c: char| {
         c.is_control()
             || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
     };
     text.chars()
         .map(|c| match c {
             '\n' | '\r' | '\t' => ' ',
-            c if steers(c) => '\u{fffd}',
+            c if is_control(c) => '\u{fffd}',
             c => c,
         })
         .collect()
 }
 
-/// `text` in at most `width` characters, its end replaced by … if it is longer.
+/// Truncates `text` to `width` characters, ending in … if it was longer.
 pub(crate) fn cut(text: &str, width: usize) -> String {
     if text.chars().count() <= width {
         return text.to_owned();
@@ -30,13 +30,12 @@ pub(crate) fn cut(text: &str, width: usize) -> String {
     short
 }
 
-/// `text` cut and filled up to exactly `width` characters.
+/// Truncates or pads `text` to exactly `width` characters.
 pub(crate) fn pad(text: &str, width: usize) -> String {
     format!("{:<width$}", cut(text, width))
 }
 
-/// Rows under their headings, in columns as wide as their widest cell; no line longer than
-/// `columns`.
+/// Formats a table. Each column is as wide as its widest cell; lines are truncated to `columns`.
 pub(crate) fn rows<const N: usize>(
     headings: [&str; N],
     rows: &[[String; N]],
@@ -65,7 +64,7 @@ pub(crate) fn rows<const N: usize>(
         .collect()
 }
 
-/// A span in its two largest units: "45s", "3m20s", "4h05m", "12d3h".
+/// Formats a duration in its two largest units: "45s", "3m20s", "4h05m", "12d3h".
 pub(crate) fn span(span: Duration) -> String {
     let seconds = span.as_secs();
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
@@ -77,13 +76,13 @@ pub(crate) fn span(span: Duration) -> String {
     }
 }
 
-/// How long ago an RFC 3339 moment was by this machine's clock; zero for one to come.
+/// The time since an RFC 3339 timestamp by the local clock, or zero if it is in the future.
 pub(crate) fn ago(at: &str) -> Option<Duration> {
     let at = humantime::parse_rfc3339(at).ok()?;
     Some(SystemTime::now().duration_since(at).unwrap_or_default())
 }
 
-/// Milliseconds with three figures: "0.42 ms", "12.3 ms", "850 ms", "3.21 s".
+/// Formats milliseconds with three digits: "0.42 ms", "12.3 ms", "850 ms", "3.21 s".
 pub(crate) fn millis(ms: f64) -> String {
     match ms {
         ms if ms < 9.995 => format!("{ms:.2} ms"),
@@ -93,7 +92,7 @@ pub(crate) fn millis(ms: f64) -> String {
     }
 }
 
-/// The text at `key`, harmless; empty where there is none.
+/// The sanitized text at `key`, or "" if the key is missing.
 pub(crate) fn text(document: &Value, key: &str) -> String {
     match &document[key] {
         Value::Null => String::new(),
@@ -102,7 +101,7 @@ pub(crate) fn text(document: &Value, key: &str) -> String {
     }
 }
 
-/// A count as people read it: "1,234".
+/// Formats a count with thousands separators: "1,234".
 pub(crate) fn thousands(count: usize) -> String {
     let digits = count.to_string();
     let mut grouped = String::new();
@@ -129,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_server_answers_cannot_steer_the_terminal() {
+    fn control_characters_are_replaced() {
         assert_eq!(
             plain("a\u{1b}[31mb\r\nc\u{202e}"),
             "a\u{fffd}[31mb  c\u{fffd}"

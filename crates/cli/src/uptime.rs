@@ -1,4 +1,4 @@
-//! `uptime`: how much of the time targets were up, and how fast they answered; the worst first.
+//! `uptime`: prints uptime and latency statistics, lowest uptime first.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -12,16 +12,16 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{millis, rows, span, text};
 
-/// How many targets are asked for at once.
+/// Number of targets per request.
 const PAGE: &str = "400";
 
 /// Lists uptime.
-pub(crate) fn uptime(node: &Client, wish: &Uptime) -> Result<ExitCode, Failure> {
-    let mut items = match wish.targets.is_empty() {
-        true => all(node, wish)?,
-        false => named(node, wish)?,
+pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<ExitCode, Failure> {
+    let mut items = match arguments.targets.is_empty() {
+        true => all(node, arguments)?,
+        false => named(node, arguments)?,
     };
-    if wish.json {
+    if arguments.json {
         out::json(&json!({ "items": items }));
         return Ok(ExitCode::SUCCESS);
     }
@@ -37,23 +37,28 @@ pub(crate) fn uptime(node: &Client, wish: &Uptime) -> Result<ExitCode, Failure> 
     Ok(ExitCode::SUCCESS)
 }
 
-fn named(node: &Client, wish: &Uptime) -> Result<Vec<Value>, Failure> {
-    let over = query(&[("over", &wish.over)]);
-    let targets = wish.targets.iter();
+fn named(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
+    let over = query(&[("over", &arguments.over)]);
+    let targets = arguments.targets.iter();
     let one = |name: &String| node.get(&format!("/v1/targets/{}/uptime{over}", segment(name)));
     let found: Result<Vec<Value>, _> = targets.map(one).collect();
     Ok(found?)
 }
 
-fn all(node: &Client, wish: &Uptime) -> Result<Vec<Value>, Failure> {
-    let mut pairs = vec![("limit", PAGE), ("over", &wish.over)];
-    pairs.extend(wish.group.as_deref().map(|group| ("group", group)));
-    pairs.extend(wish.label.iter().map(|label| ("label", label.as_str())));
+fn all(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
+    let mut pairs = vec![("limit", PAGE), ("over", &arguments.over)];
+    pairs.extend(arguments.group.as_deref().map(|group| ("group", group)));
+    pairs.extend(
+        arguments
+            .label
+            .iter()
+            .map(|label| ("label", label.as_str())),
+    );
     let (mut items, mut cursor, mut is_partial) = (Vec::new(), None::<String>, false);
     loop {
-        let mut asked = pairs.clone();
-        asked.extend(cursor.as_deref().map(|cursor| ("cursor", cursor)));
-        let mut page = node.get(&format!("/v1/uptime{}", query(&asked)))?;
+        let mut parameters = pairs.clone();
+        parameters.extend(cursor.as_deref().map(|cursor| ("cursor", cursor)));
+        let mut page = node.get(&format!("/v1/uptime{}", query(&parameters)))?;
         if page["silent"][0].is_string() && !is_partial {
             is_partial = true;
             let silent = page["silent"].as_array().into_iter().flatten();

@@ -309,7 +309,8 @@ fn a_node_that_cannot_be_reached_is_exit_1_with_the_way_out() {
         assert_eq!(ended.out, "");
         assert_eq!(
             ended.err.trim_end(),
-            "roundsman: can't reach http://127.0.0.1:1: connection refused; is `roundsman run` up? --api URL names another node"
+            "roundsman: cannot reach http://127.0.0.1:1: connection refused; start a node \
+                 with `roundsman run`, or specify another node with --api URL"
         );
     }
 }
@@ -320,7 +321,9 @@ fn something_that_is_no_node_is_named_as_such() {
     let ended = roundsman(&["members", "--api", &node.url]);
     assert_eq!(ended.code, 1);
     assert!(
-        ended.err.contains("does not answer like a roundsman node"),
+        ended
+            .err
+            .contains("check that this is the address of a roundsman node"),
         "{ended:?}"
     );
 }
@@ -350,6 +353,22 @@ fn help_manual_and_completions_name_every_verb() {
 }
 
 #[test]
+fn help_and_manual_list_every_url_scheme_that_check_accepts() {
+    // The error for an unsupported scheme lists the supported ones.
+    let error = roundsman(&["check", "ldap://x"]).err;
+    let schemes: Vec<&str> = error
+        .split([' ', ',', '\n'])
+        .filter(|word| word.ends_with("://"))
+        .collect();
+    assert!(schemes.len() >= 8, "{error}");
+    for text in [roundsman(&["help", "check"]).out, roundsman(&["man"]).out] {
+        for scheme in &schemes {
+            assert!(text.contains(&format!(" {scheme}")), "{scheme}: {text}");
+        }
+    }
+}
+
+#[test]
 fn explain_tells_the_story_and_names_travel_whole() {
     let document = json!({
         "target": target("a/b c", "down", Some("status 503")),
@@ -374,7 +393,7 @@ fn explain_tells_the_story_and_names_travel_whole() {
     assert_eq!(node.asked()[0].line, "GET /v1/targets/a%2Fb%20c/explain");
     for part in [
         "a/b c is down since 2026-01-02T03:04:05.678Z, for ",
-        "1 of 2 successes in a row that make it up",
+        "1 of 2 successes in a row needed to mark it as up",
         "checked by n1, then n2",
         "next check in 420 ms",
         "failed: status 503",
@@ -383,13 +402,13 @@ fn explain_tells_the_story_and_names_travel_whole() {
         "#3  T0  up -> down  status 503",
         "http.url: http://x/",
         "n1 failed",
-        "n2 silent",
-        "T2  n3, says n2",
-        "not by n4",
+        "n2 did not respond",
+        "T2  n3, reported by n2",
+        "not checked by n4",
     ] {
         assert!(ended.out.contains(part), "{part}: {}", ended.out);
     }
-    assert!(!ended.out.contains("make it down"), "{}", ended.out);
+    assert!(!ended.out.contains("mark it as down"), "{}", ended.out);
     assert_eq!(
         roundsman(&["explain", "a/b c", "--json", "--api", &node.url]).json(),
         document
@@ -560,7 +579,7 @@ fn a_check_with_bad_input_exits_2() {
     for (arguments, said) in [
         (&["check", "ldap://x"][..], "only http://, https://, tcp://"),
         (&["check", "tcp://x"], "tcp://HOST:PORT"),
-        (&["check", "http://x/", "y"], "checked alone"),
+        (&["check", "http://x/", "y"], "only one URL"),
         (
             &["check", "/does/not/exist.yaml", "x"],
             "/does/not/exist.yaml",

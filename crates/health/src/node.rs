@@ -125,7 +125,7 @@ impl Default for Config {
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ConfigError {
     /// No check could ever start.
-    #[error("in_flight_max is 0; give the process more file descriptors")]
+    #[error("in_flight_max is 0; raise the process's file descriptor limit")]
     NoRoom,
     /// The cluster settings are invalid.
     #[error("{0}")]

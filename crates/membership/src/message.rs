@@ -31,10 +31,12 @@ const PREFIX: usize = 5;
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum PacketError {
     /// A newer node wrote it.
-    #[error("wire version {0} is newer than {WIRE_VERSION}; upgrade this node")]
+    #[error(
+        "wire version {0} is newer than the supported version {WIRE_VERSION}; upgrade this node"
+    )]
     TooNew(u8),
     /// Bytes were changed on the way.
-    #[error("checksum differs")]
+    #[error("checksum mismatch")]
     Corrupt,
     /// The bytes arrived as they were sent, and yet make no sense.
     #[error(transparent)]
@@ -366,7 +368,7 @@ fn read_message(kind: u64, mut r: Reader<'_>) -> Result<Message, DecodeError> {
             seq: r.small("seq")?,
             target: NodeId(r.number()?),
             address: read_address(&mut r)?,
-            patience_ms: r.small("patience")?,
+            patience_ms: r.small("timeout")?,
         },
         4 => Message::Nack {
             seq: r.small("seq")?,
@@ -416,7 +418,7 @@ fn read_claim(mut r: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
     let name = r.text()?;
     if !(1..=MAX_NAME).contains(&name.len()) {
         return Err(DecodeError::Unknown {
-            what: "length of a name",
+            what: "name length",
             value: name.len() as u64,
         });
     }
@@ -427,7 +429,7 @@ fn read_claim(mut r: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
         let count = r.number()?;
         if count > MAX_ACCUSERS as u64 {
             return Err(DecodeError::Unknown {
-                what: "count of accusers",
+                what: "accuser count",
                 value: count,
             });
         }
@@ -484,7 +486,7 @@ fn read_address(r: &mut Reader<'_>) -> Result<SocketAddr, DecodeError> {
     } else {
         let value = octets.len() as u64;
         return Err(DecodeError::Unknown {
-            what: "length of an address",
+            what: "address length",
             value,
         });
     };
@@ -503,7 +505,7 @@ fn read_meta(r: &mut Reader<'_>) -> Result<Meta, DecodeError> {
     let zone = r.text()?;
     if zone.len() > MAX_ZONE {
         return Err(DecodeError::Unknown {
-            what: "length of a zone",
+            what: "zone length",
             value: zone.len() as u64,
         });
     }

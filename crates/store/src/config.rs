@@ -136,7 +136,8 @@ pub enum ConfigError {
     },
     /// A record of the store file is not one of ours.
     #[error(
-        "the record under {key:02x?} can't be read: {why}; restore the store file or start with an empty one"
+        "cannot read the record with key {key:02x?}: {why}; restore the store file from a \
+             backup or start with an empty one"
     )]
     Record {
         /// Where it lies.

@@ -179,7 +179,7 @@ impl Store {
                 let fresh = Origin(hash64(&bytes));
                 self.outputs.push_back(Output::Renamed(
                     fresh,
-                    "a new life: nobody can vouch for the counter on the disk",
+                    "restart: the write counter on disk cannot be trusted",
                 ));
                 fresh
             }

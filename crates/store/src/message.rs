@@ -23,16 +23,18 @@ const HEAD: usize = 5;
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DecodeError {
     /// A peer runs a newer version.
-    #[error("wire version {0} is newer than {WIRE_VERSION}; upgrade this node")]
+    #[error(
+        "wire version {0} is newer than the supported version {WIRE_VERSION}; upgrade this node"
+    )]
     TooNew(u8),
     /// The bytes are not what was sent.
-    #[error("checksum differs")]
+    #[error("checksum mismatch")]
     Checksum,
     /// The content can't be read.
     #[error("{0}")]
     Content(#[from] WireError),
     /// A length is beyond its bound.
-    #[error("{what} is {value}, at most {most}")]
+    #[error("{what} is too large: {value} (limit: {most})")]
     TooLong {
         /// Of what.
         what: &'static str,
@@ -261,7 +263,7 @@ impl Message {
             6 => Self::Ack(Origin(fixed(r)?), get_seen(r)?),
             other => {
                 return Err(WireError::Unknown {
-                    what: "kind of message",
+                    what: "message type",
                     value: u64::from(other),
                 }
                 .into());
@@ -305,7 +307,7 @@ fn seq(r: &mut Reader<'_>, last: u64) -> Result<u64, DecodeError> {
     let value = last.saturating_add(r.number()?);
     if value > SEQ_MAX {
         return Err(DecodeError::TooLong {
-            what: "number of a write",
+            what: "sequence number",
             value,
             most: SEQ_MAX,
         });
@@ -387,7 +389,7 @@ fn put_vector(w: &mut Writer, vector: &Vector) {
 
 fn get_vector(r: &mut Reader<'_>) -> Result<Vector, DecodeError> {
     let seen = get_origins(r, "origins")?;
-    let retired = get_origins(r, "retired origins")?;
+    let retired = get_origins(r, "retired origin count")?;
     Ok(Vector { seen, retired })
 }
 
@@ -445,7 +447,7 @@ fn get_lists(r: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<u64>)>, DecodeError>
     let mut lists = Vec::with_capacity(origins);
     for _ in 0..origins {
         let origin = Origin(fixed(r)?);
-        let count = count(r, "live entries", 1)?;
+        let count = count(r, "live entry count", 1)?;
         let mut seqs = Vec::with_capacity(count);
         let mut last = 0_u64;
         for _ in 0..count {

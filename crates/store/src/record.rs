@@ -112,11 +112,11 @@ impl Record {
         let (kind, origin, seq) = parse(&self.key).map_err(|e| wrong(e.to_string()))?;
         let mut reader = Reader::new(content);
         if seq > SEQ_MAX {
-            return Err(wrong(format!("{seq} is no number of a write")));
+            return Err(wrong(format!("invalid sequence number {seq}")));
         }
         let number = |reader: &mut Reader<'_>| match reader.number() {
             Ok(n) if n <= SEQ_MAX => Ok(n),
-            Ok(n) => Err(wrong(format!("{n} is no number of a write"))),
+            Ok(n) => Err(wrong(format!("invalid sequence number {n}"))),
             Err(error) => Err(wrong(error.to_string())),
         };
         let said = match kind {
@@ -138,7 +138,7 @@ impl Record {
                 Said::Gone(spans)
             }
             FLOOR => Said::Floor(number(&mut reader)?),
-            other => return Err(wrong(format!("its kind is {other}"))),
+            other => return Err(wrong(format!("unknown record type {other}"))),
         };
         Ok(Some((origin, said)))
     }

@@ -141,14 +141,14 @@ pub(super) fn all(folder: &Path, only: &str, long: bool) -> Result<Vec<Configura
         let name = file
             .file_stem()
             .and_then(|stem| stem.to_str())
-            .context("a configuration's name is plain text")?;
+            .context("a configuration's file name is not valid UTF-8")?;
         if !name.contains(only) || (name.ends_with("_long") && !long) {
             continue;
         }
         found.push(Configuration::read(name, &fs::read_to_string(&file)?)?);
     }
     if found.is_empty() {
-        bail!("no configuration in {}", folder.display());
+        bail!("no configuration found in {}", folder.display());
     }
     found.sort_by_key(|configuration| configuration.must_fail.is_some());
     Ok(found)
@@ -160,11 +160,15 @@ const END: &str = "<!-- end -->";
 /// Puts `rows` into the table of `file`; what was not checked this time stays as it was.
 pub(super) fn write_table(file: &Path, rows: &[Row]) -> Result<()> {
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
-    let (before, rest) = text.split_once(BEGIN).context("README.md lacks its mark")?;
+    let (before, rest) = text
+        .split_once(BEGIN)
+        .context("README.md has no start marker for the table")?;
     let (table, after) = rest
         .split_once(END)
-        .context("README.md lacks its end mark")?;
-    let folder = file.parent().context("the table lies beside the specs")?;
+        .context("README.md has no end marker for the table")?;
+    let folder = file
+        .parent()
+        .context("the table's file has no parent directory")?;
     let lines = merged(table, rows, |name| {
         folder.join(format!("{name}.cfg")).is_file()
     });

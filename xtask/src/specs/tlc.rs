@@ -91,7 +91,7 @@ impl Tlc {
             fetch(&folder)?;
         }
         if !is_ours(&jar) {
-            bail!("{} is not the jar that we know", jar.display());
+            bail!("{} has an unexpected checksum", jar.display());
         }
         Ok(Self { java, jar })
     }
@@ -112,7 +112,7 @@ impl Tlc {
             .stderr(file.try_clone()?)
             .stdout(file)
             .spawn()
-            .context("can't start java")?;
+            .context("cannot start java")?;
         let (code, is_cut_off) = wait(&mut java)?;
         let said = String::from_utf8_lossy(&fs::read(&told)?).into_owned();
         let _ = fs::remove_dir_all(&own);
@@ -120,7 +120,7 @@ impl Tlc {
         ended.seconds = begun.elapsed().as_secs_f64().round() as u64;
         ended.is_cut_off = is_cut_off;
         if is_cut_off {
-            ended.complaint = format!("not done after {} s", ended.seconds);
+            ended.complaint = format!("timed out after {} s", ended.seconds);
         }
         Ok(ended)
     }

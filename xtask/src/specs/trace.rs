@@ -91,22 +91,22 @@ pub(crate) fn module(text: &str) -> Result<Module> {
         .map(|(at, line)| (at + 1, line.trim()))
         .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let kind = lines.next().map(|(_, line)| line);
-    let (_, nodes) = lines.next().context("a trace names its nodes")?;
+    let (_, nodes) = lines.next().context("the trace has no `nodes` line")?;
     let nodes: Vec<&str> = nodes
         .strip_prefix("nodes ")
-        .context("the second line is `nodes …`")?
+        .context("the second line must be `nodes …`")?
         .split_whitespace()
         .collect();
     ensure!(
         !nodes.is_empty() && nodes.iter().all(|node| is_name(node)),
-        "nodes are named by letters and digits"
+        "node names must contain only letters and digits"
     );
     let rest: Vec<(usize, &str)> = lines.collect();
     ensure!(rest.len() <= MOST_STEPS, "more than {MOST_STEPS} steps");
     match kind {
         Some("trace membership") => membership(&nodes, &rest),
         Some("trace store") => store(&nodes, &rest),
-        _ => bail!("the first line is `trace membership` or `trace store`"),
+        _ => bail!("the first line must be `trace membership` or `trace store`"),
     }
 }
 
@@ -280,7 +280,7 @@ fn store_step<'a>(nodes: &[&str], line: &'a str, extent: &mut Extent<'a>) -> Res
         }
         match field {
             "asks" => {
-                ensure!(is_name(word), "keys are letters and digits");
+                ensure!(is_name(word), "keys must contain only letters and digits");
                 extent.keys.insert(word);
                 asks = word;
             }
@@ -303,7 +303,7 @@ fn store_step<'a>(nodes: &[&str], line: &'a str, extent: &mut Extent<'a>) -> Res
                 extent.reach(&named, life, 0);
                 shown.own = Some(named);
             }
-            _ => bail!("{word} belongs to nothing"),
+            _ => bail!("unexpected token {word}"),
         }
     }
     Ok(format!(
@@ -333,7 +333,7 @@ fn entry<'a>(nodes: &[&str], word: &'a str, extent: &mut Extent<'a>) -> Result<S
     let shape = || format!("{word} is not KEY=ORIGIN#NUMBER");
     let (key, dot) = word.split_once('=').with_context(shape)?;
     let (named, seq) = dot.split_once('#').with_context(shape)?;
-    ensure!(is_name(key), "keys are letters and digits");
+    ensure!(is_name(key), "keys must contain only letters and digits");
     let (named, life) = origin(nodes, named)?;
     let (seq, carries) = seq
         .strip_suffix('*')
@@ -401,8 +401,8 @@ mod tests {
     #[test]
     fn mistakes_are_named_with_their_line() {
         for (text, mistake) in [
-            ("trace x\nnodes n1\n", "the first line is"),
-            ("trace store\nn1 Put\n", "the second line is"),
+            ("trace x\nnodes n1\n", "the first line must be"),
+            ("trace store\nn1 Put\n", "the second line must be"),
             (
                 "trace membership\nnodes n1\nn2 Tick\n",
                 "line 3: unknown node n2",

@@ -1,4 +1,4 @@
-//! A forecast for programs: one document; every span in milliseconds.
+//! The JSON simulation report. All durations are in milliseconds.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use sim::fleet::Promise;
 use sim::fleet::rehearsal::{Breach, Fate, Forecast, Healed, Rehearsal, Share, Spread};
 use world::Host;
 
+use super::scenario::command;
 use super::traffic::Traffic;
-use super::words::command;
 
-/// The whole document.
+/// Builds the report.
 pub(super) fn document(rehearsal: &Rehearsal, forecast: &Forecast) -> Value {
     let bounds = forecast.bounds;
     json!({

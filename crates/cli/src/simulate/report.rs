@@ -1,4 +1,4 @@
-//! A forecast for people: what was measured, beside the bound it was held against.
+//! The human-readable simulation report: each measurement next to its bound.
 
 use std::time::Duration;
 
@@ -6,50 +6,49 @@ use base::Time;
 use sim::fleet::Promise;
 use sim::fleet::rehearsal::{Breach, Fate, Forecast, Healed, Rehearsal, Share, Spread};
 
+use super::scenario::{command, percent, sides};
 use super::spans::{given, measured, moment, rate};
-use super::traffic::{Traffic, middle_and_most};
-use super::words::{command, percent, sides};
+use super::traffic::{Traffic, median_and_max};
 use crate::table::{rows, thousands};
 
-const HEADINGS: [&str; 6] = ["HOW LONG IT TOOK", "COUNT", "MEDIAN", "P99", "MAX", "BOUND"];
+const HEADINGS: [&str; 6] = ["DURATION", "COUNT", "MEDIAN", "P99", "MAX", "BOUND"];
 
-/// The report, line by line; none longer than `columns`, but the command to see a broken promise
-/// again, which is whole.
+/// Formats the report. Lines fit in `columns`, except for the command that reproduces a violation.
 pub(super) fn lines(rehearsal: &Rehearsal, forecast: &Forecast, columns: usize) -> Vec<String> {
-    let mut lines = folded(&what(rehearsal), columns);
+    let mut lines = wrap(&scenario(rehearsal), columns);
     lines.push(String::new());
     lines.extend(rows(HEADINGS, &spans(forecast), columns));
     lines.push(String::new());
     for text in counts(rehearsal, forecast) {
-        lines.extend(folded(&text, columns));
+        lines.extend(wrap(&text, columns));
     }
     let mut happened: Vec<(Time, String)> = Vec::new();
     let kills = forecast.kills.iter();
     happened.extend(kills.map(|fate| (fate.at, killed(fate, rehearsal))));
     let partitions = forecast.partitions.iter();
     let equal = forecast.bounds.equal;
-    happened.extend(partitions.map(|healed| (healed.from, parted(healed, equal))));
+    happened.extend(partitions.map(|healed| (healed.from, partitioned(healed, equal))));
     happened.sort();
     if !happened.is_empty() {
         lines.push(String::new());
     }
     for (_, text) in happened {
-        lines.extend(folded(&text, columns));
+        lines.extend(wrap(&text, columns));
     }
     lines.push(String::new());
     if rehearsal.nodes > 1 {
-        lines.extend(folded(&traffic(forecast), columns));
+        lines.extend(wrap(&traffic(forecast), columns));
         lines.push(String::new());
     }
     lines.extend(verdict(rehearsal, forecast, columns));
     lines
 }
 
-/// What was tried out.
-fn what(rehearsal: &Rehearsal) -> String {
+/// Describes the scenario.
+fn scenario(rehearsal: &Rehearsal) -> String {
     let lost = match rehearsal.loss {
         0 => String::new(),
-        loss => format!(", {} % of datagrams lost", percent(loss)),
+        loss => format!(", {} % packet loss", percent(loss)),
     };
     format!(
         "{}, {} for {}, seed {}{lost}. Each target is checked every {}, timeout {}, fall {}, rise {}, \
@@ -74,10 +73,10 @@ fn failing(rehearsal: &Rehearsal) -> String {
         }
         0 => {
             let least = given(rehearsal.least_span_of_outages());
-            format!("No target fails: with this interval that needs --for {least}.")
+            format!("No target fails: with this interval, outages require --for {least} or more.")
         }
         1 => "1 target fails once.".to_owned(),
-        count => format!("{} targets fail, once each.", thousands(count as usize)),
+        count => format!("{} targets fail once each.", thousands(count as usize)),
     }
 }
 
@@ -85,24 +84,28 @@ fn spans(forecast: &Forecast) -> Vec<[String; 6]> {
     let bounds = forecast.bounds;
     let later = |bound: Duration| bound + bounds.detection;
     let mut spans = vec![
+        row("outage visible on all nodes", forecast.shown, bounds.outage),
         row(
-            "outage until shown everywhere",
-            forecast.shown,
-            bounds.outage,
-        ),
-        row(
-            "recovery until shown everywhere",
+            "recovery visible on all nodes",
             forecast.recovered,
             bounds.recovery,
         ),
     ];
     if forecast.shown_late.count > 0 {
         let bound = later(bounds.outage);
-        spans.push(row("outage near a fault", forecast.shown_late, bound));
+        spans.push(row(
+            "outage near an injected fault",
+            forecast.shown_late,
+            bound,
+        ));
     }
     if forecast.recovered_late.count > 0 {
         let bound = later(bounds.recovery);
-        spans.push(row("recovery near a fault", forecast.recovered_late, bound));
+        spans.push(row(
+            "recovery near an injected fault",
+            forecast.recovered_late,
+            bound,
+        ));
     }
     let longest = forecast.gap.map(|gap| measured(gap.span));
     let none = || "-".to_owned();
@@ -134,7 +137,8 @@ fn row(what: &str, spread: Spread, bound: Duration) -> [String; 6] {
 
 fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
     let mut texts = vec![format!(
-        "False alarms: {}. Outages missed: {}. Written down: {}, unknown for lack of votes: {}.",
+        "False alarms: {}. Outages missed: {}. Transitions to down: {}. Transitions to \
+             unknown for lack of votes: {}.",
         thousands(forecast.false_alarms as usize),
         thousands(forecast.missed as usize),
         thousands(forecast.downs as usize),
@@ -142,17 +146,17 @@ fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
     )];
     if forecast.unseen > 0 {
         texts.push(format!(
-            "{} ended before every node had shown it, near a fault.",
+            "{} near an injected fault ended before all nodes showed the target as down.",
             counted(forecast.unseen as u64, "outage")
         ));
     }
     let most = forecast.most.map(|(target, count)| {
         let (due, percent) = (forecast.due_each, forecast.bounds.checks_percent);
         let allowed = due * percent / 100;
-        format!(" Most for one target: {count} of {due} due (t{target}); outside faults at most {allowed}.")
+        format!(" The most frequently checked target (t{target}) had {count} checks of {due} scheduled; the limit without faults is {allowed}.")
     });
     texts.push(format!(
-        "Checks: {} of {} due.{}",
+        "Checks: {} run, {} scheduled.{}",
         thousands(forecast.checks as usize),
         thousands(forecast.due as usize),
         most.unwrap_or_default()
@@ -160,14 +164,15 @@ fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
     if let Some(gap) = forecast.gap {
         let until = moment(gap.until.since(Time::ZERO));
         texts.push(format!(
-            "The longest gap was t{}'s, up to {until}; first checks come early and are not counted.",
+            "The longest gap between checks was for t{} and ended at {until}. Initial \
+                 checks run early and are not counted.",
             gap.target
         ));
     }
     if rehearsal.nodes > 1 {
         let opinions: u64 = forecast.shares.iter().map(|share| share.opinions).sum();
         texts.push(format!(
-            "Other nodes were asked for {} before down was written.",
+            "Nodes ran {} to confirm failures seen by other nodes.",
             counted(opinions, "probe")
         ));
     }
@@ -176,28 +181,31 @@ fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
 
 fn killed(fate: &Fate, rehearsal: &Rehearsal) -> String {
     let at = given(fate.at.since(Time::ZERO));
-    let back = fate.returns.map_or("stayed dead".to_owned(), |back| {
-        format!("came back at {}", given(back.since(Time::ZERO)))
+    let back = fate.returns.map_or("not restarted".to_owned(), |back| {
+        format!("restarted at {}", given(back.since(Time::ZERO)))
     });
     let dead = match fate.dead {
         _ if rehearsal.nodes == 1 => String::new(),
-        Some(dead) => format!(" All others held it for dead after {}.", measured(dead)),
-        None => " Not all others held it for dead in that time.".to_owned(),
+        Some(dead) => format!(
+            " All other nodes declared it dead within {}.",
+            measured(dead)
+        ),
+        None => " Some nodes did not declare it dead while it was down.".to_owned(),
     };
     let taken = fate.taken_over;
     let targets = match (fate.targets, taken.count) {
         (0, _) => " It had no targets.".to_owned(),
         (targets, 0) => format!(
-            " Nobody checked its {} any more.",
+            " No node took over its {}.",
             counted(targets as u64, "target")
         ),
         (targets, again) => {
             let left = match targets - again {
                 0 => String::new(),
-                left => format!("; {left} not before the end"),
+                left => format!("; {left} had no further check before the simulation ended"),
             };
             format!(
-                " Its {} had their next check after {} (median), {} (max){left}.",
+                " The next check of its {} came after {} (median), {} (max){left}.",
                 counted(targets as u64, "target"),
                 measured(taken.median),
                 measured(taken.max)
@@ -210,15 +218,15 @@ fn killed(fate: &Fate, rehearsal: &Rehearsal) -> String {
     )
 }
 
-fn parted(healed: &Healed, bound: Duration) -> String {
+fn partitioned(healed: &Healed, bound: Duration) -> String {
     let at = |time: Time| given(time.since(Time::ZERO));
     let after = |span: Option<Duration>| {
-        span.map_or("not before the end".to_owned(), |span| {
+        span.map_or("not within the simulation".to_owned(), |span| {
             format!("after {}", measured(span))
         })
     };
     format!(
-        "{}  {} were parted until {}. Then all were together {}, and answered equally {} (bound {}).",
+        "{}  {} were partitioned until {}. Membership converged: {}. Target states converged: {} (bound {}).",
         at(healed.from),
         sides(&healed.sides, " / "),
         at(healed.until),
@@ -232,7 +240,7 @@ fn traffic(forecast: &Forecast) -> String {
     let of = |traffic: fn(&Share) -> u64| {
         let shares = forecast.shares.iter();
         let ran = shares.filter(|share| !share.ran.is_zero());
-        middle_and_most(
+        median_and_max(
             ran.map(|share| (traffic(share), share.host.0 + 1))
                 .collect(),
         )
@@ -241,11 +249,11 @@ fn traffic(forecast: &Forecast) -> String {
     let received = of(|share| Traffic::received(share).bytes_per_second);
     let datagrams = of(|share| Traffic::sent(share).tenths_of_datagrams_per_second);
     let (Some(sent), Some(received), Some(datagrams)) = (sent, received, datagrams) else {
-        return "Nothing was sent.".to_owned();
+        return "No traffic was sent.".to_owned();
     };
     format!(
-        "A node sent {} (median), {} at most (n{}); received {}, {} at most (n{}); {}.{} datagrams \
-         a second. Counted with seals, UDP and IPv4 headers; probes are not counted.",
+        "Traffic per node: sent {} (median), {} (max, n{}); received {} (median), {} (max, n{}); {}.{} datagrams \
+         per second. This includes encryption overhead and UDP and IPv4 headers, but not probes.",
         rate(sent.0),
         rate(sent.1),
         sent.2,
@@ -259,13 +267,13 @@ fn traffic(forecast: &Forecast) -> String {
 
 fn verdict(rehearsal: &Rehearsal, forecast: &Forecast, columns: usize) -> Vec<String> {
     if forecast.broken.is_empty() {
-        return vec!["Every promise was kept.".to_owned()];
+        return vec!["All invariants held.".to_owned()];
     }
     let mut lines = Vec::new();
     for breach in &forecast.broken {
-        lines.extend(folded(&broken(breach), columns));
+        lines.extend(wrap(&broken(breach), columns));
     }
-    lines.push(format!("Seed {}. To see it again:", rehearsal.seed));
+    lines.push(format!("Seed {}. To reproduce:", rehearsal.seed));
     lines.push(command(rehearsal));
     lines
 }
@@ -277,23 +285,26 @@ fn broken(breach: &Breach) -> String {
         .map_or(String::new(), |host| format!(" on n{}", host.0 + 1));
     let count = match breach.count {
         1 => String::new(),
-        count => format!(" ({} times in all)", thousands(count as usize)),
+        count => format!(" ({} times in total)", thousands(count as usize)),
     };
-    let words = promise(breach.promise);
-    format!("BROKEN at {at}{on}: {words}: {}{count}.", breach.how)
+    let name = invariant(breach.promise);
+    format!(
+        "INVARIANT VIOLATED at {at}{on}: {name}: {}{count}.",
+        breach.how
+    )
 }
 
-/// A promise in a few words.
-const fn promise(promise: Promise) -> &'static str {
+/// A short description of an invariant.
+const fn invariant(promise: Promise) -> &'static str {
     match promise {
         Promise::NoFalseAlarm => "no false alarm",
-        Promise::NoMissedOutage => "every outage and recovery is shown in time",
+        Promise::NoMissedOutage => "every outage and recovery is detected in time",
         Promise::NoneUnchecked => "no target goes unchecked",
-        Promise::Equal => "all nodes answer equally",
-        Promise::PlainOrder => "states come in their order",
-        Promise::HonestAge => "ages are honest",
+        Promise::Equal => "all nodes report the same state",
+        Promise::PlainOrder => "state transitions are in order",
+        Promise::HonestAge => "reported ages are accurate",
         Promise::NoBurst => "no burst of checks",
-        Promise::ReadYourWrites => "no answer older than a version that was asked for",
+        Promise::ReadYourWrites => "a read is never older than the requested version",
     }
 }
 
@@ -302,9 +313,9 @@ fn counted(count: u64, what: &str) -> String {
     format!("{} {what}{plural}", thousands(count as usize))
 }
 
-/// Lines of words, none longer than `columns`, if no word is; what follows the first is indented
-/// as far as the text after a double space in it.
-fn folded(text: &str, columns: usize) -> Vec<String> {
+/// Wraps `text` at `columns`. If it contains a double space, continuation lines are indented to the
+/// position after it.
+fn wrap(text: &str, columns: usize) -> Vec<String> {
     let indent = text.find("  ").map_or(0, |at| at + 2);
     let mut lines = Vec::new();
     let mut line = String::new();

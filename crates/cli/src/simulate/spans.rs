@@ -1,8 +1,9 @@
-//! Times and counts of a report, in whole numbers: the same bytes on every machine.
+//! Formats durations and rates with integer arithmetic, so that output is identical on every
+//! machine.
 
 use std::time::Duration;
 
-/// A span or moment as a person would give it: "1m30s", "2h", "500ms", "0s".
+/// Formats a duration as it would be written in an argument: "1m30s", "2h", "500ms", "0s".
 pub(super) fn given(span: Duration) -> String {
     let millis = span.as_millis();
     let parts = [
@@ -22,7 +23,7 @@ pub(super) fn given(span: Duration) -> String {
     }
 }
 
-/// A measured span to a tenth of a second, a long one to a second: "34.5 s", "12m5s".
+/// Formats a measured duration to a tenth of a second, or to a second if long: "34.5 s", "12m5s".
 pub(super) fn measured(span: Duration) -> String {
     let tenths = (span.as_millis() + 50) / 100;
     if tenths < 6_000 {
@@ -32,12 +33,12 @@ pub(super) fn measured(span: Duration) -> String {
     }
 }
 
-/// A measured moment to a second: "1m23s".
+/// Formats a time to the nearest second: "1m23s".
 pub(super) fn moment(span: Duration) -> String {
     given(Duration::from_secs((span.as_millis() as u64 + 500) / 1_000))
 }
 
-/// Bytes a second: "812 B/s", "1.2 kB/s", "3.4 MB/s".
+/// Formats bytes per second: "812 B/s", "1.2 kB/s", "3.4 MB/s".
 pub(super) fn rate(bytes: u64) -> String {
     match bytes {
         0..1_000 => format!("{bytes} B/s"),

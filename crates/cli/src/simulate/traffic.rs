@@ -1,15 +1,14 @@
-//! Bytes as the network would carry them, a second.
+//! Network traffic rates of simulated nodes.
 
 use sim::fleet::rehearsal::Share;
 use transport::{DATAGRAM_EXTRA, MESSAGE_EXTRA};
 use world::Bytes;
 
-/// One direction of one node, a second.
+/// The traffic of one node in one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Traffic {
-    /// With seals and the headers of UDP and IPv4; what TCP adds is not counted.
+    /// Includes encryption overhead and UDP and IPv4 headers, but not TCP overhead.
     pub(super) bytes_per_second: u64,
-    /// In tenths.
     pub(super) tenths_of_datagrams_per_second: u64,
 }
 
@@ -36,8 +35,8 @@ impl Traffic {
     }
 }
 
-/// The median, the most, and whose it is; `None` of nothing.
-pub(super) fn middle_and_most(mut all: Vec<(u64, u32)>) -> Option<(u64, u64, u32)> {
+/// Returns the median, the maximum and the node with the maximum, or `None` if `all` is empty.
+pub(super) fn median_and_max(mut all: Vec<(u64, u32)>) -> Option<(u64, u64, u32)> {
     all.sort_by_key(|&(value, node)| (value, std::cmp::Reverse(node)));
     let (middle, _) = *all.get(all.len().div_ceil(2).checked_sub(1)?)?;
     let (most, node) = *all.last()?;
@@ -51,8 +50,8 @@ mod tests {
     #[test]
     fn the_first_node_with_the_most_is_named() {
         let all = vec![(5, 1), (9, 2), (9, 3), (1, 4)];
-        assert_eq!(middle_and_most(all), Some((5, 9, 2)));
-        assert_eq!(middle_and_most(vec![(7, 1)]), Some((7, 7, 1)));
-        assert_eq!(middle_and_most(Vec::new()), None);
+        assert_eq!(median_and_max(all), Some((5, 9, 2)));
+        assert_eq!(median_and_max(vec![(7, 1)]), Some((7, 7, 1)));
+        assert_eq!(median_and_max(Vec::new()), None);
     }
 }

@@ -68,14 +68,14 @@ fn a_report_for_people_states_bounds_and_fits_into_80_columns() {
     for part in [
         "4 nodes, 8 targets for 2m, seed 1.",
         "BOUND",
-        "outage until shown everywhere",
+        "outage visible on all nodes",
         "gap between two checks",
         "False alarms: 0. Outages missed: 0.",
-        "30s  n2 was killed and came back at 50s.",
-        "had their next check after",
-        "1m10s  n1,n2 / n3,n4 were parted until 1m30s.",
-        "answered equally after",
-        "Every promise was kept.",
+        "30s  n2 was killed and restarted at 50s.",
+        "The next check of its",
+        "1m10s  n1,n2 / n3,n4 were partitioned until 1m30s.",
+        "Target states converged: after",
+        "All invariants held.",
     ] {
         let text = ended.out.split_whitespace().collect::<Vec<_>>().join(" ");
         let part = part.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -85,7 +85,7 @@ fn a_report_for_people_states_bounds_and_fits_into_80_columns() {
         let line = ended.out.lines().find(|line| line.starts_with(name));
         line.expect(name).split_whitespace().count()
     };
-    assert!(second("outage until") > 8, "{}", ended.out);
+    assert!(second("outage visible") > 9, "{}", ended.out);
 }
 
 #[test]
@@ -162,13 +162,13 @@ fn a_broken_promise_is_exit_1_and_the_command_shows_it_again() {
     ];
     let ended = simulate(&words);
     assert_eq!(ended.code, 1, "{ended:?}");
-    assert!(ended.out.contains("BROKEN at "), "{}", ended.out);
-    assert!(ended.out.contains("no false alarm: t"), "{}", ended.out);
     assert!(
-        ended.out.contains("Seed 2. To see it again:"),
+        ended.out.contains("INVARIANT VIOLATED at "),
         "{}",
         ended.out
     );
+    assert!(ended.out.contains("no false alarm: t"), "{}", ended.out);
+    assert!(ended.out.contains("Seed 2. To reproduce:"), "{}", ended.out);
     let command = ended.out.lines().last().expect("a command");
     let again: Vec<&str> = command.split(' ').skip(1).collect();
     assert_eq!(roundsman(&again).out, ended.out);
@@ -199,10 +199,13 @@ fn a_mutation_is_for_those_who_know_it() {
 #[test]
 fn bad_words_are_exit_2_with_one_line() {
     for (words, said) in [
-        (&["--nodes", "0"][..], "--nodes 0: give 1 to 200 nodes"),
-        (&["--kill", "9@60s"], "--kill 9@60s: there is no node '9'"),
-        (&["--kill", "1@5m"], "the run is over after 2m"),
-        (&["--partition", "1,2@60s"], "--partition 1,2@60s: write"),
+        (
+            &["--nodes", "0"][..],
+            "--nodes 0: must be between 1 and 200",
+        ),
+        (&["--kill", "9@60s"], "--kill 9@60s: unknown node '9'"),
+        (&["--kill", "1@5m"], "the simulation ends at 2m"),
+        (&["--partition", "1,2@60s"], "--partition 1,2@60s: expected"),
         (&["--loss", "200"], "--loss 200: "),
         (
             &["--timeout", "3s"],
@@ -234,6 +237,6 @@ fn odd_fleets_are_tried_out_like_any_other() {
     ] {
         let ended = simulate(words);
         assert_eq!(ended.code, 0, "{words:?}: {ended:?}");
-        assert!(ended.out.contains("Every promise was kept."), "{ended:?}");
+        assert!(ended.out.contains("All invariants held."), "{ended:?}");
     }
 }

@@ -83,7 +83,7 @@ impl End {
     #[must_use]
     pub const fn words(self) -> &'static str {
         match self {
-            Self::Well => "well again",
+            Self::Well => "recovered",
             Self::Paused => "paused",
             Self::Gone => "deleted",
         }

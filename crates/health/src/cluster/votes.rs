@@ -42,19 +42,19 @@ impl Ruling {
             Self::Down => "down",
             Self::Outvoted => "outvoted",
             Self::Unconfirmed => "unconfirmed",
-            Self::Alone => "down, seen by one",
+            Self::Alone => "down, observed by one node",
         }
     }
 }
 
-/// Who said what, for a line of a log: `n1 failed, n2 passed, n3 silent`.
+/// Formats votes for a log line: `n1 failed, n2 passed, n3 did not respond`.
 #[must_use]
 pub fn votes_in_words(votes: &[Vote]) -> String {
     let words = votes.iter().map(|vote| {
         let finding = match vote.passed {
             Some(true) => "passed",
             Some(false) => "failed",
-            None => "silent",
+            None => "did not respond",
         };
         format!("{} {finding}", vote.node)
     });

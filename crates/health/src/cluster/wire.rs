@@ -55,7 +55,7 @@ impl PeerVersions {
     pub(super) const fn new(newest: u8) -> Self {
         assert!(
             newest >= WIRE_OLDEST && newest <= WIRE,
-            "this build speaks no such version"
+            "this build does not support that wire version"
         );
         Self {
             newest,

@@ -209,7 +209,7 @@ impl Job {
             return (Finding::Failed(Reason::Reported), words.to_owned());
         }
         if self.due(push, now).is_none() {
-            let why = "the schedule has no runs, or this node does not know its time zone";
+            let why = "the schedule has no runs, or its time zone is unknown on this node";
             return (Finding::Inconclusive(Doubt::Unable), why.to_owned());
         }
         // Only a heartbeat ends an outage. A longer period, a pause or another clock does not.
@@ -217,7 +217,7 @@ impl Job {
             || self.record.last.is_none() && status.is_outage();
         if !stays_down && self.overdue(push, now).is_zero() {
             let last = self.record.last.as_ref();
-            let words = last.map_or("no heartbeat has come yet", |last| &last.words);
+            let words = last.map_or("no heartbeat received yet", |last| &last.words);
             return (Finding::Passed, words.to_owned());
         }
         if !stays_down && let Some(why) = self.reason_to_wait(push, status, now) {
@@ -225,12 +225,12 @@ impl Job {
         }
         let age = span(self.age(now));
         let expected = match push.schedule {
-            Some(_) => "on its schedule".to_owned(),
+            Some(_) => "on schedule".to_owned(),
             None => format!("every {}", span(push.every)),
         };
         let detail = match self.record.last {
-            Some(_) => format!("the last came {age} ago, expected {expected}"),
-            None => "none has come yet".to_owned(),
+            Some(_) => format!("last received {age} ago, expected {expected}"),
+            None => "no heartbeat received yet".to_owned(),
         };
         (Finding::Failed(Reason::Missed), detail)
     }
@@ -244,7 +244,8 @@ impl Job {
         let resumed = status.recent.iter().rfind(|t| t.from == State::Paused)?.at;
         let wait = now.calendar.due_after(push, resumed)?;
         let since = Duration::from_millis(now.wall.0.abs_diff(resumed.0));
-        (since <= wait.saturating_add(push.grace)).then_some("no run was due since the pause ended")
+        (since <= wait.saturating_add(push.grace))
+            .then_some("no run has been due since the target was resumed")
     }
 }
 

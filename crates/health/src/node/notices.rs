@@ -83,12 +83,12 @@ impl Node {
         let row = self.rows.get(slot);
         let unable = row.and_then(|row| self.yielding.unable.get(row.name()));
         match members.find(|member| member.name == *owner) {
-            None => "the owner is gone",
-            Some(member) if member.standing == Standing::Draining => "the owner gives all away",
+            None => "the owner left or failed",
+            Some(member) if member.standing == Standing::Draining => "the owner is draining",
             _ if unable.is_some_and(|nodes| nodes.contains(owner)) => {
-                "the owner can't check it, or was outvoted"
+                "the owner cannot probe the target or was outvoted"
             }
-            Some(_) => "the new owner comes first in its order",
+            Some(_) => "the new owner has a higher priority for the target",
         }
     }
 

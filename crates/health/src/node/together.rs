@@ -363,7 +363,7 @@ fn people_are_told_who_was_asked_what_was_ruled_and_who_took_over() {
     }
     scene.kill(owner);
     scene.run(15);
-    let took = |n: &Notice| matches!(n, Notice::Moved { is_taken: true, why: "the owner is gone", first, .. } if first.iter().any(|t| &**t == "t1"));
+    let took = |n: &Notice| matches!(n, Notice::Moved { is_taken: true, why: "the owner left or failed", first, .. } if first.iter().any(|t| &**t == "t1"));
     let takers = (0..3).filter(|at| told(&scene, *at, &took) == 1).count();
     assert_eq!(takers, 1);
 }

@@ -101,7 +101,7 @@ impl Judge<'_> {
     }
 
     fn names(&self, hosts: &[Option<Host>]) -> String {
-        let name = |host: &Option<Host>| host.map_or("somebody gone".into(), |h| self.name(h));
+        let name = |host: &Option<Host>| host.map_or("a former node".into(), |h| self.name(h));
         let names: Vec<Arc<str>> = hosts.iter().map(name).collect();
         names.join(", ")
     }
@@ -243,7 +243,8 @@ impl Judge<'_> {
         };
         if failing * 2 <= seats {
             let how = format!(
-                "{name} was written down by {} at {at}: of {seats} asked, {failing} can have seen it fail; asked {}",
+                "{name} was marked down by {} at {at}, but at most {failing} of {seats} \
+                     voters can have seen it fail (voters: {})",
                 self.name(written.by),
                 self.names(&asked)
             );
@@ -294,7 +295,8 @@ impl Judge<'_> {
         let members = self.members(written.at) - self.unknown_returns(written.at, view);
         if heard * 2 <= members {
             let how = format!(
-                "{name} was written down by {}, who can have heard {heard} of {members}",
+                "{name} was marked down by {}, which could reach at most {heard} of \
+                     {members} members",
                 self.name(written.by)
             );
             return Err((Promise::NoFalseAlarm, how));
@@ -485,7 +487,9 @@ impl Judge<'_> {
                 let is_stale = freshness.is_some_and(|freshness| freshness.is_stale);
                 let is_excused = is_stale && self.trouble.has_cuts(now);
                 if !allows.contains(&shown) && !is_excused {
-                    let how = format!("{name} is {shown:?}, and is {state:?} since {since}");
+                    let how = format!(
+                        "{name} is reported as {shown:?}, but has been {state:?} since {since}"
+                    );
                     return Err((Some(host), (Promise::NoMissedOutage, how)));
                 }
             }

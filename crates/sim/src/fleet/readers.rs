@@ -174,16 +174,17 @@ fn is_not_older(world: &World<Process>, reader: &Waiting, ledger: &Ledger) -> Re
                 return Ok(());
             }
             breach(format!(
-                "{token} is said to be shown, but {} is not there",
+                "{token} is reported as applied, but {} is missing",
                 op.name
             ))
         }
         Some(Some(label)) if label != put.0 && is_before(ledger, label, put.0) => breach(format!(
-            "{token} (put {}) is said to be shown, but {} is as put {label} made it",
+            "{token} (put {}) is reported as applied, but {} has the definition from put \
+                 {label}",
             put.0, op.name
         )),
         Some(Some(_)) => Ok(()),
-        Some(None) => breach(format!("{} is as nobody made it", op.name)),
+        Some(None) => breach(format!("{} has a definition that no client wrote", op.name)),
     }
 }
 

@@ -95,18 +95,18 @@ impl Node {
         let mut troubles = BTreeMap::new();
         let late = self.untold.late_owners().map(|id| cluster.name_of(id));
         for name in late.filter(lives) {
-            troubles.insert(name, "its targets are not checked in time");
+            troubles.insert(name, "the node's checks are overdue");
         }
         for name in self.alerting.isolated.iter().filter(|name| lives(name)) {
             troubles.insert(
                 Arc::clone(name),
-                "it reaches no target; the others check them",
+                "the node cannot reach any target; other nodes have taken over its checks",
             );
         }
         if cluster.membership.living() >= dead.len() {
             let dead = dead
                 .into_iter()
-                .map(|name| (name, "it does not answer the others"));
+                .map(|name| (name, "the node does not respond to other nodes"));
             troubles.extend(dead);
         }
         troubles

@@ -60,7 +60,8 @@ impl Judge<'_> {
         let name = row.name();
         let passed = self.ledger.passed.get(name);
         if row.state() == State::Up && passed.is_none_or(|at| *at < claimed) {
-            let how = format!("{name} is up as of {checked}, and last passed at {passed:?}");
+            let how =
+                format!("{name} is reported as up as of {checked}, but last passed at {passed:?}");
             return Err((Promise::HonestAge, how));
         }
         let written = self.ledger.written.get(name);
@@ -75,7 +76,8 @@ impl Judge<'_> {
         });
         match missed {
             Some(missed) => {
-                let how = format!("{name} is said to be as of {checked}, without {missed:?}");
+                let how =
+                    format!("{name} is reported as current as of {checked}, but lacks {missed:?}");
                 Err((Promise::HonestAge, how))
             }
             None => Ok(()),

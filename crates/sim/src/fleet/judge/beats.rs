@@ -65,7 +65,7 @@ impl Judge<'_> {
         let beat = Time((now + EARLY).0.saturating_sub(micros(off)));
         let makes_up = before.is_none() && self.makes_up(now, host, definition, (beat, checked));
         if is_off && !makes_up && !self.may_be_late(now, host, name, beat) {
-            let how = format!("{name} was checked {off:?} after its beat");
+            let how = format!("{name} was checked {off:?} after its scheduled time");
             return Err((Promise::NoBurst, how));
         }
         self.not_too_often(now, definition)

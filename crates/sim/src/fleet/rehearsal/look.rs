@@ -172,9 +172,9 @@ impl Stage<'_> {
         self.look.missed += u64::from(state == State::Down);
         let name = &self.course.file[target].name;
         let shown = self.look.table[host.index()][target];
-        let shown = shown.map_or("not there", |(state, _)| state.name());
+        let shown = shown.map_or("missing", |(state, _)| state.name());
         let how = format!(
-            "{name} is {shown} on {}, and is {} for everybody since {since}",
+            "{name} is {shown} on {}, but has been {} from every node since {since}",
             self.name(host),
             state.name()
         );
@@ -212,14 +212,17 @@ impl Stage<'_> {
         let shown = running.iter().map(|&at| {
             let host = Host(u32::try_from(at).expect("few"));
             let shown = self.look.table[at][target];
-            let shown = shown.map_or("not there".to_owned(), |(state, number)| {
+            let shown = shown.map_or("missing".to_owned(), |(state, number)| {
                 format!("{} (transition {number})", state.name())
             });
             format!("{shown} on {}", self.name(host))
         });
         let shown: Vec<String> = shown.collect();
         let name = &self.course.file[target].name;
-        format!("{name} differs since {since}: {}", shown.join(", "))
+        format!(
+            "nodes have disagreed about {name} since {since}: {}",
+            shown.join(", ")
+        )
     }
 
     /// Nothing has begun or ended for so long, nothing is cut, and links are good.

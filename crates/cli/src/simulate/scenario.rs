@@ -1,6 +1,4 @@
-//! The words of the command line as a rehearsal, and back as a command that can be given again.
-//!
-//! Whatever is wrong is named in one line, with both values and the way out.
+//! Converts command-line arguments to a simulation scenario, and a scenario back to a command.
 
 use std::time::Duration;
 
@@ -13,7 +11,7 @@ use super::spans::given;
 use crate::arguments::Simulate;
 use crate::table::{plain, thousands};
 
-/// The longest run.
+/// Maximum simulated duration.
 const SPAN_MAX: Duration = Duration::from_hours(24);
 
 const DEFECTS: [(&str, Defect); 8] = [
@@ -27,35 +25,35 @@ const DEFECTS: [(&str, Defect); 8] = [
     ("boot-overrules", Defect::BootOverrules),
 ];
 
-/// What the words mean; or what is wrong with them.
-pub(super) fn rehearsal(words: &Simulate) -> Result<Rehearsal, String> {
+/// Validates the arguments and builds the scenario. An error is a single line.
+pub(super) fn rehearsal(arguments: &Simulate) -> Result<Rehearsal, String> {
     let mut rehearsal = Rehearsal {
-        nodes: words.nodes,
-        targets: words.targets,
-        span: words.span,
-        seed: words.seed,
-        loss: loss(&words.loss)?,
-        outages: words.outages,
-        interval: words.interval,
-        timeout: words
+        nodes: arguments.nodes,
+        targets: arguments.targets,
+        span: arguments.span,
+        seed: arguments.seed,
+        loss: loss(&arguments.loss)?,
+        outages: arguments.outages,
+        interval: arguments.interval,
+        timeout: arguments
             .timeout
-            .unwrap_or_else(|| Duration::from_secs(2).min(words.interval)),
+            .unwrap_or_else(|| Duration::from_secs(2).min(arguments.interval)),
         rule: Rule {
-            fall: words.fall,
-            of: words.fall,
-            rise: words.rise,
+            fall: arguments.fall,
+            of: arguments.fall,
+            rise: arguments.rise,
         },
-        confirm: words.confirm,
-        defect: words.mutation.as_deref().map(mutation).transpose()?,
+        confirm: arguments.confirm,
+        defect: arguments.mutation.as_deref().map(mutation).transpose()?,
         ..Rehearsal::default()
     };
     sizes(&rehearsal)?;
-    for text in &words.kill {
+    for text in &arguments.kill {
         let kill =
             kill(&rehearsal, text).map_err(|why| format!("--kill {}: {why}", plain(text)))?;
         rehearsal.kills.push(kill);
     }
-    for text in &words.partition {
+    for text in &arguments.partition {
         let partition = partition(&rehearsal, text);
         let partition = partition.map_err(|why| format!("--partition {}: {why}", plain(text)))?;
         rehearsal.partitions.push(partition);
@@ -69,19 +67,20 @@ fn sizes(rehearsal: &Rehearsal) -> Result<(), String> {
     let Rehearsal { nodes, targets, .. } = rehearsal;
     if !(1..=Rehearsal::NODES_MAX).contains(nodes) {
         let most = Rehearsal::NODES_MAX;
-        return Err(format!("--nodes {nodes}: give 1 to {most} nodes"));
+        return Err(format!("--nodes {nodes}: must be between 1 and {most}"));
     }
     let rows = u64::from(*nodes) * u64::from(*targets);
     if rows > Rehearsal::ROWS_MAX {
         let most = Rehearsal::ROWS_MAX / u64::from(*nodes);
         return Err(format!(
-            "--targets {targets}: with {nodes} nodes give at most {}, or take fewer nodes",
+            "--targets {targets}: the limit for {nodes} nodes is {}; reduce --targets or \
+                 --nodes",
             thousands(usize::try_from(most).unwrap_or(usize::MAX))
         ));
     }
     let span = rehearsal.span;
     if span < Duration::from_secs(1) || span > SPAN_MAX {
-        return Err(format!("--for {}: give 1s to 24h", given(span)));
+        return Err(format!("--for {}: must be between 1s and 24h", given(span)));
     }
     let is_fine = |span: Duration| span.subsec_nanos().is_multiple_of(1_000_000);
     for (name, span) in [
@@ -90,7 +89,9 @@ fn sizes(rehearsal: &Rehearsal) -> Result<(), String> {
         ("--timeout", rehearsal.timeout),
     ] {
         if !is_fine(span) {
-            return Err(format!("{name} {span:?}: give whole milliseconds"));
+            return Err(format!(
+                "{name} {span:?}: must be a whole number of milliseconds"
+            ));
         }
     }
     rehearsal
@@ -105,14 +106,15 @@ fn outages(rehearsal: &Rehearsal) -> Result<(), String> {
     let targets = rehearsal.targets;
     if outages > targets {
         return Err(format!(
-            "--outages {outages}: each target fails once at most, and --targets is {targets}"
+            "--outages {outages}: must not exceed --targets ({targets}), because each \
+                 target fails at most once"
         ));
     }
     let least = rehearsal.least_span_of_outages();
     if rehearsal.span < least {
         return Err(format!(
-            "--outages {outages}: with this interval an outage needs --for {}, and it is {}; \
-             give more time or a shorter --interval",
+            "--outages {outages}: with this interval, --for must be at least {} (got {}); \
+             increase --for or reduce --interval",
             given(least),
             given(rehearsal.span)
         ));
@@ -120,11 +122,11 @@ fn outages(rehearsal: &Rehearsal) -> Result<(), String> {
     Ok(())
 }
 
-/// Percent with at most one decimal, as thousandths.
+/// Parses a percentage with at most one decimal place into thousandths.
 fn loss(text: &str) -> Result<u64, String> {
-    let wrong = || {
+    let invalid = || {
         format!(
-            "--loss {}: give a percentage from 0 to 100, with at most one decimal",
+            "--loss {}: expected a percentage from 0 to 100 with at most one decimal place",
             plain(text)
         )
     };
@@ -132,29 +134,33 @@ fn loss(text: &str) -> Result<u64, String> {
     let (whole, tenth) = digits.split_once('.').unwrap_or((digits, "0"));
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
     if !is_number(whole) || !is_number(tenth) || tenth.len() > 1 {
-        return Err(wrong());
+        return Err(invalid());
     }
-    let whole: u64 = whole.parse().map_err(|_| wrong())?;
-    let tenth: u64 = tenth.parse().map_err(|_| wrong())?;
+    let whole: u64 = whole.parse().map_err(|_| invalid())?;
+    let tenth: u64 = tenth.parse().map_err(|_| invalid())?;
     let thousandths = whole.saturating_mul(10).saturating_add(tenth);
     (thousandths <= 1_000)
         .then_some(thousandths)
-        .ok_or_else(wrong)
+        .ok_or_else(invalid)
 }
 
 fn mutation(name: &str) -> Result<Defect, String> {
     if !health::HAS_DEFECTS {
-        return Err("--mutation: this build breaks no rule on purpose; `cargo run -p roundsman --features defects -- simulate` does".to_owned());
+        return Err(
+            "--mutation is not available in this build; use `cargo run -p roundsman \
+             --features defects -- simulate`"
+                .to_owned(),
+        );
     }
     let known = DEFECTS.iter().find(|(known, _)| *known == name);
     let names = || DEFECTS.map(|(name, _)| name).join(", ");
     known
         .map(|(_, mutation)| *mutation)
-        .ok_or_else(|| format!("--mutation {}: give one of {}", plain(name), names()))
+        .ok_or_else(|| format!("--mutation {}: expected one of {}", plain(name), names()))
 }
 
 fn kill(rehearsal: &Rehearsal, text: &str) -> Result<Kill, String> {
-    let form = "write NODE@TIME or NODE@TIME-TIME, for example 2@60s or 2@60s-90s";
+    let form = "expected NODE@TIME or NODE@TIME-TIME, such as 2@60s or 2@60s-90s";
     let (node, times) = text.split_once('@').ok_or(form)?;
     let host = host(rehearsal, node)?;
     let (from, back) = match times.split_once('-') {
@@ -163,7 +169,7 @@ fn kill(rehearsal: &Rehearsal, text: &str) -> Result<Kill, String> {
     };
     within(rehearsal, from)?;
     if from < Time(1_000_000) {
-        return Err("the nodes start at 0s; give a time from 1s on".to_owned());
+        return Err("the time must be at least 1s, because the nodes start at 0s".to_owned());
     }
     if let Some(back) = back {
         ends_after(from, back)?;
@@ -177,7 +183,7 @@ fn kill(rehearsal: &Rehearsal, text: &str) -> Result<Kill, String> {
 }
 
 fn partition(rehearsal: &Rehearsal, text: &str) -> Result<Partition, String> {
-    let form = "write NODES/NODES@TIME-TIME, for example 1,2/3-5@60s-120s";
+    let form = "expected NODES/NODES@TIME-TIME, such as 1,2/3-5@60s-120s";
     let (nodes, times) = text.split_once('@').ok_or(form)?;
     let (from, until) = times.split_once('-').ok_or(form)?;
     let (from, until) = (time(from)?, time(until)?);
@@ -189,7 +195,7 @@ fn partition(rehearsal: &Rehearsal, text: &str) -> Result<Partition, String> {
     let mut seen = Vec::new();
     for host in sides.iter().flatten() {
         if seen.contains(host) {
-            return Err(format!("n{} is named twice; name it once", host.0 + 1));
+            return Err(format!("n{} is listed twice", host.0 + 1));
         }
         seen.push(*host);
     }
@@ -197,10 +203,15 @@ fn partition(rehearsal: &Rehearsal, text: &str) -> Result<Partition, String> {
     let others: Vec<Host> = others.collect();
     match (sides.len(), others.first()) {
         (1, Some(_)) => sides.push(others),
-        (1, None) => return Err("all nodes are on one side; leave one out".to_owned()),
+        (1, None) => {
+            return Err(
+                "all nodes are on one side; at least one node must be on another side".to_owned(),
+            );
+        }
         (_, Some(other)) => {
             return Err(format!(
-                "n{} is on no side; add it to one, or name one side alone against all others",
+                "n{} is not on any side; add it to a side, or specify a single side to \
+                     separate from all other nodes",
                 other.0 + 1
             ));
         }
@@ -217,7 +228,7 @@ fn hosts(rehearsal: &Rehearsal, side: &str) -> Result<Vec<Host>, String> {
         let (first, last) = (host(rehearsal, first)?, host(rehearsal, last)?);
         if last < first {
             return Err(format!(
-                "{part} goes backwards; write the lower number first"
+                "invalid range {part}; the lower number must come first"
             ));
         }
         hosts.extend((first.0..=last.0).map(Host));
@@ -225,22 +236,28 @@ fn hosts(rehearsal: &Rehearsal, side: &str) -> Result<Vec<Host>, String> {
     Ok(hosts)
 }
 
-/// A node by its number or name.
+/// Parses a node number or name.
 fn host(rehearsal: &Rehearsal, text: &str) -> Result<Host, String> {
     let number = text.strip_prefix('n').unwrap_or(text).parse::<u32>();
     let number = number.ok().filter(|n| (1..=rehearsal.nodes).contains(n));
     number.map(|number| Host(number - 1)).ok_or_else(|| {
         let (text, last) = (plain(text), rehearsal.nodes);
-        format!("there is no node '{text}'; they are n1 to n{last} (--nodes)")
+        format!("unknown node '{text}'; the nodes are n1 to n{last} (see --nodes)")
     })
 }
 
 fn time(text: &str) -> Result<Time, String> {
     let span = humantime::parse_duration(text);
-    let span = span.map_err(|_| format!("'{}' is no time; write 90s or 1m30s", plain(text)))?;
+    let span = span.map_err(|_| {
+        format!(
+            "invalid time '{}'; expected a value such as 90s or 1m30s",
+            plain(text)
+        )
+    })?;
     let is_fine = span.subsec_nanos().is_multiple_of(1_000_000);
     let micros = u64::try_from(span.as_micros()).ok().filter(|_| is_fine);
-    let micros = micros.ok_or_else(|| format!("'{}' is no whole milliseconds", plain(text)))?;
+    let micros =
+        micros.ok_or_else(|| format!("'{}' is not a whole number of milliseconds", plain(text)))?;
     Ok(Time(micros))
 }
 
@@ -248,7 +265,8 @@ fn within(rehearsal: &Rehearsal, at: Time) -> Result<(), String> {
     let end = Time::ZERO + rehearsal.span;
     if at >= end {
         return Err(format!(
-            "the run is over after {}, before {}; give an earlier time or a longer --for",
+            "the simulation ends at {}, so {} is too late; specify an earlier time or \
+                 increase --for",
             given(rehearsal.span),
             given(at.since(Time::ZERO))
         ));
@@ -259,7 +277,7 @@ fn within(rehearsal: &Rehearsal, at: Time) -> Result<(), String> {
 fn ends_after(from: Time, until: Time) -> Result<(), String> {
     if until <= from {
         return Err(format!(
-            "it would end at {} and begin at {}; write the earlier time first",
+            "the end time ({}) must be after the start time ({})",
             given(until.since(Time::ZERO)),
             given(from.since(Time::ZERO))
         ));
@@ -267,43 +285,43 @@ fn ends_after(from: Time, until: Time) -> Result<(), String> {
     Ok(())
 }
 
-/// Sorts kills and partitions by time; refuses those of one kind that are in each other's way.
+/// Sorts kills and partitions by time, and rejects overlapping ones.
 fn in_order(rehearsal: &mut Rehearsal) -> Result<(), String> {
     rehearsal.kills.sort_by_key(|kill| (kill.at, kill.host));
     rehearsal.partitions.sort_by_key(|partition| partition.from);
-    let spoken = |at: Time| given(at.since(Time::ZERO));
-    for (place, kill) in rehearsal.kills.iter().enumerate() {
-        let later = rehearsal.kills[place + 1..].iter();
+    let format_time = |at: Time| given(at.since(Time::ZERO));
+    for (index, kill) in rehearsal.kills.iter().enumerate() {
+        let later = rehearsal.kills[index + 1..].iter();
         let mut again = later.filter(|other| other.host == kill.host);
         let is_dead = |again: &&Kill| kill.returns.is_none_or(|back| again.at <= back);
         if let Some(again) = again.find(is_dead) {
-            let (node, at, again) = (kill.host.0 + 1, spoken(kill.at), spoken(again.at));
+            let (node, at, again) = (kill.host.0 + 1, format_time(kill.at), format_time(again.at));
             return Err(format!(
-                "--kill {node}@{again}: n{node} is dead since {at}; say when it is back before that, \
-                 as in {node}@{at}-TIME"
+                "--kill {node}@{again}: n{node} was already killed at {at}; \
+                 specify an earlier restart with {node}@{at}-TIME"
             ));
         }
     }
     for pair in rehearsal.partitions.windows(2) {
         if pair[1].from < pair[0].until {
             return Err(format!(
-                "--partition: one lasts until {}, the next begins at {}; let it begin later, or give \
-                 one with more sides",
-                spoken(pair[0].until),
-                spoken(pair[1].from)
+                "--partition: partitions must not overlap (one ends at {}, the next starts at {}); \
+                 start the second one later, or use one partition with more sides",
+                format_time(pair[0].until),
+                format_time(pair[1].from)
             ));
         }
     }
     Ok(())
 }
 
-/// Sides as people write them: "n1,n2 / n3-n5".
+/// Formats the sides of a partition: "n1,n2 / n3-n5".
 pub(super) fn sides(sides: &[Vec<Host>], between: &str) -> String {
     let sides: Vec<String> = sides.iter().map(|one| side(one)).collect();
     sides.join(between)
 }
 
-/// Three and more in a row are written as from and to.
+/// Three or more consecutive nodes are written as a range.
 fn side(hosts: &[Host]) -> String {
     let mut numbers: Vec<u32> = hosts.iter().map(|host| host.0 + 1).collect();
     numbers.sort_unstable();
@@ -326,10 +344,10 @@ pub(super) fn percent(thousandths: u64) -> String {
     }
 }
 
-/// A command that does the same again.
+/// The command that reproduces the simulation.
 pub(super) fn command(rehearsal: &Rehearsal) -> String {
     let at = |time: Time| given(time.since(Time::ZERO));
-    let mut words = vec![
+    let mut arguments = vec![
         "roundsman simulate".to_owned(),
         format!("--nodes {}", rehearsal.nodes),
         format!("--targets {}", rehearsal.targets),
@@ -337,20 +355,20 @@ pub(super) fn command(rehearsal: &Rehearsal) -> String {
         format!("--seed {}", rehearsal.seed),
     ];
     if rehearsal.loss > 0 {
-        words.push(format!("--loss {}", percent(rehearsal.loss)));
+        arguments.push(format!("--loss {}", percent(rehearsal.loss)));
     }
     for kill in &rehearsal.kills {
         let back = kill
             .returns
             .map_or(String::new(), |back| format!("-{}", at(back)));
-        words.push(format!("--kill {}@{}{back}", kill.host.0 + 1, at(kill.at)));
+        arguments.push(format!("--kill {}@{}{back}", kill.host.0 + 1, at(kill.at)));
     }
     for partition in &rehearsal.partitions {
         let (from, until) = (at(partition.from), at(partition.until));
         let sides = sides(&partition.sides, "/");
-        words.push(format!("--partition {sides}@{from}-{until}"));
+        arguments.push(format!("--partition {sides}@{from}-{until}"));
     }
-    words.extend([
+    arguments.extend([
         format!("--outages {}", rehearsal.outages()),
         format!("--interval {}", given(rehearsal.interval)),
         format!("--timeout {}", given(rehearsal.timeout)),
@@ -359,8 +377,8 @@ pub(super) fn command(rehearsal: &Rehearsal) -> String {
         format!("--confirm {}", rehearsal.confirm),
     ]);
     let mutation = DEFECTS.iter().find(|(_, m)| Some(*m) == rehearsal.defect);
-    words.extend(mutation.map(|(name, _)| format!("--mutation {name}")));
-    words.join(" ")
+    arguments.extend(mutation.map(|(name, _)| format!("--mutation {name}")));
+    arguments.join(" ")
 }
 
 #[cfg(test)]

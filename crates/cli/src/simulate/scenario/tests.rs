@@ -3,9 +3,9 @@ use clap::Parser;
 use super::*;
 use crate::arguments::{Arguments, Verb};
 
-fn read(words: &[&str]) -> Result<Rehearsal, String> {
-    let words = [&["roundsman", "simulate"][..], words].concat();
-    let arguments = Arguments::try_parse_from(words).map_err(|error| error.to_string())?;
+fn read(arguments: &[&str]) -> Result<Rehearsal, String> {
+    let arguments = [&["roundsman", "simulate"][..], arguments].concat();
+    let arguments = Arguments::try_parse_from(arguments).map_err(|error| error.to_string())?;
     match arguments.verb {
         Verb::Simulate(simulate) => rehearsal(&simulate),
         other => panic!("{other:?}"),
@@ -13,13 +13,13 @@ fn read(words: &[&str]) -> Result<Rehearsal, String> {
 }
 
 #[test]
-fn without_words_it_is_the_default() {
+fn no_arguments_give_the_default_scenario() {
     assert_eq!(read(&[]), Ok(Rehearsal::default()));
 }
 
 #[test]
 fn kills_and_partitions_are_read_by_number_and_by_name_and_put_in_order() {
-    let words = [
+    let arguments = [
         "--kill",
         "3@90s",
         "--kill",
@@ -29,7 +29,7 @@ fn kills_and_partitions_are_read_by_number_and_by_name_and_put_in_order() {
         "--partition",
         "4@30s-40s",
     ];
-    let read = read(&words).unwrap();
+    let read = read(&arguments).unwrap();
     let at = |second: u64| Time(second * 1_000_000);
     let kills = [(Host(1), at(60), Some(at(120))), (Host(2), at(90), None)];
     let found: Vec<_> = read
@@ -45,8 +45,8 @@ fn kills_and_partitions_are_read_by_number_and_by_name_and_put_in_order() {
 }
 
 #[test]
-fn the_command_to_see_it_again_means_the_same() {
-    let words = [
+fn the_printed_command_reproduces_the_scenario() {
+    let arguments = [
         "--nodes",
         "4",
         "--loss",
@@ -62,10 +62,10 @@ fn the_command_to_see_it_again_means_the_same() {
         "--mutation",
         "votes-ignored",
     ];
-    let first = read(&words).unwrap();
+    let first = read(&arguments).unwrap();
     let command = command(&first);
-    let words: Vec<&str> = command.split(' ').skip(2).collect();
-    let again = read(&words).unwrap();
+    let arguments: Vec<&str> = command.split(' ').skip(2).collect();
+    let again = read(&arguments).unwrap();
     let first = Rehearsal {
         outages: Some(first.outages()),
         ..first
@@ -80,62 +80,69 @@ fn a_timeout_that_is_not_given_fits_into_the_interval() {
 }
 
 #[test]
-fn what_is_wrong_is_named_in_one_line_with_a_way_out() {
-    let wrong: [(&[&str], &str); 27] = [
-        (&["--nodes", "0"], "--nodes 0: give 1 to 200 nodes"),
-        (&["--nodes", "201"], "--nodes 201: give 1 to 200"),
+fn invalid_arguments_are_reported_in_one_line() {
+    let invalid: [(&[&str], &str); 27] = [
+        (&["--nodes", "0"], "--nodes 0: must be between 1 and 200"),
+        (
+            &["--nodes", "201"],
+            "--nodes 201: must be between 1 and 200",
+        ),
         (
             &["--targets", "200001"],
-            "--targets 200001: with 5 nodes give at most 200,000",
+            "--targets 200001: the limit for 5 nodes is 200,000",
         ),
-        (&["--for", "0s"], "--for 0s: give 1s to 24h"),
-        (&["--for", "25h"], "--for 25h: give 1s to 24h"),
+        (&["--for", "0s"], "--for 0s: must be between 1s and 24h"),
+        (&["--for", "25h"], "--for 25h: must be between 1s and 24h"),
         (
             &["--loss", "101"],
-            "--loss 101: give a percentage from 0 to 100",
+            "--loss 101: expected a percentage from 0 to 100",
         ),
         (&["--loss", "1.25"], "at most one decimal"),
         (&["--loss", "much"], "--loss much"),
-        (&["--kill", "2"], "--kill 2: write NODE@TIME"),
+        (&["--kill", "2"], "--kill 2: expected NODE@TIME"),
         (
             &["--kill", "6@60s"],
-            "there is no node '6'; they are n1 to n5 (--nodes)",
+            "unknown node '6'; the nodes are n1 to n5 (see --nodes)",
         ),
-        (&["--kill", "0@60s"], "there is no node '0'"),
-        (&["--kill", "2@soon"], "'soon' is no time"),
-        (&["--kill", "2@0s"], "give a time from 1s on"),
+        (&["--kill", "0@60s"], "unknown node '0'"),
+        (&["--kill", "2@soon"], "invalid time 'soon'"),
+        (&["--kill", "2@0s"], "the time must be at least 1s"),
         (
             &["--kill", "2@10m"],
-            "the run is over after 10m, before 10m; give an earlier time or a longer --for",
+            "the simulation ends at 10m, so 10m is too late; specify an earlier time or \
+                 increase --for",
         ),
-        (&["--kill", "2@2m-1m"], "it would end at 1m and begin at 2m"),
+        (
+            &["--kill", "2@2m-1m"],
+            "the end time (1m) must be after the start time (2m)",
+        ),
         (
             &["--kill", "2@1m", "--kill", "2@2m"],
-            "--kill 2@2m: n2 is dead since 1m; say when it is back",
+            "--kill 2@2m: n2 was already killed at 1m; specify an earlier restart",
         ),
         (
             &["--partition", "1/2-5"],
-            "--partition 1/2-5: write NODES/NODES@TIME-TIME",
+            "--partition 1/2-5: expected NODES/NODES@TIME-TIME",
         ),
-        (&["--partition", "1/2@1m-2m"], "n3 is on no side"),
-        (&["--partition", "1/1-5@1m-2m"], "n1 is named twice"),
+        (&["--partition", "1/2@1m-2m"], "n3 is not on any side"),
+        (&["--partition", "1/1-5@1m-2m"], "n1 is listed twice"),
         (&["--partition", "1-5@1m-2m"], "all nodes are on one side"),
-        (&["--partition", "5-4/1-3@1m-2m"], "5-4 goes backwards"),
+        (&["--partition", "5-4/1-3@1m-2m"], "invalid range 5-4"),
         (
             &["--partition", "1@1m-11m"],
-            "the run is over after 10m, before 11m",
+            "the simulation ends at 10m, so 11m is too late",
         ),
         (
             &["--partition", "1@1m-3m", "--partition", "2@2m-4m"],
-            "one lasts until 3m, the next begins at 2m",
+            "one ends at 3m, the next starts at 2m",
         ),
         (
             &["--outages", "101"],
-            "--outages 101: each target fails once at most, and --targets is 100",
+            "--outages 101: must not exceed --targets (100)",
         ),
         (
             &["--outages", "1", "--for", "1m"],
-            "--outages 1: with this interval an outage needs --for",
+            "--outages 1: with this interval, --for must be at least",
         ),
         (
             &["--timeout", "11s"],
@@ -143,12 +150,12 @@ fn what_is_wrong_is_named_in_one_line_with_a_way_out() {
         ),
         (
             &["--mutation", "x"],
-            "--mutation x: give one of no-collapse, ",
+            "--mutation x: expected one of no-collapse, ",
         ),
     ];
-    for (words, said) in wrong {
-        let message = read(words).expect_err(said);
-        assert!(message.contains(said), "{words:?}: {message}");
+    for (arguments, expected) in invalid {
+        let message = read(arguments).expect_err(expected);
+        assert!(message.contains(expected), "{arguments:?}: {message}");
         assert_eq!(message.lines().count(), 1, "{message}");
     }
 }
