@@ -18,7 +18,7 @@ use transport::Address;
 #[command(name = "roundsman", version, long_version = env!("ROUNDSMAN_VERSION"), max_term_width = 100)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    pub(crate) verb: Verb,
+    pub(crate) command: Command,
 
     #[command(flatten)]
     pub(crate) node: NodeAddress,
@@ -64,7 +64,7 @@ pub(crate) enum LogFormat {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Command {
     /// Run a node in the foreground
     ///
     /// SIGHUP reloads the config file. SIGTERM stops the node.
@@ -158,7 +158,7 @@ pub(crate) enum Verb {
     /// Test notification sinks (requires the API token)
     Alert {
         #[command(subcommand)]
-        verb: AlertVerb,
+        command: AlertCommand,
     },
     /// Simulate a cluster and report detection times, false alarms and traffic
     ///
@@ -202,7 +202,7 @@ URL schemes:
   grpc://HOST:PORT[/SERVICE]   Call the gRPC health service
   grpcs://HOST:PORT[/SERVICE]  Call the gRPC health service over TLS";
 
-impl Verb {
+impl Command {
     /// Whether the subcommand acts on one specific node, so that failing over would be wrong.
     pub(crate) const fn is_for_one_node(&self) -> bool {
         matches!(
@@ -216,7 +216,7 @@ impl Verb {
 #[derive(Debug, Args)]
 pub(crate) struct Silence {
     #[command(subcommand)]
-    pub(crate) verb: Option<SilenceVerb>,
+    pub(crate) command: Option<SilenceCommand>,
 
     /// Targets to silence [default: all targets that match --label]
     pub(crate) target: Vec<String>,
@@ -243,7 +243,7 @@ pub(crate) struct Silence {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum SilenceVerb {
+pub(crate) enum SilenceCommand {
     /// List active and upcoming silences and maintenance windows
     List {
         /// Print JSON
@@ -273,7 +273,7 @@ pub(crate) struct Ack {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum AlertVerb {
+pub(crate) enum AlertCommand {
     /// Send a test notification to a sink
     Test {
         /// Name of the sink in the config file

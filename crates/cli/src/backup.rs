@@ -16,13 +16,13 @@ use crate::out;
 use crate::table::thousands;
 
 /// Backs up a running node through its API.
-pub(crate) fn of_a_node(node: &Client, file: &Path) -> Result<ExitCode, Failure> {
+pub(crate) fn online(node: &Client, file: &Path) -> Result<ExitCode, Failure> {
     let mut from = node.download("/v1/backup")?;
     write(file, |mut to| io::copy(&mut from, &mut to).map(drop))
 }
 
 /// Backs up the data directory of a stopped node.
-pub(crate) fn at_rest(directory: &Path, file: &Path) -> Result<ExitCode, Failure> {
+pub(crate) fn offline(directory: &Path, file: &Path) -> Result<ExitCode, Failure> {
     let found = disk::at_rest(directory).map_err(|error| match error {
         disk::OpenError::InUse(path) => Failure::Other(format!(
             "{} is in use by a running node; omit --data-dir to back it up through the API",
@@ -64,7 +64,7 @@ fn write(
     match made {
         Ok(records) => {
             let (file, records) = (file.display(), thousands_of(records));
-            out::say(format!("{file}: backed up {records} records"));
+            out::print_line(format!("{file}: backed up {records} records"));
             Ok(ExitCode::SUCCESS)
         }
         Err(error) => {
@@ -105,9 +105,9 @@ pub(crate) fn restore(arguments: &Restore) -> Result<ExitCode, Failure> {
         other => Failure::Other(other.to_string()),
     })?;
     let (directory, records) = (arguments.data_dir.display(), thousands_of(restored.records));
-    out::say(format!("{directory}: {records} records restored"));
+    out::print_line(format!("{directory}: {records} records restored"));
     if let Some(former) = restored.former {
-        out::say(format!(
+        out::print_line(format!(
             "the previous store file was renamed to {}",
             former.display()
         ));

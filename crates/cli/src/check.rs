@@ -40,7 +40,7 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
         }
     } else {
         for result in &results {
-            result.lines().iter().for_each(out::say);
+            result.lines().iter().for_each(out::print_line);
         }
     }
     let passed = |result: &Checked| result.outcome.finding == Finding::Passed;
@@ -160,7 +160,7 @@ struct Checked {
 
 impl Checked {
     /// The result's name and, unless the check passed, the reason.
-    fn words(&self) -> (&'static str, Option<String>) {
+    fn summary(&self) -> (&'static str, Option<String>) {
         match self.outcome.finding {
             Finding::Passed => ("passed", None),
             Finding::Failed(reason) => ("failed", Some(reason.words())),
@@ -177,7 +177,7 @@ impl Checked {
             cert_expiry,
             ..
         } = &self.outcome;
-        let (result, why) = self.words();
+        let (result, why) = self.summary();
         let why = why.map_or_else(String::new, |why| format!(": {why}"));
         let detail = detail
             .as_deref()
@@ -225,7 +225,7 @@ impl Checked {
         json!({
             "target": &*self.target,
             "at": humantime::format_rfc3339_millis(self.at).to_string(),
-            "result": self.words().0,
+            "result": self.summary().0,
             "reason": reason,
             "detail": self.outcome.detail.as_deref(),
             "latency_ms": in_millis(phases.total()),

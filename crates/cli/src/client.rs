@@ -42,7 +42,7 @@ pub(crate) struct Client {
 
 /// The reason that a request failed.
 #[derive(Debug, Error)]
-pub(crate) enum Trouble {
+pub(crate) enum RequestError {
     /// The connection failed or timed out.
     #[error(
         "cannot reach {bases}: {why}; start a node with `roundsman run`, or specify another node with --api URL"
@@ -67,8 +67,8 @@ pub(crate) enum Trouble {
 
 type HttpResult = Result<Response<Body>, ureq::Error>;
 
-impl From<Trouble> for Failure {
-    fn from(error: Trouble) -> Self {
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
         Self::Other(error.to_string())
     }
 }
@@ -129,13 +129,13 @@ impl Client {
     }
 
     /// Sends a GET request and parses the JSON response.
-    pub(crate) fn get(&self, path: &str) -> Result<Value, Trouble> {
+    pub(crate) fn get(&self, path: &str) -> Result<Value, RequestError> {
         let request = || self.http.get(format!("{}{path}", self.base));
         self.document(self.read(request))
     }
 
     /// Like [`Self::get`], but decodes into `T`, which is much cheaper for large documents.
-    pub(crate) fn get_as<T: DeserializeOwned>(&self, path: &str) -> Result<T, Trouble> {
+    pub(crate) fn get_as<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
         let request = || self.http.get(format!("{}{path}", self.base));
         let text = self.body(&mut self.accepted(self.read(request))?)?;
         serde_json::from_str(&text).map_err(|error| self.not_a_node(error))
@@ -154,32 +154,32 @@ impl Client {
     }
 
     /// Sends a POST request without a body.
-    pub(crate) fn post(&self, path: &str) -> Result<Value, Trouble> {
+    pub(crate) fn post(&self, path: &str) -> Result<Value, RequestError> {
         let request = self.http.post(format!("{}{path}", self.base));
         self.document(self.with_token(request).send_empty())
     }
 
     /// Like [`Self::post`], for requests in which the node waits for an external service.
-    pub(crate) fn post_patiently(&self, path: &str) -> Result<Value, Trouble> {
+    pub(crate) fn post_with_long_timeout(&self, path: &str) -> Result<Value, RequestError> {
         let request = self.http.post(format!("{}{path}", self.base)).config();
         let request = request.timeout_recv_response(Some(LONG_TIMEOUT)).build();
         self.document(self.with_token(request).send_empty())
     }
 
     /// Sends a POST request with a JSON body.
-    pub(crate) fn post_json(&self, path: &str, body: &Value) -> Result<Value, Trouble> {
+    pub(crate) fn post_json(&self, path: &str, body: &Value) -> Result<Value, RequestError> {
         let request = self.http.post(format!("{}{path}", self.base));
         self.document(self.with_token(request).send_json(body))
     }
 
     /// Sends a DELETE request.
-    pub(crate) fn delete(&self, path: &str) -> Result<Value, Trouble> {
+    pub(crate) fn delete(&self, path: &str) -> Result<Value, RequestError> {
         let request = self.http.delete(format!("{}{path}", self.base));
         self.document(self.with_token(request).call())
     }
 
     /// Opens the event stream at `path`, resuming after event `last`.
-    pub(crate) fn stream(&self, path: &str, last: Option<&str>) -> Result<Lines, Trouble> {
+    pub(crate) fn stream(&self, path: &str, last: Option<&str>) -> Result<Lines, RequestError> {
         let request = || {
             let request = self.http.get(format!("{}{path}", self.base));
             let request = request.header("Accept", "text/event-stream");
@@ -193,7 +193,7 @@ impl Client {
     }
 
     /// Streams the body of an authenticated GET request.
-    pub(crate) fn download(&self, path: &str) -> Result<BodyReader<'static>, Trouble> {
+    pub(crate) fn download(&self, path: &str) -> Result<BodyReader<'static>, RequestError> {
         let request = self.http.get(format!("{}{path}", self.base));
         let response = self.accepted(self.with_token(request).call())?;
         Ok(response.into_body().into_reader())
@@ -207,7 +207,7 @@ impl Client {
         }
     }
 
-    fn document(&self, result: HttpResult) -> Result<Value, Trouble> {
+    fn document(&self, result: HttpResult) -> Result<Value, RequestError> {
         let mut response = self.accepted(result)?;
         let text = self.body(&mut response)?;
         if text.is_empty() {
@@ -217,7 +217,7 @@ impl Client {
     }
 
     /// Returns the response if its status is 2xx, and an error otherwise.
-    fn accepted(&self, result: HttpResult) -> Result<Response<Body>, Trouble> {
+    fn accepted(&self, result: HttpResult) -> Result<Response<Body>, RequestError> {
         let mut response = result.map_err(|error| self.unreachable(&error))?;
         if response.status().is_success() {
             return Ok(response);
@@ -234,7 +234,7 @@ impl Client {
     }
 
     /// Replaces the node's 401 message, which refers to HTTP headers, with one about CLI options.
-    fn unauthorized(&self) -> Trouble {
+    fn unauthorized(&self) -> RequestError {
         let detail = match self.token {
             None => "this command requires the API token; use --token-file or set ROUNDSMAN_TOKEN",
             Some(_) => {
@@ -242,7 +242,7 @@ impl Client {
                      node's config"
             }
         };
-        Trouble::Problem {
+        RequestError::Problem {
             status: StatusCode::UNAUTHORIZED.as_u16(),
             title: "Unauthorized".to_owned(),
             detail: detail.to_owned(),
@@ -250,7 +250,7 @@ impl Client {
         }
     }
 
-    fn body(&self, response: &mut Response<Body>) -> Result<String, Trouble> {
+    fn body(&self, response: &mut Response<Body>) -> Result<String, RequestError> {
         response
             .body_mut()
             .with_config()
@@ -262,7 +262,7 @@ impl Client {
             })
     }
 
-    fn unreachable(&self, error: &ureq::Error) -> Trouble {
+    fn unreachable(&self, error: &ureq::Error) -> RequestError {
         let why = match error {
             ureq::Error::Io(error) => io_message(error),
             ureq::Error::HostNotFound => "name not found".to_owned(),
@@ -285,15 +285,15 @@ impl Client {
             }
             () => why,
         };
-        Trouble::Unreachable {
+        RequestError::Unreachable {
             // List all URLs: either none was reachable, or the selected node has since stopped.
             bases: self.bases.join(" or "),
             why,
         }
     }
 
-    fn not_a_node(&self, what: impl ToString) -> Trouble {
-        Trouble::NotANode {
+    fn not_a_node(&self, what: impl ToString) -> RequestError {
+        RequestError::NotANode {
             base: self.base.clone(),
             what: plain(&what.to_string()),
         }
@@ -318,10 +318,10 @@ pub(crate) fn query(pairs: &[(&str, &str)]) -> String {
 }
 
 /// Reads `application/problem+json`.
-fn read_problem(status: u16, problem: &Value) -> Trouble {
+fn read_problem(status: u16, problem: &Value) -> RequestError {
     let text = |key| plain(problem[key].as_str().unwrap_or_default());
     let errors = problem["errors"].as_array();
-    Trouble::Problem {
+    RequestError::Problem {
         status,
         title: text("title"),
         detail: text("detail"),
@@ -426,12 +426,12 @@ mod tests {
     #[test]
     fn a_problem_lists_its_errors_with_their_locations() {
         let problem = serde_json::json!({
-            "title": "Unprocessable Content", "detail": "2 mistakes",
+            "title": "Unprocessable Content", "detail": "2 errors",
             "errors": [{"file": "a.yaml", "line": 3, "column": 5, "message": "no"}, {"message": "x"}],
         });
         assert_eq!(
             read_problem(422, &problem).to_string(),
-            "Unprocessable Content: 2 mistakes\na.yaml:3:5: no\nx"
+            "Unprocessable Content: 2 errors\na.yaml:3:5: no\nx"
         );
     }
 }

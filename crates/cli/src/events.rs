@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::arguments::Events;
-use crate::client::{Client, Lines, Trouble};
+use crate::client::{Client, Lines, RequestError};
 use crate::failure::Failure;
 use crate::out;
 use crate::table::text;
@@ -25,7 +25,7 @@ pub(crate) fn events(mut node: Client, events: &Events) -> Result<ExitCode, Fail
         if events.json {
             out::json(&event.document());
         } else {
-            out::say(event.line());
+            out::print_line(event.line());
         }
     };
     if !events.follow {
@@ -40,15 +40,15 @@ pub(crate) fn events(mut node: Client, events: &Events) -> Result<ExitCode, Fail
 }
 
 /// Reconnects until a node responds. An error response is not retried.
-fn reconnect(node: &mut Client, last: Option<&str>) -> Result<Lines, Trouble> {
+fn reconnect(node: &mut Client, last: Option<&str>) -> Result<Lines, RequestError> {
     let mut is_reported = false;
     loop {
         thread::sleep(RECONNECT_DELAY);
         node.choose();
         match node.stream("/v1/events", last) {
-            Err(error @ Trouble::Unreachable { .. }) => {
+            Err(error @ RequestError::Unreachable { .. }) => {
                 if !is_reported {
-                    out::complain(format!("roundsman: {error}; retrying"));
+                    out::eprint_line(format!("roundsman: {error}; retrying"));
                     is_reported = true;
                 }
             }

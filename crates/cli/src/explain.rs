@@ -17,7 +17,7 @@ pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<ExitCod
         out::json(&document);
     } else {
         for line in details(&document) {
-            out::say(line);
+            out::print_line(line);
         }
     }
     Ok(ExitCode::SUCCESS)

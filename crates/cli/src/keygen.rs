@@ -6,6 +6,6 @@ use crate::out;
 
 /// Prints one key, as a line for a key file.
 pub(crate) fn keygen() -> ExitCode {
-    out::say(transport::fresh_key().expose());
+    out::print_line(transport::fresh_key().expose());
     ExitCode::SUCCESS
 }

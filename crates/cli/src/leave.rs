@@ -10,7 +10,7 @@ use crate::table::plain;
 /// Makes the node hand over all its targets.
 pub(crate) fn drain(node: &Client) -> Result<ExitCode, Failure> {
     node.post("/v1/drain")?;
-    out::say(
+    out::print_line(
         "draining: other nodes are taking over this node's targets; run `roundsman members` \
          to see the progress",
     );
@@ -20,7 +20,9 @@ pub(crate) fn drain(node: &Client) -> Result<ExitCode, Failure> {
 /// Makes the node hand over its targets, leave the cluster and exit.
 pub(crate) fn leave(node: &Client) -> Result<ExitCode, Failure> {
     node.post("/v1/leave")?;
-    out::say("leaving: the node will exit when its targets have been handed over, within 10 s");
+    out::print_line(
+        "leaving: the node will exit when its targets have been handed over, within 10 s",
+    );
     Ok(ExitCode::SUCCESS)
 }
 
@@ -28,6 +30,6 @@ pub(crate) fn leave(node: &Client) -> Result<ExitCode, Failure> {
 pub(crate) fn forget(node: &Client, member: &str) -> Result<ExitCode, Failure> {
     let name = segment(member);
     node.post(&format!("/v1/members/{name}/forget"))?;
-    out::say(format!("removed {} from the cluster", plain(member)));
+    out::print_line(format!("removed {} from the cluster", plain(member)));
     Ok(ExitCode::SUCCESS)
 }

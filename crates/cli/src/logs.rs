@@ -14,12 +14,12 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
 
-use crate::arguments::{Arguments, LogFormat, Verb};
+use crate::arguments::{Arguments, Command, LogFormat};
 use crate::out;
 
 /// Initializes logging. Returns the log queue if the subcommand is `run`.
 pub(crate) fn start(arguments: &Arguments) -> Option<Log> {
-    let is_node = matches!(arguments.verb, Verb::Run(_));
+    let is_node = matches!(arguments.command, Command::Run(_));
     let log = is_node.then(|| Log::start(io::stderr()).ok()).flatten();
     let default_level = if is_node {
         LevelFilter::INFO
@@ -44,7 +44,7 @@ pub(crate) fn start(arguments: &Arguments) -> Option<Log> {
     };
     registry().with(layer).init();
     if let Some(log) = &log {
-        out::complain_through(log.clone());
+        out::route_stderr_to(log.clone());
         // Panic messages go through the queue too.
         std::panic::set_hook(Box::new(|panic| {
             tracing::error!(event = "panic", "{panic}")

@@ -29,7 +29,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use arguments::{Arguments, Verb};
+use arguments::{Arguments, Command};
 use client::Client;
 use failure::Failure;
 
@@ -47,13 +47,13 @@ fn main() -> ExitCode {
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
     };
-    if !matches!(arguments.verb, Verb::Run(_)) {
+    if !matches!(arguments.command, Command::Run(_)) {
         signals.let_go();
     }
     let log = logs::start(&arguments);
     let result = execute(&arguments, signals, log);
     let code = result.unwrap_or_else(|failure| {
-        failure.lines().for_each(out::complain);
+        failure.lines().for_each(out::eprint_line);
         failure.code()
     });
     out::flush();
@@ -65,33 +65,33 @@ fn execute(
     signals: agent::EarlySignals,
     log: Option<agent::telemetry::log::Log>,
 ) -> Result<ExitCode, Failure> {
-    let node = || Client::new(&arguments.node, arguments.verb.is_for_one_node());
-    match &arguments.verb {
-        Verb::Run(run) => run::run(run, signals, log),
-        Verb::Validate { config } => run::validate(config),
-        Verb::Import { from, files } => run::import(*from, files),
-        Verb::Check(check) => check::check(check),
-        Verb::Status(status) => status::status(&node()?, status),
-        Verb::Uptime(uptime) => uptime::uptime(&node()?, uptime),
-        Verb::Owners(owners) => owners::owners(owners),
-        Verb::Members { json } => members::members(&node()?, *json),
-        Verb::Events(events) => events::events(node()?, events),
-        Verb::Explain { target, json } => explain::explain(&node()?, target, *json),
-        Verb::Reload { force, json } => reload::reload(&node()?, *force, *json),
-        Verb::Drain => leave::drain(&node()?),
-        Verb::Leave => leave::leave(&node()?),
-        Verb::Forget { member } => leave::forget(&node()?, member),
-        Verb::Silence(silence) => silence::silence(&node()?, silence),
-        Verb::Ack(ack) => silence::ack(&node()?, ack),
-        Verb::Alert { verb } => silence::alert(&node()?, verb),
-        Verb::Simulate(simulate) => simulate::simulate(simulate),
-        Verb::Backup(what) => match &what.data_dir {
-            Some(directory) => backup::at_rest(directory, &what.file),
-            None => backup::of_a_node(&node()?, &what.file),
+    let node = || Client::new(&arguments.node, arguments.command.is_for_one_node());
+    match &arguments.command {
+        Command::Run(run) => run::run(run, signals, log),
+        Command::Validate { config } => run::validate(config),
+        Command::Import { from, files } => run::import(*from, files),
+        Command::Check(check) => check::check(check),
+        Command::Status(status) => status::status(&node()?, status),
+        Command::Uptime(uptime) => uptime::uptime(&node()?, uptime),
+        Command::Owners(owners) => owners::owners(owners),
+        Command::Members { json } => members::members(&node()?, *json),
+        Command::Events(events) => events::events(node()?, events),
+        Command::Explain { target, json } => explain::explain(&node()?, target, *json),
+        Command::Reload { force, json } => reload::reload(&node()?, *force, *json),
+        Command::Drain => leave::drain(&node()?),
+        Command::Leave => leave::leave(&node()?),
+        Command::Forget { member } => leave::forget(&node()?, member),
+        Command::Silence(silence) => silence::silence(&node()?, silence),
+        Command::Ack(ack) => silence::ack(&node()?, ack),
+        Command::Alert { command } => silence::alert(&node()?, command),
+        Command::Simulate(simulate) => simulate::simulate(simulate),
+        Command::Backup(options) => match &options.data_dir {
+            Some(directory) => backup::offline(directory, &options.file),
+            None => backup::online(&node()?, &options.file),
         },
-        Verb::Restore(what) => backup::restore(what),
-        Verb::Keygen => Ok(keygen::keygen()),
-        Verb::Completions { shell } => Ok(manual::completions(*shell)),
-        Verb::Man => manual::man(),
+        Command::Restore(options) => backup::restore(what),
+        Command::Keygen => Ok(keygen::keygen()),
+        Command::Completions { shell } => Ok(manual::completions(*shell)),
+        Command::Man => manual::man(),
     }
 }

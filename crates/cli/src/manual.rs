@@ -31,16 +31,16 @@ pub(crate) fn man() -> Result<ExitCode, Failure> {
         .and_then(|()| head.render_description_section(&mut page))
         .and_then(|()| head.render_options_section(&mut page))
         .map_err(failure)?;
-    for verb in command.get_subcommands().filter(|v| v.get_name() != "help") {
-        page.extend(section(verb).map_err(failure)?);
+    for subcommand in command.get_subcommands().filter(|v| v.get_name() != "help") {
+        page.extend(section(subcommand).map_err(failure)?);
     }
     out::bytes(&page);
     Ok(ExitCode::SUCCESS)
 }
 
 /// Renders a subcommand's synopsis, description and non-global options.
-fn section(verb: &Command) -> std::io::Result<Vec<u8>> {
-    let own = verb.clone().mut_args(|argument| {
+fn section(subcommand: &Command) -> std::io::Result<Vec<u8>> {
+    let own = subcommand.clone().mut_args(|argument| {
         let is_hidden = argument.is_global_set() || argument.is_hide_set();
         argument.hide(is_hidden)
     });
@@ -49,7 +49,7 @@ fn section(verb: &Command) -> std::io::Result<Vec<u8>> {
     man.render_synopsis_section(&mut parts)?;
     man.render_description_section(&mut parts)?;
     man.render_options_section(&mut parts)?;
-    if let Some(extra) = verb.get_after_help() {
+    if let Some(extra) = subcommand.get_after_help() {
         // No-fill mode keeps the columns aligned.
         parts.extend(format!(".PP\n.nf\n{extra}\n.fi\n").into_bytes());
     }
@@ -61,6 +61,6 @@ fn section(verb: &Command) -> std::io::Result<Vec<u8>> {
         })
         .collect::<Vec<_>>()
         .join("\n");
-    let title = verb.get_name().to_uppercase();
+    let title = subcommand.get_name().to_uppercase();
     Ok(format!(".SH \"ROUNDSMAN {title}\"\n{parts}\n").into_bytes())
 }

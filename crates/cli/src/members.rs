@@ -34,10 +34,10 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<ExitCode, Failure> {
         "NAME", "STATE", "ADDRESS", "ZONE", "WEIGHT", "OWNED", "VERSION",
     ];
     for line in rows(headings, &cells, out::columns()) {
-        out::say(line);
+        out::print_line(line);
     }
     if !differing.is_empty() {
-        out::say(format!(
+        out::print_line(format!(
             "the config file on {} is not in effect; deploy the same file to all nodes, \
                  or run `roundsman reload --force` on the node with the correct file",
             differing.join(", ")

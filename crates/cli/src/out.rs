@@ -11,7 +11,7 @@ use std::time::Duration;
 use agent::telemetry::log::Log;
 
 /// Prints one line on standard output.
-pub(crate) fn say(line: impl AsRef<str>) {
+pub(crate) fn print_line(line: impl AsRef<str>) {
     let mut text = line.as_ref().to_owned();
     text.push('\n');
     bytes(text.as_bytes());
@@ -24,7 +24,7 @@ pub(crate) fn bytes(bytes: &[u8]) {
         Ok(()) => {}
         Err(error) if error.kind() == ErrorKind::BrokenPipe => process::exit(0),
         Err(error) => {
-            complain(format!(
+            eprint_line(format!(
                 "roundsman: cannot write to standard output: {error}"
             ));
             process::exit(1);
@@ -34,7 +34,7 @@ pub(crate) fn bytes(bytes: &[u8]) {
 
 /// Prints a JSON document on one line.
 pub(crate) fn json(document: &impl serde::Serialize) {
-    say(serde_json::to_string(document).expect("output has string keys and finite numbers"));
+    print_line(serde_json::to_string(document).expect("output has string keys and finite numbers"));
 }
 
 /// How long the process waits for queued log lines to be written before it exits.
@@ -44,12 +44,12 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 static LOG: OnceLock<Log> = OnceLock::new();
 
 /// Routes [`eprint_line`] through the log queue, so that it never blocks.
-pub(crate) fn complain_through(log: Log) {
+pub(crate) fn route_stderr_to(log: Log) {
     let _ = LOG.set(log);
 }
 
 /// Prints one line on standard error.
-pub(crate) fn complain(line: impl AsRef<str>) {
+pub(crate) fn eprint_line(line: impl AsRef<str>) {
     let line = format!("{}\n", line.as_ref());
     match LOG.get() {
         Some(log) => log.put(line.as_bytes()),

@@ -245,7 +245,7 @@ impl<'a> Output<'a> {
         let headings = ["NAME", "ZONE", "WEIGHT", "OWNED", "SHARE", "BY WEIGHT"];
         rows(headings, &cells, out::columns())
             .iter()
-            .for_each(out::say);
+            .for_each(out::print_line);
     }
 }
 

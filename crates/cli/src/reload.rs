@@ -28,7 +28,7 @@ pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<ExitCode,
             let name = name
                 .as_str()
                 .map_or_else(|| name.to_string(), str::to_owned);
-            out::say(format!("{sign} {}", plain(&name)));
+            out::print_line(format!("{sign} {}", plain(&name)));
         }
         counts.push(format!("{} {key}", count(&diff[key])));
     }
@@ -38,7 +38,7 @@ pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<ExitCode,
         .flatten()
         .for_each(print_section);
     counts.push(format!("{} unchanged", count(&diff["unchanged"])));
-    out::say(format!("reloaded: {}", counts.join(", ")));
+    out::print_line(format!("reloaded: {}", counts.join(", ")));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -54,7 +54,7 @@ fn print_section(changes: &Value) {
     ] {
         let names = changes[key].as_array().into_iter().flatten();
         for name in names.filter_map(Value::as_str) {
-            out::say(format!("{sign} {section}: {}{note}", plain(name)));
+            out::print_line(format!("{sign} {section}: {}{note}", plain(name)));
         }
     }
 }

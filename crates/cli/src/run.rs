@@ -48,12 +48,12 @@ pub(crate) fn validate(path: &Path) -> Result<ExitCode, Failure> {
     };
     if let Some(modules) = &config.probe_modules {
         for warning in &modules.warnings {
-            out::say(warning.to_string());
+            out::print_line(warning.to_string());
         }
     }
-    out::say(format!("{}: valid, {targets}", path.display()));
+    out::print_line(format!("{}: valid, {targets}", path.display()));
     for remark in config.remarks(net::clock::Clock::start().wall()) {
-        out::say(remark);
+        out::print_line(remark);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -68,7 +68,7 @@ pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<ExitCode, Failur
     };
     let imported = import::import(source, files).map_err(Failure::Config)?;
     for what in &imported.left_out {
-        out::complain(format!("left out: {what}"));
+        out::eprint_line(format!("left out: {what}"));
     }
     out::bytes(imported.config.as_bytes());
     Ok(ExitCode::SUCCESS)

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
-use crate::arguments::{Ack, AlertVerb, Silence, SilenceVerb};
+use crate::arguments::{Ack, AlertCommand, Silence, SilenceCommand};
 use crate::client::{Client, segment};
 use crate::failure::Failure;
 use crate::out;
@@ -13,11 +13,11 @@ use crate::table::{plain, text};
 
 /// Creates, lists or ends silences.
 pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<ExitCode, Failure> {
-    match &silence.verb {
-        Some(SilenceVerb::List { json }) => return list(node, *json),
-        Some(SilenceVerb::End { id }) => {
+    match &silence.command {
+        Some(SilenceCommand::List { json }) => return list(node, *json),
+        Some(SilenceCommand::End { id }) => {
             node.delete(&format!("/api/v2/silence/{}", segment(id)))?;
-            out::say(format!("ended silence {}", plain(id)));
+            out::print_line(format!("ended silence {}", plain(id)));
             return Ok(ExitCode::SUCCESS);
         }
         None => {}
@@ -57,7 +57,7 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<ExitCode, Fail
         Some(many) if many > 1 => format!(" for {many} targets"),
         _ => String::new(),
     };
-    out::say(format!(
+    out::print_line(format!(
         "silenced{since} until {until}{of}; to end the silence early, run `roundsman \
              silence end {id}`"
     ));
@@ -115,7 +115,7 @@ fn list(node: &Client, json: bool) -> Result<ExitCode, Failure> {
             why if why.is_empty() => String::new(),
             why => format!(": {why}"),
         };
-        out::say(format!(
+        out::print_line(format!(
             "{}  {state}  {}  until {}  by {}{why}",
             text(&silence, "id"),
             of.collect::<Vec<_>>().join(" "),
@@ -131,7 +131,7 @@ fn list(node: &Client, json: bool) -> Result<ExitCode, Failure> {
             continue;
         }
         named.push(part("id"));
-        out::say(format!(
+        out::print_line(format!(
             "{}  window  {} to {}",
             part("id"),
             part("from"),
@@ -147,17 +147,17 @@ pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<ExitCode, Failure> {
     let body = json!({ "by": by, "why": ack.why.clone().unwrap_or_default() });
     node.post_json(&format!("/v1/targets/{}/ack", segment(&ack.target)), &body)?;
     let name = plain(&ack.target);
-    out::say(format!(
+    out::print_line(format!(
         "acknowledged {name}: no further notifications will be sent until it recovers"
     ));
     Ok(ExitCode::SUCCESS)
 }
 
 /// Sends a test notification.
-pub(crate) fn alert(node: &Client, verb: &AlertVerb) -> Result<ExitCode, Failure> {
-    let AlertVerb::Test { sink } = verb;
-    node.post_patiently(&format!("/v1/alerts/{}/test", segment(sink)))?;
-    out::say(format!("test notification delivered to {}", plain(sink)));
+pub(crate) fn alert(node: &Client, command: &AlertCommand) -> Result<ExitCode, Failure> {
+    let AlertCommand::Test { sink } = command;
+    node.post_with_long_timeout(&format!("/v1/alerts/{}/test", segment(sink)))?;
+    out::print_line(format!("test notification delivered to {}", plain(sink)));
     Ok(ExitCode::SUCCESS)
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn simulate(simulate: &Simulate) -> Result<ExitCode, Failure> {
         out::json(&document::document(&rehearsal, &forecast));
     } else {
         let lines = report::lines(&rehearsal, &forecast, out::prose_columns());
-        lines.iter().for_each(out::say);
+        lines.iter().for_each(out::print_line);
     }
     let is_ok = forecast.broken.is_empty();
     Ok(if is_ok {

@@ -60,7 +60,7 @@ pub(crate) fn status(node: &Client, status: &Status) -> Result<ExitCode, Failure
         && is_filtered
         && (status.state.is_empty() || selects_nothing(node, status)?)
     {
-        out::complain("no target matches the specified group and labels; check the spelling");
+        out::eprint_line("no target matches the specified group and labels; check the spelling");
         if !status.fail_on.is_empty() {
             return Ok(ExitCode::from(2));
         }
@@ -94,15 +94,15 @@ fn print_table(targets: &mut [Target]) {
     let rows: Vec<Row> = targets.iter().map(Row::of).collect();
     let layout = Layout::of(&rows, out::columns());
     if !rows.is_empty() {
-        out::say(layout.heading());
+        out::print_line(layout.heading());
     }
     let coloured = out::is_coloured();
     // Print in batches, because each call is a system call.
     for rows in rows.chunks(1_000) {
         let lines: Vec<String> = rows.iter().map(|row| layout.line(row, coloured)).collect();
-        out::say(lines.join("\n"));
+        out::print_line(lines.join("\n"));
     }
-    out::say(totals(targets));
+    out::print_line(totals(targets));
 }
 
 /// The query parameters for the group and the labels.

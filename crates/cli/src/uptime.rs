@@ -32,7 +32,7 @@ pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<ExitCode, Fail
         "TARGET", "UPTIME", "DOWN", "SEEN", "MEDIAN", "P95", "P99", "APDEX",
     ];
     for line in rows(headings, &cells, out::columns()) {
-        out::say(line);
+        out::print_line(line);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -64,7 +64,7 @@ fn all(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
             let silent = page["silent"].as_array().into_iter().flatten();
             let silent: Vec<&str> = silent.filter_map(Value::as_str).collect();
             let silent = silent.join(", ");
-            out::complain(format!(
+            out::eprint_line(format!(
                 "{silent} did not respond in time; rows marked partial may lack data"
             ));
         }

@@ -170,7 +170,7 @@ fn silences_acknowledgements_and_tests_go_through_the_command_line() {
         assert!(output.status.success(), "{words:?}: {wrong}");
         text
     };
-    assert!(ask(&["alert", "test", "judge"]).contains("heard"));
+    assert!(ask(&["alert", "test", "judge"]).contains("delivered"));
     assert_eq!(judge.of("roundsman test").0, 1);
     assert!(!node.ask(&["alert", "test", "nobody"]).status.success());
     ask(&["silence", "t1", "--for", "1h", "--why", "a new disk"]);
@@ -179,7 +179,7 @@ fn silences_acknowledgements_and_tests_go_through_the_command_line() {
     targets.set(2, Mode::Status503);
     node.wait("t2 is told", || judge.of("t2").0 == 1);
     node.wait("t1 is down", || node.state("t1") == "down");
-    assert!(ask(&["explain", "t1"]).contains("nobody is told: in silence"));
+    assert!(ask(&["explain", "t1"]).contains("notifications suppressed: in silence"));
     assert_eq!(judge.of("t1"), (0, 0));
     let listed = node.get("/api/v2/silences");
     let id = listed[0]["id"].as_str().expect("an id");

@@ -1,13 +1,13 @@
 use clap::Parser;
 
 use super::*;
-use crate::arguments::{Arguments, Verb};
+use crate::arguments::{Arguments, Command};
 
 fn read(arguments: &[&str]) -> Result<Rehearsal, String> {
     let arguments = [&["roundsman", "simulate"][..], arguments].concat();
     let arguments = Arguments::try_parse_from(arguments).map_err(|error| error.to_string())?;
-    match arguments.verb {
-        Verb::Simulate(simulate) => rehearsal(&simulate),
+    match arguments.command {
+        Command::Simulate(simulate) => rehearsal(&simulate),
         other => panic!("{other:?}"),
     }
 }
