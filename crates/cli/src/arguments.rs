@@ -90,7 +90,9 @@ pub(crate) enum Command {
     ///
     /// No running node is needed. The exit status is 0 if all checks passed, 1 if any check did not
     /// pass, and 2 if the input is invalid.
-    #[command(after_help = CHECK_URLS)]
+    ///
+    /// Example URLs: `https://example.com/health`, `tcp://HOST:PORT`, `tls://HOST`,
+    /// `dns://SERVER/NAME`, `icmp://HOST`, `grpc://HOST:PORT/SERVICE`
     Check(Check),
     /// List targets and their states, failing targets first
     ///
@@ -190,17 +192,6 @@ pub(crate) enum Command {
     /// Print the man page (view it with `roundsman man | man -l -`)
     Man,
 }
-
-const CHECK_URLS: &str = "\
-URL schemes:
-  http://HOST[:PORT][/PATH]    Send an HTTP GET request
-  https://HOST[:PORT][/PATH]   Send an HTTP GET request over TLS
-  tcp://HOST:PORT              Open a TCP connection
-  tls://HOST[:PORT]            Connect with TLS and verify the certificate
-  dns://[SERVER/]NAME          Resolve a name
-  icmp://HOST                  Send an ICMP echo request (ping)
-  grpc://HOST:PORT[/SERVICE]   Call the gRPC health service
-  grpcs://HOST:PORT[/SERVICE]  Call the gRPC health service over TLS";
 
 impl Command {
     /// Whether the subcommand acts on one specific node, so that failing over would be wrong.
@@ -363,8 +354,7 @@ pub(crate) struct Run {
 
 #[derive(Debug, Args)]
 pub(crate) struct Check {
-    /// A URL, or a config file followed by the names of the targets to check
-    #[arg(value_name = "URL | CONFIG NAME", required = true, num_args = 1..)]
+    #[arg(value_name = "URL | CONFIG NAME", required = true, num_args = 1.., help = check_input_help())]
     pub(crate) what: Vec<String>,
 
     /// Timeout for a URL check. Targets from a config file use their configured timeout
@@ -499,6 +489,14 @@ pub(crate) struct Simulate {
     /// Inject a bug into every node to demonstrate an invariant violation
     #[arg(long, value_name = "NAME", hide = true)]
     pub(crate) mutation: Option<String>,
+}
+
+/// Built at run time so that it lists the schemes of every registered probe kind.
+fn check_input_help() -> String {
+    format!(
+        "A URL, or a config file followed by the names of the targets to check. The URL must start with {}",
+        probes::Probe::schemes()
+    )
 }
 
 fn states() -> impl TypedValueParser<Value = State> {

@@ -1,4 +1,4 @@
-//! `check`: one probe now, with its phases.
+//! `check`: runs a probe once and prints the duration of each phase.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -19,7 +19,7 @@ use crate::table::{millis, pad, plain, span};
 
 /// Runs each check once. The exit status is 0 if all passed.
 pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
-    let (first, names) = check.what.split_first().expect("clap demands one");
+    let (first, names) = check.what.split_first().expect("clap requires one value");
     let is_url = first.contains("://");
     let targets = if is_url {
         if let Some(second) = names.first() {
@@ -48,13 +48,13 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
 }
 
 fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {
-    // What is printed, sent to a terminal or kept in a log must hold no password.
+    // The URL appears in output and logs, so credentials are redacted.
     let shown = health::redact::url(url);
     let refuse = |text: String| Err(Failure::Input(text));
     let probe =
         Probe::from_url(url).map_err(|error| Failure::Input(format!("{shown}: {error}")))?;
     if timeout.is_zero() || timeout > Definition::INTERVAL_MAX {
-        return refuse("--timeout: more than zero, at most a day".to_owned());
+        return refuse("--timeout must be greater than zero and at most 24h".to_owned());
     }
     Ok(Definition {
         name: shown.into(),
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_that_is_not_whole_is_refused_with_its_form() {
+    fn an_incomplete_url_is_rejected_with_the_expected_form() {
         let refused = |url| match from_url(url, Duration::from_secs(1)) {
             Err(Failure::Input(text)) => text,
             other => panic!("{url} gave {other:?}"),
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_in_a_url_is_asked_with_and_not_shown() {
+    fn a_password_in_a_url_is_used_but_not_shown() {
         let url = "http://me:hunter2@127.0.0.1:9/?token=hunter2";
         let definition = from_url(url, Duration::from_secs(1)).unwrap();
         assert_eq!(Probe::of(&definition).address(), url);

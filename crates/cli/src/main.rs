@@ -89,7 +89,7 @@ fn execute(
             Some(directory) => backup::offline(directory, &options.file),
             None => backup::online(&node()?, &options.file),
         },
-        Command::Restore(options) => backup::restore(what),
+        Command::Restore(options) => backup::restore(options),
         Command::Keygen => Ok(keygen::keygen()),
         Command::Completions { shell } => Ok(manual::completions(*shell)),
         Command::Man => manual::man(),

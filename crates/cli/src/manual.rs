@@ -49,10 +49,6 @@ fn section(subcommand: &Command) -> std::io::Result<Vec<u8>> {
     man.render_synopsis_section(&mut parts)?;
     man.render_description_section(&mut parts)?;
     man.render_options_section(&mut parts)?;
-    if let Some(extra) = subcommand.get_after_help() {
-        // No-fill mode keeps the columns aligned.
-        parts.extend(format!(".PP\n.nf\n{extra}\n.fi\n").into_bytes());
-    }
     let parts = String::from_utf8_lossy(&parts)
         .lines()
         .map(|line| {
