@@ -36,8 +36,8 @@ pub(crate) struct Arguments {
 /// The node to connect to, and the API token.
 #[derive(Debug, Args)]
 pub(crate) struct NodeAddress {
-    /// URL of the node's API. If you specify several, separated by commas, the first reachable node
-    /// is used
+    /// URL of the node's API; overrides $ROUNDSMAN_API. If you specify several URLs, separated by
+    /// commas, the first reachable node is used
     #[arg(
         long,
         global = true,

@@ -577,7 +577,7 @@ fn a_check_of_a_url_exits_by_its_result_and_shows_its_phases() {
 #[test]
 fn a_check_with_bad_input_exits_2() {
     for (arguments, said) in [
-        (&["check", "ldap://x"][..], "only http://, https://, tcp://"),
+        (&["check", "ldap://x"][..], "use http://, https://, tcp://"),
         (&["check", "tcp://x"], "tcp://HOST:PORT"),
         (&["check", "http://x/", "y"], "only one URL"),
         (
