@@ -1,9 +1,8 @@
-//! Probes as Prometheus' blackbox_exporter makes them, with its metrics and its quirks.
+//! `/probe`: an adapter that makes the probe engine behave like Prometheus' blackbox_exporter.
 //!
-//! Prometheus asks `/probe?target=…&module=…`, and the answer is the probe's own. Nothing of it is
-//! scheduled, confirmed or kept. The probes use the sockets of all others, on a thread of their own:
-//! whoever asks waits for them, and nobody else does. Start reading at [`Exporter::probe`].
-//! Does not know HTTP as a server, nor how a module file is read.
+//! Connections, requests, redirects, dialogues and pings are those of native checks. This module
+//! holds only the exporter's module format, its rules and its metrics. The probes are not
+//! scheduled, confirmed or stored, and run on their own thread so that they cannot delay checks.
 
 mod dns;
 mod gauges;
@@ -21,46 +20,48 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
-use net::connect::ConnectOptions;
+use net::connect::{ConnectOptions, Socket};
 use net::endpoint::{Endpoint, Host, parse_address};
 use net::guard::Guard;
 use net::options::{Close, Family};
-use net::trace::Trace;
+use net::tls::TlsTarget;
+use net::trace::{ProbeError, Trace};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::PreparedKind;
-use crate::{Prepared, Run, Shared};
+use crate::{Run, Shared};
 use gauges::Gauges;
-use modules::{Addresses, Module, Modules};
+use modules::{Module, Modules};
 
-/// How long a probe may take if nobody says so.
-const LONGEST: Duration = Duration::from_secs(120);
-/// So many probes at most are under way or wait for their turn.
-const WAITING: usize = 4_096;
+/// The timeout if neither the module nor the request specifies one.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
+/// The most probes that can wait to be started.
+const QUEUE_MAX: usize = 4_096;
 
-/// A probe that somebody waits for.
+/// The parameters of one `/probe` request.
 pub struct ProbeRequest {
+    /// The module that defines the probe.
     pub module: Arc<Module>,
     pub(crate) target: String,
-    /// Asked for instead of the target's own name; empty without one.
+    /// Overrides the `Host` header and the TLS server name, unless it is empty.
     pub hostname: String,
+    /// The time limit of the whole probe.
     pub timeout: Duration,
     pub(crate) guard: Arc<Guard>,
 }
 
 impl ProbeRequest {
-    /// To probe `target` as `module` says; none if there is no such module.
+    /// Returns `None` if `module` does not exist.
     ///
-    /// Whoever may ask here may reach what the modules are for, this machine included; but no
-    /// cloud's metadata, unless it is in `allowed`.
+    /// The probe may reach loopback addresses. Other ranges that the API denies, such as cloud
+    /// metadata addresses, must be in `allowed`.
     #[must_use]
     pub fn new(modules: &Modules, module: &str, target: &str, allowed: &[IpNet]) -> Option<Self> {
         let module = Arc::clone(modules.by_name.get(module)?);
-        let own = ["127.0.0.0/8", "::1/128"].map(|net| net.parse().expect("it is a network"));
+        let own = ["127.0.0.0/8", "::1/128"].map(|net| net.parse().expect("valid CIDR"));
         let allow = allowed.iter().copied().chain(own).collect();
         Some(Self {
-            timeout: module.timeout.unwrap_or(LONGEST),
+            timeout: module.timeout.unwrap_or(DEFAULT_TIMEOUT),
             module,
             target: target.to_owned(),
             hostname: String::new(),
@@ -69,33 +70,33 @@ impl ProbeRequest {
     }
 }
 
-/// What a probe found.
+/// The result of a probe.
 #[derive(Debug, Default)]
 pub struct Found {
-    /// In Prometheus' text format.
+    /// The metrics in the Prometheus text format.
     pub metrics: String,
-    /// What happened, line by line.
+    /// The debug log, with secrets redacted.
     pub log: Vec<String>,
 }
 
-type Order = (ProbeRequest, oneshot::Sender<Found>);
+type Job = (ProbeRequest, oneshot::Sender<Found>);
 
-/// The thread that makes these probes; it begins with the first of them.
+/// Runs `/probe` requests on a thread that starts with the first request.
 #[derive(Debug, Default)]
-pub struct Exporter(OnceLock<Option<mpsc::Sender<Order>>>);
+pub struct Exporter(OnceLock<Option<mpsc::Sender<Job>>>);
 
 impl Exporter {
-    /// What the probe found; none if there is no room for it.
-    pub async fn probe(&self, wish: ProbeRequest) -> Option<Found> {
-        let orders = self.0.get_or_init(start).as_ref()?;
+    /// Runs a probe. Returns `None` if the queue is full.
+    pub async fn probe(&self, request: ProbeRequest) -> Option<Found> {
+        let jobs = self.0.get_or_init(start).as_ref()?;
         let (reply, found) = oneshot::channel();
-        orders.try_send((wish, reply)).ok()?;
+        jobs.try_send((request, reply)).ok()?;
         found.await.ok()
     }
 }
 
-fn start() -> Option<mpsc::Sender<Order>> {
-    let (sender, mut orders) = mpsc::channel::<Order>(WAITING);
+fn start() -> Option<mpsc::Sender<Job>> {
+    let (sender, mut jobs) = mpsc::channel::<Job>(QUEUE_MAX);
     let serve = move || {
         let mut builder = Builder::new_current_thread();
         let Ok(runtime) = builder.enable_all().build_local(LocalOptions::default()) else {
@@ -103,12 +104,12 @@ fn start() -> Option<mpsc::Sender<Order>> {
         };
         let shared = Arc::new(Shared::new());
         runtime.block_on(async move {
-            while let Some((wish, mut reply)) = orders.recv().await {
+            while let Some((request, mut reply)) = jobs.recv().await {
                 let shared = Arc::clone(&shared);
                 tokio::task::spawn_local(async move {
                     // Cancelling abandoned probes bounds their number by that of API connections.
                     tokio::select! {
-                        found = probe(&wish, &shared) => drop(reply.send(found)),
+                        found = probe(&request, &shared) => drop(reply.send(found)),
                         () = reply.closed() => {}
                     }
                 });
@@ -119,129 +120,160 @@ fn start() -> Option<mpsc::Sender<Order>> {
     thread.is_ok().then_some(sender)
 }
 
-/// One probe under way.
+/// The reason why a probe failed, for the debug log.
+struct Failure(String);
+
+impl From<ProbeError> for Failure {
+    fn from(error: ProbeError) -> Self {
+        Self(error.words())
+    }
+}
+
+impl From<String> for Failure {
+    fn from(message: String) -> Self {
+        Self(message)
+    }
+}
+
+impl From<&str> for Failure {
+    fn from(message: &str) -> Self {
+        Self(message.to_owned())
+    }
+}
+
+/// One probe in progress.
 struct Probing<'a> {
-    wish: &'a ProbeRequest,
+    request: &'a ProbeRequest,
     shared: &'a Shared,
-    until: Instant,
+    started: Instant,
     gauges: Gauges,
 }
 
-async fn probe(wish: &ProbeRequest, shared: &Shared) -> Found {
-    let begin = Instant::now();
+async fn probe(request: &ProbeRequest, shared: &Shared) -> Found {
     let probing = Probing {
-        wish,
+        request,
         shared,
-        until: begin + wish.timeout,
+        started: Instant::now(),
         gauges: Gauges::default(),
     };
-    let gauges = &probing.gauges;
-    gauges.secrets.borrow_mut().url(&wish.target);
-    let asked = async {
-        match &*wish.module.prober {
-            "http" => http::run(&probing, &wish.module.http).await,
-            "tcp" => tcp::run(&probing, &wish.module.tcp).await,
-            "dns" => dns::run(&probing, &wish.module.dns).await,
-            "icmp" => icmp::run(&probing, &wish.module.icmp).await,
-            "grpc" => grpc::run(&probing, &wish.module.grpc).await,
-            other => Err(format!("the prober '{other}' is not in this version")),
+    let (gauges, module, timeout) = (&probing.gauges, &request.module, request.timeout);
+    gauges.secrets.borrow_mut().url(&request.target);
+    let run = async {
+        match &*module.prober {
+            "http" => http::run(&probing, &module.http).await,
+            "tcp" => tcp::run(&probing, &module.tcp).await,
+            "dns" => dns::run(&probing, &module.dns).await,
+            "icmp" => icmp::run(&probing, &module.icmp).await,
+            "grpc" => grpc::run(&probing, &module.grpc).await,
+            other => Err(format!("the prober '{other}' is not in this version").into()),
         }
     };
-    let asked = tokio::time::timeout(wish.timeout, asked).await;
-    let late = |_| Err(format!("no answer within {:?}", wish.timeout));
-    let passed = asked.unwrap_or_else(late).unwrap_or_else(|reason| {
+    let result = tokio::time::timeout(timeout, run).await;
+    let result = result.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}").into()));
+    let passed = result.unwrap_or_else(|Failure(reason)| {
         gauges.log(reason);
         false
     });
-    gauges.set("probe_duration_seconds", begin.elapsed().as_secs_f64());
-    gauges.set("probe_success", f64::from(u8::from(passed)));
-    probing.gauges.finish()
+    gauges.set(
+        "probe_duration_seconds",
+        probing.started.elapsed().as_secs_f64(),
+    );
+    gauges.set("probe_success", f64::from(passed));
+    gauges.finish()
 }
 
 impl Probing<'_> {
-    /// The one address of `host` that is asked.
-    async fn resolve(&self, host: &Host, addresses: Addresses) -> Option<IpAddr> {
-        let begin = Instant::now();
-        let family = match (addresses.prefers_v6, addresses.falls_back) {
-            (true, true) => Family::PreferV6,
-            (true, false) => Family::OnlyV6,
-            (false, true) => Family::PreferV4,
-            (false, false) => Family::OnlyV4,
-        };
-        let found = match host {
-            Host::Ip(ip) if is_of(*ip, family) => Ok(*ip),
-            Host::Ip(_) => Err("the address is of the other family".to_owned()),
-            Host::Name(name) => {
-                let names = &self.shared.names;
-                let found = names.resolve(name, family, self.until).await;
-                let first = found.map(|found| {
-                    // "localhost" is ::1, too, to us; to the exporter only if it is written.
-                    let mut ips = found.list.iter().map(SocketAddr::ip);
-                    let is_meant = |ip: &IpAddr| !ip.is_loopback() || names.is_written(name, *ip);
-                    ips.clone().find(is_meant).or_else(|| ips.next())
-                });
-                let first = first.map_err(|fault| fault.words());
-                first.and_then(|ip| ip.ok_or_else(|| "no address".to_owned()))
-            }
-        };
-        let gauges = &self.gauges;
-        let took = begin.elapsed().as_secs_f64();
-        gauges.set("probe_dns_lookup_time_seconds", took);
-        let found = found
-            .map_err(|reason| gauges.log(format!("resolving: {reason}")))
-            .ok();
-        let (protocol, hash) = found.map_or((0.0, 0), |ip| {
-            (if ip.is_ipv4() { 4.0 } else { 6.0 }, hash(ip))
+    /// Resolves `endpoint` to the single address that the exporter would use. The lookup time is
+    /// also added to the `resolve` phase of the metric `phases`.
+    async fn resolve(
+        &self,
+        endpoint: &Endpoint,
+        family: Family,
+        phases: Option<&'static str>,
+    ) -> Result<Endpoint, Failure> {
+        let (gauges, start) = (&self.gauges, Instant::now());
+        let found = self.lookup(&endpoint.host, family).await;
+        let took = start.elapsed();
+        gauges.set("probe_dns_lookup_time_seconds", took.as_secs_f64());
+        if let Some(metric) = phases {
+            gauges.add_phase(metric, "resolve", took);
+        }
+        let (protocol, hash) = found.as_ref().map_or((0.0, 0), |ip| {
+            (if ip.is_ipv4() { 4.0 } else { 6.0 }, hash(*ip))
         });
         gauges.set("probe_ip_protocol", protocol);
         gauges.set("probe_ip_addr_hash", f64::from(hash));
-        found
+        Ok(Endpoint {
+            host: Host::Ip(found?),
+            port: endpoint.port,
+        })
     }
 
-    /// What the sockets of all probes need to know.
-    fn prepared(&self, endpoint: Endpoint) -> Prepared {
-        let options = ConnectOptions {
-            close: Close::Fin,
-            guard: Some(Arc::clone(&self.wish.guard)),
-            ..ConnectOptions::new(endpoint)
+    async fn lookup(&self, host: &Host, family: Family) -> Result<IpAddr, Failure> {
+        let name = match (host, family) {
+            (Host::Ip(IpAddr::V4(_)), Family::OnlyV6)
+            | (Host::Ip(IpAddr::V6(_)), Family::OnlyV4) => {
+                return Err("the target's address does not match 'preferred_ip_protocol'".into());
+            }
+            (Host::Ip(ip), _) => return Ok(*ip),
+            (Host::Name(name), _) => name,
         };
-        Prepared {
-            options,
-            secrets: None,
-            kind: PreparedKind::Push(()),
+        let (names, deadline) = (&self.shared.names, self.started + self.request.timeout);
+        let found = names.resolve(name, family, deadline).await?;
+        // Our resolver always adds ::1 for "localhost". The exporter uses only the hosts file.
+        let mut ips = found.list.iter().map(SocketAddr::ip);
+        let is_listed = |ip: &IpAddr| !ip.is_loopback() || names.is_written(name, *ip);
+        let ip = ips.clone().find(is_listed).or_else(|| ips.next());
+        ip.ok_or_else(|| format!("{name} has no address").into())
+    }
+
+    /// The engine's options for connections to `endpoint`.
+    fn options(&self, endpoint: Endpoint, secure: Option<TlsTarget>) -> ConnectOptions {
+        ConnectOptions {
+            close: Close::Fin,
+            guard: Some(Arc::clone(&self.request.guard)),
+            secure: secure.map(Box::new),
+            ..ConnectOptions::new(endpoint)
         }
     }
 
-    fn run<'r>(&'r self, prepared: &'r Prepared, trace: &'r Trace) -> Run<'r> {
+    fn run<'r>(&'r self, options: &'r ConnectOptions, trace: &'r Trace) -> Run<'r> {
         Run::new(
-            prepared,
+            options,
             self.shared,
             trace,
-            self.until - self.wish.timeout,
-            self.wish.timeout,
+            self.started,
+            self.request.timeout,
         )
     }
-}
 
-/// Where `target` leads: an address or a name, with or without a port.
-fn server(target: &str, port: u16) -> Option<Endpoint> {
-    let bare = target.trim_start_matches('[').trim_end_matches(']');
-    if let Ok(ip) = bare.parse() {
-        let host = Host::Ip(ip);
-        return Some(Endpoint { host, port });
-    }
-    parse_address(target).or_else(|| parse_address(&format!("{target}:{port}")))
-}
-
-const fn is_of(ip: IpAddr, family: Family) -> bool {
-    match family {
-        Family::OnlyV4 => ip.is_ipv4(),
-        Family::OnlyV6 => ip.is_ipv6(),
-        Family::Any | Family::PreferV4 | Family::PreferV6 => true,
+    /// The target as a host with an optional port.
+    fn endpoint(&self, default_port: u16) -> Result<Endpoint, Failure> {
+        let (target, port) = (&self.request.target, default_port);
+        if let Ok(ip) = target.trim_start_matches('[').trim_end_matches(']').parse() {
+            let host = Host::Ip(ip);
+            return Ok(Endpoint { host, port });
+        }
+        let parsed = parse_address(target).or_else(|| parse_address(&format!("{target}:{port}")));
+        parsed.ok_or_else(|| format!("the target {target:?} is not host or host:port").into())
     }
 }
 
-/// FNV-1a over the address: changes with it.
+/// Connects to the endpoint of `run`, with TLS if its options specify that.
+async fn connect(run: &Run<'_>) -> Result<Socket, ProbeError> {
+    let secure = run.options.secure.as_deref();
+    net::connect::connect(run, &run.options.endpoint, secure, true).await
+}
+
+/// The default TLS server name for `endpoint`.
+fn host_name(endpoint: &Endpoint) -> String {
+    match &endpoint.host {
+        Host::Name(name) => name.to_string(),
+        Host::Ip(ip) => ip.to_string(),
+    }
+}
+
+/// The FNV-1a hash of an address.
 fn hash(ip: IpAddr) -> u32 {
     let add = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
     let bytes = match ip {
@@ -256,13 +288,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_machine_may_be_probed_and_what_the_api_never_reaches_may_not() {
+    fn loopback_is_allowed_and_other_denied_ranges_are_not() {
         let mut modules = Modules::default();
         modules.by_name.insert("a".into(), Arc::default());
         assert!(ProbeRequest::new(&modules, "b", "x", &[]).is_none());
         let denies = |allowed: &[IpNet], ip: &str| {
-            let wish = ProbeRequest::new(&modules, "a", "x", allowed).unwrap();
-            wish.guard.denies(ip.parse().unwrap())
+            let request = ProbeRequest::new(&modules, "a", "x", allowed).unwrap();
+            request.guard.denies(ip.parse().unwrap())
         };
         assert_eq!(denies(&[], "127.0.0.1"), None);
         assert_eq!(denies(&[], "::1"), None);
@@ -271,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_the_hash_that_the_exporter_gives_it() {
+    fn the_address_hash_matches_the_exporter() {
         assert_eq!(hash("127.0.0.1".parse().unwrap()), 3_668_918_509);
     }
 }

@@ -113,7 +113,7 @@ impl Run<'_> {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner)
         };
-        let probe = std::ptr::from_ref(self.prepared).addr();
+        let probe = std::ptr::from_ref(self.options).addr();
         overruns().retain(|(_, thread)| thread.strong_count() > 0);
         // A dialogue evaluates after every read, which could stop its clock indefinitely.
         let is_spent = self.trace.untimed_total() > WAIT_MAX + EVALUATION_MAX;

@@ -82,9 +82,9 @@ pub(crate) fn shown_dialogue(dialogue: &[Step]) -> Vec<Value> {
 }
 
 /// One step of a dialogue.
-pub(crate) enum PreparedStep {
+pub(crate) enum PreparedStep<P = Pattern> {
     Send(Box<[u8]>),
-    Expect(Pattern),
+    Expect(P),
 }
 
 /// One step of a dialogue.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::http::json::{self, JsonCheck};
-use crate::http::response::{Response, Wanted};
+use crate::http::response::{Body, ReadOptions, Response};
 use crate::http::{Compare, JsonRule};
 use crate::pattern::Patterns;
 
@@ -11,11 +11,11 @@ use crate::pattern::Patterns;
 /// redirect location and the decoded body, or `None` if the response is rejected.
 #[must_use]
 pub fn response(bytes: &[u8], piece: usize) -> Option<(u16, Option<String>, Vec<u8>)> {
-    let mut response = Response::new(Wanted {
+    let mut response = Response::new(ReadOptions {
         bodiless: false,
         head: true,
         redirect: true,
-        body: true,
+        body: Body::Store,
         max_body: 4_096,
     });
     for piece in bytes.chunks(piece) {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base::Slot;
 use config_reader::secret::ENVIRONMENT;
 use health::Outcome;
-use net::connect::Connector;
+use net::connect::{ConnectOptions, Connector};
 use net::trace::{ProbeError, Trace};
 use net::{resolver, tls};
 
@@ -19,7 +19,7 @@ use crate::http::idle::Idle;
 use crate::pattern::Patterns;
 use crate::{Prepared, PreparedKind, ProbeKind};
 
-/// What all probes of a process share: name cache, trusted roots, TLS sessions, patterns.
+/// State shared by all probes of a process: name cache, trusted roots, TLS sessions, patterns.
 #[derive(Default)]
 pub struct Shared {
     pub(crate) names: resolver::Names,
@@ -37,13 +37,12 @@ impl Shared {
         Self::default()
     }
 
-    /// Whether programs may be run for targets; they may not at first.
+    /// Allows or forbids `exec` probes. They are forbidden by default.
     pub fn allow_programs(&self, are_allowed: bool) {
         self.programs.are_allowed.store(are_allowed, Relaxed);
     }
 
-    /// Reads again what probes take from the machine itself: the certificates that it trusts.
-    /// Takes some milliseconds.
+    /// Reloads the system's trusted certificates. Blocks for a few milliseconds.
     pub fn renew(&self) {
         self.tls.renew();
     }
@@ -54,15 +53,19 @@ impl Shared {
 /// Keeps no connection. The future is not `Send`: drive it with `block_on`, or on a `LocalSet`.
 pub async fn probe_once(prepared: &Prepared, shared: &Shared, timeout: Duration) -> Outcome {
     let trace = Trace::start();
-    let run = Run::new(prepared, shared, &trace, Instant::now(), timeout);
-    let found = trace.until(run.until, std::pin::pin!(run.finish())).await;
-    run.outcome(found.unwrap_or_else(|| Err(trace.timed_out(timeout))))
+    let run = Run::new(&prepared.options, shared, &trace, Instant::now(), timeout);
+    let found = trace
+        .until(run.until, std::pin::pin!(prepared.run(&run)))
+        .await;
+    prepared.outcome(
+        &trace,
+        found.unwrap_or_else(|| Err(trace.timed_out(timeout))),
+    )
 }
 
 /// One check in progress. It dereferences to its [`Connector`].
 pub(crate) struct Run<'a> {
     connector: Connector<'a>,
-    pub(crate) prepared: &'a Prepared,
     pub(crate) shared: &'a Shared,
     pub(crate) timeout: Duration,
     /// The pool of idle connections, and the slot and identity of this target in it.
@@ -79,21 +82,20 @@ impl<'a> Deref for Run<'a> {
 
 impl<'a> Run<'a> {
     pub(crate) fn new(
-        prepared: &'a Prepared,
+        options: &'a ConnectOptions,
         shared: &'a Shared,
         trace: &'a Trace,
         started: Instant,
         timeout: Duration,
     ) -> Self {
         let connector = Connector {
-            options: &prepared.options,
+            options,
             system_names: &shared.names,
             trace,
             until: started + timeout,
         };
         Self {
             connector,
-            prepared,
             shared,
             timeout,
             idle: None,
@@ -108,21 +110,23 @@ impl<'a> Run<'a> {
         };
         Self { connector, ..*self }
     }
+}
 
+impl Prepared {
     /// Performs the check, without a timeout.
-    pub(crate) async fn finish(&self) -> Result<(), ProbeError> {
-        match &self.prepared.kind {
+    pub(crate) async fn run(&self, run: &Run<'_>) -> Result<(), ProbeError> {
+        match &self.kind {
             // The most common kind runs without a further allocation.
-            PreparedKind::Http(http) => Http::run(self, http).await,
-            other => other.run(self).await,
+            PreparedKind::Http(http) => Http::run(run, http).await,
+            other => other.run(run).await,
         }
     }
 
     /// Every outcome passes through here, so this is where echoed secrets are removed.
-    pub(crate) fn outcome(&self, found: Result<(), ProbeError>) -> Outcome {
-        let mut outcome = self.trace.outcome(found);
-        let inherited = self.prepared.kind.is_local().then(|| &*ENVIRONMENT);
-        let own = self.prepared.secrets.as_deref();
+    pub(crate) fn outcome(&self, trace: &Trace, found: Result<(), ProbeError>) -> Outcome {
+        let mut outcome = trace.outcome(found);
+        let inherited = self.kind.is_local().then(|| &*ENVIRONMENT);
+        let own = self.secrets.as_deref();
         for secrets in own.into_iter().chain(inherited) {
             outcome.detail = outcome.detail.map(|detail| secrets.redact(&detail).into());
         }

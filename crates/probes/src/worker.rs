@@ -232,15 +232,17 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
             is_finished: false,
         };
         let mut run = Run::new(
-            &job.prepared,
+            &job.prepared.options,
             &self.shared,
             &pending.trace,
             pending.started,
             job.timeout,
         );
         run.idle = Some((&self.idle, job.check.slot, &job.prepared));
-        let found = self.within(&pending, job.timeout, run.finish()).await;
-        let outcome = run.outcome(found);
+        let found = self
+            .within(&pending, job.timeout, job.prepared.run(&run))
+            .await;
+        let outcome = job.prepared.outcome(&pending.trace, found);
         pending.finish(outcome);
     }
 

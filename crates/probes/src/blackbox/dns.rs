@@ -1,21 +1,20 @@
-//! The `dns` prober: one question to one server, and what the module says of the answer.
+//! The `dns` prober: one query to one server, and the module's rules for the response.
 
-use std::net::{IpAddr, SocketAddr};
-use std::time::Instant;
+use std::time::Duration;
 
+use health::Phase;
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
-use net::connect::{Socket, connect};
-use net::endpoint::{Endpoint, Host};
-use net::resolver::exchange::{over_stream, send};
 use net::tls::Alpn;
 use net::trace::Trace;
 use regex::bytes::Regex;
 
+use super::gauges::Gauges;
 use super::modules::{DnsModule, RecordRules};
-use super::{Probing, server};
+use super::{Failure, Probing, host_name};
+use crate::dns::run::{query, request};
 
-/// What answers say of themselves, by the names that modules use.
+/// Response codes by the names that modules use.
 const CODES: &[(&str, u16)] = &[
     ("NOERROR", 0),
     ("FORMERR", 1),
@@ -40,7 +39,7 @@ const CODES: &[(&str, u16)] = &[
 
 const DURATION: &str = "probe_dns_duration_seconds";
 
-pub(crate) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<bool, String> {
+pub(super) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<bool, Failure> {
     let gauges = &probing.gauges;
     for name in [
         "probe_dns_additional_rrs",
@@ -51,124 +50,75 @@ pub(crate) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<boo
         gauges.set(name, 0.0);
     }
     for phase in ["connect", "request", "resolve"] {
-        gauges.add_phase(DURATION, phase, 0.0);
+        gauges.add_phase(DURATION, phase, Duration::ZERO);
     }
-    let query = question(module)?;
-    let is_tcp = match (&*module.transport, module.over_tls) {
+    let name = Name::from_str_relaxed(&module.name);
+    let mut name = name.map_err(|error| format!("invalid 'query_name': {error}"))?;
+    name.set_fqdn(true);
+    let mut question = Query::query(name, RecordType::from(module.kind));
+    question.set_query_class(DNSClass::from(module.class));
+    let use_stream = match (&*module.transport, module.over_tls) {
         ("" | "udp", false) => false,
         ("tcp", _) => true,
-        _ => return Err("the transport must be udp or tcp, and tcp for TLS".to_owned()),
-    };
-    let port = if module.over_tls { 853 } else { 53 };
-    let server = server(&probing.wish.target, port).ok_or("the target is no server's address")?;
-    let resolved = probing.resolve(&server.host, module.addresses).await;
-    let took = gauges.get("probe_dns_lookup_time_seconds");
-    gauges.add_phase(DURATION, "resolve", took);
-    let ip = resolved.ok_or("the server has no address")?;
-    let answer = if is_tcp {
-        over_tcp(probing, module, &server, ip, &query).await?
-    } else {
-        if let Some(range) = probing.wish.guard.denies(ip) {
-            return Err(format!("{ip} is {range}; api.allow_targets opens ranges"));
+        _ => {
+            return Err(
+                "'transport_protocol' must be udp or tcp, and tcp with 'dns_over_tls'".into(),
+            );
         }
-        let _request = Request::new(probing);
-        let answer = send(SocketAddr::new(ip, server.port), &query, false).await;
-        answer.map_err(|error| format!("{ip}: {error}"))?
     };
-    Ok(judge(probing, module, &answer))
+    let target = probing.endpoint(if module.over_tls { 853 } else { 53 })?;
+    let endpoint = probing
+        .resolve(&target, module.ip.0, Some(DURATION))
+        .await?;
+    let secure = || probing.secure(&module.tls, &host_name(&target), Alpn::Own);
+    let options = probing.options(endpoint, module.over_tls.then(secure).transpose()?);
+    let timings = Timings(gauges, Trace::start());
+    let request = request(question, module.is_recursive);
+    let response = query(&probing.run(&options, &timings.1), &request, use_stream, 1).await?;
+    Ok(evaluate(probing, module, &response))
 }
 
-fn question(module: &DnsModule) -> Result<Message, String> {
-    let mut name = Name::from_str_relaxed(&module.name).map_err(|error| error.to_string())?;
-    name.set_fqdn(true);
-    let mut query = Query::query(name, RecordType::from(module.kind));
-    query.set_query_class(DNSClass::from(module.class));
-    let mut message = Message::query();
-    message.metadata.recursion_desired = module.is_recursive;
-    message.add_query(query);
-    Ok(message)
-}
+/// Reports the phases of a query when dropped, so that a timeout also reports them.
+struct Timings<'a>(&'a Gauges, Trace);
 
-/// Notes how long a request took, also if it is given up.
-struct Request<'a> {
-    probing: &'a Probing<'a>,
-    begin: Instant,
-}
-
-impl<'a> Request<'a> {
-    fn new(probing: &'a Probing<'a>) -> Self {
-        let begin = Instant::now();
-        Self { probing, begin }
-    }
-}
-
-impl Drop for Request<'_> {
+impl Drop for Timings<'_> {
     fn drop(&mut self) {
-        let took = self.begin.elapsed().as_secs_f64();
-        self.probing.gauges.add_phase(DURATION, "request", took);
+        let Self(gauges, trace) = self;
+        if trace.phase() == Some(Phase::Processing) {
+            let phases = trace.outcome(Ok(())).phases;
+            let connect = phases.get(Phase::Connect) + phases.get(Phase::Tls);
+            gauges.add_phase(DURATION, "connect", connect);
+            gauges.add_phase(DURATION, "request", phases.get(Phase::Processing));
+        }
     }
 }
 
-async fn over_tcp(
-    probing: &Probing<'_>,
-    module: &DnsModule,
-    server: &Endpoint,
-    ip: IpAddr,
-    query: &Message,
-) -> Result<Message, String> {
-    let name = match &server.host {
-        Host::Name(name) => name.to_string(),
-        Host::Ip(ip) => ip.to_string(),
-    };
-    let secure = module
-        .over_tls
-        .then(|| probing.secure(&module.tls, &name, Alpn::Own))
-        .transpose()?;
-    let endpoint = Endpoint {
-        host: Host::Ip(ip),
-        port: server.port,
-    };
-    let prepared = probing.prepared(endpoint.clone());
-    let trace = Trace::start();
-    let run = probing.run(&prepared, &trace);
-    let begin = Instant::now();
-    let socket = connect(&run, &endpoint, secure.as_ref(), true).await;
-    let mut socket = socket.map_err(|fault| fault.words())?;
-    let took = begin.elapsed().as_secs_f64();
-    probing.gauges.add_phase(DURATION, "connect", took);
-    let _request = Request::new(probing);
-    let bytes = query.to_vec().map_err(|error| error.to_string())?;
-    let answer = match &mut socket {
-        Socket::Plain(stream) => over_stream(stream, query, &bytes).await,
-        Socket::Tls(stream) => over_stream(&mut **stream, query, &bytes).await,
-        Socket::Legacy(_) => return Err("the server speaks only TLS of old devices".to_owned()),
-    };
-    answer.map_err(|error| error.to_string())
-}
-
-/// Sets what the answer says, and holds the module's conditions against it.
-fn judge(probing: &Probing<'_>, module: &DnsModule, answer: &Message) -> bool {
+/// Sets the metrics of the response and applies the module's rules.
+fn evaluate(probing: &Probing<'_>, module: &DnsModule, response: &Message) -> bool {
     let gauges = &probing.gauges;
-    let code = u16::from(answer.metadata.response_code);
-    gauges.log(format!("answered {}", answer.metadata.response_code));
+    let code = u16::from(response.metadata.response_code);
+    gauges.log(format!(
+        "response code: {}",
+        response.metadata.response_code
+    ));
     gauges.set("probe_dns_query_succeeded", 1.0);
     let sections = [
         (
             "answer",
             "probe_dns_answer_rrs",
-            &answer.answers,
+            &response.answers,
             &module.answer,
         ),
         (
             "authority",
             "probe_dns_authority_rrs",
-            &answer.authorities,
+            &response.authorities,
             &module.authority,
         ),
         (
             "additional",
             "probe_dns_additional_rrs",
-            &answer.additionals,
+            &response.additionals,
             &module.additional,
         ),
     ];
@@ -179,7 +129,7 @@ fn judge(probing: &Probing<'_>, module: &DnsModule, answer: &Message) -> bool {
         );
     }
     if RecordType::from(module.kind) == RecordType::SOA {
-        let mut serials = answer
+        let mut serials = response
             .answers
             .iter()
             .filter_map(|record| match &record.data {
@@ -194,11 +144,11 @@ fn judge(probing: &Probing<'_>, module: &DnsModule, answer: &Message) -> bool {
         Some(codes) => codes.iter().any(is_valid),
     };
     if !is_expected {
-        gauges.log("that is not among the valid codes");
+        gauges.log("the response code is not in 'valid_rcodes'");
         return false;
     }
     sections.iter().all(|(section, _, records, rules)| {
-        let verdict = hold(rules, records);
+        let verdict = check_records(rules, records);
         if let Err(reason) = verdict {
             gauges.log(format!("{section} records: {reason}"));
         }
@@ -206,28 +156,28 @@ fn judge(probing: &Probing<'_>, module: &DnsModule, answer: &Message) -> bool {
     })
 }
 
-fn hold(rules: &RecordRules, records: &[Record]) -> Result<(), &'static str> {
-    let texts: Vec<String> = records.iter().map(written).collect();
+fn check_records(rules: &RecordRules, records: &[Record]) -> Result<(), &'static str> {
+    let texts: Vec<String> = records.iter().map(zone_line).collect();
     let any = |regex: &Regex| texts.iter().any(|text| regex.is_match(text.as_bytes()));
     let all = |regex: &Regex| texts.iter().all(|text| regex.is_match(text.as_bytes()));
     if rules.matches.iter().any(any) {
-        return Err("one matches that must not");
+        return Err("a record matches 'fail_if_matches_regexp'");
     }
-    // The name says the opposite of what the exporter does.
+    // Despite the key's name, the exporter fails unless all records match.
     if !rules.all_match.iter().all(all) {
-        return Err("not all match");
+        return Err("a record does not match 'fail_if_all_match_regexp'");
     }
     if !rules.not_matches.is_empty() && (texts.is_empty() || !rules.not_matches.iter().all(all)) {
-        return Err("one does not match");
+        return Err("a record is missing or does not match 'fail_if_not_matches_regexp'");
     }
     if !rules.none_matches.is_empty() && !rules.none_matches.iter().any(any) {
-        return Err("none matches");
+        return Err("no record matches 'fail_if_none_matches_regexp'");
     }
     Ok(())
 }
 
-/// A record as zone files write it: patterns count on the tabs.
-fn written(record: &Record) -> String {
+/// A record in zone file syntax. Users' patterns depend on the tabs.
+fn zone_line(record: &Record) -> String {
     let data = match &record.data {
         RData::TXT(text) => {
             let parts = text.txt_data.iter().map(|part| {

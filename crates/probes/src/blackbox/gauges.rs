@@ -1,98 +1,47 @@
-//! What a probe measures, in the exporter's names, and what it says besides.
+//! The metrics and the debug log of one probe.
 //!
-//! Filled as the probe goes on: a timeout leaves what was known until then.
+//! Both are filled as the probe proceeds, so a timeout keeps the values measured before it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::Found;
 
-/// Every name, and what it tells.
-const HELP: &[(&str, &str)] = &[
-    (
-        "probe_dns_additional_rrs",
-        "How many additional records the answer has",
-    ),
-    (
-        "probe_dns_answer_rrs",
-        "How many records answer the question",
-    ),
-    (
-        "probe_dns_authority_rrs",
-        "How many records of authority the answer has",
-    ),
-    ("probe_dns_duration_seconds", "How long each phase took"),
-    (
-        "probe_dns_query_succeeded",
-        "Whether the server answered, whatever it said",
-    ),
-    ("probe_dns_serial", "The serial number of the zone"),
-    ("probe_grpc_duration_seconds", "How long each phase took"),
-    (
-        "probe_grpc_healthcheck_response",
-        "1 for what the health service said",
-    ),
-    ("probe_grpc_ssl", "Whether the answer came over TLS"),
-    ("probe_grpc_status_code", "gRPC's own status; 0 is well"),
-    ("probe_icmp_duration_seconds", "How long each phase took"),
-    (
-        "probe_icmp_reply_hop_limit",
-        "How many hops the reply had left",
-    ),
-    (
-        "probe_dns_lookup_time_seconds",
-        "How long it took to resolve the target's name",
-    ),
-    ("probe_duration_seconds", "How long the whole probe took"),
-    (
-        "probe_failed_due_to_regex",
-        "Whether a pattern made the probe fail",
-    ),
-    (
-        "probe_http_content_length",
-        "The length that the answer gives for its body, -1 without one",
-    ),
-    (
-        "probe_http_duration_seconds",
-        "How long each phase took, all redirects together",
-    ),
-    (
-        "probe_http_last_modified_timestamp_seconds",
-        "The answer's Last-Modified, as a Unix time",
-    ),
-    ("probe_http_redirects", "How many redirects there were"),
-    ("probe_http_ssl", "Whether the last answer came over TLS"),
-    ("probe_http_status_code", "The status of the last answer"),
-    (
-        "probe_http_uncompressed_body_length",
-        "How long the body was, unpacked",
-    ),
-    ("probe_http_version", "The HTTP version of the last answer"),
-    (
-        "probe_ip_addr_hash",
-        "A hash of the address that was asked: it changes with it",
-    ),
-    (
-        "probe_ip_protocol",
-        "4 or 6, for the address that was asked",
-    ),
-    (
-        "probe_ssl_earliest_cert_expiry",
-        "When the first certificate that was shown ends, as a Unix time",
-    ),
-    (
-        "probe_ssl_last_chain_expiry_timestamp_seconds",
-        "When the verified chain ends, as a Unix time",
-    ),
-    (
-        "probe_ssl_last_chain_info",
-        "The certificate that was shown",
-    ),
-    ("probe_success", "Whether the probe passed"),
-    ("probe_tls_version_info", "The TLS version"),
-];
+/// One metric per line: its name, a space and its help text.
+const HELP: &str = "\
+probe_dns_additional_rrs Number of records in the additional section
+probe_dns_answer_rrs Number of records in the answer section
+probe_dns_authority_rrs Number of records in the authority section
+probe_dns_duration_seconds Duration of the DNS query by phase
+probe_dns_lookup_time_seconds Time spent resolving the target's name
+probe_dns_query_succeeded Whether the server responded, with any response code
+probe_dns_serial Serial number of the zone
+probe_duration_seconds Duration of the whole probe
+probe_failed_due_to_regex Whether the probe failed because of a regex
+probe_grpc_duration_seconds Duration of the gRPC call by phase
+probe_grpc_healthcheck_response 1 for the serving status that the health service returned
+probe_grpc_ssl Whether the connection used TLS
+probe_grpc_status_code gRPC status code; 0 is OK
+probe_http_content_length Content-Length of the final response, or -1 if unknown
+probe_http_duration_seconds Duration of the HTTP request by phase, summed over redirects
+probe_http_last_modified_timestamp_seconds Last-Modified of the final response as a Unix time
+probe_http_redirects Number of redirects
+probe_http_ssl Whether the final request used TLS
+probe_http_status_code Status code of the final response
+probe_http_uncompressed_body_length Length of the body after decompression
+probe_http_version HTTP version of the final response
+probe_icmp_duration_seconds Duration of the ping by phase
+probe_icmp_reply_hop_limit TTL of the echo reply
+probe_ip_addr_hash Hash of the probed IP address, for detecting changes
+probe_ip_protocol IP version of the probed address: 4 or 6
+probe_ssl_earliest_cert_expiry Earliest expiry of the presented certificates as a Unix time
+probe_ssl_last_chain_expiry_timestamp_seconds Expiry of the verified chain as a Unix time
+probe_ssl_last_chain_info Details of the server's certificate
+probe_success Whether the probe succeeded
+probe_tls_version_info Negotiated TLS version";
 
-/// The log quotes the server, which may send lines without end.
+/// The log quotes the server, so its size must be limited.
 const LOG_LINES_MAX: usize = 100;
 const LOG_LINE_MAX: usize = 1_000;
 
@@ -100,7 +49,7 @@ const LOG_LINE_MAX: usize = 1_000;
 pub(crate) struct Gauges {
     /// Values that are removed from the log.
     pub(crate) secrets: RefCell<config_reader::secret::Redactor>,
-    /// By name and labels, as they are printed.
+    /// Keyed by name and formatted labels.
     values: RefCell<BTreeMap<(&'static str, String), f64>>,
     log: RefCell<Vec<String>>,
 }
@@ -111,19 +60,14 @@ impl Gauges {
     }
 
     pub(crate) fn label(&self, name: &'static str, labels: &[(&str, &str)], value: f64) {
-        let key = (name, written(labels));
+        let key = (name, format_labels(labels));
         self.values.borrow_mut().insert(key, value);
     }
 
-    pub(crate) fn get(&self, name: &'static str) -> f64 {
-        let key = (name, String::new());
-        self.values.borrow().get(&key).copied().unwrap_or_default()
-    }
-
-    /// Adds `value` to what `phase` took so far.
-    pub(crate) fn add_phase(&self, name: &'static str, phase: &str, value: f64) {
-        let key = (name, written(&[("phase", phase)]));
-        *self.values.borrow_mut().entry(key).or_default() += value;
+    /// Adds `time` to the total of `phase`.
+    pub(crate) fn add_phase(&self, name: &'static str, phase: &str, time: Duration) {
+        let key = (name, format_labels(&[("phase", phase)]));
+        *self.values.borrow_mut().entry(key).or_default() += time.as_secs_f64();
     }
 
     pub(crate) fn log(&self, line: impl Into<String>) {
@@ -137,8 +81,9 @@ impl Gauges {
         let mut last = "";
         for ((name, labels), value) in &*self.values.borrow() {
             if *name != last {
-                let help = HELP.iter().find(|(known, _)| known == name);
-                let help = help.map_or("", |(_, help)| help);
+                let mut lines = HELP.lines();
+                let help = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+                let help = help.unwrap_or_default();
                 metrics.push_str(&format!("# HELP {name} {help}\n# TYPE {name} gauge\n"));
                 last = name;
             }
@@ -156,7 +101,7 @@ impl Gauges {
     }
 }
 
-fn written(labels: &[(&str, &str)]) -> String {
+fn format_labels(labels: &[(&str, &str)]) -> String {
     if labels.is_empty() {
         return String::new();
     }

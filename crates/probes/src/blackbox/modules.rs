@@ -20,6 +20,7 @@ use std::time::Duration;
 use config_reader::decode::Decoder;
 use config_reader::error::{ConfigError, Position};
 use config_reader::yaml::{Kind, Node, Reader};
+use net::options::Family;
 use regex::bytes::Regex;
 
 /// All modules of a file.
@@ -68,24 +69,19 @@ pub struct Module {
     pub shown: String,
 }
 
-/// Which address of a name is asked.
+/// The meaning of `preferred_ip_protocol` and `ip_protocol_fallback`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Addresses {
-    pub(crate) prefers_v6: bool,
-    pub(crate) falls_back: bool,
-}
+pub(crate) struct IpProtocol(pub(crate) Family);
 
-impl Default for Addresses {
+impl Default for IpProtocol {
     fn default() -> Self {
-        Self {
-            prefers_v6: true,
-            falls_back: true,
-        }
+        Self(Family::PreferV6)
     }
 }
 
+/// The `http` section of a module.
 pub struct HttpModule {
-    pub(crate) addresses: Addresses,
+    pub(crate) ip: IpProtocol,
     pub(crate) statuses: Vec<i64>,
     pub(crate) versions: Vec<String>,
     pub(crate) method: String,
@@ -103,15 +99,21 @@ pub struct HttpModule {
     pub(crate) body_limit: u64,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) tls: TlsModule,
-    pub(crate) takes_http2: bool,
+    pub(crate) allows_http2: bool,
     pub(crate) proxy: Option<ProxyModule>,
-    pub(crate) token: Option<TokenModule>,
+    pub(crate) oauth: Option<OAuth2>,
+}
+
+impl HttpModule {
+    pub(crate) fn has_body_rules(&self) -> bool {
+        !self.body_matches.is_empty() || !self.body_not_matches.is_empty()
+    }
 }
 
 impl Default for HttpModule {
     fn default() -> Self {
         Self {
-            addresses: Addresses::default(),
+            ip: IpProtocol::default(),
             statuses: Vec::new(),
             versions: Vec::new(),
             method: String::new(),
@@ -128,9 +130,9 @@ impl Default for HttpModule {
             body_limit: 0,
             credentials: None,
             tls: TlsModule::default(),
-            takes_http2: true,
+            allows_http2: true,
             proxy: None,
-            token: None,
+            oauth: None,
         }
     }
 }
@@ -147,7 +149,7 @@ pub(crate) struct ProxyModule {
 }
 
 /// Where the request's token comes from (OAuth 2.0, client credentials).
-pub(crate) struct TokenModule {
+pub(crate) struct OAuth2 {
     pub(crate) client: String,
     pub(crate) secret: SecretText,
     pub(crate) url: String,
@@ -193,15 +195,15 @@ pub(crate) struct TlsModule {
 
 #[derive(Default)]
 pub(crate) struct TcpModule {
-    pub(crate) addresses: Addresses,
-    pub(crate) dialogue: Vec<Exchange>,
-    pub(crate) speaks_tls: bool,
+    pub(crate) ip: IpProtocol,
+    pub(crate) dialogue: Vec<QueryResponse>,
+    pub(crate) uses_tls: bool,
     pub(crate) tls: TlsModule,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct DnsModule {
-    pub(crate) addresses: Addresses,
+    pub(crate) ip: IpProtocol,
     /// `udp`, `tcp` or empty.
     pub(crate) transport: String,
     pub(crate) over_tls: bool,
@@ -229,7 +231,7 @@ pub(crate) struct RecordRules {
 
 #[derive(Debug, Default)]
 pub(crate) struct IcmpModule {
-    pub(crate) addresses: Addresses,
+    pub(crate) ip: IpProtocol,
     /// 0: as this program likes.
     pub(crate) payload: usize,
     /// 0: as the machine likes.
@@ -238,15 +240,15 @@ pub(crate) struct IcmpModule {
 
 #[derive(Debug, Default)]
 pub(crate) struct GrpcModule {
-    pub(crate) addresses: Addresses,
+    pub(crate) ip: IpProtocol,
     /// Empty for the whole server.
     pub(crate) service: String,
-    pub(crate) speaks_tls: bool,
+    pub(crate) uses_tls: bool,
     pub(crate) tls: TlsModule,
 }
 
 /// One entry of `query_response`.
-pub(crate) struct Exchange {
+pub(crate) struct QueryResponse {
     pub(crate) expect: Option<Regex>,
     pub(crate) send: String,
     pub(crate) starts_tls: bool,

@@ -1,166 +1,122 @@
-//! The `tcp` prober: a connection, and a dialogue line by line.
+//! The `tcp` prober: a dialogue that matches line by line and can send captured groups.
 
-use net::connect::{Socket, connect};
-use net::endpoint::{Endpoint, Host, parse_address};
-use net::tls::{self, Alpn, Handshake};
-use net::trace::Trace;
+use std::borrow::Cow;
+
+use net::connect::{Socket, upgraded};
+use net::endpoint::parse_address;
+use net::tls::Alpn;
+use net::trace::{ProbeError, Trace};
 use regex::bytes::Regex;
 
-use super::Probing;
-use super::modules::{Exchange, TcpModule};
+use super::gauges::Gauges;
+use super::modules::{QueryResponse, TcpModule};
+use super::{Failure, Probing, connect, host_name};
 use crate::Run;
+use crate::dialogue::PreparedStep;
+use crate::tcp::run::{Matcher, line_end, run_dialogue};
 
-/// The longest line that is read.
-const LINE_MAX: usize = 64 << 10;
-
-pub(crate) async fn run(probing: &Probing<'_>, module: &TcpModule) -> Result<bool, String> {
+pub(super) async fn run(probing: &Probing<'_>, module: &TcpModule) -> Result<bool, Failure> {
     let gauges = &probing.gauges;
     gauges.set("probe_failed_due_to_regex", 0.0);
-    let target = &*probing.wish.target;
-    for exchange in &module.dialogue {
-        gauges.secrets.borrow_mut().line(&exchange.send);
+    for entry in &module.dialogue {
+        gauges.secrets.borrow_mut().line(&entry.send);
     }
-    let endpoint = parse_address(target);
-    let endpoint = endpoint.ok_or_else(|| format!("the target {target:?} is not host:port"))?;
-    let ip = probing.resolve(&endpoint.host, module.addresses).await;
-    let ip = ip.ok_or("the target has no address")?;
-    let name = match &endpoint.host {
-        Host::Name(name) => name.to_string(),
-        Host::Ip(ip) => ip.to_string(),
+    let text = &probing.request.target;
+    let target =
+        parse_address(text).ok_or_else(|| format!("the target {text:?} is not host:port"))?;
+    let endpoint = probing.resolve(&target, module.ip.0, None).await?;
+    let upgrades = module.dialogue.iter().filter(|it| it.starts_tls).count();
+    if upgrades + usize::from(module.uses_tls) > 1 {
+        return Err("'starttls' cannot be used on a connection that already uses TLS".into());
+    }
+    let name = match &*probing.request.hostname {
+        "" => host_name(&target),
+        name => name.to_owned(),
     };
-    let endpoint = Endpoint {
-        host: Host::Ip(ip),
-        port: endpoint.port,
-    };
-    let prepared = probing.prepared(endpoint.clone());
+    let secure = || probing.secure(&module.tls, &name, Alpn::Own);
+    let options = probing.options(endpoint, module.uses_tls.then(secure).transpose()?);
     let trace = Trace::start();
-    let run = probing.run(&prepared, &trace);
-    let secure = module
-        .speaks_tls
-        .then(|| probing.secure(&module.tls, &name, Alpn::Own))
-        .transpose()?;
-    let socket = connect(&run, &endpoint, secure.as_ref(), true).await;
-    let socket = socket.map_err(|fault| fault.words())?;
+    let run = probing.run(&options, &trace);
+    let dialogue = async |socket: &mut Socket, entries: &[QueryResponse]| {
+        let matcher = LineMatcher {
+            gauges,
+            matched: None,
+        };
+        run_dialogue(&run, socket, &steps(entries), matcher).await
+    };
+    let upgrade = module.dialogue.iter().position(|it| it.starts_tls);
+    let (plain, rest) = module.dialogue.split_at(upgrade.map_or(0, |at| at + 1));
+    let mut socket = if upgrade.is_some() {
+        let negotiate = async |socket: &mut Socket| dialogue(socket, plain).await;
+        upgraded(&run, &options.endpoint, &secure()?, negotiate).await?
+    } else {
+        connect(&run).await?
+    };
     gauges.log("connected");
     probing.certified(&socket, !module.tls.skips_verification);
-    let mut talk = Talk {
-        probing,
-        run: &run,
-        module,
-        name: &name,
-        socket: Some(socket),
-        heard: Vec::new(),
-        is_closed: false,
-    };
-    for exchange in &module.dialogue {
-        talk.exchange(exchange).await?;
-    }
+    dialogue(&mut socket, rest).await?;
     Ok(true)
 }
 
-/// A dialogue under way.
-struct Talk<'a> {
-    probing: &'a Probing<'a>,
-    run: &'a Run<'a>,
-    module: &'a TcpModule,
-    name: &'a str,
-    /// Gone only while it changes to TLS.
-    socket: Option<Socket>,
-    heard: Vec<u8>,
-    is_closed: bool,
+/// Every entry ends with a send step, even an empty one, which discards its captures.
+fn steps(entries: &[QueryResponse]) -> Vec<PreparedStep<Regex>> {
+    let mut steps = Vec::new();
+    for entry in entries {
+        steps.extend(entry.expect.clone().map(PreparedStep::Expect));
+        steps.push(PreparedStep::Send(entry.send.as_bytes().into()));
+    }
+    steps
 }
 
-impl Talk<'_> {
-    async fn exchange(&mut self, exchange: &Exchange) -> Result<(), String> {
-        let mut answer = exchange.send.as_bytes().to_vec();
-        if let Some(regex) = &exchange.expect {
-            answer = self.expect(regex, &answer).await?;
-        }
-        if !answer.is_empty() {
-            answer.push(b'\n');
-            let sent = self.socket()?.send(&answer).await;
-            sent.map_err(|error| format!("sending: {error}"))?;
-        }
-        if exchange.starts_tls {
-            self.start_tls().await?;
-        }
-        Ok(())
-    }
+struct LineMatcher<'a> {
+    gauges: &'a Gauges,
+    /// The regex and the line that the next send step takes its groups from.
+    matched: Option<(Regex, String)>,
+}
 
-    fn socket(&mut self) -> Result<&mut Socket, String> {
-        self.socket
-            .as_mut()
-            .ok_or_else(|| "the connection is gone".to_owned())
-    }
+impl Matcher for LineMatcher<'_> {
+    type Pattern = Regex;
 
-    /// Reads lines until one matches, and fills its groups into `answer`.
-    async fn expect(&mut self, regex: &Regex, answer: &[u8]) -> Result<Vec<u8>, String> {
-        loop {
-            let Some(line) = self.line().await? else {
-                self.probing.gauges.set("probe_failed_due_to_regex", 1.0);
-                return Err(format!("closed before a line matched {regex}"));
+    async fn consume(
+        &mut self,
+        _: &Run<'_>,
+        regex: &Regex,
+        buffer: &mut Vec<u8>,
+        is_closed: bool,
+    ) -> Result<bool, ProbeError> {
+        let mut start = 0;
+        while self.matched.is_none() && start < buffer.len() {
+            let Some(end) = line_end(buffer, start).or(is_closed.then_some(buffer.len())) else {
+                break;
             };
-            let shown = String::from_utf8_lossy(&line).into_owned();
-            self.probing.gauges.log(format!("read line {shown:?}"));
-            if let Some(groups) = regex.captures(shown.as_bytes()) {
-                let mut filled = Vec::new();
-                groups.expand(answer, &mut filled);
-                return Ok(filled);
+            let line = String::from_utf8_lossy(&buffer[start..end]);
+            let line = line.lines().next().unwrap_or_default();
+            self.gauges.log(format!("read line {line:?}"));
+            if regex.is_match(line.as_bytes()) {
+                self.matched = Some((regex.clone(), line.to_owned()));
             }
+            start = end;
         }
+        buffer.drain(..start);
+        if is_closed && self.matched.is_none() {
+            self.gauges.set("probe_failed_due_to_regex", 1.0);
+        }
+        Ok(self.matched.is_some())
     }
 
-    /// The next line without its end; none once the peer has closed.
-    async fn line(&mut self) -> Result<Option<Vec<u8>>, String> {
-        loop {
-            let end = self.heard.iter().position(|&b| b == b'\n');
-            if let Some(end) = end {
-                let mut line: Vec<u8> = self.heard.drain(..=end).collect();
-                line.truncate(end);
-                if line.last() == Some(&b'\r') {
-                    line.pop();
-                }
-                return Ok(Some(line));
-            }
-            if self.is_closed {
-                let rest = std::mem::take(&mut self.heard);
-                return Ok((!rest.is_empty()).then_some(rest));
-            }
-            if self.heard.len() > LINE_MAX {
-                return Err("a line longer than 64 KiB".to_owned());
-            }
-            let heard = &mut self.heard;
-            let socket = self.socket.as_mut().ok_or("the connection is gone")?;
-            let received = socket.receive(|bytes| {
-                heard.extend_from_slice(bytes);
-                bytes.len()
-            });
-            let count = received
-                .await
-                .map_err(|error| format!("reading: {error}"))?;
-            socket.acknowledge();
-            self.is_closed = count == 0;
+    fn outgoing<'b>(&mut self, template: &'b [u8]) -> Cow<'b, [u8]> {
+        let matched = self.matched.take();
+        let mut line = Vec::new();
+        match matched
+            .as_ref()
+            .and_then(|(regex, text)| regex.captures(text.as_bytes()))
+        {
+            Some(groups) => groups.expand(template, &mut line),
+            None => line.extend_from_slice(template),
         }
-    }
-
-    async fn start_tls(&mut self) -> Result<(), String> {
-        let Some(Socket::Plain(stream)) = self.socket.take() else {
-            return Err("the connection speaks TLS already".to_owned());
-        };
-        let secure = self
-            .probing
-            .secure(&self.module.tls, self.name, Alpn::Own)?;
-        let address = stream.peer_addr().map_err(|error| error.to_string())?;
-        let shaken = tls::handshake(self.run, stream, &secure, address).await;
-        match shaken.map_err(|fault| fault.words())? {
-            Handshake::Secured(socket) => self.socket = Some(socket),
-            Handshake::Stale => return Err("the session that was resumed is stale".to_owned()),
+        if !line.is_empty() {
+            line.push(b'\n');
         }
-        self.heard.clear();
-        if let Some(socket) = &self.socket {
-            self.probing
-                .certified(socket, !self.module.tls.skips_verification);
-        }
-        Ok(())
+        Cow::Owned(line)
     }
 }

@@ -1,36 +1,32 @@
-//! A token for a request: OAuth 2.0 with client credentials, anew for every probe, as the exporter
-//! does it.
+//! The OAuth 2.0 client credentials grant. As in the exporter, every probe requests a new token.
 
-use health::Phase;
-use net::connect::{connect, io_error};
-use net::endpoint::{Host, endpoint_of};
+use net::endpoint::endpoint_of;
 use net::proxy::basic;
 use net::tls::Alpn;
 use net::trace::Trace;
 use serde_json::Value;
 use url::{Url, form_urlencoded};
 
-use super::Probing;
 use super::http::read_secret;
-use super::modules::TokenModule;
+use super::modules::OAuth2;
+use super::{Failure, Probing, connect, host_name};
+use crate::http::exchange;
 use crate::http::request::Request;
-use crate::http::response::{Response, Wanted};
+use crate::http::response::{Body, ReadOptions, Response};
 
-/// The longest answer that is read.
-const ANSWER_MAX: u32 = 1 << 20;
+const RESPONSE_MAX: u32 = 1 << 20;
 
-/// What goes into `Authorization`.
-pub(crate) async fn fetch(probing: &Probing<'_>, wanted: &TokenModule) -> Result<String, String> {
-    let secret = read_secret(&wanted.secret)?;
-    // Some servers know clients by the header, others by what stands in the form: they say no to
-    // the one that they don't know.
-    let by_header = ask(probing, wanted, &secret, true).await;
-    let answer = match by_header {
-        Ok(answer) => answer,
-        Err(_) => ask(probing, wanted, &secret, false).await?,
+/// Returns the value of the `Authorization` header.
+pub(super) async fn fetch(probing: &Probing<'_>, oauth: &OAuth2) -> Result<String, Failure> {
+    let secret = read_secret(&oauth.secret)?;
+    // Some servers accept client credentials only in the header, others only in the form.
+    let response = match request(probing, oauth, &secret, true).await {
+        Err(_) => request(probing, oauth, &secret, false).await,
+        ok => ok,
     };
-    let text = |key: &str| answer.get(key).and_then(Value::as_str);
-    let token = text("access_token").ok_or("the token's server gave none")?;
+    let response = response.map_err(|Failure(why)| format!("cannot get an OAuth token: {why}"))?;
+    let text = |key: &str| response.get(key).and_then(Value::as_str);
+    let token = text("access_token").ok_or("the OAuth response has no 'access_token'")?;
     let kind = match text("token_type") {
         None | Some("") => "Bearer",
         Some(kind) if kind.eq_ignore_ascii_case("bearer") => "Bearer",
@@ -39,67 +35,47 @@ pub(crate) async fn fetch(probing: &Probing<'_>, wanted: &TokenModule) -> Result
     Ok(format!("{kind} {token}"))
 }
 
-async fn ask(
+async fn request(
     probing: &Probing<'_>,
-    wanted: &TokenModule,
+    oauth: &OAuth2,
     secret: &str,
-    by_header: bool,
-) -> Result<Value, String> {
-    let url = Url::parse(&wanted.url).map_err(|error| format!("'token_url': {error}"))?;
+    in_header: bool,
+) -> Result<Value, Failure> {
+    let url = Url::parse(&oauth.url).map_err(|error| format!("'token_url': {error}"))?;
     let endpoint = endpoint_of(&url).ok_or("'token_url' has no host")?;
     let encode = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
     let mut form = form_urlencoded::Serializer::new(String::new());
     form.append_pair("grant_type", "client_credentials");
-    if !wanted.scopes.is_empty() {
-        form.append_pair("scope", &wanted.scopes.join(" "));
+    if !oauth.scopes.is_empty() {
+        form.append_pair("scope", &oauth.scopes.join(" "));
     }
-    form.extend_pairs(&wanted.parameters);
+    form.extend_pairs(&oauth.parameters);
     let kind = "application/x-www-form-urlencoded".to_owned();
     let mut headers = vec![("Content-Type".to_owned(), kind)];
-    if by_header {
-        let login = basic(&encode(&wanted.client), &encode(secret));
+    if in_header {
+        let login = basic(&encode(&oauth.client), &encode(secret));
         headers.push(("Authorization".to_owned(), login));
     } else {
-        form.append_pair("client_id", &wanted.client);
+        form.append_pair("client_id", &oauth.client);
         form.append_pair("client_secret", secret);
     }
     let request = Request::new("POST", &url, headers, Some(&form.finish()), false);
     request.secrets(&mut probing.gauges.secrets.borrow_mut());
-    let secure = match (url.scheme(), &endpoint.host) {
-        ("https", Host::Name(name)) => Some(probing.secure(&wanted.tls, name, Alpn::Http)?),
-        ("https", Host::Ip(ip)) => {
-            Some(probing.secure(&wanted.tls, &ip.to_string(), Alpn::Http)?)
-        }
-        _ => None,
-    };
-    let prepared = probing.prepared(endpoint.clone());
-    let trace = Trace::start();
-    let run = probing.run(&prepared, &trace);
-    let connected = connect(&run, &endpoint, secure.as_ref(), true).await;
-    let mut socket = connected.map_err(|fault| format!("the token's server: {}", fault.words()))?;
-    let fault = |error: &_| io_error(error, Phase::Processing).words();
-    let sent = socket.send(&request.bytes()).await;
-    sent.map_err(|error| fault(&error))?;
-    let mut response = Response::new(Wanted {
+    let secure = || probing.secure(&oauth.tls, &host_name(&endpoint), Alpn::Http);
+    let secure = (url.scheme() == "https").then(secure).transpose()?;
+    let (options, trace) = (probing.options(endpoint.clone(), secure), Trace::start());
+    let run = probing.run(&options, &trace);
+    let mut response = Response::new(ReadOptions {
         bodiless: false,
-        head: true,
+        head: false,
         redirect: false,
-        body: true,
-        max_body: ANSWER_MAX,
+        body: Body::Store,
+        max_body: RESPONSE_MAX,
     });
-    loop {
-        let received = socket.receive(|bytes| match bytes.is_empty() {
-            true => response.end().map(|()| true),
-            false => response.feed(bytes),
-        });
-        let is_done = received.await.map_err(|error| fault(&error))?;
-        if is_done.map_err(|fault| fault.words())? {
-            break;
-        }
-    }
+    let socket = connect(&run).await?;
+    exchange::once(&run, socket, &endpoint, &request.bytes(), &mut response).await?;
     if !(200..300).contains(&response.status()) {
-        return Err(format!("the token's server says {}", response.status()));
+        return Err(format!("the server returned status {}", response.status()).into());
     }
-    serde_json::from_slice(response.raw_body())
-        .map_err(|_| "the token's server did not answer in JSON".to_owned())
+    serde_json::from_slice(response.raw_body()).map_err(|_| "the response is not JSON".into())
 }

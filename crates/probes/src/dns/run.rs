@@ -1,8 +1,4 @@
-//! A question to a name server, and whether its answer is the expected one.
-//!
-//! A datagram may be lost on its way, so each server is asked twice within the check's time. Start
-//! reading at [`run`].
-//! Does not know how the machine resolves names for other probes.
+//! The DNS check, and the query path that it shares with `/probe`.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,8 +9,7 @@ use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::RecordType;
 use net::connect::{allowed, connect, io_error};
 use net::endpoint::Host;
-use net::resolver::exchange::exchange;
-use net::resolver::{belongs, request};
+use net::resolver::exchange::{belongs, send};
 use net::trace::ProbeError;
 use tokio::time::timeout;
 
@@ -22,15 +17,15 @@ use super::Transport;
 use crate::Run;
 use crate::pattern::Pattern;
 
-/// How often each server is asked.
+/// The number of queries sent to each server within the timeout, because datagrams can be lost.
 const ATTEMPTS: usize = 2;
-/// So much of the records found is told.
-const TOLD: usize = 200;
+/// The most characters of records that an error quotes.
+const EXCERPT_MAX: usize = 200;
 
-/// A question, and what is expected of its answer.
+/// A query and the expected response.
 pub(crate) struct PreparedDns {
     pub(crate) question: Query,
-    /// The endpoint is the server; otherwise the machine's are asked.
+    /// Whether the endpoint is the server. Otherwise the system's name servers are queried.
     pub(crate) has_server: bool,
     pub(crate) transport: Transport,
     pub(crate) code: u8,
@@ -40,20 +35,40 @@ pub(crate) struct PreparedDns {
     pub(crate) not_matches: Box<[Pattern]>,
 }
 
-/// Asks, and compares what comes.
-pub(crate) async fn run(run: &Run<'_>, ask: &PreparedDns) -> Result<(), ProbeError> {
-    let answer = match ask.transport {
-        _ if !ask.has_server => {
-            let servers = run.names().servers();
-            in_turn(run, &servers, ask).await?
-        }
-        Transport::Udp => in_turn(run, &servers(run).await?, ask).await?,
-        Transport::Tcp | Transport::Tls => over_stream(run, ask).await?,
+/// Sends the query and evaluates the response.
+pub(crate) async fn run(run: &Run<'_>, dns: &PreparedDns) -> Result<(), ProbeError> {
+    let request = request(dns.question.clone(), true);
+    let use_tcp = dns.transport == Transport::Tcp;
+    let response = if dns.has_server {
+        query(run, &request, dns.transport != Transport::Udp, ATTEMPTS).await?
+    } else {
+        query_each(run, &run.names().servers(), &request, use_tcp, ATTEMPTS).await?
     };
-    ask.judge(run, &answer).await
+    dns.evaluate(run, &response).await
 }
 
-/// The addresses of the server that the target names.
+/// A request with a random ID.
+pub(crate) fn request(question: Query, recursion_desired: bool) -> Message {
+    let mut request = Message::query();
+    request.metadata.recursion_desired = recursion_desired;
+    request.add_query(question);
+    request
+}
+
+/// Sends `request` to the endpoint of `run`: once over TCP or TLS, or up to `attempts` times over UDP.
+pub(crate) async fn query(
+    run: &Run<'_>,
+    request: &Message,
+    use_stream: bool,
+    attempts: usize,
+) -> Result<Message, ProbeError> {
+    if use_stream {
+        return over_stream(run, request).await;
+    }
+    query_each(run, &servers(run).await?, request, false, attempts).await
+}
+
+/// The addresses of the configured server.
 async fn servers(run: &Run<'_>) -> Result<Vec<SocketAddr>, ProbeError> {
     let endpoint = &run.options.endpoint;
     let mut servers = match &endpoint.host {
@@ -71,71 +86,74 @@ async fn servers(run: &Run<'_>) -> Result<Vec<SocketAddr>, ProbeError> {
     Ok(servers)
 }
 
-/// The answer of the first server that gives one.
-async fn in_turn(
+/// Tries the servers in turn and returns the first response.
+async fn query_each(
     run: &Run<'_>,
     servers: &[SocketAddr],
-    ask: &PreparedDns,
+    request: &Message,
+    use_tcp: bool,
+    attempts: usize,
 ) -> Result<Message, ProbeError> {
     run.enter(Phase::Processing);
-    let mut fault = None;
-    let turns = (0..ATTEMPTS).flat_map(|_| servers);
+    let mut last_error = None;
+    let turns = (0..attempts).flat_map(|_| servers);
     for (turn, server) in turns.enumerate() {
         run.trace.connecting(*server);
         let left = run.until.saturating_duration_since(Instant::now());
-        let turns_left = u32::try_from(ATTEMPTS * servers.len() - turn).unwrap_or(u32::MAX);
-        let by_tcp = ask.transport == Transport::Tcp;
-        match timeout(left / turns_left, exchange(*server, &ask.question, by_tcp)).await {
-            Ok(Ok(answer)) => return Ok(answer),
+        let turns_left = u32::try_from(attempts * servers.len() - turn).unwrap_or(u32::MAX);
+        match timeout(left / turns_left, send(*server, request, use_tcp)).await {
+            Ok(Ok(response)) => return Ok(response),
             Ok(Err(error)) => {
-                fault = Some(ProbeError::io(&error, Phase::Processing, Some(*server)))
+                last_error = Some(ProbeError::io(&error, Phase::Processing, Some(*server)))
             }
             Err(_) => {}
         }
     }
-    Err(fault.unwrap_or_else(|| run.trace.timed_out(run.timeout)))
+    Err(last_error.unwrap_or_else(|| run.trace.timed_out(run.timeout)))
 }
 
-/// The answer over a connection, where every message has its length before it.
-async fn over_stream(run: &Run<'_>, ask: &PreparedDns) -> Result<Message, ProbeError> {
+/// Queries over TCP or TLS, where each message has a length prefix.
+async fn over_stream(run: &Run<'_>, request: &Message) -> Result<Message, ProbeError> {
     let secure = run.options.secure.as_deref();
     let mut socket = connect(run, &run.options.endpoint, secure, true).await?;
     run.enter(Phase::Processing);
-    let fault = |error: &io::Error| io_error(error, Phase::Processing);
-    let (request, bytes) = request(&ask.question).map_err(|error| fault(&error))?;
+    let to_error = |error: &io::Error| io_error(error, Phase::Processing);
+    let bytes = request
+        .to_vec()
+        .map_err(|error| to_error(&io::Error::other(error)))?;
     let length = u16::try_from(bytes.len()).unwrap_or(u16::MAX).to_be_bytes();
     let sent = socket.send(&[&length, &bytes[..]].concat()).await;
-    sent.map_err(|error| fault(&error))?;
-    let mut heard = Vec::new();
+    sent.map_err(|error| to_error(&error))?;
+    let mut buffer = Vec::new();
     loop {
-        if let Some((length, rest)) = heard.split_first_chunk::<2>()
+        if let Some((length, rest)) = buffer.split_first_chunk::<2>()
             && let Some(message) = rest.get(..usize::from(u16::from_be_bytes(*length)))
         {
-            let answer = Message::from_vec(message).ok();
-            let answer = answer.filter(|answer| belongs(answer, &request));
+            let response = Message::from_vec(message).ok();
+            let response = response.filter(|response| belongs(response, request));
             socket.close(run.options.close);
-            let wrong = "what came is no answer to the question";
-            return answer.ok_or_else(|| ProbeError::new(Reason::Unexpected, wrong));
+            let wrong = "the response is malformed or does not match the query";
+            return response.ok_or_else(|| ProbeError::new(Reason::Unexpected, wrong));
         }
         let received = socket.receive(|bytes| {
-            heard.extend_from_slice(bytes);
+            buffer.extend_from_slice(bytes);
             bytes.is_empty()
         });
-        if received.await.map_err(|error| fault(&error))? {
+        if received.await.map_err(|error| to_error(&error))? {
             return Err(ProbeError::new(
                 Reason::ClosedEarly,
-                "closed before an answer",
+                "connection closed without a response",
             ));
         }
     }
 }
 
 impl PreparedDns {
-    async fn judge(&self, run: &Run<'_>, answer: &Message) -> Result<(), ProbeError> {
+    async fn evaluate(&self, run: &Run<'_>, response: &Message) -> Result<(), ProbeError> {
         let (name, kind) = (self.question.name(), self.question.query_type());
-        let code = answer.metadata.response_code;
+        let code = response.metadata.response_code;
         let wanted = |found: &RecordType| kind == RecordType::ANY || *found == kind;
-        let found = answer.answers.iter();
+        let found = response.answers.iter();
         let found = found.filter(|record| wanted(&record.record_type()));
         let found: Vec<String> = found.map(|record| record.data.to_string()).collect();
         if self.absent {
@@ -145,7 +163,7 @@ impl PreparedDns {
                 ResponseCode::NoError => {
                     let detail = format!(
                         "expected no {kind} record of {name}, found {}",
-                        told(&found)
+                        excerpt(&found)
                     );
                     Err(ProbeError::new(Reason::Unexpected, detail))
                 }
@@ -171,7 +189,7 @@ impl PreparedDns {
             return Err(ProbeError::new(Reason::NameNotFound, detail));
         }
         let unexpected =
-            |fault| ProbeError::new(Reason::Unexpected, format!("{fault} {}", told(&found)));
+            |problem| ProbeError::new(Reason::Unexpected, format!("{problem} {}", excerpt(&found)));
         self.compare(&found).map_err(unexpected)?;
         for (patterns, is_wanted) in [(&self.matches, true), (&self.not_matches, false)] {
             for pattern in patterns {
@@ -180,7 +198,7 @@ impl PreparedDns {
                     is_found = is_found || pattern.find(run, record.as_bytes()).await?.is_some();
                 }
                 if is_found != is_wanted {
-                    let count = if is_found { "a" } else { "no" };
+                    let count = if is_found { "unexpected" } else { "no" };
                     return Err(unexpected(format!("{count} match of {pattern} in")));
                 }
             }
@@ -188,7 +206,7 @@ impl PreparedDns {
         Ok(())
     }
 
-    /// What is wrong with the records, up to the words that name them.
+    /// Compares the records. The caller appends `found` to the error.
     fn compare(&self, found: &[String]) -> Result<(), String> {
         let missing = self
             .records
@@ -199,13 +217,13 @@ impl PreparedDns {
         }
         let is_known = |one: &String| self.records.iter().any(|other| is_same(one, other));
         if !self.records.is_empty() && !found.iter().all(is_known) {
-            return Err(format!("expected only {}, found", told(&self.records)));
+            return Err(format!("expected only {}, found", excerpt(&self.records)));
         }
         Ok(())
     }
 }
 
-/// Names in records are the same in any case, with or without a dot at their end.
+/// Compares records, ignoring case, a trailing dot and the notation of addresses.
 fn is_same(one: &str, other: &str) -> bool {
     let bare = |text: &str| text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
     let is_one_address = || {
@@ -215,15 +233,15 @@ fn is_same(one: &str, other: &str) -> bool {
     bare(one) == bare(other) || is_one_address() == Some(true)
 }
 
-fn told(records: &[String]) -> String {
+fn excerpt(records: &[String]) -> String {
     let all = records.join(", ");
-    let mut told: String = all
+    let mut excerpt: String = all
         .chars()
-        .take(TOLD)
+        .take(EXCERPT_MAX)
         .flat_map(char::escape_debug)
         .collect();
-    if all.chars().nth(TOLD).is_some() {
-        told.push('…');
+    if all.chars().nth(EXCERPT_MAX).is_some() {
+        excerpt.push('…');
     }
-    told
+    excerpt
 }

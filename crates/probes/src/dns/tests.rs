@@ -41,7 +41,11 @@ fn records_are_compared_with_what_is_expected() {
     let other = question(at, "shop.test", |dns| dns.records = list(&["10.0.0.9"]));
     assert_failed(&other, Reason::Unexpected, "expected 10.0.0.9, found");
     let bad = found(|dns| dns.not_matches = ["^10\\.".into()].into());
-    assert_failed(&bad, Reason::Unexpected, "a match of ^10\\. in 10.0.0.1");
+    assert_failed(
+        &bad,
+        Reason::Unexpected,
+        "unexpected match of ^10\\. in 10.0.0.1",
+    );
     assert_failed(
         &found(|dns| dns.absent = true),
         Reason::Unexpected,

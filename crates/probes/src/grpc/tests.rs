@@ -80,7 +80,7 @@ fn only_a_service_that_serves_is_well() {
     assert_failed(
         &check(address, "other"),
         Reason::NotServing,
-        "not known there",
+        "not registered",
     );
     assert_failed(
         &check(address, "old"),
@@ -92,5 +92,5 @@ fn only_a_service_that_serves_is_well() {
 #[test]
 fn a_server_that_speaks_something_else_is_named_as_such() {
     let outcome = check(answer(ok("hello")), "");
-    assert_failed(&outcome, Reason::Unexpected, "no HTTP/2");
+    assert_failed(&outcome, Reason::Unexpected, "HTTP/2 error");
 }

@@ -215,7 +215,7 @@ impl Coding {
 }
 
 /// `body` unpacked as `coding` says; none if it is not packed so.
-pub(crate) fn unpack_as(coding: &str, body: &[u8], most: u32) -> Option<Vec<u8>> {
+pub(crate) fn decompress_as(coding: &str, body: &[u8], most: u32) -> Option<Vec<u8>> {
     Coding::named(coding.as_bytes())?.undo(body, most).ok()?
 }
 

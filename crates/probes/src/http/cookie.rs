@@ -1,161 +1,102 @@
-//! Cookies of one check: what an answer sets, the next request of the same check carries.
+//! The cookies of one check. Many sites set a cookie and redirect to the same page.
 //!
-//! Many sites set a cookie, send the visitor back to the same page, and show it to whoever has the
-//! cookie. RFC 6265, as far as it matters within seconds. Start reading at [`Jar::take`].
-//! Does not know requests or redirects.
+//! `cookie_store` implements RFC 6265. This module adds a limit, and accepts two things that
+//! browsers accept: cookies without a name, and bytes that are not UTF-8.
 
-use std::time::SystemTime;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use url::{Host, Url};
+use cookie_store::{Cookie, CookieStore};
+use url::Url;
 
-/// More than browsers keep for a site.
+/// More than browsers keep for a site. The size of each is limited by that of a response head.
 const COOKIES_MAX: usize = 200;
+/// Non-ASCII bytes are stored as private-use characters, at this offset.
+const BYTE_OFFSET: u32 = 0xF700;
+/// The stored name of a cookie without one. No byte maps to it.
+const NO_NAME: &str = "\u{E000}";
 
-/// The cookies of one check.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Jar(Vec<Cookie>);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Cookie {
-    name: Vec<u8>,
-    value: Vec<u8>,
-    /// Whom it is for, in lower case.
-    domain: String,
-    /// It is for no host below `domain`.
-    is_host_only: bool,
-    path: String,
-    is_secure: bool,
-}
+#[derive(Default)]
+pub(crate) struct Jar(CookieStore);
 
 impl Jar {
-    /// Takes one `Set-Cookie` of an answer from `url`; drops a cookie that it ends.
-    pub(crate) fn take(&mut self, url: &Url, line: &[u8]) {
-        let mut parts = line.split(|&b| b == b';');
-        let pair = parts.next().unwrap_or_default();
-        let (name, value) = halves(pair);
-        // Without '=' all of it is the value.
-        let (name, value) = value.map_or((&b""[..], name), |value| (name, value));
-        let Some(host) = url.host_str().filter(|_| !pair.trim_ascii().is_empty()) else {
+    /// Applies one `Set-Cookie` header of a response from `url`. Invalid cookies are ignored.
+    pub(crate) fn store(&mut self, url: &Url, line: &[u8]) {
+        let line = to_text(line.trim_ascii());
+        let line = match line.split(';').next().unwrap_or_default() {
+            "" => return,
+            pair if pair.starts_with('=') => format!("{NO_NAME}{line}"),
+            pair if !pair.contains('=') => format!("{NO_NAME}={line}"),
+            _ => line,
+        };
+        let Ok(cookie) = Cookie::parse(line, url) else {
             return;
         };
-        let mut cookie = Cookie {
-            name: name.to_vec(),
-            value: value.to_vec(),
-            domain: host.to_ascii_lowercase(),
-            is_host_only: true,
-            path: folder_of(url.path()),
-            is_secure: false,
+        let domain = String::from(&cookie.domain);
+        self.0.remove(&domain, &cookie.path, cookie.name());
+        if self.0.iter_any().count() < COOKIES_MAX {
+            // The store rejects an expired cookie, which completes its deletion.
+            let _ = self.0.insert(cookie, url);
+        }
+    }
+
+    /// The `Cookie` header for `url`: the `configured` cookies, overridden by the stored ones.
+    pub(crate) fn header(&self, url: &Url, configured: &[u8]) -> Option<Vec<u8>> {
+        let mut stored = self.0.matches(url);
+        // The library would send `Secure` cookies to loopback addresses without TLS.
+        stored.retain(|cookie| url.scheme() == "https" || cookie.secure() != Some(true));
+        stored.sort_by_key(|cookie| std::cmp::Reverse(cookie.path.len()));
+        let is_overridden = |pair: &str| {
+            let name = pair.split('=').next().unwrap_or_default().trim();
+            stored.iter().any(|cookie| cookie.name() == name)
         };
-        let mut ends = None;
-        for part in parts {
-            let (name, value) = halves(part);
-            let text = String::from_utf8_lossy(value.unwrap_or_default());
-            match name.to_ascii_lowercase().as_slice() {
-                b"secure" => cookie.is_secure = true,
-                b"path" if text.starts_with('/') => cookie.path = text.into_owned(),
-                b"domain" if !text.is_empty() => {
-                    cookie.domain = text.trim_start_matches('.').to_ascii_lowercase();
-                    cookie.is_host_only = false;
-                }
-                // Max-Age overrules Expires, wherever it stands.
-                b"max-age" => ends = text.parse::<i64>().ok().map(|left| left <= 0).or(ends),
-                b"expires" if ends.is_none() && is_past(&text) => ends = Some(true),
-                _ => {}
-            }
-        }
-        if !cookie.is_for(url) {
-            return;
-        }
-        self.0.retain(|known| !known.is_replaced_by(&cookie));
-        if ends != Some(true) && self.0.len() < COOKIES_MAX {
-            self.0.push(cookie);
-        }
+        let configured = to_text(configured);
+        let kept = configured.split(';').map(str::trim);
+        let kept = kept.filter(|pair| !pair.is_empty() && !is_overridden(pair));
+        let mut pairs: Vec<String> = kept.map(str::to_owned).collect();
+        pairs.extend(stored.iter().map(|cookie| match cookie.name_value() {
+            (NO_NAME, value) => value.to_owned(),
+            (name, value) => format!("{name}={value}"),
+        }));
+        (!pairs.is_empty()).then(|| to_bytes(&pairs.join("; ")))
     }
 
-    /// What a request for `url` carries: `own` cookies of the target and those that were set since.
-    pub(crate) fn header(&self, url: &Url, own: &[u8]) -> Option<Vec<u8>> {
-        let fits = |cookie: &&Cookie| cookie.is_for(url) && cookie.covers(url);
-        let mut set: Vec<&Cookie> = self.0.iter().filter(fits).collect();
-        // The nearest path first.
-        set.sort_by_key(|cookie| std::cmp::Reverse(cookie.path.len()));
-        let is_set = |pair: &[u8]| set.iter().any(|cookie| cookie.name == halves(pair).0);
-        let own = own.split(|&b| b == b';').map(<[u8]>::trim_ascii);
-        let own = own.filter(|pair| !pair.is_empty() && !is_set(pair));
-        let mut pairs: Vec<Vec<u8>> = own.map(<[u8]>::to_vec).collect();
-        pairs.extend(set.iter().map(|cookie| cookie.pair()));
-        (!pairs.is_empty()).then(|| pairs.join(&b"; "[..]))
-    }
-}
-
-impl Cookie {
-    fn is_for(&self, url: &Url) -> bool {
-        let host = url.host_str().unwrap_or_default().to_ascii_lowercase();
-        let is_below = || {
-            let rest = host.strip_suffix(&*self.domain);
-            rest.is_some_and(|rest| rest.ends_with('.'))
-                && matches!(url.host(), Some(Host::Domain(_)))
+    /// A hash of the contents, for detecting redirect loops. Expiry times are excluded.
+    pub(crate) fn snapshot(&self) -> u64 {
+        let hash = |cookie: &Cookie<'_>| {
+            let key = (&cookie.domain, &*cookie.path, cookie.name_value());
+            BuildHasherDefault::<DefaultHasher>::new().hash_one(key)
         };
-        host == self.domain || !self.is_host_only && is_below()
-    }
-
-    fn covers(&self, url: &Url) -> bool {
-        let inside = url.path().strip_prefix(&*self.path);
-        let inside = inside.is_some_and(|rest| {
-            rest.is_empty() || rest.starts_with('/') || self.path.ends_with('/')
-        });
-        inside && (!self.is_secure || url.scheme() == "https")
-    }
-
-    fn is_replaced_by(&self, other: &Self) -> bool {
-        (&self.name, &self.domain, &self.path) == (&other.name, &other.domain, &other.path)
-    }
-
-    fn pair(&self) -> Vec<u8> {
-        if self.name.is_empty() {
-            return self.value.clone();
-        }
-        [&self.name, &b"="[..], &self.value].concat()
+        self.0.iter_any().map(hash).fold(0, u64::wrapping_add)
     }
 }
 
-/// `name=value`, both without spaces around them.
-fn halves(pair: &[u8]) -> (&[u8], Option<&[u8]>) {
-    let at = pair.iter().position(|&b| b == b'=');
-    let (name, value) = at.map_or((pair, None), |at| (&pair[..at], Some(&pair[at + 1..])));
-    (name.trim_ascii(), value.map(<[u8]>::trim_ascii))
+fn to_text(bytes: &[u8]) -> String {
+    let offset = |byte: u8| if byte.is_ascii() { 0 } else { BYTE_OFFSET };
+    let code = |&byte: &u8| char::from_u32(offset(byte) + u32::from(byte));
+    bytes.iter().filter_map(code).collect()
 }
 
-/// The path up to its last slash.
-fn folder_of(path: &str) -> String {
-    match path.rfind('/') {
-        Some(0) | None => "/".to_owned(),
-        Some(end) => path[..end].to_owned(),
-    }
-}
-
-/// Whether a date of HTTP, or of the many servers that write dashes in it, is over.
-fn is_past(date: &str) -> bool {
-    let parsed = httpdate::parse_http_date(date);
-    let parsed = parsed.or_else(|_| httpdate::parse_http_date(&date.replace('-', " ")));
-    parsed.is_ok_and(|date| date <= SystemTime::now())
+fn to_bytes(text: &str) -> Vec<u8> {
+    let low_byte = |c: char| u32::from(c).to_le_bytes()[0];
+    text.chars().map(low_byte).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// What `to` is asked with after `from` has set these.
+    /// The header sent to `to` after `from` has set the cookies in `set`.
     fn carried(from: &str, set: &[&str], to: &str) -> String {
         let mut jar = Jar::default();
         for line in set {
-            jar.take(&Url::parse(from).unwrap(), line.as_bytes());
+            jar.store(&Url::parse(from).unwrap(), line.as_bytes());
         }
         let header = jar.header(&Url::parse(to).unwrap(), b"own=1; a=old");
         String::from_utf8(header.unwrap()).unwrap()
     }
 
     #[test]
-    fn a_cookie_goes_where_it_belongs() {
+    fn cookies_match_by_domain_path_and_scheme() {
         let own = "own=1; a=old";
         for (set, to, expected) in [
             ("a=1", "http://x.example/", "own=1; a=1"),
@@ -187,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cookie_can_be_replaced_and_ended() {
+    fn a_cookie_can_be_replaced_and_deleted() {
         for (again, expected) in [
             ("a=2", "own=1; a=2"),
             ("a=; Max-Age=0", "own=1; a=old"),
@@ -205,9 +146,35 @@ mod tests {
     }
 
     #[test]
-    fn addresses_have_no_hosts_below_them() {
+    fn an_ip_address_has_no_subdomains() {
         let set = ["a=1; Domain=0.0.1"];
         let found = carried("http://127.0.0.1/", &set, "http://127.0.0.1/");
         assert_eq!(found, "own=1; a=old");
+    }
+
+    #[test]
+    fn nameless_and_non_utf8_cookies_are_returned_unchanged() {
+        let url = Url::parse("http://x/").unwrap();
+        for line in [
+            &b"token"[..],
+            b"a=caf\xe9",
+            b"a=\xc3\xa0",
+            b"a=\"b c\"",
+            b"a=%41",
+        ] {
+            let mut jar = Jar::default();
+            jar.store(&url, line);
+            assert_eq!(jar.header(&url, b"").as_deref(), Some(line));
+        }
+    }
+
+    #[test]
+    fn a_full_jar_accepts_only_replacements() {
+        let lines: Vec<String> = (0..300).map(|n| format!("c{n}=1")).collect();
+        let mut lines: Vec<&str> = lines.iter().map(String::as_str).collect();
+        lines.push("c0=2");
+        let header = carried("http://x/", &lines, "http://x/");
+        assert_eq!(header.matches("; c").count(), COOKIES_MAX);
+        assert!(header.ends_with("c199=1; c0=2"), "{header}");
     }
 }

@@ -89,11 +89,11 @@ impl Conditions {
         Ok((!all.headers.is_empty() || !all.body.is_empty()).then_some(all))
     }
 
-    pub(crate) fn want_head(&self) -> bool {
+    pub(crate) fn needs_head(&self) -> bool {
         !self.headers.is_empty()
     }
 
-    pub(crate) fn want_body(&self) -> bool {
+    pub(crate) fn needs_body(&self) -> bool {
         !self.body.is_empty()
     }
 

@@ -1,9 +1,7 @@
-//! Connections that wait for their target's next check.
+//! Idle keep-alive connections, one per target.
 //!
-//! One per slot, on the worker that the slot belongs to; kept for one [`Prepared`] and no other,
-//! so that a changed target never talks over its predecessor's connection.
-//! Start reading at [`Idle::take`].
-//! Does not know HTTP.
+//! A connection belongs to one [`Prepared`], so a changed target never uses the connection of its
+//! previous definition.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -16,68 +14,47 @@ use net::trace;
 
 use crate::Prepared;
 
-/// A connection is opened anew after this long: names move, and so do certificates.
+/// Older connections are replaced, so that checks notice changes in DNS and certificates.
 const AGE_MAX: Duration = Duration::from_mins(2);
 
-/// The kept connections of one worker, at most `most`.
+/// The idle connections of one worker.
 pub(crate) struct Idle {
-    kept: RefCell<HashMap<Slot, Kept>>,
-    most: usize,
+    connections: RefCell<HashMap<Slot, (Weak<Prepared>, Connection)>>,
+    capacity: usize,
 }
 
-struct Kept {
-    socket: Socket,
-    owner: Weak<Prepared>,
-    opened: Instant,
-    way: trace::Kept,
-}
-
-/// A connection to be used again.
-pub(crate) struct Reused {
+pub(crate) struct Connection {
     pub(crate) socket: Socket,
     pub(crate) opened: Instant,
-    pub(crate) way: trace::Kept,
+    pub(crate) peer: trace::Kept,
 }
 
 impl Idle {
-    pub(crate) fn new(most: usize) -> Self {
+    pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            kept: RefCell::default(),
-            most,
+            connections: RefCell::default(),
+            capacity,
         }
     }
 
-    /// The connection kept for `slot`, if it is `owner`'s, not too old, and nothing happened to it
-    /// since.
-    pub(crate) fn take(&self, slot: Slot, owner: &Arc<Prepared>) -> Option<Reused> {
-        let mut kept = self.kept.borrow_mut().remove(&slot)?;
-        let is_own = std::ptr::eq(kept.owner.as_ptr(), Arc::as_ptr(owner));
-        let is_young = kept.opened.elapsed() < AGE_MAX;
-        (is_own && is_young && kept.socket.is_quiet()).then_some(Reused {
-            socket: kept.socket,
-            opened: kept.opened,
-            way: kept.way,
-        })
+    /// The connection of `slot`, if it belongs to `owner`, is recent and has received nothing.
+    pub(crate) fn take(&self, slot: Slot, owner: &Arc<Prepared>) -> Option<Connection> {
+        let (kept_for, mut connection) = self.connections.borrow_mut().remove(&slot)?;
+        let is_own = std::ptr::eq(kept_for.as_ptr(), Arc::as_ptr(owner));
+        let is_recent = connection.opened.elapsed() < AGE_MAX;
+        (is_own && is_recent && connection.socket.is_quiet()).then_some(connection)
     }
 
-    /// Keeps a connection for the next check of `slot`, if there is room.
-    pub(crate) fn keep(&self, slot: Slot, owner: &Arc<Prepared>, used: Reused) {
-        // Without room it is closed: the next check pays for a fresh one, and nothing fails.
-        // The same goes for a target that was changed or taken away while it was being asked.
-        let is_wanted = Arc::strong_count(owner) > 1;
-        if !is_wanted || self.kept.borrow().len() >= self.most {
-            return;
+    /// Keeps a connection for the next check of `slot`. Closes it instead if the pool is full, or
+    /// if the target was changed or removed during the check.
+    pub(crate) fn keep(&self, slot: Slot, owner: &Arc<Prepared>, connection: Connection) {
+        let mut connections = self.connections.borrow_mut();
+        if Arc::strong_count(owner) > 1 && connections.len() < self.capacity {
+            connections.insert(slot, (Arc::downgrade(owner), connection));
         }
-        let kept = Kept {
-            socket: used.socket,
-            owner: Arc::downgrade(owner),
-            opened: used.opened,
-            way: used.way,
-        };
-        self.kept.borrow_mut().insert(slot, kept);
     }
 
     pub(crate) fn forget(&self, slot: Slot) {
-        self.kept.borrow_mut().remove(&slot);
+        self.connections.borrow_mut().remove(&slot);
     }
 }

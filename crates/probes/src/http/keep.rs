@@ -1,10 +1,7 @@
-//! A check over a connection that was kept since the last one, and what if that is dead.
+//! Runs a check over an idle connection, and retries on a new one if that connection is dead.
 //!
-//! A server may have closed it just now, and a firewall may have forgotten it without a word: only
-//! a fresh connection tells whether the target answers. So the same request may be sent twice,
-//! and methods that must not be are never sent over a kept connection ([`is_repeatable`]).
-//! Start reading at [`reuse`].
-//! Does not know how an answer is parsed.
+//! The server may have just closed it, or a firewall may have dropped it silently. The request may
+//! therefore be sent twice, so only idempotent methods reuse connections ([`is_repeatable`]).
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -14,17 +11,17 @@ use net::tls;
 use net::trace::ProbeError;
 use tokio::time::timeout;
 
-use super::idle::Reused;
+use super::idle::Connection;
 use super::prepare::PreparedHttp;
 use super::response::Response;
-use super::run::{exchange, fresh};
+use super::run::{over_new_connection, send_and_keep};
 use crate::Run;
 
-/// After this part of its time a check that hears nothing tries a fresh connection, too.
-const SILENCE: u32 = 4;
+/// A check without a response also tries a new connection after its timeout divided by this.
+const RACE_DIVISOR: u32 = 4;
 
-/// What became of a request, and all that was heard.
-type Asked = (Response, Result<(), ProbeError>);
+/// The possibly partial response to a request, and the result of reading it.
+type Attempt = (Response, Result<(), ProbeError>);
 
 /// Whether a request with this method may be sent twice (RFC 9110, section 9.2.2).
 pub(crate) fn is_repeatable(method: &str) -> bool {
@@ -34,44 +31,44 @@ pub(crate) fn is_repeatable(method: &str) -> bool {
     )
 }
 
-/// The answer over the kept connection; none if there is none that may be used.
+/// The response over the idle connection, or `None` if a new connection is needed.
 pub(crate) async fn reuse(
     run: &Run<'_>,
-    ask: &PreparedHttp,
+    http: &PreparedHttp,
 ) -> Option<Result<Response, ProbeError>> {
-    if !ask.keep_alive {
+    if !http.keep_alive {
         return None;
     }
     let (idle, slot, who) = run.idle?;
     let kept = idle.take(slot, who)?;
-    if !is_still_good(run, &kept) {
+    if !is_certificate_valid(run, &kept) {
         return None;
     }
-    run.trace.reusing(kept.way);
+    run.trace.reusing(kept.peer);
     let mut old = pin!(async {
-        let mut response = Response::new(ask.wanted());
-        let result = exchange(run, ask, (kept.socket, kept.opened), &mut response).await;
+        let mut response = Response::new(http.read_options());
+        let result = send_and_keep(run, http, (kept.socket, kept.opened), &mut response).await;
         (response, result)
     });
-    let asked = match timeout(run.timeout / SILENCE, &mut old).await {
-        Ok(asked) => asked,
+    let attempt = match timeout(run.timeout / RACE_DIVISOR, &mut old).await {
+        Ok(attempt) => attempt,
         Err(_) if run.trace.phase() != Some(Phase::Processing) => old.await,
-        Err(_) => return Some(Box::pin(beside(run, ask, old)).await),
+        Err(_) => return Some(Box::pin(race(run, http, old)).await),
     };
-    judge(asked)
+    conclusive(attempt)
 }
 
-/// Asks over a fresh connection while the kept one is still silent. The first answer counts: the
-/// target may just be slow.
-async fn beside(
+/// Sends the request on a new connection while the old one is still pending. The first response
+/// counts, because the target may only be slow.
+async fn race(
     run: &Run<'_>,
-    ask: &PreparedHttp,
-    old: Pin<&mut impl Future<Output = Asked>>,
+    http: &PreparedHttp,
+    old: Pin<&mut impl Future<Output = Attempt>>,
 ) -> Result<Response, ProbeError> {
-    let mut new = pin!(fresh(run, ask));
+    let mut new = pin!(over_new_connection(run, http));
     tokio::select! {
         biased;
-        asked = old => match judge(asked) {
+        attempt = old => match conclusive(attempt) {
             Some(result) => result,
             None => new.await,
         },
@@ -79,28 +76,28 @@ async fn beside(
     }
 }
 
-/// What a kept connection says about the target; none if that may be the connection's own fault:
-/// the server closed just when we asked again, or what came was left over from before.
-fn judge((response, result): Asked) -> Option<Result<Response, ProbeError>> {
+/// The result over a reused connection, or `None` if reuse may have caused the error: the server
+/// closed it at the same moment, or data was left over from the previous response.
+fn conclusive((response, result): Attempt) -> Option<Result<Response, ProbeError>> {
     match result {
-        Err(fault) if response.status() == 0 && is_of_the_past(&response, &fault) => None,
+        Err(error) if response.status() == 0 && is_stale(&response, &error) => None,
         result => Some(result.map(|()| response)),
     }
 }
 
-fn is_of_the_past(response: &Response, fault: &ProbeError) -> bool {
-    match fault.reason() {
+fn is_stale(response: &Response, error: &ProbeError) -> bool {
+    match error.reason() {
         Some(Reason::NotHttp) => true,
-        // Whatever the system says of a way that has changed since, as after a route was lost.
-        Some(_) => response.is_untouched(),
+        // This includes network errors after a route has changed.
+        Some(_) => response.is_empty(),
         None => false,
     }
 }
 
-/// Whether the certificate that a kept connection was opened with would still pass.
-fn is_still_good(run: &Run<'_>, kept: &Reused) -> bool {
+/// Whether the certificate of an idle connection is still valid.
+fn is_certificate_valid(run: &Run<'_>, kept: &Connection) -> bool {
     match run.options.secure.as_deref() {
-        Some(secure) if run.options.starts_secure => tls::judge(secure, kept.way.expiry).is_ok(),
+        Some(secure) if run.options.starts_secure => tls::judge(secure, kept.peer.expiry).is_ok(),
         _ => true,
     }
 }

@@ -84,8 +84,8 @@ fn a_reset_is_a_reset() {
 #[test]
 fn a_close_before_the_end_is_early() {
     for (bytes, detail) in [
-        ("", "without an answer"),
-        ("HTTP/1.1 200 OK\r\nContent-Le", "within the head"),
+        ("", "without a response"),
+        ("HTTP/1.1 200 OK\r\nContent-Le", "in the response headers"),
         (
             "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhi",
             "after 2 of 9 bytes",
@@ -106,11 +106,11 @@ fn what_is_not_http_is_named() {
         ("\0\u{1}\u{2}binary", "binary"),
         (
             "HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nxx",
-            "two different",
+            "conflicting",
         ),
         (
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
-            "broken chunk",
+            "malformed chunk",
         ),
     ] {
         assert_failed(&ask_http(get(answer(bytes))), Reason::NotHttp, detail);
@@ -152,7 +152,7 @@ fn bodies_beyond_the_limit_are_too_large() {
         http.expect.body = [BodyRule::Matches("y".into())].into();
         ask_http(http)
     };
-    assert_failed(&read(endless), Reason::TooLarge, "the limit is 10485760");
+    assert_failed(&read(endless), Reason::TooLarge, "max_body: 10485760");
     let huge = answer("HTTP/1.1 200 OK\r\nContent-Length: 104857600\r\n\r\n");
     assert_failed(&read(huge), Reason::TooLarge, "104857600");
     let head = format!("HTTP/1.1 200 OK\r\nX: {}", "x".repeat(300_000));
@@ -511,16 +511,12 @@ fn redirects_in_a_circle_or_without_end_are_loops() {
         let path = request.split(' ').nth(1).unwrap_or("/").to_owned();
         redirect(302, &format!("{path}x"))
     });
-    assert_failed(
-        &ask_http(get(endless)),
-        Reason::RedirectLoop,
-        "more than 10",
-    );
+    assert_failed(&ask_http(get(endless)), Reason::RedirectLoop, "(limit: 10)");
 }
 
 #[test]
 fn redirects_to_nowhere_are_bad() {
-    for (location, detail) in [("ftp://x/", "ftp"), ("http://[", "not a URL")] {
+    for (location, detail) in [("ftp://x/", "ftp"), ("http://[", "not a valid URL")] {
         let address = answer(redirect(302, location));
         assert_failed(&ask_http(get(address)), Reason::BadRedirect, detail);
     }

@@ -1,15 +1,13 @@
-//! A ping: echo requests, and whether enough of them come back.
+//! The ICMP check, and the echo implementation that it shares with `/probe`.
 //!
-//! Linux lets every process ping over a datagram socket whose group lies in
-//! `net.ipv4.ping_group_range`; elsewhere a raw socket does, which takes a privilege. Start reading
-//! at [`run`].
-//! Does not know what else a host does.
+//! On Linux, a process whose group is in `net.ipv4.ping_group_range` may ping with a datagram
+//! socket. Otherwise it needs a raw socket, which requires `CAP_NET_RAW`.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use health::{Doubt, Finding, Phase, Reason};
+use health::{Doubt, Phase, Reason};
 use net::trace::ProbeError;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
@@ -18,188 +16,258 @@ use tokio::time::timeout;
 use crate::Run;
 use crate::udp::run::address;
 
-/// Type, code, checksum, identifier and number, before what is echoed.
+/// Type, code, checksum, identifier and sequence number.
 const HEADER: usize = 8;
-/// What is echoed: random bytes, by which a check knows its own.
+const IP_HEADER_MAX: usize = 60;
+/// The number of random bytes by which a probe recognizes its replies.
 const TOKEN: usize = 16;
 
-const NOT_ALLOWED: &str = "this process may not ping: let the sysctl net.ipv4.ping_group_range \
-                           include its group, or give it CAP_NET_RAW";
+const NOT_PERMITTED: &str = "no permission to send pings: add the process's group to the sysctl \
+                             net.ipv4.ping_group_range, or grant CAP_NET_RAW";
 
-/// How many are sent, and how many must come back.
+/// The number of requests to send, and of replies that must arrive.
 pub(crate) struct PreparedIcmp {
     pub(crate) packets: u8,
     pub(crate) needed: u8,
 }
 
-/// What came of one request.
-#[derive(Clone, Copy, Debug)]
-enum Echo {
-    /// Sent then.
-    Awaited(Instant),
-    /// After so long.
-    Heard(Duration),
-}
-
-impl Echo {
-    const fn trip(&self) -> Option<Duration> {
-        match *self {
-            Self::Awaited(_) => None,
-            Self::Heard(trip) => Some(trip),
-        }
-    }
-}
-
-/// Sends echo requests, evenly over half of the check's time, until enough came back.
-pub(crate) async fn run(run: &Run<'_>, ask: &PreparedIcmp) -> Result<(), ProbeError> {
-    let address = address(run).await?;
-    run.enter(Phase::Processing);
-    run.trace.connecting(address);
-    let fault = |error: &io::Error| ProbeError::io(error, Phase::Processing, Some(address));
-    let (socket, is_raw) = open(address).map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => ProbeError {
-            finding: Finding::Inconclusive(Doubt::Unable),
-            detail: Some(NOT_ALLOWED.into()),
-        },
-        _ => fault(&error),
-    })?;
-    let mut token = [0; TOKEN];
-    getrandom::fill(&mut token).map_err(|error| fault(&io::Error::other(error)))?;
-    let left = run.until.saturating_duration_since(Instant::now());
-    let pause = left / 2 / u32::from(ask.packets);
-    let mut heard = vec![Echo::Awaited(Instant::now()); ask.packets.into()];
-    for number in 0..ask.packets {
-        let request = request(address, &token, number);
-        heard[usize::from(number)] = Echo::Awaited(Instant::now());
-        socket.send(&request).await.map_err(|error| fault(&error))?;
-        let is_last = number + 1 == ask.packets;
-        let patience = match is_last {
-            // Just before the check's own timeout, which could not say how many were lost.
-            true => run.until.saturating_duration_since(Instant::now()) / 20 * 19,
-            false => pause,
+/// Spreads the requests over half of the timeout, and stops when enough replies have arrived.
+pub(crate) async fn run(run: &Run<'_>, icmp: &PreparedIcmp) -> Result<(), ProbeError> {
+    let mut pinger = Pinger::open(run, &PingOptions::default()).await?;
+    let remaining = || run.until.saturating_duration_since(Instant::now());
+    let interval = remaining() / 2 / u32::from(icmp.packets);
+    for sent in 1..=icmp.packets {
+        pinger.send().await?;
+        // The last wait ends just before the check's timeout, so that the loss can be reported.
+        let is_last = sent == icmp.packets;
+        let wait = if is_last {
+            remaining() / 20 * 19
+        } else {
+            interval
         };
-        let enough = hear(&socket, is_raw, &token, &mut heard, ask.needed);
-        if let Ok(done) = timeout(patience, enough).await {
-            let trips: Vec<Duration> = heard.iter().filter_map(Echo::trip).collect();
-            if ask.packets > 1 && !trips.is_empty() {
-                // The pauses between packets are ours.
+        if let Ok(result) = timeout(wait, pinger.receive(icmp.needed)).await {
+            let count = u32::try_from(pinger.round_trips().count()).unwrap_or(u32::MAX);
+            if icmp.packets > 1 && count > 0 {
+                // The intervals between requests are not latency.
                 run.trace.waive();
-                let count = u32::try_from(trips.len()).unwrap_or(u32::MAX);
-                run.trace.took(trips.iter().sum::<Duration>() / count);
+                run.trace
+                    .took(pinger.round_trips().sum::<Duration>() / count);
             }
-            return done.map_err(|error| fault(&error));
+            return result;
         }
     }
-    let lost = heard.iter().filter(|echo| echo.trip().is_none()).count();
-    let detail = format!("{lost} of {} packets to {} lost", ask.packets, address.ip());
+    let lost = usize::from(icmp.packets) - pinger.round_trips().count();
+    let ip = pinger.address.ip();
+    let detail = format!("{lost} of {} packets to {ip} lost", icmp.packets);
     Err(ProbeError::new(Reason::Timeout(Phase::Processing), detail))
 }
 
-/// A socket that hears only `address`, and whether it is a raw one.
-fn open(address: SocketAddr) -> io::Result<(UdpSocket, bool)> {
+/// The settings in which native checks and `/probe` differ.
+#[derive(Default)]
+pub(crate) struct PingOptions {
+    /// The payload size in bytes, or 0 for the default.
+    pub(crate) payload: usize,
+    /// The TTL or hop limit, or 0 for the system's default.
+    pub(crate) ttl: u32,
+    /// Try a raw socket first. Only a raw IPv4 socket reveals the TTL of a reply.
+    pub(crate) prefers_raw: bool,
+}
+
+/// Sends echo requests to one address and matches the replies.
+pub(crate) struct Pinger {
+    socket: UdpSocket,
+    is_raw: bool,
+    address: SocketAddr,
+    /// The most recent request. The last byte of its sequence number is an index into `echoes`.
+    packet: Vec<u8>,
+    /// The send time of each request, and its round-trip time once the reply has arrived.
+    echoes: Vec<(Instant, Option<Duration>)>,
+    /// The TTL of the last reply, if the socket reveals it.
+    pub(crate) reply_ttl: Option<u8>,
+}
+
+impl Pinger {
+    /// Resolves the target of `run` and opens a socket to it.
+    pub(crate) async fn open(run: &Run<'_>, options: &PingOptions) -> Result<Self, ProbeError> {
+        let address = address(run).await?;
+        run.enter(Phase::Processing);
+        run.trace.connecting(address);
+        let opened = open_socket(address, options)
+            .and_then(|(socket, is_raw)| Self::new(socket, is_raw, address, options.payload));
+        opened.map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => ProbeError::local(Doubt::Unable, NOT_PERMITTED),
+            _ => ProbeError::io(&error, Phase::Processing, Some(address)),
+        })
+    }
+
+    fn new(socket: UdpSocket, is_raw: bool, address: SocketAddr, size: usize) -> io::Result<Self> {
+        let mut packet = vec![0; HEADER + TOKEN];
+        packet[0] = if address.is_ipv4() { 8 } else { 128 };
+        // The identifier and sequence number are random too, as the payload may be short.
+        getrandom::fill(&mut packet[4..]).map_err(io::Error::other)?;
+        if size > 0 {
+            packet.resize(HEADER + size, 0);
+        }
+        Ok(Self {
+            socket,
+            is_raw,
+            address,
+            packet,
+            echoes: Vec::new(),
+            reply_ttl: None,
+        })
+    }
+
+    /// Sends the next request.
+    pub(crate) async fn send(&mut self) -> Result<(), ProbeError> {
+        self.packet[7] = u8::try_from(self.echoes.len()).unwrap_or(u8::MAX);
+        self.packet[2..4].fill(0);
+        // The kernel replaces the checksum for IPv6, where it also covers the addresses.
+        let sum = checksum(&self.packet);
+        self.packet[2..4].copy_from_slice(&sum.to_be_bytes());
+        self.echoes.push((Instant::now(), None));
+        let sent = self.socket.send(&self.packet).await;
+        sent.map(drop).map_err(|error| self.error(&error))
+    }
+
+    /// Waits until `needed` requests in total have a reply.
+    pub(crate) async fn receive(&mut self, needed: u8) -> Result<(), ProbeError> {
+        let mut buffer = vec![0; IP_HEADER_MAX + self.packet.len()];
+        loop {
+            let received = self.socket.recv(&mut buffer).await;
+            self.record(&buffer[..received.map_err(|error| self.error(&error))?]);
+            if self.round_trips().count() >= needed.into() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Records `packet` if it is a reply to one of the requests.
+    fn record(&mut self, packet: &[u8]) -> Option<()> {
+        let has_ip_header = self.is_raw && self.address.is_ipv4();
+        let start = if has_ip_header {
+            usize::from(packet.first()? & 15) * 4
+        } else {
+            0
+        };
+        let reply = packet.get(start..start + self.packet.len())?;
+        // The kernel replaces the identifier on a datagram socket.
+        let id = if self.is_raw { 4..7 } else { 6..7 };
+        let is_own =
+            reply[id.clone()] == self.packet[id] && reply[HEADER..] == self.packet[HEADER..];
+        if is_own && matches!(reply[0], 0 | 129) {
+            let (sent, round_trip) = self.echoes.get_mut(usize::from(reply[7]))?;
+            round_trip.get_or_insert_with(|| sent.elapsed());
+            self.reply_ttl = has_ip_header.then(|| packet[8]);
+        }
+        Some(())
+    }
+
+    pub(crate) fn round_trips(&self) -> impl Iterator<Item = Duration> {
+        self.echoes.iter().filter_map(|(_, round_trip)| *round_trip)
+    }
+
+    fn error(&self, error: &io::Error) -> ProbeError {
+        ProbeError::io(error, Phase::Processing, Some(self.address))
+    }
+}
+
+/// A socket connected to `address`, and whether it is raw.
+fn open_socket(address: SocketAddr, options: &PingOptions) -> io::Result<(UdpSocket, bool)> {
     let protocol = match address {
         SocketAddr::V4(_) => Protocol::ICMPV4,
         SocketAddr::V6(_) => Protocol::ICMPV6,
     };
-    let open = |kind: Type| {
+    let open = |is_raw: bool| {
+        let kind = if is_raw { Type::RAW } else { Type::DGRAM };
         Socket::new(
             Domain::for_address(address),
             kind.nonblocking(),
             Some(protocol),
         )
+        .map(|socket| (socket, is_raw))
     };
-    let (socket, is_raw) = match open(Type::DGRAM) {
-        Ok(socket) => (socket, false),
-        Err(_) => (open(Type::RAW)?, true),
-    };
+    let (socket, is_raw) = open(options.prefers_raw).or_else(|_| open(!options.prefers_raw))?;
+    match (address, options.ttl) {
+        (_, 0) => {}
+        (SocketAddr::V4(_), ttl) => socket.set_ttl_v4(ttl)?,
+        (SocketAddr::V6(_), ttl) => socket.set_unicast_hops_v6(ttl)?,
+    }
     socket.connect(&address.into())?;
     Ok((UdpSocket::from_std(socket.into())?, is_raw))
 }
 
-fn request(address: SocketAddr, token: &[u8; TOKEN], number: u8) -> [u8; HEADER + TOKEN] {
-    let mut request = [0; HEADER + TOKEN];
-    request[0] = match address.ip() {
-        IpAddr::V4(_) => 8,
-        IpAddr::V6(_) => 128,
-    };
-    request[4..6].copy_from_slice(&token[..2]);
-    request[7] = number;
-    request[HEADER..].copy_from_slice(token);
-    // For IPv6 the kernel writes it: it covers addresses, too.
-    let sum = request
-        .chunks(2)
-        .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
-    let sum: u32 = sum.sum();
-    let sum = (sum & 0xFFFF) + (sum >> 16);
-    let sum = !u16::try_from((sum & 0xFFFF) + (sum >> 16)).unwrap_or(0);
-    request[2..4].copy_from_slice(&sum.to_be_bytes());
-    request
-}
-
-/// Returns once `needed` replies have come.
-async fn hear(
-    socket: &UdpSocket,
-    is_raw: bool,
-    token: &[u8; TOKEN],
-    heard: &mut [Echo],
-    needed: u8,
-) -> io::Result<()> {
-    let mut room = [0; 1_500];
-    loop {
-        let length = socket.recv(&mut room).await?;
-        if let Some(number) = reply(&room[..length], is_raw, token)
-            && let Some(echo) = heard.get_mut(usize::from(number))
-            && let Echo::Awaited(sent) = *echo
-        {
-            *echo = Echo::Heard(sent.elapsed());
-        }
-        if heard.iter().filter_map(Echo::trip).count() >= needed.into() {
-            return Ok(());
-        }
-    }
-}
-
-/// The number of the request to which this is the reply.
-fn reply(mut bytes: &[u8], is_raw: bool, token: &[u8; TOKEN]) -> Option<u8> {
-    if is_raw && bytes.first()? >> 4 == 4 {
-        // A raw IPv4 socket shows the IP header, too.
-        bytes = bytes.get(usize::from(bytes[0] & 15) * 4..)?;
-    }
-    let is_reply = matches!(bytes.first()?, 0 | 129);
-    let is_own = bytes.get(HEADER..HEADER + TOKEN)? == token;
-    (is_reply && is_own).then(|| bytes[7])
+/// The Internet checksum (RFC 1071).
+fn checksum(bytes: &[u8]) -> u16 {
+    let word = |pair: &[u8]| u16::from_be_bytes([pair[0], pair.get(1).copied().unwrap_or(0)]);
+    !bytes.chunks(2).map(word).fold(0_u16, |sum, word| {
+        let (sum, carry) = sum.overflowing_add(word);
+        sum + u16::from(carry)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_own_replies_count_and_enough_of_them_end_the_wait() {
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        let runtime = builder.enable_all().build().unwrap();
-        runtime.block_on(async {
-            // Datagrams in place of a network that loses some.
-            let ours = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-            let theirs = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-            ours.connect(theirs.local_addr().unwrap()).await.unwrap();
-            theirs.connect(ours.local_addr().unwrap()).await.unwrap();
-            let send = async |token: u8, number: u8| {
-                let mut reply = request(theirs.local_addr().unwrap(), &[token; TOKEN], number);
-                reply[0] = 0;
-                theirs.send(&reply).await.unwrap();
-            };
-            let mut heard = vec![Echo::Awaited(Instant::now()); 3];
-            send(7, 0).await;
-            send(8, 1).await;
-            theirs.send(b"no reply at all").await.unwrap();
-            let wait = Duration::from_millis(100);
-            let two = timeout(wait, hear(&ours, false, &[7; TOKEN], &mut heard, 2)).await;
-            assert!(two.is_err(), "a reply to another check is none to this one");
-            send(7, 2).await;
-            let two = timeout(wait, hear(&ours, false, &[7; TOKEN], &mut heard, 2)).await;
-            let is_heard = heard.iter().map(|echo| echo.trip().is_some());
-            assert!(two.is_ok() && is_heard.eq([true, false, true]));
-        });
+    /// A pinger that has sent three requests to a UDP socket, and a reply to each.
+    async fn pinger(is_raw: bool, size: usize) -> (Pinger, UdpSocket, Vec<Vec<u8>>) {
+        let ours = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let peer = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let address = peer.local_addr().unwrap();
+        ours.connect(address).await.unwrap();
+        peer.connect(ours.local_addr().unwrap()).await.unwrap();
+        let mut pinger = Pinger::new(ours, is_raw, address, size).unwrap();
+        let mut replies = Vec::new();
+        for _ in 0..3 {
+            pinger.send().await.unwrap();
+            assert_eq!(checksum(&pinger.packet), 0);
+            replies.push([&[0], &pinger.packet[1..]].concat());
+        }
+        (pinger, peer, replies)
+    }
+
+    #[tokio::test]
+    async fn only_distinct_replies_to_own_requests_end_the_wait() {
+        let (mut pinger, peer, mut replies) = pinger(false, 0).await;
+        replies[1][HEADER] ^= 1;
+        for packet in [
+            &replies[0],
+            &replies[0],
+            &replies[1],
+            &pinger.packet,
+            &vec![0],
+        ] {
+            peer.send(packet).await.unwrap();
+        }
+        assert!(
+            timeout(Duration::from_millis(100), pinger.receive(2))
+                .await
+                .is_err()
+        );
+        // A datagram socket ignores the identifier.
+        replies[2][4] ^= 1;
+        peer.send(&replies[2]).await.unwrap();
+        pinger.receive(2).await.unwrap();
+        let has_reply = pinger.echoes.iter().map(|echo| echo.1.is_some());
+        assert!(has_reply.eq([true, false, true]));
+    }
+
+    #[tokio::test]
+    async fn a_raw_socket_matches_the_identifier_at_any_payload_size() {
+        for (size, length) in [(0, HEADER + TOKEN), (3, 11), (1_000, 1_008)] {
+            let (mut pinger, _, mut replies) = pinger(true, size).await;
+            assert_eq!(pinger.packet.len(), length);
+            let mut ip_header = [0; 20];
+            (ip_header[0], ip_header[8]) = (0x45, 57);
+            replies[1][4] ^= 1;
+            for reply in replies {
+                pinger.record(&[&ip_header[..], &reply].concat());
+            }
+            assert_eq!(
+                (pinger.round_trips().count(), pinger.reply_ttl),
+                (2, Some(57))
+            );
+        }
     }
 }

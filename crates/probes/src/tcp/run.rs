@@ -1,7 +1,7 @@
-//! A TCP connection and what is said over it.
-//!
-//! Start reading at [`run`].
-//! Does not know HTTP.
+//! The TCP check, and the dialogue loop that it shares with `/probe`.
+
+use std::borrow::Cow;
+use std::fmt::Display;
 
 use health::{Phase, Reason};
 use net::connect::{Socket, connect, io_error};
@@ -12,135 +12,167 @@ use crate::Run;
 use crate::dialogue::PreparedStep;
 use crate::pattern::Pattern;
 
-/// What is said over a TCP connection, and how TLS is asked for.
+/// The most bytes that are buffered while waiting for one match.
+const BUFFER_MAX: usize = 64 << 10;
+
+/// The STARTTLS protocol and the dialogue of a TCP probe.
 #[derive(Default)]
 pub(crate) struct PreparedTcp {
     pub(crate) starttls: Option<StartTls>,
     pub(crate) lines: Box<[PreparedStep]>,
 }
 
-/// The most that is read while waiting for one match.
-const HEARD_MAX: usize = 64 << 10;
-
-/// Connects, and goes through the dialogue if there is one.
-pub(crate) async fn run(run: &Run<'_>, ask: &PreparedTcp) -> Result<(), ProbeError> {
-    let (secure, lines) = (run.options.secure.as_deref(), &ask.lines);
-    let talk = !lines.is_empty();
-    let mut socket = match (ask.starttls, secure) {
+/// Connects, and runs the dialogue if there is one.
+pub(crate) async fn run(run: &Run<'_>, tcp: &PreparedTcp) -> Result<(), ProbeError> {
+    let secure = run.options.secure.as_deref();
+    let has_dialogue = !tcp.lines.is_empty();
+    let mut socket = match (tcp.starttls, secure) {
         (Some(protocol), Some(secure)) => starttls::secured(run, protocol, secure).await?,
-        _ => connect(run, &run.options.endpoint, secure, talk).await?,
+        _ => connect(run, &run.options.endpoint, secure, has_dialogue).await?,
     };
-    let mut heard = Heard::default();
-    if talk {
-        run.enter(Phase::Processing);
-    }
-    if let (Some(protocol), false) = (ask.starttls, talk) {
+    if has_dialogue {
+        run_dialogue(run, &mut socket, &tcp.lines, StreamMatcher::default()).await?;
+    } else if let Some(protocol) = tcp.starttls {
         starttls::take_leave(&mut socket, protocol).await;
-    }
-    for line in lines {
-        match line {
-            PreparedStep::Send(bytes) => {
-                heard.is_within_line = false;
-                let sent = socket.send(bytes).await;
-                sent.map_err(|error| io_error(&error, Phase::Processing))?;
-            }
-            PreparedStep::Expect(pattern) => expect(run, &mut socket, pattern, &mut heard).await?,
-        }
     }
     socket.close(run.options.close);
     Ok(())
 }
 
-/// What came and was not yet expected.
-#[derive(Default)]
-struct Heard {
-    bytes: Vec<u8>,
-    /// The last match lies in a line whose end has not come: it belongs to that match, unless we
-    /// speak first, as after a prompt.
-    is_within_line: bool,
-}
+/// The matching rules of a dialogue, in which native checks and `/probe` differ.
+pub(crate) trait Matcher {
+    type Pattern: Display;
 
-impl Heard {
-    /// Takes what matches, up to the end of its line. A pattern that nothing matches, too, waits
-    /// for a whole line.
-    async fn take(
+    /// Searches `buffer` and removes the bytes that later steps must not see.
+    async fn consume(
         &mut self,
         run: &Run<'_>,
-        pattern: &Pattern,
+        pattern: &Self::Pattern,
+        buffer: &mut Vec<u8>,
         is_closed: bool,
-    ) -> Result<bool, ProbeError> {
-        if self.is_within_line {
-            let Some(end) = self.line_end(0) else {
-                self.bytes.clear();
-                return Ok(false);
-            };
-            self.bytes.drain(..end);
-            self.is_within_line = false;
-        }
-        let Some(found) = pattern.find(run, &self.bytes).await? else {
-            return Ok(false);
-        };
-        let end = self.line_end(found.end);
-        let says_something = !pattern.is_match(b"") || is_closed && !self.bytes.is_empty();
-        if end.is_none() && !says_something {
-            return Ok(false);
-        }
-        self.is_within_line = end.is_none();
-        self.bytes.drain(..end.unwrap_or(found.end));
-        Ok(true)
-    }
+    ) -> Result<bool, ProbeError>;
 
-    /// One past the end of the line in which the byte at `from` lies, if that has come.
-    fn line_end(&self, from: usize) -> Option<usize> {
-        let mut rest = self.bytes[from..].iter();
-        rest.position(|&b| b == b'\n').map(|at| from + at + 1)
-    }
+    /// The bytes to write for a send step.
+    fn outgoing<'b>(&mut self, step: &'b [u8]) -> Cow<'b, [u8]>;
 }
 
-/// Reads until `pattern` is found.
-async fn expect(
+/// Runs `steps` in order.
+pub(crate) async fn run_dialogue<M: Matcher>(
     run: &Run<'_>,
     socket: &mut Socket,
-    pattern: &Pattern,
-    heard: &mut Heard,
+    steps: &[PreparedStep<M::Pattern>],
+    mut matcher: M,
 ) -> Result<(), ProbeError> {
-    while !heard.take(run, pattern, false).await? {
-        if heard.bytes.len() > HEARD_MAX {
-            let detail = format!("64 KiB without a match of {pattern}");
-            return Err(ProbeError::new(Reason::TooLarge, detail));
+    run.enter(Phase::Processing);
+    let mut buffer = Vec::new();
+    for step in steps {
+        match step {
+            PreparedStep::Send(bytes) => {
+                let sent = socket.send(&matcher.outgoing(bytes)).await;
+                sent.map_err(|error| io_error(&error, Phase::Processing))?;
+            }
+            PreparedStep::Expect(pattern) => {
+                expect(run, socket, &mut matcher, pattern, &mut buffer).await?;
+            }
         }
-        let received = socket.receive(|bytes| {
-            heard.bytes.extend_from_slice(bytes);
-            bytes.len()
-        });
-        let count = received
-            .await
-            .map_err(|error| io_error(&error, Phase::Processing))?;
-        if count == 0 {
-            let is_heard = heard.take(run, pattern, true).await?;
-            return is_heard
-                .then_some(())
-                .ok_or_else(|| unexpected(pattern, &heard.bytes));
-        }
-        socket.acknowledge();
-        run.trace
-            .hears(|| format!("no match of {pattern}, but \"{}\"", excerpt(&heard.bytes)));
-        run.enter(Phase::Transfer);
     }
     Ok(())
 }
 
-fn excerpt(heard: &[u8]) -> String {
-    let text = String::from_utf8_lossy(heard);
-    text.chars().take(80).flat_map(char::escape_debug).collect()
+/// Reads until `pattern` matches.
+async fn expect<M: Matcher>(
+    run: &Run<'_>,
+    socket: &mut Socket,
+    matcher: &mut M,
+    pattern: &M::Pattern,
+    buffer: &mut Vec<u8>,
+) -> Result<(), ProbeError> {
+    let mut is_closed = false;
+    while !matcher.consume(run, pattern, buffer, is_closed).await? {
+        if is_closed {
+            let received = received(buffer);
+            let detail = format!("connection closed before a match of {pattern}{received}");
+            return Err(ProbeError::new(Reason::Unexpected, detail));
+        }
+        if buffer.len() > BUFFER_MAX {
+            let detail = format!("received 64 KiB without a match of {pattern}");
+            return Err(ProbeError::new(Reason::TooLarge, detail));
+        }
+        let read = socket.receive(|bytes| {
+            buffer.extend_from_slice(bytes);
+            bytes.is_empty()
+        });
+        is_closed = read
+            .await
+            .map_err(|error| io_error(&error, Phase::Processing))?;
+        if !is_closed {
+            socket.acknowledge();
+            run.trace
+                .hears(|| format!("no match of {pattern}{}", received(buffer)));
+            run.enter(Phase::Transfer);
+        }
+    }
+    Ok(())
 }
 
-fn unexpected(pattern: &Pattern, heard: &[u8]) -> ProbeError {
-    let excerpt = excerpt(heard);
-    let detail = if heard.is_empty() {
-        format!("closed before a match of {pattern}, without a word")
-    } else {
-        format!("closed before a match of {pattern}, after \"{excerpt}\"")
-    };
-    ProbeError::new(Reason::Unexpected, detail)
+/// Quotes the start of unmatched data for an error message.
+pub(crate) fn received(bytes: &[u8]) -> String {
+    if bytes.is_empty() {
+        return "; no further data received".to_owned();
+    }
+    let text = String::from_utf8_lossy(bytes);
+    let excerpt: String = text.chars().take(80).flat_map(char::escape_debug).collect();
+    format!("; received \"{excerpt}\"")
+}
+
+/// Native matching: a pattern may span lines, or match a prompt that has no line ending.
+#[derive(Default)]
+struct StreamMatcher {
+    /// The last match was in an unfinished line. The rest of that line is discarded, unless
+    /// something is sent first, as after a prompt.
+    is_within_line: bool,
+}
+
+impl Matcher for StreamMatcher {
+    type Pattern = Pattern;
+
+    async fn consume(
+        &mut self,
+        run: &Run<'_>,
+        pattern: &Pattern,
+        buffer: &mut Vec<u8>,
+        is_closed: bool,
+    ) -> Result<bool, ProbeError> {
+        if self.is_within_line {
+            let Some(end) = line_end(buffer, 0) else {
+                buffer.clear();
+                return Ok(false);
+            };
+            buffer.drain(..end);
+            self.is_within_line = false;
+        }
+        let Some(found) = pattern.find(run, buffer).await? else {
+            return Ok(false);
+        };
+        let end = line_end(buffer, found.end);
+        // A pattern that matches empty input waits for a whole line.
+        let is_complete = end.is_some() || is_closed && !buffer.is_empty();
+        if !is_complete && pattern.is_match(b"") {
+            return Ok(false);
+        }
+        self.is_within_line = end.is_none();
+        buffer.drain(..end.unwrap_or(found.end));
+        Ok(true)
+    }
+
+    fn outgoing<'b>(&mut self, step: &'b [u8]) -> Cow<'b, [u8]> {
+        self.is_within_line = false;
+        Cow::Borrowed(step)
+    }
+}
+
+/// The offset after the first LF at or after `from`.
+pub(crate) fn line_end(bytes: &[u8], from: usize) -> Option<usize> {
+    let at = bytes[from..].iter().position(|&b| b == b'\n')?;
+    Some(from + at + 1)
 }

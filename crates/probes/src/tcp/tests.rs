@@ -56,7 +56,7 @@ fn a_pattern_that_anything_matches_waits_for_a_line() {
     let silent = serve(drop);
     let mut tcp = Tcp::connect(&silent.to_string());
     tcp.dialogue = [expect(".*")].into();
-    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "without a word");
+    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "no further data");
 }
 
 #[test]
@@ -70,14 +70,18 @@ fn a_line_in_pieces_is_one_line() {
     let mut tcp = Tcp::connect(&address.to_string());
     tcp.dialogue = [expect("^220"), expect(".*"), expect("x")].into();
     // The rest of the first line was not taken for the second.
-    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "without a word");
+    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "no further data");
 }
 
 #[test]
 fn another_answer_is_unexpected_and_shown() {
     let steps = [Step::Send("hi\n".into()), expect("^500")];
     let outcome = talk("", &steps);
-    assert_failed(&outcome, Reason::Unexpected, r#"after "250 you said hi\n""#);
+    assert_failed(
+        &outcome,
+        Reason::Unexpected,
+        r#"received "250 you said hi\n""#,
+    );
 }
 
 #[test]
@@ -115,7 +119,7 @@ fn who_answers_something_else_and_waits_is_quoted() {
     );
     let detail = outcome.detail.unwrap_or_default();
     assert!(
-        detail.contains("no match of PONG, but \"-NOAUTH"),
+        detail.contains("no match of PONG; received \"-NOAUTH"),
         "{detail}"
     );
 }

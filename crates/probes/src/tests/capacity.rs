@@ -109,7 +109,13 @@ fn a_truncated_body_is_a_failure_even_if_every_check_waits_for_memory() {
 async fn a_slow_evaluation_neither_blocks_the_worker_nor_times_out() {
     let (shared, trace) = (Shared::new(), Trace::start());
     let prepared = prepared(Probe::Http(Box::new(get(answer(ok(""))))), &shared).unwrap();
-    let run = Run::new(&prepared, &shared, &trace, Instant::now(), Duration::ZERO);
+    let run = Run::new(
+        &prepared.options,
+        &shared,
+        &trace,
+        Instant::now(),
+        Duration::ZERO,
+    );
     let (release, released) = mpsc::channel();
     let slow =
         std::pin::pin!(run.evaluate(0, move |_| released.recv_timeout(Duration::from_secs(5))));

@@ -1,8 +1,4 @@
-//! Datagrams: what is sent, and what must come back.
-//!
-//! A datagram may be lost on its way, so what was sent last is sent again where no answer comes. Start
-//! reading at [`run`].
-//! Does not know what the datagrams mean.
+//! The UDP check. Datagrams can be lost, so they are sent again while no matching reply arrives.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,46 +14,47 @@ use tokio::time::{timeout, timeout_at};
 use crate::Run;
 use crate::dialogue::PreparedStep;
 use crate::pattern::Pattern;
+use crate::tcp::run::received;
 
-/// How often a datagram is sent until its answer comes.
+/// The most times that a datagram is sent.
 const ATTEMPTS: u32 = 3;
-/// So long a refusal is waited for where no answer is expected.
-const REFUSAL: Duration = Duration::from_millis(200);
+/// How long to wait for "port unreachable" if no reply is expected.
+const REFUSAL_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Goes through the dialogue.
-pub(crate) async fn run(run: &Run<'_>, lines: &[PreparedStep]) -> Result<(), ProbeError> {
+/// Runs the dialogue.
+pub(crate) async fn run(run: &Run<'_>, steps: &[PreparedStep]) -> Result<(), ProbeError> {
     let address = address(run).await?;
     run.enter(Phase::Processing);
     run.trace.connecting(address);
-    let fault = |error: io::Error| ProbeError::io(&error, Phase::Processing, Some(address));
-    let socket = open(address).await.map_err(fault)?;
+    let to_error = |error: io::Error| ProbeError::io(&error, Phase::Processing, Some(address));
+    let socket = open(address).await.map_err(to_error)?;
     if let Ok(local) = socket.local_addr() {
         run.trace.connected_from(local.ip());
     }
-    let mut said: Vec<&[u8]> = Vec::new();
-    let mut is_answered = true;
-    for line in lines {
-        match line {
+    let mut sent: Vec<&[u8]> = Vec::new();
+    let mut has_reply = true;
+    for step in steps {
+        match step {
             PreparedStep::Send(bytes) => {
-                if is_answered {
-                    said.clear();
+                if has_reply {
+                    sent.clear();
                 }
-                is_answered = false;
-                socket.send(bytes).await.map_err(fault)?;
-                said.push(bytes);
+                has_reply = false;
+                socket.send(bytes).await.map_err(to_error)?;
+                sent.push(bytes);
             }
             PreparedStep::Expect(pattern) => {
-                expect(run, &socket, (pattern, &said)).await?;
-                is_answered = true;
+                expect(run, &socket, (pattern, &sent)).await?;
+                has_reply = true;
             }
         }
     }
-    if is_answered {
+    if has_reply {
         return Ok(());
     }
     let left = run.until.saturating_duration_since(Instant::now());
-    match timeout(REFUSAL.min(left / 2), socket.recv(&mut [0; 1])).await {
-        Ok(Err(error)) => Err(fault(error)),
+    match timeout(REFUSAL_TIMEOUT.min(left / 2), socket.recv(&mut [0; 1])).await {
+        Ok(Err(error)) => Err(to_error(error)),
         Ok(Ok(_)) | Err(_) => Ok(()),
     }
 }
@@ -89,26 +86,26 @@ async fn open(address: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-/// Waits for a datagram that matches; says again what was said while none comes.
+/// Waits for a matching datagram, and resends `sent` until one arrives.
 async fn expect(
     run: &Run<'_>,
     socket: &UdpSocket,
-    (pattern, said): (&Pattern, &[&[u8]]),
+    (pattern, sent): (&Pattern, &[&[u8]]),
 ) -> Result<(), ProbeError> {
-    let fault = |error: io::Error| ProbeError::io(&error, Phase::Processing, None);
+    let to_error = |error: io::Error| ProbeError::io(&error, Phase::Processing, None);
     let (mut other, mut buffer) = (None, vec![0; 64 << 10]);
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
-            for bytes in said {
-                socket.send(bytes).await.map_err(fault)?;
+            for bytes in sent {
+                socket.send(bytes).await.map_err(to_error)?;
             }
         }
-        // Just before the check's own timeout, which could not say what came instead.
+        // This ends just before the check's timeout, so that an unexpected reply can be reported.
         let now = Instant::now() - run.trace.untimed_total();
         let left = run.until.saturating_duration_since(now) / 20 * 19;
         let deadline = || now + left / (ATTEMPTS - attempt) + run.trace.untimed_total();
         while let Ok(length) = timeout_at(deadline().into(), socket.recv(&mut buffer)).await {
-            let datagram = &buffer[..length.map_err(fault)?];
+            let datagram = &buffer[..length.map_err(to_error)?];
             if pattern.find(run, datagram).await?.is_some() {
                 return Ok(());
             }
@@ -117,8 +114,7 @@ async fn expect(
     }
     Err(match other {
         Some(other) => {
-            let told: String = String::from_utf8_lossy(&other).chars().take(80).collect();
-            let detail = format!("no match of {pattern}, but \"{}\"", told.escape_debug());
+            let detail = format!("no match of {pattern}{}", received(&other));
             ProbeError::new(Reason::Unexpected, detail)
         }
         None => run.trace.timed_out(run.timeout),

@@ -5,7 +5,7 @@ use config_reader::yaml::Kind;
 
 use super::http::{secret, tls};
 use super::values::{boolean, list, pairs, text, text_of};
-use super::{ProxyModule, TokenModule, Warning, is_bare};
+use super::{OAuth2, ProxyModule, Warning, is_bare};
 
 pub(crate) fn proxy(
     decoder: &mut Decoder<'_>,
@@ -56,7 +56,7 @@ pub(crate) fn token(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
     warnings: &mut Vec<Warning>,
-) -> Option<TokenModule> {
+) -> Option<OAuth2> {
     let node = fields.take("oauth2").filter(|node| !is_bare(node))?;
     let at = node.at;
     let mut inner = decoder.fields("'oauth2'", node)?;
@@ -85,7 +85,7 @@ pub(crate) fn token(
         );
         return None;
     };
-    Some(TokenModule {
+    Some(OAuth2 {
         client,
         secret,
         url,

@@ -4,7 +4,7 @@ use config_reader::decode::{Decoder, Fields};
 use config_reader::error::shown;
 use config_reader::yaml::Node;
 
-use super::http::{addresses, tls};
+use super::http::{ip_protocol, tls};
 use super::other::ignored;
 use super::values::{boolean, list, regexes, text, text_of};
 use super::{DnsModule, RecordRules, Warning, is_bare};
@@ -131,7 +131,7 @@ pub(crate) fn dns(
         .filter_map(|node| text_of(decoder, "valid_rcodes", node))
         .collect();
     let module = DnsModule {
-        addresses: addresses(decoder, fields, warnings),
+        ip: ip_protocol(decoder, fields, warnings),
         transport: text(decoder, fields, "transport_protocol"),
         over_tls: boolean(decoder, fields, "dns_over_tls").unwrap_or(false),
         tls: tls(decoder, fields),

@@ -4,10 +4,11 @@ use config_reader::decode::{Decoder, Fields};
 use config_reader::error::Position;
 use config_reader::secret::Secret;
 use config_reader::yaml::Node;
+use net::options::Family;
 
 use super::values::{boolean, integer, list, pairs, regex, regexes, sum, text, text_of};
 use super::{
-    Addresses, Credentials, HeaderMatch, HttpModule, SecretText, TlsModule, Warning, away, is_bare,
+    Credentials, HeaderMatch, HttpModule, IpProtocol, SecretText, TlsModule, Warning, away, is_bare,
 };
 
 pub(crate) fn http(
@@ -21,7 +22,7 @@ pub(crate) fn http(
     };
     let fields = &mut all;
     let mut module = HttpModule {
-        addresses: addresses(decoder, fields, warnings),
+        ip: ip_protocol(decoder, fields, warnings),
         statuses: list(decoder, fields, "valid_status_codes")
             .iter()
             .filter_map(|n| integer(decoder, "valid_status_codes", n))
@@ -41,9 +42,9 @@ pub(crate) fn http(
         body_limit: size(decoder, fields, "body_size_limit"),
         credentials: credentials(decoder, fields, at),
         tls: tls(decoder, fields),
-        takes_http2: boolean(decoder, fields, "enable_http2").unwrap_or(true),
+        allows_http2: boolean(decoder, fields, "enable_http2").unwrap_or(true),
         proxy: away::proxy(decoder, fields, warnings),
-        token: away::token(decoder, fields, warnings),
+        oauth: away::token(decoder, fields, warnings),
     };
     if let Some(stays) = boolean(decoder, fields, "no_follow_redirects") {
         module.follows = !stays;
@@ -53,12 +54,12 @@ pub(crate) fn http(
     module
 }
 
-/// Which addresses: every word but `ip6` means `ip4`.
-pub(crate) fn addresses(
+/// Which ip: every word but `ip6` means `ip4`.
+pub(crate) fn ip_protocol(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
     warnings: &mut Vec<Warning>,
-) -> Addresses {
+) -> IpProtocol {
     let node = fields.take("preferred_ip_protocol");
     let word = node
         .as_ref()
@@ -71,10 +72,13 @@ pub(crate) fn addresses(
             format!("'{word}' means ip4 to blackbox_exporter, as every word but ip6 does");
         warnings.push((node.at, message));
     }
-    Addresses {
-        prefers_v6: matches!(&*word, "" | "ip6"),
-        falls_back: boolean(decoder, fields, "ip_protocol_fallback").unwrap_or(true),
-    }
+    let falls_back = boolean(decoder, fields, "ip_protocol_fallback").unwrap_or(true);
+    IpProtocol(match (matches!(&*word, "" | "ip6"), falls_back) {
+        (true, true) => Family::PreferV6,
+        (true, false) => Family::OnlyV6,
+        (false, true) => Family::PreferV4,
+        (false, false) => Family::OnlyV4,
+    })
 }
 
 fn versions(

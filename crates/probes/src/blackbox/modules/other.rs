@@ -3,9 +3,9 @@
 use config_reader::decode::{Decoder, Fields};
 use config_reader::yaml::Node;
 
-use super::http::{addresses, tls};
+use super::http::{ip_protocol, tls};
 use super::values::{boolean, integer, list, regex, text, text_of};
-use super::{Exchange, GrpcModule, IcmpModule, TcpModule, Warning, is_bare};
+use super::{GrpcModule, IcmpModule, QueryResponse, TcpModule, Warning, is_bare};
 
 /// No packet carries more.
 const PAYLOAD_MAX: u32 = 65_507;
@@ -24,9 +24,9 @@ pub(crate) fn tcp(
     }
     ignored(&mut fields, &["source_ip_address"], warnings);
     let module = TcpModule {
-        addresses: addresses(decoder, &mut fields, warnings),
+        ip: ip_protocol(decoder, &mut fields, warnings),
         dialogue,
-        speaks_tls: boolean(decoder, &mut fields, "tls").unwrap_or(false),
+        uses_tls: boolean(decoder, &mut fields, "tls").unwrap_or(false),
         tls: tls(decoder, &mut fields),
     };
     fields.finish(decoder, &[]);
@@ -37,7 +37,7 @@ fn exchange(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,
     warnings: &mut Vec<Warning>,
-) -> Option<Exchange> {
+) -> Option<QueryResponse> {
     if is_bare(&node) {
         return None;
     }
@@ -54,7 +54,7 @@ fn exchange(
     }
     let is_given = written.is_some_and(|text| !text.is_empty());
     let expect = expected.filter(|_| is_given);
-    let exchange = Exchange {
+    let exchange = QueryResponse {
         expect: expect.and_then(|node| regex(decoder, "expect", &node)),
         send: text(decoder, &mut fields, "send"),
         starts_tls: boolean(decoder, &mut fields, "starttls").unwrap_or(false),
@@ -100,7 +100,7 @@ pub(crate) fn icmp(
     };
     let (payload, ttl) = (number("payload_size", PAYLOAD_MAX), number("ttl", 255));
     let module = IcmpModule {
-        addresses: addresses(decoder, &mut fields, warnings),
+        ip: ip_protocol(decoder, &mut fields, warnings),
         payload: usize::try_from(payload).unwrap_or_default(),
         ttl,
     };
@@ -117,9 +117,9 @@ pub(crate) fn grpc(
         return GrpcModule::default();
     };
     let module = GrpcModule {
-        addresses: addresses(decoder, &mut fields, warnings),
+        ip: ip_protocol(decoder, &mut fields, warnings),
         service: text(decoder, &mut fields, "service"),
-        speaks_tls: boolean(decoder, &mut fields, "tls").unwrap_or(false),
+        uses_tls: boolean(decoder, &mut fields, "tls").unwrap_or(false),
         tls: tls(decoder, &mut fields),
     };
     fields.finish(decoder, &[]);

@@ -4,18 +4,18 @@ use proptest::prelude::*;
 
 use super::*;
 
-const WANTED: Wanted = Wanted {
+const WANTED: ReadOptions = ReadOptions {
     bodiless: false,
     head: true,
     redirect: true,
-    body: true,
+    body: Body::Store,
     max_body: 1_000,
 };
 
 /// What one answer comes to, however it is cut: complete or not, status and body.
 type Read = Result<(bool, u16, Vec<u8>), Reason>;
 
-fn read(pieces: &[&[u8]], wanted: Wanted) -> Read {
+fn read(pieces: &[&[u8]], wanted: ReadOptions) -> Read {
     let mut response = Response::new(wanted);
     for piece in pieces {
         response.feed(piece).map_err(|f| f.reason().unwrap())?;
@@ -49,7 +49,7 @@ fn a_body_ends_where_its_framing_says() {
         whole("HTTP/1.0 200 OK\r\n\r\nto the end"),
         Ok((false, 200, b"to the end".to_vec()))
     );
-    let head = Wanted {
+    let head = ReadOptions {
         bodiless: true,
         ..WANTED
     };
@@ -103,9 +103,11 @@ fn a_folded_header_is_one() {
 
 #[test]
 fn an_answer_is_enough_when_nobody_looks_at_its_long_or_endless_body() {
-    let enough = |body: bool, text: &str| {
-        let mut response = Response::new(Wanted { body, ..WANTED });
-        response.feed(text.as_bytes()).map(|_| response.is_enough())
+    let enough = |body: Body, text: &str| {
+        let mut response = Response::new(ReadOptions { body, ..WANTED });
+        response
+            .feed(text.as_bytes())
+            .map(|_| response.can_skip_rest())
     };
     let head = "HTTP/1.1 200 OK\r\n";
     for (rest, expected) in [
@@ -117,12 +119,15 @@ fn an_answer_is_enough_when_nobody_looks_at_its_long_or_endless_body() {
         ("\r\ndata: x\n\n", true),
     ] {
         assert_eq!(
-            enough(false, &format!("{head}{rest}")),
+            enough(Body::Skip, &format!("{head}{rest}")),
             Ok(expected),
             "{rest:?}"
         );
     }
-    assert_eq!(enough(true, &format!("{head}\r\ndata: x\n\n")), Ok(false));
+    assert_eq!(
+        enough(Body::Store, &format!("{head}\r\ndata: x\n\n")),
+        Ok(false)
+    );
 }
 
 #[test]

@@ -1,0 +1,120 @@
+//! Sends one request over an open connection and reads its response.
+//!
+//! Native checks, redirects, `/probe` and OAuth token requests all use this module.
+
+use std::time::Duration;
+
+use health::{Phase, Reason};
+use net::connect::{Socket, io_error};
+use net::endpoint::Endpoint;
+use net::proxy::proxied_request;
+use net::trace::ProbeError;
+use tokio::time::timeout;
+
+use super::http2;
+use super::response::Response;
+use crate::Run;
+
+/// How long to wait for the end of a body that is not needed. Most servers log an aborted request
+/// if the client disconnects earlier.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Sends `request` in the negotiated HTTP version, then closes the connection.
+///
+/// `origin` is named in the request line if a proxy forwards the request. After an error,
+/// `response` holds the part that was received.
+pub(crate) async fn once(
+    run: &Run<'_>,
+    mut socket: Socket,
+    origin: &Endpoint,
+    request: &[u8],
+    response: &mut Response,
+) -> Result<(), ProbeError> {
+    if http2::is_negotiated(&socket) {
+        return Box::pin(http2::exchange(run, socket, request, response)).await;
+    }
+    let is_tls = !matches!(socket, Socket::Plain(_));
+    let request = proxied_request(run, request, is_tls, origin);
+    http1(run, &mut socket, &request, response).await?;
+    socket.close(run.options.close);
+    Ok(())
+}
+
+/// Sends `request` over HTTP/1.1 and reads as much of the response as `response` needs.
+pub(crate) async fn http1(
+    run: &Run<'_>,
+    socket: &mut Socket,
+    request: &[u8],
+    response: &mut Response,
+) -> Result<(), ProbeError> {
+    run.enter(Phase::Processing);
+    // A server may respond and close before it has read the whole request.
+    let send_error = socket.send(request).await.err();
+    let mut phase = Phase::Processing;
+    loop {
+        let is_done = match (receive(socket, response, phase).await, &send_error) {
+            (Err(_), Some(error)) if response.is_empty() => {
+                return Err(io_error(error, Phase::Processing));
+            }
+            (is_done, _) => is_done?,
+        };
+        // The status stays 0 during interim responses.
+        if phase == Phase::Processing && response.status() != 0 {
+            phase = Phase::Transfer;
+            run.enter(phase);
+            run.trace.answered(response.status());
+        }
+        if is_done {
+            return Ok(());
+        }
+        socket.acknowledge();
+        run.reserve(response).await?;
+        if response.can_skip_rest() {
+            return Box::pin(drain(run, socket, response)).await;
+        }
+    }
+}
+
+/// Reads once. Returns whether the response is complete.
+async fn receive(
+    socket: &mut Socket,
+    response: &mut Response,
+    phase: Phase,
+) -> Result<bool, ProbeError> {
+    let received = socket.receive(|bytes| {
+        if bytes.is_empty() {
+            response.end().map(|()| true)
+        } else {
+            response.feed(bytes)
+        }
+    });
+    received.await.map_err(|error| io_error(&error, phase))?
+}
+
+/// Briefly reads a body that is not needed. An error fails the check. A body that continues does
+/// not, and the wait for it is not counted as latency.
+async fn drain(
+    run: &Run<'_>,
+    socket: &mut Socket,
+    response: &mut Response,
+) -> Result<(), ProbeError> {
+    let rest = async {
+        while !response.is_drained() {
+            match receive(socket, response, Phase::Transfer).await {
+                Ok(false) => {}
+                // A reset also ends a body that the connection delimits.
+                Err(error)
+                    if response.ends_with_connection() && error.reason() == Some(Reason::Reset) =>
+                {
+                    return Ok(());
+                }
+                done => return done.map(drop),
+            }
+        }
+        Ok(())
+    };
+    timeout(DRAIN_TIMEOUT, rest).await.unwrap_or_else(|_| {
+        run.trace.waive();
+        Ok(())
+    })
+}

@@ -1,0 +1,129 @@
+//! The redirect policy of native checks: which response is evaluated, and how each hop connects.
+
+use std::sync::Arc;
+
+use health::Reason;
+use net::connect::connect;
+use net::endpoint::{Endpoint, Host, name_of};
+use net::tls::{Alpn, TlsOptions, TlsTarget};
+use net::trace::ProbeError;
+use url::Url;
+
+use super::exchange;
+use super::expect::check_status;
+use super::prepare::PreparedHttp;
+use super::redirect::{self, Client, is_redirect, location, unusable};
+use super::request::Request;
+use super::response::{ReadOptions, Response};
+use crate::Run;
+
+/// Follows the redirect in `response`, and those after it, and evaluates the final response.
+pub(crate) async fn check(
+    run: &Run<'_>,
+    http: &PreparedHttp,
+    response: Response,
+) -> Result<(), ProbeError> {
+    let mut check = Check { run, http };
+    let response = Arc::new(response);
+    if check.is_final(&response).await? {
+        return Ok(());
+    }
+    let (request, url) = origin(run, http).ok_or_else(|| {
+        ProbeError::new(
+            Reason::BadRedirect,
+            "cannot rebuild the request for the redirect",
+        )
+    })?;
+    let last = redirect::follow(&mut check, request, url, response, http.redirects);
+    last.await.map(drop)
+}
+
+struct Check<'a> {
+    run: &'a Run<'a>,
+    http: &'a PreparedHttp,
+}
+
+impl Client for Check<'_> {
+    type Error = ProbeError;
+    const DETECTS_LOOPS: bool = true;
+
+    async fn send(
+        &mut self,
+        request: &Request,
+        url: &Url,
+        endpoint: &Endpoint,
+    ) -> Result<Response, ProbeError> {
+        let secure = (url.scheme() == "https")
+            .then(|| secure_for(self.run, &endpoint.host).ok_or_else(|| unusable(url)))
+            .transpose()?;
+        let socket = connect(self.run, endpoint, secure.as_ref(), false).await?;
+        let mut response = Response::new(ReadOptions {
+            bodiless: request.method == "HEAD",
+            ..self.http.read_options()
+        });
+        exchange::once(self.run, socket, endpoint, &request.bytes(), &mut response).await?;
+        Ok(response)
+    }
+
+    /// True if the check passes with this response; an error if it fails.
+    async fn is_final(&mut self, response: &Arc<Response>) -> Result<bool, ProbeError> {
+        let (expected, status) = (&self.http.status, response.status());
+        self.run.trace.answered(status);
+        let contains = |&(from, to): &(u16, u16)| (from..=to).contains(&status);
+        let is_last =
+            !is_redirect(status) || expected.iter().any(contains) && location(response).is_none();
+        // `302` expects the redirect itself, whereas `200-399` applies to the final response.
+        let only_redirects = |&(from, to): &(u16, u16)| from >= 300 && to <= 399;
+        if !is_last && !expected.iter().any(|it| only_redirects(it) && contains(it)) {
+            return Ok(false);
+        }
+        let result = match (check_status(expected, status), &self.http.conditions) {
+            (Ok(()), Some(conditions)) => conditions.check(self.run, response).await,
+            (result, _) => result,
+        };
+        // If other statuses are also expected, a later response may still pass.
+        let may_continue = !is_last && !expected.iter().all(only_redirects);
+        match result {
+            Err(error) if may_continue && error.reason().is_some() => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+}
+
+/// Recovers the first request and its URL from the prepared bytes.
+fn origin(run: &Run<'_>, http: &PreparedHttp) -> Option<(Request, Url)> {
+    let mut request = Request::parse(&http.request)?;
+    request.set("Connection", "close");
+    let scheme = if run.options.starts_secure {
+        "https"
+    } else {
+        "http"
+    };
+    let endpoint = &run.options.endpoint;
+    let host = match &endpoint.host {
+        Host::Ip(std::net::IpAddr::V6(ip)) => format!("[{ip}]"),
+        Host::Ip(ip) => ip.to_string(),
+        Host::Name(name) => name.as_ref().to_owned(),
+    };
+    let url = format!("{scheme}://{host}:{}{}", endpoint.port, request.path);
+    Some((request, Url::parse(&url).ok()?))
+}
+
+/// The target's TLS settings. Its `server_name` applies only to its own host.
+fn secure_for(run: &Run<'_>, host: &Host) -> Option<TlsTarget> {
+    let own = run.options.secure.as_deref();
+    let name = name_of(host)?;
+    match own {
+        Some(secure) if *host == run.options.endpoint.host => Some(secure.clone()),
+        Some(secure) => Some(TlsTarget {
+            name,
+            ..secure.clone()
+        }),
+        None => Some(TlsTarget {
+            setup: run.shared.tls.of(TlsOptions::usual(Alpn::Http)).ok()?,
+            name,
+            valid_for: None,
+            min_version: None,
+        }),
+    }
+}
