@@ -130,8 +130,8 @@ impl Harness {
             Output::Answer(request, answer) => self.replies.push((request, answer)),
             Output::ReadFile | Output::Section(..) => unreachable!("files have no sections here"),
             Output::Loaded(diff) => self.diffs.push(*diff),
+            Output::Notice(notice) if matches!(*notice, crate::Notice::Unread(_)) => {}
             Output::Judged(..)
-            | Output::Notice(crate::Notice::Unread(_))
             | Output::View(_)
             | Output::Board(_)
             | Output::Heartbeat(..)
