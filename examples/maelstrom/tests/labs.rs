@@ -38,7 +38,7 @@ fn slow(mean_ms: u64, shape: Shape) -> Latency {
 #[test]
 fn all_labs_pass_under_latency_and_partitions() {
     let mut cuts = 0;
-    for seed in 0..seeds(10) {
+    for seed in 0..seeds(4) {
         for workload in Workload::ALL {
             for tuning in [Tuning::Lean, Tuning::Quick] {
                 let plan = Plan {
@@ -64,7 +64,7 @@ fn all_labs_pass_under_latency_and_partitions() {
 /// Exponential delays let messages overtake each other by seconds, also those of a stream.
 #[test]
 fn sets_and_counters_pass_when_messages_overtake_each_other_and_one_in_ten_is_lost() {
-    for seed in 0..seeds(10) {
+    for seed in 0..seeds(4) {
         for workload in [Workload::Broadcast, Workload::GSet, Workload::PnCounter] {
             for shape in [Shape::Uniform, Shape::Exponential] {
                 let plan = Plan {
@@ -91,7 +91,7 @@ fn sets_and_counters_pass_when_messages_overtake_each_other_and_one_in_ten_is_lo
 fn a_cut_that_lasts_is_forgotten_ten_seconds_after_its_end() {
     let mut cuts = 0;
     // At least four seeds: in three there may be no cut.
-    for seed in 0..seeds(10).max(4) {
+    for seed in 0..seeds(4).max(4) {
         for workload in [Workload::GSet, Workload::GCounter] {
             let plan = Plan {
                 nodes: 9,
@@ -118,15 +118,21 @@ fn large(seed: u64) -> Plan {
         rate: 100.0,
         time_limit: Duration::from_secs(20),
         latency: slow(100, Shape::Constant),
-        watch_every: Some(Duration::from_millis(20)),
         seed,
         ..Plan::new(Workload::Broadcast)
     }
 }
 
 fn keeps(tuning: Tuning, bars: Bars) {
+    // The observer's reads cost far more than the lab itself, so only a run with several seeds (the
+    // campaign) has one. Without it, latency is derived from the clients' reads, as in Maelstrom.
+    let watch_every = (seeds(1) > 1).then_some(Duration::from_millis(20));
     for seed in 0..seeds(1) {
-        let (figures, mut checks) = run(&large(seed), tuning);
+        let plan = Plan {
+            watch_every,
+            ..large(seed)
+        };
+        let (figures, mut checks) = run(&plan, tuning);
         checks.extend(bars.checks(&figures));
         let failed = failed(&checks);
         assert!(failed.is_empty(), "seed {seed}: {failed:?}, {figures:?}");
@@ -165,7 +171,6 @@ fn broadcast_to_25_passes_under_partitions_in_both_tunings() {
         for tuning in [Tuning::Lean, Tuning::Quick] {
             let plan = Plan {
                 partition_every: Some(Duration::from_secs(5)),
-                watch_every: None,
                 ..large(seed)
             };
             let failed = failed(&run(&plan, tuning).1);

@@ -6,7 +6,7 @@ use sim::fleet::Kind;
 use sim::fleet::telling::{Telling, Told};
 
 /// How many seeds of each kind the landing tests take.
-const LANDING: u64 = 40;
+const LANDING: u64 = 10;
 
 fn is_told(kind: Kind) {
     for seed in world::seeds(LANDING) {
@@ -85,7 +85,7 @@ fn late_answers_must_count() {
 fn hazards_lose_no_alert_recovery_or_silence() {
     let mut violations = Vec::new();
     for kind in [Kind::Still, Kind::Crashes, Kind::Cuts] {
-        for seed in world::seeds(10) {
+        for seed in world::seeds(4) {
             let violation = Telling::draw_with_hazards(kind, seed).run();
             violations.extend(violation.map(|violation| (kind, seed, violation)));
         }

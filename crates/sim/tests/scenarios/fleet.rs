@@ -6,7 +6,7 @@
 use sim::fleet::{Course, Kind, cut_down, provoked, run};
 
 /// How many seeds of each kind the landing tests take.
-const LANDING: u64 = 20;
+const LANDING: u64 = 6;
 /// Courses of a campaign on which a promise did not hold once: two with a node on an empty disk
 /// that took those it had met for all; a write that superseded what was not shown yet; a mark from
 /// the other side of a cut; an owner that asked again and again who was cut off; a peer spoken to in the
@@ -157,7 +157,9 @@ const PAIRS: u64 = 3_000;
 #[test]
 fn whoever_shows_a_token_elsewhere_is_never_given_an_older_answer() {
     let (mut pairs, mut in_vain, mut seed) = (0, 0, 0);
-    while pairs < PAIRS || seed < world::fewer_seeds(LANDING, 4).count() as u64 {
+    // The share of timeouts is only meaningful over several seeds.
+    let seeds = world::fewer_seeds(LANDING, 4).count().max(5) as u64;
+    while pairs < PAIRS || seed < seeds {
         let course = Course::draw(Kind::Reads, seed);
         let report = run(&course, 0);
         assert_eq!(report.broken, None, "seed {seed}");

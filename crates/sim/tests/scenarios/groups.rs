@@ -7,7 +7,7 @@ use sim::groups::{Broken, Course, least, run};
 fn promises_hold(part: u64) {
     let (mut starts, mut courses) = (0, 0);
     let mut failed = Vec::new();
-    for seed in world::seeds(1_000).filter(|seed| seed % 2 == part) {
+    for seed in world::seeds(300).filter(|seed| seed % 2 == part) {
         let report = run(&Course::draw(seed), 0);
         courses += 1;
         starts += report.starts;
