@@ -41,8 +41,8 @@ pub(crate) fn run_all(strict: bool, lints: bool) -> Result<()> {
     fs::create_dir_all(root().join("target")).context("target/")?;
     fs::write(&skips, "").with_context(|| skips.display().to_string())?;
     let (mut steps, mut tally) = (Steps::default(), Tally::default());
-    steps.run("tools", || {
-        tools::install(&TOOLS);
+    steps.run("protoc", || {
+        tools::install(TOOLS.iter().filter(|tool| tool.name.starts_with("protoc")));
         if !tools::has("protoc") {
             skip(&mut tally, &skips, "needs protoc and its standard files")?;
         }
@@ -53,7 +53,16 @@ pub(crate) fn run_all(strict: bool, lints: bool) -> Result<()> {
         command.env("ROUNDSMAN_TEST_SKIPS", &skips);
         command
     };
-    if !steps.run("build", || run(&mut command(&["test", "--no-run"]))) {
+    // The build needs only protoc, so the other tools are installed while it runs.
+    // `--tests` omits the example programs, which no test runs and which clippy checks.
+    let mut build = command(&["test", "--tests", "--no-run"]);
+    let is_built = steps.run("build and tools", || {
+        thread::scope(|scope| {
+            scope.spawn(|| tools::install(&TOOLS));
+            run(&mut build)
+        })
+    });
+    if !is_built {
         return steps.finish();
     }
     let lints: Vec<_> = check::lints().into_iter().filter(|_| lints).collect();
@@ -94,7 +103,7 @@ fn run_nextest(
     lints: Vec<(&'static str, Command)>,
 ) -> Result<()> {
     let [simulated, real] = ["simulated", "real-time"]
-        .map(|profile| command(&["nextest", "run", "--profile", profile]));
+        .map(|profile| command(&["nextest", "run", "--tests", "--profile", profile]));
     let background = thread::spawn(move || {
         let (mut steps, mut tally) = (Steps::default(), Tally::default());
         steps.run("simulated tests", || {

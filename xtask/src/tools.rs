@@ -162,12 +162,12 @@ pub(crate) fn on_workspace(arguments: &[&str]) -> Command {
 }
 
 /// Installs what is missing if we may; whatever is then still missing is named by the caller.
-pub(crate) fn install(tools: &[Tool]) {
-    let missing: Vec<&str> = tools
-        .iter()
+pub(crate) fn install<'a>(tools: impl IntoIterator<Item = &'a Tool>) {
+    let (names, missing): (Vec<&str>, Vec<&str>) = tools
+        .into_iter()
         .filter(|tool| tool.path().is_none())
-        .map(|tool| tool.package)
-        .collect();
+        .map(|tool| (tool.name, tool.package))
+        .unzip();
     if missing.is_empty() {
         return;
     }
@@ -180,11 +180,6 @@ pub(crate) fn install(tools: &[Tool]) {
         eprintln!("packages are missing; run as root: apt-get install {packages}");
         return;
     }
-    let names: Vec<&str> = tools
-        .iter()
-        .filter(|tool| tool.path().is_none())
-        .map(|tool| tool.name)
-        .collect();
     eprintln!(
         "required programs are missing ({}); installing the Debian packages {packages}",
         names.join(", ")
