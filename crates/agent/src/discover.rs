@@ -1,9 +1,8 @@
-//! Targets that other programs list: found, defined like targets made through the API, taken away
-//! when no list has them any more.
+//! Keeps the discovered targets in sync with their lists.
 //!
-//! One of the nodes that can read a list follows it, chosen by the rendezvous order of its
-//! name; the others know the targets from the store, so the death of that node takes none away. What
-//! was found carries the label `discovered_by`. A list that can't be read changes nothing.
+//! Of the nodes that can read a list, the first in the rendezvous order of its name fetches it and
+//! writes its targets to the store, labeled `discovered_by`. Losing that node removes no targets,
+//! and neither does an unreadable list.
 
 mod write;
 
@@ -11,11 +10,9 @@ use std::sync::Arc;
 
 use base::{Duration, Time};
 use config::shared::DISCOVER;
-use discovery::config::{Discovery, List};
-use discovery::source::dns::Names;
-use discovery::source::file::Files;
-use discovery::source::http::Service;
-use discovery::source::{Listing, env};
+use config_reader::expand::process_env;
+use discovery::config::Discovery;
+use discovery::{Fetcher, Listing};
 use health::owners::{Member, Standing, order};
 use tokio::task::JoinSet;
 
@@ -23,16 +20,14 @@ use crate::handle::NodeHandle;
 use crate::telemetry::meters::DiscoveryMeters;
 use write::write;
 
-/// How often it is asked whether there is anything to do.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Others may have given their lists up in the same moment: whoever looks for what no list has any
-/// more waits.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The delay before the targets of removed lists are deleted, so that other nodes have time to stop
+/// writing them.
 const SWEEP_AFTER: Duration = Duration::from_secs(20);
+/// The maximum number of invalid targets to log for one list.
+const LOGGED_ERRORS_MAX: usize = 5;
 
-/// Of so many targets that can't be checked the reason is told.
-const TOLD: usize = 5;
-
-/// Starts the thread that follows the lists of the config in effect; it ends with the process.
+/// Starts the discovery thread, which runs until the process exits.
 pub(crate) fn start(handle: &Arc<NodeHandle>) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -59,7 +54,7 @@ async fn follow_all(handle: &Arc<NodeHandle>) {
         {
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
-        // Another config: its tasks begin anew, and what they would write is written by those.
+        // The config changed. The new tasks repeat any write that is canceled here.
         tasks.shutdown().await;
         handle.meters.lists().clear();
         let lists = handle.applied.lists.load_full();
@@ -70,8 +65,8 @@ async fn follow_all(handle: &Arc<NodeHandle>) {
     }
 }
 
-/// Whether this node is the one that asks for the list of this name.
-fn is_mine(handle: &NodeHandle, list: &str) -> bool {
+/// Whether this node fetches the list.
+fn is_owner(handle: &NodeHandle, list: &str) -> bool {
     if !handle.is_ready() {
         return false;
     }
@@ -79,17 +74,17 @@ fn is_mine(handle: &NodeHandle, list: &str) -> bool {
     let Some(fleet) = view.fleet() else {
         return true;
     };
-    let seats = fleet.members.iter();
+    let members = fleet.members.iter();
     // Any node can delete the targets of a list that was removed.
     let item = handle.applied.get(DISCOVER, list);
     let can_read = |name| item.as_ref().is_none_or(|item| item.nodes.contains(name));
-    let able = seats.filter(|seat| seat.state == "alive" && can_read(&seat.name));
-    let members: Vec<Member> = able
-        .map(|seat| Member {
-            name: Arc::clone(&seat.name),
-            zone: Arc::clone(&seat.zone),
-            weight: u32::from(seat.weight),
-            standing: match seat.is_draining {
+    let eligible = members.filter(|member| member.state == "alive" && can_read(&member.name));
+    let members: Vec<Member> = eligible
+        .map(|member| Member {
+            name: Arc::clone(&member.name),
+            zone: Arc::clone(&member.zone),
+            weight: u32::from(member.weight),
+            standing: match member.is_draining {
                 true => Standing::Draining,
                 false => Standing::Usable,
             },
@@ -101,97 +96,82 @@ fn is_mine(handle: &NodeHandle, list: &str) -> bool {
     fleet.is_ready && first.is_some_and(|first| first.name == fleet.me)
 }
 
-/// One list, as long as the config has it.
+/// Fetches one list and writes its targets until the config changes.
 struct Follower {
     handle: Arc<NodeHandle>,
     discovery: Discovery,
-    way: Way,
-    /// What the list had last, as far as it could be read.
+    fetcher: Fetcher,
+    /// The latest list, which may be partial.
     listing: Option<Listing>,
-    /// When that is written again whatever the list says: others may have changed what is defined.
-    again: Time,
-    told: Option<String>,
-    refused: Vec<String>,
-}
-
-enum Way {
-    Files(Box<Files>),
-    Service(Box<Service>),
-    Names(Box<Names>),
+    /// When to write the targets even if the list is unchanged, to undo changes made by others.
+    next_write: Time,
+    /// The errors that were logged last.
+    fetch_error: Option<String>,
+    target_errors: Vec<String>,
 }
 
 impl Follower {
     fn new(handle: &Arc<NodeHandle>, discovery: &Discovery) -> Self {
-        let refresh = discovery.refresh;
-        let way = match &discovery.list {
-            List::Files(patterns) => Way::Files(Box::new(Files::new(patterns))),
-            List::Http(of) => Way::Service(Box::new(Service::new(of, refresh))),
-            List::Dns(records) => Way::Names(Box::new(Names::new(records, refresh))),
-        };
         Self {
             handle: Arc::clone(handle),
             discovery: discovery.clone(),
-            way,
+            fetcher: discovery.fetcher(),
             listing: None,
-            again: Time::ZERO,
-            told: None,
-            refused: Vec::new(),
+            next_write: Time::ZERO,
+            fetch_error: None,
+            target_errors: Vec::new(),
         }
     }
 
     async fn follow(mut self) {
         loop {
             let name = &self.discovery.name;
-            let is_mine = is_mine(&self.handle, name);
+            let is_owner = is_owner(&self.handle, name);
             // A node that has passed the list on keeps trying, so that it can take it back.
             let is_retrying = self.handle.applied.unreadable().contains_key(name);
-            if is_mine || is_retrying {
-                self.turn(is_mine).await;
+            if is_owner || is_retrying {
+                self.poll(is_owner).await;
             } else {
-                // Whoever has it now may write something else: begin anew if it comes back.
+                // Another node may write different targets, so start over if the list returns.
                 self.listing = None;
-                self.way.forget();
+                self.fetcher = self.discovery.fetcher();
                 self.handle.meters.lists().remove(&self.discovery.name);
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn turn(&mut self, is_mine: bool) {
+    async fn poll(&mut self, is_owner: bool) {
         let now = self.handle.clock.now();
-        let look = match &mut self.way {
-            Way::Files(files) => files.look(now >= self.again).await,
-            Way::Service(service) => service.look(now).await,
-            Way::Names(names) => names.look(now).await,
-        };
-        self.tell(look.trouble);
-        if let Some(listing) = look.listing {
+        let update = self.fetcher.poll(now, now >= self.next_write).await;
+        self.log_fetch_error(update.error);
+        if let Some(listing) = update.listing {
             self.listing = Some(listing);
-            self.again = now;
+            self.next_write = now;
         }
-        let is_responsible = self.report(is_mine);
-        if !is_responsible || now < self.again {
+        let is_responsible = self.report(is_owner);
+        if !is_responsible || now < self.next_write {
             return;
         }
         // Even without a listing, a changed allow-list must reach the targets found earlier.
-        let listing = self.listing.as_ref().filter(|_| is_mine);
+        let listing = self.listing.as_ref().filter(|_| is_owner);
         let is_partial = listing.is_none_or(|listing| listing.is_partial);
-        let defined = listing.map(|listing| self.discovery.define(&listing.found, &env));
-        let (defined, wrong) = defined.unwrap_or_default();
-        self.refuse(wrong);
+        let defined = listing.map(|listing| self.discovery.define(&listing.found, &process_env));
+        let (defined, errors) = defined.unwrap_or_default();
+        self.log_target_errors(errors);
         if write(&self.handle, &self.discovery, defined, is_partial).await {
-            self.again = now + self.discovery.refresh;
+            self.next_write = now + self.discovery.refresh;
         }
     }
 
     /// Publishes whether this node can read the list. Returns whether it is responsible for the
     /// list: it follows it, or no node can.
-    fn report(&self, is_mine: bool) -> bool {
+    fn report(&self, is_owner: bool) -> bool {
         let (name, applied) = (Arc::clone(&self.discovery.name), &self.handle.applied);
         let listing = self.listing.as_ref();
         let has_nothing =
             listing.is_none_or(|listing| listing.is_partial && listing.found.is_empty());
-        let error = self.told.clone().filter(|_| has_nothing);
+        let error = self.fetch_error.clone().filter(|_| has_nothing);
         let is_unserved = error.is_some()
             && applied
                 .get(DISCOVER, &name)
@@ -201,61 +181,62 @@ impl Follower {
             None => applied.unreadable().remove(&name),
         };
         let listed = DiscoveryMeters {
-            is_readable: self.told.is_none(),
+            is_readable: self.fetch_error.is_none(),
             targets: listing.map_or(0, |listing| listing.found.len()),
         };
-        match is_mine || is_unserved {
+        match is_owner || is_unserved {
             true => self.handle.meters.lists().insert(name, listed),
             false => self.handle.meters.lists().remove(&name),
         };
-        is_mine || is_unserved
+        is_owner || is_unserved
     }
 
-    /// Says once which targets can't be checked.
-    fn refuse(&mut self, wrong: Vec<String>) {
-        if wrong != self.refused {
-            for why in wrong.iter().take(TOLD) {
-                let (list, count) = (&*self.discovery.name, wrong.len());
-                tracing::warn!(list, count, why, "a target that was found can't be checked");
+    /// Logs the invalid targets whenever they change.
+    fn log_target_errors(&mut self, errors: Vec<String>) {
+        if errors != self.target_errors {
+            for why in errors.iter().take(LOGGED_ERRORS_MAX) {
+                let (list, count) = (&*self.discovery.name, errors.len());
+                tracing::warn!(
+                    event = "discovered_target_invalid",
+                    list,
+                    count,
+                    why,
+                    "skipping an invalid discovered target"
+                );
             }
-            self.refused = wrong;
+            self.target_errors = errors;
         }
     }
 
-    /// Says once what is wrong, and once that nothing is any more.
-    fn tell(&mut self, trouble: Option<String>) {
+    /// Logs a fetch error once, and its recovery.
+    fn log_fetch_error(&mut self, error: Option<String>) {
         let list = &*self.discovery.name;
-        if trouble == self.told {
+        if error == self.fetch_error {
             return;
         }
-        match &trouble {
+        match &error {
             Some(why) => tracing::warn!(
+                event = "discovery_failed",
                 list,
                 why,
-                "a list of targets can't be read; what it had stays"
+                "target list can't be read; keeping its previous targets"
             ),
-            None => tracing::info!(list, "the list of targets can be read again"),
+            None => tracing::info!(
+                event = "discovery_recovered",
+                list,
+                "target list is readable again"
+            ),
         }
-        self.told = trouble;
+        self.fetch_error = error;
     }
 }
 
-impl Way {
-    fn forget(&mut self) {
-        match self {
-            Self::Files(files) => files.forget(),
-            Self::Service(service) => service.forget(),
-            Self::Names(names) => names.forget(),
-        }
-    }
-}
-
-/// Takes away what was found by lists that the config has no more.
+/// Deletes the targets of lists that were removed from the config.
 async fn sweep(handle: Arc<NodeHandle>, lists: Vec<Arc<str>>) {
     loop {
         tokio::time::sleep(SWEEP_AFTER).await;
         let is_known = |name: &str| lists.iter().any(|list| **list == *name);
-        write::sweep(&handle, |name| !is_known(name) && is_mine(&handle, name)).await;
+        write::sweep(&handle, |name| !is_known(name) && is_owner(&handle, name)).await;
         tokio::time::sleep(Duration::from_mins(10)).await;
     }
 }

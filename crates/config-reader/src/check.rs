@@ -1,8 +1,7 @@
-//! Whether expanded text is what a probe can use: URLs, addresses, patterns, files.
+//! Validates expanded text: URLs, addresses, patterns and files.
 //!
-//! The definition keeps unexpanded text, so this runs once when a config is read and the result
-//! is dropped; the probe compiles for itself. Messages never hold expanded text, which may be a
-//! secret. Does not know where the text stands.
+//! A definition stores unexpanded text, so the result of a validation is discarded and the probe
+//! compiles the text again. Messages never contain expanded text, which may be a secret.
 
 use std::net::Ipv6Addr;
 
@@ -13,6 +12,10 @@ use crate::decode::Env;
 use crate::expand::expand;
 use crate::host::{check_address, is_host};
 use crate::regexes;
+
+/// The error for a secret that was copied from redacted output.
+pub const PLACEHOLDER_ERROR: &str =
+    "'***' is the placeholder for a hidden secret; use the real value or ${NAME}";
 
 /// A validation of expanded text. Feature crates define their own next to the keys that use them.
 #[derive(Clone, Copy, Debug)]
@@ -62,35 +65,38 @@ impl Check {
 fn url(text: &str) -> Result<(), String> {
     let lower = text.get(..8).unwrap_or(text).to_ascii_lowercase();
     if !lower.starts_with("http://") && !lower.starts_with("https://") {
-        return Err("the URL must begin with http:// or https://".to_owned());
+        return Err("the URL must start with http:// or https://".to_owned());
     }
-    // The URL standard takes any number of slashes; a third is a forgotten host.
+    // The URL standard accepts any number of slashes, but a third one means a missing host.
     let after = text.split_once("://").map_or("", |(_, after)| after);
     if after.starts_with('/') {
         return Err("the URL has no host after '://'".to_owned());
     }
-    // The URL standard drops or rewrites these; here they are mistakes.
+    // The URL standard silently drops or rewrites these characters.
     if text.contains(|c: char| c.is_control() || c == ' ' || c == '\\') {
         return Err(
-            "the URL has a space, a backslash or a control character; write it as %20, / or %..."
+            "the URL contains a space, backslash or control character; percent-encode it"
                 .to_owned(),
         );
     }
-    let url = Url::parse(text).map_err(|error| format!("the URL is not valid: {error}"))?;
+    let url = Url::parse(text).map_err(|error| format!("invalid URL: {error}"))?;
     if url.host_str().is_none_or(str::is_empty) {
         return Err("the URL has no host".to_owned());
     }
     if url.username() == HIDDEN || url.password() == Some(HIDDEN) {
-        return Err("'***' is shown in place of a user and password and is not one".to_owned());
+        return Err(
+            "'***' is the placeholder for hidden credentials; use the real values or ${NAME}"
+                .to_owned(),
+        );
     }
     if text
         .split(['?', ';', '&', '=', '#'])
         .any(|part| part == HIDDEN)
     {
-        return Err("'***' in the query is the placeholder for a hidden value; write the value, or %2A for a star".to_owned());
+        return Err("'***' in the query is the placeholder for a hidden value; use the real value, or %2A for an asterisk".to_owned());
     }
     if url.port() == Some(0) {
-        return Err("the URL's port is 0; write one from 1 to 65535".to_owned());
+        return Err("the URL's port must be from 1 to 65535".to_owned());
     }
     Ok(())
 }
@@ -105,19 +111,17 @@ fn host(text: &str) -> Result<(), String> {
     if text.parse::<Ipv6Addr>().is_ok() || is_host(text) {
         return Ok(());
     }
-    Err("write a host alone, such as db.example, 10.0.0.9 or fd00::9".to_owned())
+    Err(
+        "expected a host without a scheme or port, such as db.example, 10.0.0.9 or fd00::9"
+            .to_owned(),
+    )
 }
 
-/// Whether `text` is a host, with or without a port.
 fn any_port(text: &str) -> Result<(), String> {
-    let is_bare = text.parse::<Ipv6Addr>().is_ok() || is_host(text);
-    match is_bare {
-        true => Ok(()),
-        false => check_address(text),
-    }
+    host(text).or_else(|_| check_address(text))
 }
 
-/// Whether `text` is a token of RFC 9110: a method or the name of a header.
+/// Whether `text` is an RFC 9110 token, as methods and header names must be.
 pub fn is_token(text: &str) -> bool {
     let allowed = |b: u8| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b);
     !text.is_empty() && text.bytes().all(allowed)
@@ -125,17 +129,19 @@ pub fn is_token(text: &str) -> bool {
 
 fn header_value(text: &str) -> Result<(), String> {
     if text.bytes().any(|b| (b < 32 && b != b'\t') || b == 127) {
-        return Err("a header's value can't hold a line break or another control character".into());
+        return Err(
+            "a header value must not contain line breaks or other control characters".into(),
+        );
     }
     if text.trim_matches([' ', '\t']) != text {
-        return Err("a header's value can't begin or end with a space".into());
+        return Err("a header value must not start or end with a space".into());
     }
     Ok(())
 }
 
 fn pattern(text: &str) -> Result<usize, String> {
     let size = regexes::compile(text, false).map(|(_, size)| size);
-    size.map_err(|reason| format!("the regex is not valid: {reason}"))
+    size.map_err(|reason| format!("invalid regex: {reason}"))
 }
 
 fn secret_file(path: &str) -> Result<(), String> {
@@ -149,20 +155,17 @@ fn token(text: &str) -> Result<(), String> {
         return Err("the secret is empty".to_owned());
     }
     if text == HIDDEN {
-        return Err(
-            "'***' is shown in place of a secret and is not one; write the secret or ${NAME}"
-                .to_owned(),
-        );
+        return Err(PLACEHOLDER_ERROR.to_owned());
     }
     if text.bytes().any(|b| b < 32 || b == 127) {
         return Err(
-            "the secret has a line break or control character that no header can carry".to_owned(),
+            "the secret must not contain line breaks or other control characters".to_owned(),
         );
     }
     Ok(())
 }
 
-/// Services that take a key instead of a user and a password leave one of them empty.
+/// Services that use an API key for basic authentication leave the user or the password empty.
 fn password(text: &str) -> Result<(), String> {
     if text.is_empty() {
         return Ok(());
@@ -172,7 +175,7 @@ fn password(text: &str) -> Result<(), String> {
 
 fn username(text: &str) -> Result<(), String> {
     if text.contains(':') {
-        return Err("a username of basic authentication can't hold a ':'".to_owned());
+        return Err("'username' must not contain ':'".to_owned());
     }
     password(text)
 }

@@ -1,8 +1,6 @@
-//! When something happens again and again, in the time zone that people think in.
+//! Five-field cron schedules, evaluated in a time zone.
 //!
-//! The five fields of cron, each a list of numbers, ranges and steps. What happens in an hour that the
-//! clock skips happens right after it; in an hour that comes twice it happens once.
-//! Does not know what happens.
+//! A time that a clock change skips is shifted forward. A time that occurs twice runs once.
 
 use base::Wall;
 use health::Schedule;
@@ -10,11 +8,11 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 
-/// When something happens: minutes, hours, days of the month, months, days of the week.
+/// A schedule: minutes, hours, days of the month, months and days of the week.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cron {
     fields: [u64; 5],
-    /// With both kinds of days given, either will do.
+    /// If both day fields are restricted, a match in either is enough.
     either_day: bool,
 }
 
@@ -44,7 +42,10 @@ impl std::str::FromStr for Cron {
         let parts: Vec<&str> = text.split_whitespace().collect();
         let parts: [&str; 5] = parts.try_into().map_err(|parts: Vec<&str>| {
             let count = parts.len();
-            format!("cron has 5 fields (minute hour day month weekday), this has {count}; 03:00 on Sundays is \"0 3 * * 0\"")
+            format!(
+                "a cron expression needs 5 fields (minute hour day month weekday), found \
+                 {count}; for example, \"0 3 * * 0\" is 03:00 on Sundays"
+            )
         })?;
         let mut fields = [0; 5];
         for (at, part) in parts.iter().enumerate() {
@@ -58,11 +59,15 @@ impl std::str::FromStr for Cron {
 }
 
 fn field(text: &str, at: usize) -> Result<u64, String> {
-    let (what, least, most) = FIELDS[at];
-    let wrong =
-        || format!("'{text}' is no {what}: it is {least} to {most}, '*', '1,2', '1-5' or '*/5'");
-    let number = |word: &str| -> Result<u32, String> {
-        let lower = word.to_lowercase();
+    let (what, min, max) = FIELDS[at];
+    let invalid = || {
+        format!(
+            "invalid {what} '{text}'; use a number from {min} to {max} or a form such as \
+             '*', '1,2', '1-5' or '*/5'"
+        )
+    };
+    let number = |text: &str| -> Result<u32, String> {
+        let lower = text.to_lowercase();
         let named = match at {
             3 => MONTHS.iter().position(|name| *name == lower).map(|n| n + 1),
             4 => DAYS.iter().position(|name| *name == lower),
@@ -70,11 +75,11 @@ fn field(text: &str, at: usize) -> Result<u64, String> {
         };
         let number = match named {
             Some(number) => u32::try_from(number).ok(),
-            None => word.parse().ok(),
+            None => text.parse().ok(),
         };
         number
-            .filter(|n| (least..=most).contains(n))
-            .ok_or_else(wrong)
+            .filter(|n| (min..=max).contains(n))
+            .ok_or_else(invalid)
     };
     let mut bits = 0_u64;
     for item in text.split(',') {
@@ -84,18 +89,18 @@ fn field(text: &str, at: usize) -> Result<u64, String> {
                 step.parse::<u32>()
                     .ok()
                     .filter(|s| *s > 0)
-                    .ok_or_else(wrong)?,
+                    .ok_or_else(invalid)?,
             ),
             None => (item, 1),
         };
         let (from, until) = match range.split_once('-') {
-            _ if range == "*" => (least, most.min(if at == 4 { 6 } else { most })),
+            _ if range == "*" => (min, max.min(if at == 4 { 6 } else { max })),
             Some((from, until)) => (number(from)?, number(until)?),
-            None if step > 1 => (number(range)?, most),
+            None if step > 1 => (number(range)?, max),
             None => (number(range)?, number(range)?),
         };
         if from > until {
-            return Err(wrong());
+            return Err(invalid());
         }
         for n in (from..=until).step_by(step as usize) {
             bits |= 1 << n;
@@ -119,8 +124,8 @@ impl Cron {
         is_day && self.has(3, date.month())
     }
 
-    /// The moments from `from` on, in order; as many as asked for, within four years.
-    pub fn after(&self, from: Timestamp, zone: &TimeZone, most: usize) -> Vec<Timestamp> {
+    /// Up to `limit` runs at or after `from`, in order. Searches four years ahead.
+    pub fn after(&self, from: Timestamp, zone: &TimeZone, limit: usize) -> Vec<Timestamp> {
         let mut found = Vec::new();
         let mut date = zone.to_datetime(from).date();
         for _ in 0..4 * 366 {
@@ -135,7 +140,7 @@ impl Cron {
                         {
                             found.push(at);
                         }
-                        if found.len() >= most {
+                        if found.len() >= limit {
                             return found;
                         }
                     }
@@ -149,7 +154,7 @@ impl Cron {
         found
     }
 
-    /// The last moment that is not after `until`, within four years.
+    /// The last run at or before `until`. Searches four years back.
     pub(crate) fn last(&self, until: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
         let mut date = zone.to_datetime(until).date();
         for _ in 0..4 * 366 {
@@ -184,15 +189,15 @@ pub fn runs_around(schedule: &Schedule, at: Wall) -> Option<(Wall, Wall)> {
 mod tests {
     use super::*;
 
-    fn opens(cron: &str, zone: &str, from: &str, most: usize) -> Vec<String> {
+    fn opens(cron: &str, zone: &str, from: &str, max: usize) -> Vec<String> {
         let zone = TimeZone::get(zone).unwrap();
         let from: Timestamp = from.parse().unwrap();
-        let found = cron.parse::<Cron>().unwrap().after(from, &zone, most);
+        let found = cron.parse::<Cron>().unwrap().after(from, &zone, max);
         found.iter().map(ToString::to_string).collect()
     }
 
     #[test]
-    fn pain_15_a_window_opens_when_people_there_say_so_also_when_the_clock_changes() {
+    fn runs_follow_local_time_across_clock_changes() {
         let found = opens("0 3 * * 0", "Europe/Berlin", "2026-10-17T00:00:00Z", 3);
         let sundays = [
             "2026-10-18T01:00:00Z",
@@ -209,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_run_after_fridays_is_mondays() {
+    fn weekday_schedule_skips_the_weekend() {
         let (cron, zone) = ("0 3 * * mon-fri".into(), "Europe/Berlin".into());
         let at = |text: &str| Wall(text.parse::<Timestamp>().unwrap().as_millisecond());
         let (friday, monday) = (at("2026-10-23T01:00:00Z"), at("2026-10-26T02:00:00Z"));
@@ -236,7 +241,7 @@ mod tests {
             ["2028-02-29T00:00:00Z"]
         );
         assert_eq!(opens("0 0 * * 7", "UTC", at, 1), ["2026-01-04T00:00:00Z"]);
-        for wrong in [
+        for invalid in [
             "",
             "0 3 * *",
             "60 * * * *",
@@ -244,13 +249,13 @@ mod tests {
             "5-1 * * * *",
             "*/0 * * * *",
         ] {
-            assert!(wrong.parse::<Cron>().is_err(), "{wrong}");
+            assert!(invalid.parse::<Cron>().is_err(), "{invalid}");
         }
         assert!(opens("0 0 31 2 *", "UTC", at, 1).is_empty());
     }
 
     #[test]
-    fn the_last_time_is_found_over_days_without_any() {
+    fn last_run_is_found_across_days_without_runs() {
         let last = |cron: &str, until: &str| {
             let berlin = TimeZone::get("Europe/Berlin").unwrap();
             let found = cron
@@ -260,7 +265,7 @@ mod tests {
             found.map(|at| at.to_string())
         };
         let friday = Some("2026-12-18T02:00:00Z".to_owned());
-        // A Sunday: the job comes on working days.
+        // A Sunday; the job runs on weekdays.
         assert_eq!(last("0 3 * * mon-fri", "2026-12-20T12:00:00Z"), friday);
         assert_eq!(last("0 3 * * mon-fri", "2026-12-18T02:00:00Z"), friday);
         let evening = Some("2026-12-19T22:55:00Z".to_owned());

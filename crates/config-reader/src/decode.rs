@@ -1,10 +1,9 @@
-//! Typed values out of nodes; whatever does not fit becomes a fault at its place.
+//! Converts YAML nodes to typed values and records errors with their positions.
 //!
-//! Every reader gives `None` after a fault, so that reading goes on and one run names every
-//! mistake. [`Fields`] hands out a mapping's values by key and reports, in [`Fields::finish`],
-//! every key that nobody asked for: nothing is accepted and ignored.
-//! Does not know what the values are for.
+//! A conversion returns `None` after recording an error, so that one run reports every error.
+//! [`Fields::finish`] reports the keys of a mapping that were never read.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -14,50 +13,35 @@ use base::Duration;
 use health::SecretSource;
 
 use crate::check::Check;
-use crate::error::{Errors, Position, shown, shown_key};
+use crate::error::{Errors, Position, quote, quote_key};
 use crate::expand::expand;
 use crate::quantity;
 use crate::regexes::TARGET_SIZE_MAX;
 use crate::secret::{Secret, resolve};
 use crate::yaml::{Key, Kind, Node};
 
-/// A number that has been checked to fit.
-pub fn narrow<T: TryFrom<u64>>(number: u64) -> T {
-    T::try_from(number)
-        .ok()
-        .expect("the bounds it was read with fit the type")
-}
-
-impl Decoder<'_> {
-    /// The secret that `source` names.
-    pub fn resolved(&mut self, at: Position, source: &SecretSource) -> Option<Secret> {
-        let env = self.env();
-        let secret = resolve(source, env).map_err(|error| error.to_string());
-        self.value(at, secret)
-    }
-}
-
-/// Where variables come from.
+/// Looks up an environment variable.
 pub type Env<'e> = &'e dyn Fn(&str) -> Option<String>;
 
 const NO_FILES: &str =
-    "a target made through the API can't read this node's files; define it in the config file";
-/// How many results of costly checks and how many words are remembered.
-const REMEMBERED_MAX: usize = 4_096;
+    "targets created through the API cannot read files; define this target in the config file";
+/// The capacity of the validation cache and of the string interner.
+const CACHE_MAX: usize = 4_096;
 
-/// One reading of a config: the faults so far and what need not be worked out twice.
+/// The state of one parse: its errors and caches.
 pub struct Decoder<'e> {
+    /// The errors so far.
     pub errors: Errors,
     env: Env<'e>,
     reads_files: bool,
     checked: HashMap<(&'static str, Box<str>), Result<usize, String>>,
     /// The estimated size of the patterns of the target that is being read.
     pub compiled: Option<usize>,
-    words: HashSet<Arc<str>>,
+    interned: HashSet<Arc<str>>,
 }
 
 impl<'e> Decoder<'e> {
-    /// A reading that has found nothing yet.
+    /// A decoder that resolves variables through `env`.
     pub fn new(env: Env<'e>) -> Self {
         Self {
             errors: Errors::default(),
@@ -65,11 +49,11 @@ impl<'e> Decoder<'e> {
             reads_files: true,
             checked: HashMap::new(),
             compiled: None,
-            words: HashSet::new(),
+            interned: HashSet::new(),
         }
     }
 
-    /// The same, of somebody who may not learn what files this node has: none is opened.
+    /// A decoder for untrusted input. It rejects file names without opening the files.
     pub fn without_files(env: Env<'e>) -> Self {
         Self {
             reads_files: false,
@@ -77,50 +61,50 @@ impl<'e> Decoder<'e> {
         }
     }
 
-    /// Where this reading's variables come from.
+    /// The source of variables.
     pub fn env(&self) -> Env<'e> {
         self.env
     }
 
-    /// Reports a mistake.
+    /// Records an error.
     pub fn error(&mut self, at: Position, message: impl Into<String>) {
         self.errors.push(at, message.into());
     }
 
-    /// Reports a mistake unless there is none; the value of `result` otherwise.
+    /// Returns the value of `result`, or records its error.
     pub fn value<T>(&mut self, at: Position, result: Result<T, String>) -> Option<T> {
         result.map_err(|message| self.error(at, message)).ok()
     }
 
-    /// The one shared copy of `word`: many targets have the same labels.
-    pub fn word(&mut self, word: &str) -> Arc<str> {
-        if let Some(known) = self.words.get(word) {
-            return Arc::clone(known);
-        }
-        if self.words.len() >= REMEMBERED_MAX {
-            self.words.clear();
-        }
-        let word: Arc<str> = word.into();
-        self.words.insert(Arc::clone(&word));
-        word
+    /// Reads the secret that `source` refers to.
+    pub fn resolved(&mut self, at: Position, source: &SecretSource) -> Option<Secret> {
+        self.value(
+            at,
+            resolve(source, self.env).map_err(|error| error.to_string()),
+        )
     }
 
-    /// A scalar's text as written; refuses null, lists and mappings.
+    /// Returns a shared copy of `text`, because many targets have the same labels.
+    pub fn intern(&mut self, text: &str) -> Arc<str> {
+        if let Some(known) = self.interned.get(text) {
+            return Arc::clone(known);
+        }
+        if self.interned.len() >= CACHE_MAX {
+            self.interned.clear();
+        }
+        let shared: Arc<str> = text.into();
+        self.interned.insert(Arc::clone(&shared));
+        shared
+    }
+
+    /// The unexpanded text of a scalar. Null, lists and mappings are errors.
     pub fn written<'n>(&mut self, key: &str, node: &'n Node<'_>) -> Option<&'n str> {
-        let found = match &node.kind {
+        let message = match &node.kind {
             Kind::Scalar { text, plain } if !(*plain && is_null(text)) => return Some(text),
-            Kind::Scalar { .. } => "nothing",
-            Kind::List(_) => "a list",
-            Kind::Map(_) => "a mapping",
+            Kind::Scalar { .. } => no_value(&quote_key(key)),
+            Kind::List(_) => format!("'{key}' must be a single value, not a list"),
+            Kind::Map(_) => format!("'{key}' must be a single value, not a mapping"),
             Kind::Refused => return None,
-        };
-        let message = if found == "nothing" {
-            format!(
-                "{} has no value; give it one or remove the key",
-                shown_key(key)
-            )
-        } else {
-            format!("'{key}' must be one value, not {found}")
         };
         self.error(node.at, message);
         None
@@ -133,16 +117,14 @@ impl<'e> Decoder<'e> {
         self.value(node.at, result)
     }
 
-    /// Text as written, once `check` has passed what it expands to here.
-    ///
-    /// The definition keeps the unexpanded text: what it stands for never leaves the node.
+    /// Validates the expanded text and returns it unexpanded, so that secrets stay on this node.
     pub fn text(&mut self, key: &str, node: &Node<'_>, check: Check) -> Option<Box<str>> {
         let written = self.written(key, node)?;
         self.passes(node.at, written, check)?;
         Some(written.into())
     }
 
-    /// Whether `written` expands and passes `check`; reports what does not.
+    /// Expands and validates `written`, recording any error.
     pub fn passes(&mut self, at: Position, written: &str, check: Check) -> Option<()> {
         if matches!(check, Check::File(..)) && !self.reads_files {
             return self.value(at, Err(NO_FILES.to_owned()));
@@ -157,7 +139,7 @@ impl<'e> Decoder<'e> {
         let result = match self.checked.get(&key) {
             Some(known) => known.clone(),
             None => {
-                if self.checked.len() >= REMEMBERED_MAX {
+                if self.checked.len() >= CACHE_MAX {
                     self.checked.clear();
                 }
                 let result = check.run(written, self.env);
@@ -176,34 +158,34 @@ impl<'e> Decoder<'e> {
         Some(())
     }
 
-    /// A whole number within `bounds`.
-    pub fn whole(
+    /// An integer within `bounds`.
+    pub fn integer(
         &mut self,
         key: &str,
         node: &Node<'_>,
         bounds: RangeInclusive<u64>,
     ) -> Option<u64> {
         let text = self.expanded(key, node)?;
-        let number = quantity::whole(&text).filter(|n| bounds.contains(n));
+        let number = quantity::integer(&text).filter(|n| bounds.contains(n));
         let (low, high) = bounds.into_inner();
         let message = || {
-            let text = shown(&text);
-            format!("'{key}' must be a whole number from {low} to {high}, not {text}")
+            let text = quote(&text);
+            format!("'{key}' must be an integer from {low} to {high}, not {text}")
         };
         self.value(node.at, number.ok_or_else(message))
     }
 
-    /// `true` or `false`, or what older YAML takes for them.
+    /// `true` or `false`, or YAML 1.1's `yes`, `no`, `on` and `off`.
     pub fn boolean(&mut self, key: &str, node: &Node<'_>) -> Option<bool> {
         let text = self.expanded(key, node)?;
-        let is_one_of = |words: &[&str]| words.iter().any(|w| w.eq_ignore_ascii_case(&text));
+        let is_one_of = |names: &[&str]| names.iter().any(|w| w.eq_ignore_ascii_case(&text));
         if is_one_of(&["true", "yes", "on"]) {
             return Some(true);
         }
         if is_one_of(&["false", "no", "off"]) {
             return Some(false);
         }
-        let text = shown(&text);
+        let text = quote(&text);
         self.error(
             node.at,
             format!("'{key}' must be true or false, not {text}"),
@@ -218,7 +200,7 @@ impl<'e> Decoder<'e> {
         self.value(node.at, result)
     }
 
-    /// One of several words, in any case.
+    /// One of several names, ignoring case.
     pub fn choice<T: Copy>(
         &mut self,
         key: &str,
@@ -228,11 +210,11 @@ impl<'e> Decoder<'e> {
         let text = self.expanded(key, node)?;
         let found = choices
             .iter()
-            .find(|&&(word, _)| word.eq_ignore_ascii_case(&text));
+            .find(|&&(name, _)| name.eq_ignore_ascii_case(&text));
         let message = || {
-            let words: Vec<&str> = choices.iter().map(|&(word, _)| word).collect();
-            let text = shown(&text);
-            format!("'{key}' must be {}, not {text}", one_of(&words))
+            let names: Vec<&str> = choices.iter().map(|&(name, _)| name).collect();
+            let text = quote(&text);
+            format!("'{key}' must be {}, not {text}", one_of(&names))
         };
         self.value(node.at, found.map(|&(_, value)| value).ok_or_else(message))
     }
@@ -241,7 +223,7 @@ impl<'e> Decoder<'e> {
     pub fn socket(&mut self, key: &str, node: &Node<'_>) -> Option<SocketAddr> {
         let text = self.expanded(key, node)?;
         let message = |_| {
-            let text = shown(&text);
+            let text = quote(&text);
             format!(
                 "'{key}' must be an IP address and a port, such as 127.0.0.1:7717 or [::1]:7717, not {text}"
             )
@@ -249,11 +231,11 @@ impl<'e> Decoder<'e> {
         self.value(node.at, text.parse().map_err(message))
     }
 
-    /// A list's items, or a single value as the only one; at least one.
+    /// The items of a non-empty list. A single value counts as a list of one.
     pub fn one_or_more<'a>(&mut self, key: &str, node: Node<'a>) -> Option<Vec<Node<'a>>> {
         match node.kind {
             Kind::List(items) if items.is_empty() => {
-                let message = format!("'{key}' is an empty list; give it an item or remove it");
+                let message = format!("'{key}' is an empty list; add an item or remove the key");
                 self.error(node.at, message);
                 None
             }
@@ -263,7 +245,7 @@ impl<'e> Decoder<'e> {
         }
     }
 
-    /// A list's items; there may be none.
+    /// The items of a list, which may be empty.
     pub fn list<'a>(&mut self, key: &str, node: Node<'a>) -> Option<Vec<Node<'a>>> {
         match node.kind {
             Kind::List(items) => Some(items),
@@ -275,14 +257,14 @@ impl<'e> Decoder<'e> {
         }
     }
 
-    /// A mapping's pairs, whatever the keys; `place` is how messages call it.
+    /// The entries of a mapping with arbitrary keys. `place` names the mapping in errors.
     pub fn pairs<'a>(&mut self, place: &str, node: Node<'a>) -> Option<Vec<(Key<'a>, Node<'a>)>> {
         match node.kind {
             Kind::Map(pairs) => Some(pairs),
             Kind::Refused => None,
             Kind::Scalar { .. } | Kind::List(_) => {
                 let message = if is_empty(&node) {
-                    format!("{place} has no value; give it one or remove the key")
+                    no_value(place)
                 } else {
                     format!("{place} must be a mapping, such as {{ key: value }}")
                 };
@@ -292,10 +274,14 @@ impl<'e> Decoder<'e> {
         }
     }
 
-    /// A mapping whose keys are known; `place` is how messages call it.
-    pub fn fields<'a>(&mut self, place: &'static str, node: Node<'a>) -> Option<Fields<'a>> {
-        let at = node.at;
-        let pairs = self.pairs(place, node)?;
+    /// A mapping with fixed keys. `place` names the mapping in errors.
+    pub fn fields<'a>(
+        &mut self,
+        place: impl Into<Cow<'static, str>>,
+        node: Node<'a>,
+    ) -> Option<Fields<'a>> {
+        let (at, place) = (node.at, place.into());
+        let pairs = self.pairs(&place, node)?;
         Some(Fields {
             at,
             place,
@@ -305,52 +291,73 @@ impl<'e> Decoder<'e> {
     }
 }
 
-/// A mapping whose keys are known.
+/// A mapping with fixed keys.
 #[derive(Debug)]
 pub struct Fields<'a> {
-    /// Where the mapping begins.
+    /// The position of the mapping.
     pub at: Position,
-    place: &'static str,
+    place: Cow<'static, str>,
     pairs: Vec<(Key<'a>, Node<'a>)>,
     known: Vec<&'static str>,
 }
 
 impl<'a> Fields<'a> {
-    /// The value of `key`, if it is there.
+    /// Removes and returns the value of `key`.
     pub fn take(&mut self, key: &'static str) -> Option<Node<'a>> {
         self.known.push(key);
         let place = self.pairs.iter().position(|(k, _)| k.text == key)?;
         Some(self.pairs.remove(place).1)
     }
 
-    /// The value of `key` as `how` reads it.
+    /// Converts the value of `key`, if present.
     pub fn read<'e, T>(
         &mut self,
         decoder: &mut Decoder<'e>,
         key: &'static str,
-        how: impl FnOnce(&mut Decoder<'e>, &str, &Node<'_>) -> Option<T>,
+        convert: impl FnOnce(&mut Decoder<'e>, &str, &Node<'_>) -> Option<T>,
     ) -> Option<T> {
         let node = self.take(key)?;
-        how(decoder, key, &node)
+        convert(decoder, key, &node)
     }
 
-    /// The value of `key` as `how` reads it, and where it stands.
+    /// Like [`Self::read`], but also returns the position of the value.
     pub fn read_at<'e, T>(
         &mut self,
         decoder: &mut Decoder<'e>,
         key: &'static str,
-        how: impl FnOnce(&mut Decoder<'e>, &str, &Node<'_>) -> Option<T>,
+        convert: impl FnOnce(&mut Decoder<'e>, &str, &Node<'_>) -> Option<T>,
     ) -> Option<(T, Position)> {
         let node = self.take(key)?;
-        Some((how(decoder, key, &node)?, node.at))
+        Some((convert(decoder, key, &node)?, node.at))
     }
 
-    /// Whether `key` is there and has not been taken.
+    /// Reads `key` with [`Decoder::text`].
+    pub fn text(
+        &mut self,
+        decoder: &mut Decoder<'_>,
+        key: &'static str,
+        check: Check,
+    ) -> Option<Box<str>> {
+        decoder.text(key, &self.take(key)?, check)
+    }
+
+    /// Records an error if `key` is missing. Call it before reading the key.
+    pub fn require(&mut self, decoder: &mut Decoder<'_>, key: &str) -> &mut Self {
+        if !self.has(key) {
+            decoder.error(
+                self.at,
+                format!("{} is missing the required key '{key}'", self.place),
+            );
+        }
+        self
+    }
+
+    /// Whether `key` is present and has not been read.
     pub fn has(&self, key: &str) -> bool {
         self.pairs.iter().any(|(k, _)| k.text == key)
     }
 
-    /// Reports every key that was not asked for. `later` are keys of a later version.
+    /// Reports every key that was not read. `later` lists keys reserved for future versions.
     pub fn finish(self, decoder: &mut Decoder<'_>, later: &[&str]) {
         for (key, value) in &self.pairs {
             // Inside `{ }`, a comma in an unquoted password turns the rest of it into a key.
@@ -363,46 +370,55 @@ impl<'a> Fields<'a> {
             } else {
                 &key.text
             };
-            let message = unknown_key(name, self.place, &self.known, later);
+            let message = unknown_key(name, &self.place, &self.known, later);
             decoder.error(key.at, message);
         }
     }
 }
 
-/// The message for a key that nobody knows.
+/// Converts a number whose bounds were checked by [`Decoder::integer`].
+pub fn narrow<T: TryFrom<u64>>(number: u64) -> T {
+    T::try_from(number).ok().expect("the bounds fit the type")
+}
+
+fn no_value(place: &str) -> String {
+    format!("{place} has no value; set one or remove the key")
+}
+
+/// The error for an unknown key, with a suggestion or the list of valid keys.
 pub fn unknown_key(key: &str, place: &str, known: &[&str], later: &[&str]) -> String {
     if later.contains(&key) {
-        return format!("'{key}' is not in this version");
+        return format!("'{key}' is not in this version of roundsman; remove the key");
     }
-    let head = format!("unknown key {}", shown_key(key));
+    let head = format!("unknown key {}", quote_key(key));
     if let Some(near) = nearest(key, known) {
         return format!("{head}; did you mean '{near}'?");
     }
-    format!("{head}; {place} knows {}", known.join(", "))
+    format!("{head} in {place}; valid keys: {}", known.join(", "))
 }
 
-/// The word that `key` is most likely a slip of the pen for.
+/// The known key that `key` is most likely a typo of.
 fn nearest<'k>(key: &str, known: &[&'k str]) -> Option<&'k str> {
-    // Longer keys are near nothing and would cost length times length.
+    // The edit distance takes quadratic time, and no known key is this long.
     if key.len() > 64 {
         return None;
     }
     let lower = key.to_lowercase().replace('-', "_");
-    let distance = |word: &&str| strsim::osa_distance(&lower, word);
+    let distance = |name: &&str| strsim::osa_distance(&lower, name);
     let near = known.iter().copied().min_by_key(distance)?;
     (distance(&near) <= (near.len() / 3).max(1)).then_some(near)
 }
 
 /// "a, b or c".
-pub fn one_of(words: &[&str]) -> String {
-    match words {
+pub fn one_of(names: &[&str]) -> String {
+    match names {
         [] => String::new(),
         [only] => (*only).to_owned(),
         [most @ .., last] => format!("{} or {last}", most.join(", ")),
     }
 }
 
-/// Whether plain text stands for no value.
+/// Whether an unquoted scalar is YAML's null.
 pub fn is_null(text: &str) -> bool {
     matches!(text, "" | "~" | "null" | "Null" | "NULL")
 }
@@ -430,25 +446,26 @@ mod tests {
         );
         assert_eq!(
             message("colour"),
-            "unknown key 'colour'; a target knows interval, timeout, ip, follow_redirects"
+            "unknown key 'colour' in a target; valid keys: interval, timeout, ip, \
+                 follow_redirects"
         );
-        assert_eq!(message("exclusive"), "'exclusive' is not in this version");
+        assert!(message("exclusive").starts_with("'exclusive' is not in this version"));
         assert!(message(&"x".repeat(1_000_000)).len() < 200);
     }
 
     #[test]
-    fn words_are_shared_and_bounded() {
+    fn interned_strings_are_shared_and_bounded() {
         let mut decoder = Decoder::new(&|_| None);
-        let (one, two) = (decoder.word("web"), decoder.word("web"));
+        let (one, two) = (decoder.intern("web"), decoder.intern("web"));
         assert!(Arc::ptr_eq(&one, &two));
-        for n in 0..3 * REMEMBERED_MAX {
-            decoder.word(&n.to_string());
+        for n in 0..3 * CACHE_MAX {
+            decoder.intern(&n.to_string());
         }
-        assert!(decoder.words.len() <= REMEMBERED_MAX);
+        assert!(decoder.interned.len() <= CACHE_MAX);
     }
 
     #[test]
-    fn several_words_are_joined() {
+    fn alternatives_are_joined_with_or() {
         assert_eq!(one_of(&["a"]), "a");
         assert_eq!(one_of(&["a", "b", "c"]), "a, b or c");
     }

@@ -1,14 +1,14 @@
-//! What editors, shells and web pages make of a text: UTF-16, and blanks that are no spaces.
+//! Handles UTF-16 files and whitespace that only looks like a space.
 //!
-//! Anything else that is not UTF-8 is refused: which code page it is in can only be guessed.
+//! Other encodings than UTF-8 and UTF-16 are rejected, because they could only be guessed.
 
 use encoding_rs::{UTF_16BE, UTF_16LE};
 
 use crate::error::Position;
 
-/// The text of a file in UTF-16, with or without its mark; `None` if it is not in UTF-16.
+/// Decodes UTF-16, with or without a byte order mark. Returns `None` for other encodings.
 pub(crate) fn utf_16(bytes: &[u8]) -> Option<Result<String, (Position, String)>> {
-    // A config begins with a character of ASCII, half of which is zero.
+    // A config starts with an ASCII character, so one of its two bytes is zero.
     let (encoding, start) = match bytes {
         [0xff, 0xfe, ..] => (UTF_16LE, 2),
         [0xfe, 0xff, ..] => (UTF_16BE, 2),
@@ -19,17 +19,17 @@ pub(crate) fn utf_16(bytes: &[u8]) -> Option<Result<String, (Position, String)>>
     let (text, is_broken) = encoding.decode_without_bom_handling(&bytes[start..]);
     if is_broken {
         let valid = text.split('\u{fffd}').next().unwrap_or_default();
-        let message = "not UTF-16 from here on, though the file begins so; save it as UTF-8";
+        let message = "invalid UTF-16; save the file as UTF-8";
         return Some(Err((Position::of_offset(valid), message.to_owned())));
     }
     Some(Ok(text.into_owned()))
 }
 
-/// Says so where a mistake at `fault` may come from a blank that only looks like a space.
-pub fn odd_blank(text: &str, fault: Position) -> Option<String> {
+/// Finds non-ASCII whitespace that may have caused the error at `position`.
+pub fn find_unicode_space(text: &str, position: Position) -> Option<String> {
     let is_odd = |c: char| c.is_whitespace() && !c.is_ascii();
-    let line = usize::try_from(fault.line).unwrap_or(usize::MAX);
-    // Where the parser stumbles is the line itself or the next.
+    let line = usize::try_from(position.line).unwrap_or(usize::MAX);
+    // The parser fails on the same line or the next one.
     let near = text
         .lines()
         .enumerate()
@@ -38,11 +38,12 @@ pub fn odd_blank(text: &str, fault: Position) -> Option<String> {
     for (at, line) in near {
         let mut before = ' ';
         for (column, c) in line.chars().enumerate() {
-            // Elsewhere it belongs to a value, and does no harm.
+            // Elsewhere it is a harmless part of a value.
             if is_odd(c) && matches!(before, ' ' | ':' | '-') {
                 let (line, column) = (at + 1, column + 1);
                 return Some(format!(
-                    "the blank at {line}:{column} is no space but U+{:04X}; type a space",
+                    "non-ASCII whitespace U+{:04X} at {line}:{column}; replace it with a \
+                         space",
                     u32::from(c)
                 ));
             }

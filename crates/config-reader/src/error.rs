@@ -1,62 +1,73 @@
-//! Mistakes in a config file: where each stands and what to do about it.
+//! Config errors and their positions.
 //!
-//! Faults are collected, so that one reading names them all; [`Errors`] bounds how many are
-//! kept. Does not know what is being read.
+//! Errors are collected so that one run reports all of them, up to [`ERRORS_MAX`].
 
 use std::fmt;
 use std::sync::Arc;
 
 use health::redact;
 
-/// The most faults that are reported; of the rest only the number.
+/// The maximum number of errors to report. Further errors are only counted.
 pub const ERRORS_MAX: usize = 100;
 
-/// One mistake in a config file, printed as `file:line:column: message`.
+/// An error in a config file, printed as `file:line:column: message`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
     /// The file as the user named it.
     pub file: Arc<str>,
-    /// From 1.
+    /// The line, starting at 1.
     pub line: u32,
-    /// In characters, from 1.
+    /// The column in characters, starting at 1.
     pub column: u32,
-    /// What is wrong and, where known, the way out; never the text of a secret.
+    /// The problem and, if known, its remedy. Never contains a secret.
     pub message: String,
+}
+
+impl ConfigError {
+    /// An error at a position in `file`.
+    pub fn new(file: impl Into<Arc<str>>, at: Position, message: impl Into<String>) -> Self {
+        Self {
+            file: file.into(),
+            line: at.line,
+            column: at.column,
+            message: message.into(),
+        }
+    }
 }
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            file,
-            line,
-            column,
-            message,
-        } = self;
-        write!(f, "{file}:{line}:{column}: {message}")
+        write!(
+            f,
+            "{}:{}:{}: {}",
+            self.file, self.line, self.column, self.message
+        )
     }
 }
 
 impl std::error::Error for ConfigError {}
 
-/// A place in a file; line and column from 1.
+/// A position in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
+    /// The line, starting at 1.
     pub line: u32,
+    /// The column in characters, starting at 1.
     pub column: u32,
 }
 
 impl Position {
-    /// Where a file begins.
+    /// The start of a file.
     pub const START: Self = Self { line: 1, column: 1 };
 
-    /// Where the byte at `offset` stands.
+    /// The position just after `valid`, a prefix of the file.
     pub(crate) fn of_offset(valid: &str) -> Self {
         let line = valid.matches('\n').count() + 1;
         let column = valid.rsplit('\n').next().map_or(0, |l| l.chars().count()) + 1;
         Self::new(line, column)
     }
 
-    /// A place; what is beyond four billion is shown as that.
+    /// Saturates at `u32::MAX`.
     pub(crate) fn new(line: usize, column: usize) -> Self {
         Self {
             line: u32::try_from(line).unwrap_or(u32::MAX),
@@ -71,7 +82,7 @@ impl fmt::Display for Position {
     }
 }
 
-/// The mistakes found so far.
+/// The errors found so far.
 #[derive(Debug, Default)]
 pub struct Errors {
     kept: Vec<(Position, String)>,
@@ -79,7 +90,7 @@ pub struct Errors {
 }
 
 impl Errors {
-    /// Keeps one more mistake, or counts it once [`ERRORS_MAX`] are kept.
+    /// Records an error, or only counts it if [`ERRORS_MAX`] are already recorded.
     pub fn push(&mut self, at: Position, message: String) {
         if self.kept.len() < ERRORS_MAX {
             self.kept.push((at, message));
@@ -88,12 +99,12 @@ impl Errors {
         }
     }
 
-    /// How many there are.
+    /// The number of errors, including those that were only counted.
     pub fn count(&self) -> usize {
         self.kept.len() + self.more
     }
 
-    /// All of them in the order of the file; the last says how many were left out.
+    /// The errors in file order, followed by the number of omitted ones.
     pub fn into_sorted(mut self, file: &str) -> Vec<ConfigError> {
         let file: Arc<str> = file.into();
         self.kept.sort_by_key(|&(at, _)| at);
@@ -101,28 +112,25 @@ impl Errors {
         if self.more > 0 {
             self.kept.push((end, format!("… and {} more", self.more)));
         }
-        let fault = |(at, message): (Position, String)| ConfigError {
-            file: Arc::clone(&file),
-            line: at.line,
-            column: at.column,
-            message,
-        };
-        self.kept.into_iter().map(fault).collect()
+        let error = |(at, message)| ConfigError::new(Arc::clone(&file), at, message);
+        self.kept.into_iter().map(error).collect()
     }
 }
 
-/// Like [`shown`], for a key. A missing colon or space, as in `token:abc`, makes the value part of it.
-pub fn shown_key(key: &str) -> String {
+/// Like [`quote`], for a key. A missing colon or space, as in `token:abc`, puts the value in the
+/// key.
+pub fn quote_key(key: &str) -> String {
     match key.find([':', '=', ' ']) {
         Some(end) if !key[end..].starts_with(' ') || redact::is_sensitive(&key[..end]) => {
-            shown(&format!("{}{}", &key[..=end], redact::HIDDEN))
+            quote(&format!("{}{}", &key[..=end], redact::HIDDEN))
         }
-        _ => shown(key),
+        _ => quote(key),
     }
 }
 
-/// `text` fit for a one-line message: quoted, without control characters, cut when long.
-pub fn shown(text: &str) -> String {
+/// Quotes `text` for a one-line message: credentials and control characters are removed, and long
+/// text is truncated.
+pub fn quote(text: &str) -> String {
     const LONGEST: usize = 60;
     let is_address = text.contains("://")
         || text
@@ -144,12 +152,15 @@ pub fn shown(text: &str) -> String {
     format!("'{clean}'")
 }
 
+#[doc(hidden)]
+pub use quote as shown;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_prints_as_file_line_column_message() {
+    fn error_prints_as_file_line_column_message() {
         let mut errors = Errors::default();
         errors.push(Position::new(3, 7), "no".to_owned());
         let errors = errors.into_sorted("a.yaml");
@@ -157,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_come_in_the_order_of_the_file_and_the_rest_is_counted() {
+    fn errors_are_sorted_and_the_excess_is_counted() {
         let mut errors = Errors::default();
         for line in (1..=ERRORS_MAX + 5).rev() {
             errors.push(Position::new(line, 1), format!("{line}"));
@@ -170,13 +181,13 @@ mod tests {
     }
 
     #[test]
-    fn long_or_dirty_text_is_shown_short_and_clean() {
-        assert_eq!(shown("a\nb"), "'a\u{fffd}b'");
-        assert_eq!(shown(&"x".repeat(1_000)).chars().count(), 63);
+    fn quote_truncates_and_replaces_control_characters() {
+        assert_eq!(quote("a\nb"), "'a\u{fffd}b'");
+        assert_eq!(quote(&"x".repeat(1_000)).chars().count(), 63);
     }
 
     #[test]
-    fn a_mark_counts_lines_and_characters_from_one() {
+    fn positions_count_lines_and_characters_from_one() {
         assert_eq!(Position::of_offset(""), Position::START);
         assert_eq!(Position::of_offset("ä\nöb"), Position::new(2, 3));
     }

@@ -1,42 +1,44 @@
-//! `${ENV}` and `${ENV:-default}` inside text; `$$` is a dollar.
+//! Expands `${ENV}` and `${ENV:-default}` in text. `$$` is a literal dollar sign.
 //!
-//! Any other dollar stays as it is, so that a regex or a JSONPath needs no escapes. A default
-//! ends at the first `}`; it is taken when the variable is not set or empty, as in a shell.
-//! Expanded text is not expanded again. Start at [`expand`].
+//! Any other dollar sign is literal too, so regexes and JSONPaths need no escaping. A default ends
+//! at the first `}` and applies if the variable is unset or empty, as in a shell. Expansion is not
+//! recursive.
 
 use std::borrow::Cow;
 
 use thiserror::Error;
 
-/// Text that can't be expanded. Messages name the variable, never its value.
+/// An expansion error. Messages name the variable, never its value.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ExpandError {
     /// The variable is not set and has no default.
-    #[error("environment variable {0} is not set; set it, or write ${{{0}:-default}}")]
+    #[error("environment variable {0} is not set; set it or use ${{{0}:-default}}")]
     Unknown(String),
     /// `${` without `}`.
-    #[error("'${{' has no closing '}}'; write '$$' for a dollar")]
+    #[error("'${{' has no closing '}}'; use '$$' for a literal dollar sign")]
     Unclosed,
-    /// What stands between the braces is not a name.
+    /// The text between the braces is not a variable name.
     #[error(
-        "'${{…}}' must hold a name of letters, digits and '_', as in ${{NAME}} or ${{NAME:-default}}; write '$$' for a dollar"
+        "invalid variable name in '${{…}}'; use letters, digits and '_', as in ${{NAME}} or ${{NAME:-default}}, or '$$' for a literal dollar sign"
     )]
     NotAName,
 }
 
-/// A stretch of a text that may be expanded.
+/// A part of unexpanded text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
-    /// Stands for itself.
+    /// Literal text.
     Literal(&'a str),
     /// `${name}` or `${name:-default}`.
     Variable {
+        /// The variable's name.
         name: &'a str,
+        /// The value to use if the variable is unset or empty.
         default: Option<&'a str>,
     },
 }
 
-/// `text` with every variable replaced by what `env` says.
+/// Replaces every variable in `text` with its value in `env`.
 pub fn expand(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<String, ExpandError> {
     let mut expanded = String::with_capacity(text.len());
     for piece in Pieces(text) {
@@ -62,7 +64,7 @@ pub fn escape(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// The stretches of a text, from left to right; ends after an error.
+/// Iterates over the pieces of a text. Ends after an error.
 #[derive(Clone, Debug)]
 pub struct Pieces<'a>(pub &'a str);
 
@@ -85,7 +87,7 @@ impl<'a> Iterator for Pieces<'a> {
         let (literal, rest) = if let Some(rest) = text.strip_prefix("$$") {
             ("$", rest)
         } else {
-            // By bytes: the first character may be wider than one, and no dollar is inside it.
+            // Search bytes, because the first character may be longer than one byte.
             let next = text.bytes().skip(1).position(|byte| byte == b'$');
             text.split_at(next.map_or(text.len(), |at| at + 1))
         };
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn text_expands_as_the_contract_says() {
+    fn variables_defaults_and_escapes_expand() {
         for (text, expanded) in [
             ("", ""),
             ("plain", "plain"),
@@ -162,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_expand_says_why() {
+    fn invalid_references_are_errors() {
         for (text, error) in [
             ("${NONE}", ExpandError::Unknown("NONE".to_owned())),
             ("${HOST", ExpandError::Unclosed),
@@ -178,7 +180,7 @@ mod tests {
         let error = ExpandError::Unknown("X".to_owned()).to_string();
         assert_eq!(
             error,
-            "environment variable X is not set; set it, or write ${X:-default}"
+            "environment variable X is not set; set it or use ${X:-default}"
         );
     }
 

@@ -1,7 +1,7 @@
-//! Files that may never answer: a secret or a certificate on a network disk that hangs.
+//! Reads files with a timeout, because a network file system can hang.
 //!
-//! Another thread reads them, one after the other. When one does not answer, the next gets a new
-//! thread, and the path is not asked again until the old one comes back. Does not know what is read.
+//! A background thread performs the reads. After a timeout, later reads get a new thread, and reads
+//! of the same path fail immediately until the blocked one returns.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -10,8 +10,8 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Whether a file's name is like `pattern`, in which a star stands for anything. Hidden files are
-/// like none that does not ask for them: some programs write there first.
+/// Whether `name` matches `pattern`, in which `*` is a wildcard. Hidden files match only a pattern
+/// that starts with a dot, because some programs use them as temporary files.
 pub fn is_like(name: &str, pattern: &str) -> bool {
     if name.starts_with('.') && !pattern.starts_with('.') {
         return false;
@@ -32,67 +32,65 @@ pub fn is_like(name: &str, pattern: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// How long one reading may take.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// Paths that may hang at once, each with a thread.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum number of blocked reads, each of which holds a thread.
 const HANGING_MAX: usize = 64;
 
 type Job = Box<dyn FnOnce() + Send>;
 
 thread_local! {
-    /// The thread that reads for this one. Nobody shares it: whoever waits behind a file that hangs
-    /// would take its own for one.
+    /// Each thread has its own reader, so that a blocked read cannot make other reads time out.
     static READER: RefCell<Option<Sender<Job>>> = const { RefCell::new(None) };
 }
 
-/// Paths that did not answer.
+/// Paths with a blocked read.
 static HANGING: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 fn hanging() -> MutexGuard<'static, BTreeSet<String>> {
     HANGING.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What `read` makes of the file at `path`, or an error if that takes longer than two seconds.
+/// Calls `read` with `path` on a background thread.
 ///
 /// # Errors
-/// [`ErrorKind::TimedOut`] when the file does not answer.
-pub fn patiently<T: Send + 'static>(
+/// [`ErrorKind::TimedOut`] if that takes longer than two seconds.
+pub fn read_with_timeout<T: Send + 'static>(
     path: &str,
     read: impl FnOnce(&str) -> T + Send + 'static,
 ) -> io::Result<T> {
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
     let owned = path.to_owned();
     let job: Job = Box::new(move || {
-        let answer = read(&owned);
-        // Told under the lock under which the asker gives up: it has the answer, or the path is free.
+        let result = read(&owned);
+        // Sending under the lock prevents the caller from marking a completed read as blocked.
         let mut hanging = hanging();
         hanging.remove(&owned);
-        let _ = tell.send(answer);
+        let _ = sender.send(result);
     });
     submit(path, job)?;
-    match told.recv_timeout(PATIENCE) {
-        Ok(answer) => Ok(answer),
-        Err(RecvTimeoutError::Disconnected) => Err(io::Error::other("reading it panicked")),
+    match receiver.recv_timeout(TIMEOUT) {
+        Ok(result) => Ok(result),
+        Err(RecvTimeoutError::Disconnected) => Err(io::Error::other("the reader thread panicked")),
         Err(RecvTimeoutError::Timeout) => {
             let mut hanging = hanging();
-            if let Ok(answer) = told.try_recv() {
-                return Ok(answer);
+            if let Ok(result) = receiver.try_recv() {
+                return Ok(result);
             }
             hanging.insert(path.to_owned());
-            // That thread is stuck: the next file is read by another.
+            // The thread is blocked, so the next read needs a new one.
             READER.take();
-            Err(silent())
+            Err(timed_out())
         }
     }
 }
 
 fn submit(path: &str, job: Job) -> io::Result<()> {
-    let is_hopeless = {
+    let is_blocked = {
         let hanging = hanging();
         hanging.contains(path) || hanging.len() >= HANGING_MAX
     };
-    if is_hopeless {
-        return Err(silent());
+    if is_blocked {
+        return Err(timed_out());
     }
     let job = match READER.take() {
         Some(reader) => match reader.send(job) {
@@ -107,12 +105,12 @@ fn submit(path: &str, job: Job) -> io::Result<()> {
     let (reader, jobs) = channel::<Job>();
     let thread = std::thread::Builder::new().name("files".into());
     thread.spawn(move || jobs.into_iter().for_each(|job| job()))?;
-    reader.send(job).expect("its thread has just begun");
+    reader.send(job).expect("the thread was just started");
     READER.set(Some(reader));
     Ok(())
 }
 
-/// Whether reading a file failed for a reason that says nothing about its content.
+/// Whether a read error is unrelated to the file's content.
 pub fn is_transient(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(
@@ -121,9 +119,9 @@ pub fn is_transient(error: &io::Error) -> bool {
     )
 }
 
-fn silent() -> io::Error {
-    let why = "it does not answer; does a network disk hang?";
-    io::Error::new(ErrorKind::TimedOut, why)
+fn timed_out() -> io::Error {
+    let message = "timed out; check for an unresponsive network file system";
+    io::Error::new(ErrorKind::TimedOut, message)
 }
 
 #[cfg(test)]
@@ -131,17 +129,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_hangs_costs_its_reader_one_wait_and_no_other_file_any() {
+    fn blocked_read_times_out_once_and_does_not_affect_other_files() {
         let (release, released) = channel::<()>();
         let hang = move |_: &str| released.recv().is_ok();
-        let error = patiently("/hangs", hang).unwrap_err();
+        let error = read_with_timeout("/hangs", hang).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TimedOut);
-        assert_eq!(patiently("/answers", str::len).unwrap(), 8);
-        // Not asked at all.
-        let again = patiently("/hangs", |_| panic!("it was read"));
+        assert_eq!(read_with_timeout("/answers", str::len).unwrap(), 8);
+        // The read is not attempted.
+        let again = read_with_timeout("/hangs", |_| panic!("it was read"));
         assert_eq!(again.unwrap_err().kind(), ErrorKind::TimedOut);
         drop(release);
-        while patiently("/hangs", str::len).is_err() {
+        while read_with_timeout("/hangs", str::len).is_err() {
             std::thread::sleep(Duration::from_millis(5));
         }
     }

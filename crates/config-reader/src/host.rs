@@ -1,12 +1,12 @@
-//! Whether text is a host, or a host with its port.
+//! Validates hosts and `host:port` addresses.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Whether `text` is `host:port`; the message never holds it.
+/// Validates `host:port`. The error never contains `text`.
 pub fn check_address(text: &str) -> Result<(), String> {
-    let example = "write host:port, such as db.example:5432, 10.0.0.9:5432 or [::1]:5432";
+    let example = "use host:port, such as db.example:5432, 10.0.0.9:5432 or [::1]:5432";
     if text.contains("://") {
-        return Err(format!("an address has no scheme; {example}"));
+        return Err(format!("the address must not have a scheme; {example}"));
     }
     let Some((host, port)) = text.rsplit_once(':') else {
         return Err(format!("the address has no port; {example}"));
@@ -15,7 +15,7 @@ pub fn check_address(text: &str) -> Result<(), String> {
         return Err(format!("the port must be from 1 to 65535; {example}"));
     }
     if host.contains(':') && !host.starts_with('[') {
-        return Err("an IPv6 address stands in brackets, such as [::1]:5432".to_owned());
+        return Err("an IPv6 address must be in brackets, such as [::1]:5432".to_owned());
     }
     if is_host(host) {
         Ok(())
@@ -28,11 +28,11 @@ pub fn check_address(text: &str) -> Result<(), String> {
 pub(crate) fn is_host(host: &str) -> bool {
     if let Some(inner) = host.strip_prefix('[') {
         let inner = inner.strip_suffix(']').unwrap_or("");
-        // A link-local address may have its interface behind it: [fe80::1%eth0].
+        // A link-local address may be followed by its interface: [fe80::1%eth0].
         let ip = inner.split_once('%').map_or(inner, |(ip, _)| ip);
         return ip.parse::<Ipv6Addr>().is_ok() && !inner.ends_with('%');
     }
-    // What looks like an IPv4 address must be one: "10.0.0.256" is no name.
+    // Reject "10.0.0.256" instead of treating it as a name.
     if host.bytes().all(|b| b.is_ascii_digit() || b == b'.') {
         return host.parse::<Ipv4Addr>().is_ok();
     }

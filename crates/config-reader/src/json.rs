@@ -1,12 +1,11 @@
-//! JSON is YAML, but for two things that JSON writers do: this mends them.
+//! Converts JSON to text that the YAML parser accepts.
 //!
-//! JSON escapes what is beyond the first 65,536 characters as two `\u` halves, which YAML takes
-//! for two characters that don't exist; and JSON may be indented with tabs.
-//! Text that does not begin like a JSON object is left as it is.
+//! The parser rejects two things that JSON allows: escaped surrogate pairs, and tabs as
+//! indentation.
 
 use std::borrow::Cow;
 
-/// `text` such that a YAML reader understands it.
+/// Converts `text` if it starts like a JSON object, and returns it unchanged otherwise.
 pub fn to_yaml(text: &str) -> Cow<'_, str> {
     let is_json = text.trim_start().starts_with('{');
     if !is_json || !(text.contains('\t') || text.contains("\\u")) {
@@ -37,16 +36,16 @@ pub fn to_yaml(text: &str) -> Cow<'_, str> {
     Cow::Owned(yaml)
 }
 
-/// The character that two escaped halves at the start of `text` stand for.
+/// Decodes an escaped surrogate pair at the start of `text`.
 fn surrogates(text: &str) -> Option<(char, &str)> {
-    let high = half(text)?;
-    let low = half(text.get(6..)?)?;
+    let high = code_unit(text)?;
+    let low = code_unit(text.get(6..)?)?;
     let wide = char::decode_utf16([high, low]).next()?.ok()?;
-    // A low half may follow a high one only; a whole character followed by another is not ours.
+    // Two ordinary escapes are left to the parser.
     (u32::from(wide) > 0xffff).then(|| (wide, &text[12..]))
 }
 
-fn half(text: &str) -> Option<u16> {
+fn code_unit(text: &str) -> Option<u16> {
     let digits = text.strip_prefix("\\u")?.get(..4)?;
     u16::from_str_radix(digits, 16).ok()
 }
@@ -56,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn halves_become_one_character_inside_quotes_only() {
+    fn surrogate_pairs_are_decoded_only_inside_quotes() {
         assert_eq!(to_yaml(r#"{"a": "\ud83d\ude00!"}"#), "{\"a\": \"😀!\"}");
         assert_eq!(to_yaml(r#"{"a": "\\ud83d"}"#), r#"{"a": "\\ud83d"}"#);
         assert_eq!(
@@ -73,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_json_does_no_harm() {
+    fn malformed_json_does_not_panic() {
         for text in [
             "{\"\\",
             "{\"\\u",

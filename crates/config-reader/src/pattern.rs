@@ -1,35 +1,34 @@
-//! Go's dialect of regular expressions in ours.
+//! Translates Go regular expressions to the syntax of the `regex` crate.
 //!
-//! Most patterns that people bring along were written for Prometheus or blackbox_exporter, where
-//! `{"status":"ok"}` is a pattern: a brace that begins no repetition stands for itself.
-//! Start reading at [`from_go`]. Does not know what is matched.
+//! Patterns written for Prometheus or blackbox_exporter need this. In Go, for example,
+//! `{"status":"ok"}` is valid, because a brace that does not start a repetition is literal.
 
 use std::iter::Peekable;
 use std::str::CharIndices;
 
-/// The longest repetition in Go.
+/// Go's maximum repetition count.
 const REPEAT_MAX: u32 = 1_000;
 
-/// `pattern` such that this program's engine finds with it what Go's finds; what is wrong if Go
-/// refuses it.
+/// Returns a pattern that matches the same text as `pattern` does in Go, or an error if Go would
+/// reject it.
 pub fn from_go(pattern: &str) -> Result<String, &'static str> {
-    let mut work = Work {
+    let mut translator = Translator {
         pattern,
         rest: pattern.char_indices().peekable(),
         out: String::with_capacity(pattern.len() + 8),
     };
     // An operator must not follow an operator; `a*?` is one.
     let mut is_repeated = false;
-    while let Some((at, c)) = work.rest.next() {
+    while let Some((at, c)) = translator.rest.next() {
         let repeats = match c {
             '*' | '+' | '?' => true,
             '{' => match repetition(&pattern[at..]) {
                 Some(length) => {
                     if !is_short(&pattern[at..at + length]) {
-                        return Err("a repetition of more than 1000");
+                        return Err("repetition count exceeds 1000");
                     }
-                    work.out.push_str(&pattern[at..at + length]);
-                    work.skip(length - 1);
+                    translator.out.push_str(&pattern[at..at + length]);
+                    translator.skip(length - 1);
                     true
                 }
                 None => false,
@@ -37,34 +36,34 @@ pub fn from_go(pattern: &str) -> Result<String, &'static str> {
             _ => false,
         };
         if repeats && is_repeated {
-            return Err("a repetition of a repetition");
+            return Err("nested repetition operator");
         }
         is_repeated = repeats;
         match c {
-            '{' if repeats => work.take_lazy(),
-            '{' => work.out.push_str(r"\{"),
+            '{' if repeats => translator.take_lazy(),
+            '{' => translator.out.push_str(r"\{"),
             '*' | '+' | '?' => {
-                work.out.push(c);
-                work.take_lazy();
+                translator.out.push(c);
+                translator.take_lazy();
             }
-            '\\' => work.escape(false)?,
-            '[' => work.class()?,
-            // Our engine repeats no ends of a text unless they are in a group.
-            '^' | '$' => work.out.push_str(&format!("(?:{c})")),
-            '(' if work.rest.next_if(|&(_, c)| c == '?').is_some() => work.group()?,
-            c => work.out.push(c),
+            '\\' => translator.escape(false)?,
+            '[' => translator.class()?,
+            // The `regex` crate can repeat an anchor only inside a group.
+            '^' | '$' => translator.out.push_str(&format!("(?:{c})")),
+            '(' if translator.rest.next_if(|&(_, c)| c == '?').is_some() => translator.group()?,
+            c => translator.out.push(c),
         }
     }
-    Ok(work.out)
+    Ok(translator.out)
 }
 
-struct Work<'p> {
+struct Translator<'p> {
     pattern: &'p str,
     rest: Peekable<CharIndices<'p>>,
     out: String,
 }
 
-impl Work<'_> {
+impl Translator<'_> {
     fn skip(&mut self, count: usize) {
         for _ in 0..count {
             self.rest.next();
@@ -77,12 +76,12 @@ impl Work<'_> {
         }
     }
 
-    /// What follows a backslash, inside a class or outside.
+    /// Translates the escape sequence after a backslash.
     fn escape(&mut self, in_class: bool) -> Result<(), &'static str> {
         let Some((at, c)) = self.rest.next() else {
-            return Err("a backslash at the end");
+            return Err("trailing backslash");
         };
-        // Only ASCII has digits, words and spaces there.
+        // In Go, these classes contain only ASCII.
         let class = match c {
             'd' => "0-9",
             'w' => "0-9A-Za-z_",
@@ -102,7 +101,7 @@ impl Work<'_> {
             '0'..='7' => self.octal(at)?,
             'a' | 'f' | 'n' | 'r' | 't' | 'v' | 'x' | 'p' | 'P' => self.out.extend(['\\', c]),
             'A' | 'z' if !in_class => self.out.extend(['\\', c]),
-            c if c.is_ascii_alphanumeric() => return Err("an escape that Go does not know"),
+            c if c.is_ascii_alphanumeric() => return Err("invalid escape sequence"),
             '<' | '>' => self.out.push(c),
             c if c.is_ascii_punctuation() => self.out.extend(['\\', c]),
             c => self.out.push(c),
@@ -110,7 +109,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// What follows `(?`: a name or flags, of which Go has fewer.
+    /// Translates the name or flags after `(?`. Go has fewer flags.
     fn group(&mut self) -> Result<(), &'static str> {
         self.out.push_str("(?");
         if matches!(self.rest.peek(), Some((_, 'P' | '<'))) {
@@ -118,14 +117,14 @@ impl Work<'_> {
         }
         while let Some((_, c)) = self.rest.next_if(|&(_, c)| c != ':' && c != ')') {
             if !"imsU-".contains(c) {
-                return Err("a group that Go does not know");
+                return Err("unsupported group syntax or flag");
             }
             self.out.push(c);
         }
         Ok(())
     }
 
-    /// `\Q…\E`: text that stands for itself.
+    /// Translates the literal text in `\Q…\E`.
     fn literal(&mut self, from: usize) {
         let text = &self.pattern[from..];
         let (text, end) = match text.split_once(r"\E") {
@@ -141,7 +140,7 @@ impl Work<'_> {
         let length = digits.take_while(|b| (b'0'..=b'7').contains(b)).count();
         let digits = &self.pattern[at..at + length];
         if length == 1 && digits != "0" {
-            return Err("a reference back to a group");
+            return Err("backreferences are not supported");
         }
         let value = u32::from_str_radix(digits, 8).unwrap_or_default();
         self.out.push_str(&format!(r"\x{{{value:x}}}"));
@@ -149,8 +148,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// A class: what our engine would take for a class inside, or an operation on classes, are
-    /// ordinary characters there.
+    /// Translates a character class. Go has no nested classes or set operations, so their syntax
+    /// must be escaped.
     fn class(&mut self) -> Result<(), &'static str> {
         self.out.push('[');
         if self.rest.next_if(|&(_, c)| c == '^').is_some() {
@@ -177,11 +176,11 @@ impl Work<'_> {
             }
             is_first = false;
         }
-        Err("a class without an end")
+        Err("unclosed character class")
     }
 }
 
-/// How long `{n}`, `{n,}` or `{n,m}` at the start of `text` is.
+/// The length of `{n}`, `{n,}` or `{n,m}` at the start of `text`.
 fn repetition(text: &str) -> Option<usize> {
     let end = text.find('}')?;
     let (low, high) = match text[1..end].split_once(',') {
@@ -198,7 +197,7 @@ fn is_short(repetition: &str) -> bool {
     numbers.all(|number| number.parse().is_ok_and(|n: u32| n <= REPEAT_MAX))
 }
 
-/// How long `[:alpha:]` at the start of `text` is.
+/// The length of a class such as `[:alpha:]` at the start of `text`.
 fn named_class(text: &str) -> Result<Option<usize>, &'static str> {
     const NAMES: &str =
         " alnum alpha ascii blank cntrl digit graph lower print punct space upper word xdigit ";
@@ -210,7 +209,7 @@ fn named_class(text: &str) -> Result<Option<usize>, &'static str> {
     };
     let word = name.strip_prefix('^').unwrap_or(name);
     if !NAMES.contains(&format!(" {word} ")) {
-        return Err("a class that Go does not know");
+        return Err("unknown character class name");
     }
     Ok(Some(name.len() + 4))
 }
@@ -222,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_find_what_they_find_in_go() {
+    fn patterns_match_as_in_go() {
         for (pattern, found, not_found) in [
             (r#"{"status":"ok"}"#, r#"{"status":"ok"}"#, "status"),
             ("a{,3}", "a{,3}", "aaa"),
@@ -258,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_go_refuses_is_refused() {
+    fn patterns_that_go_rejects_are_rejected() {
         for pattern in [
             "a**",
             "a*+",

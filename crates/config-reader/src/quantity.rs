@@ -1,16 +1,14 @@
-//! Durations, sizes, numbers and "k of n" as people write them, and back.
-//!
-//! Every function takes expanded text; messages name the way out.
+//! Parses and formats durations, sizes, numbers and "k of n". All input is expanded text.
 
 use base::Duration;
 use serde_json::Number;
 
-/// The milliseconds of a duration as people write it.
+/// Parses a duration and returns it in milliseconds.
 pub fn millis(text: &str) -> Option<u64> {
     u64::try_from(duration(text).ok()?.as_millis()).ok()
 }
 
-/// Microseconds in a unit of time, longest first, and its names; the first is ours.
+/// Time units in descending order: microseconds and names. The first name is used for output.
 const TIME_UNITS: [(u64, &[&str]); 7] = [
     (604_800_000_000, &["w", "week", "weeks"]),
     (86_400_000_000, &["d", "day", "days"]),
@@ -54,10 +52,10 @@ const SIZE_UNITS: [(&str, u64); 8] = [
 
 /// A duration longer than zero, such as `1m30s`, `0.5s` or `5 minutes`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let example = "write a duration such as 500ms, 10s, 1m30s or 2h";
+    let example = "use a value such as 500ms, 10s, 1m30s or 2h";
     let text = text.trim();
     if text.starts_with('-') {
-        return Err(format!("a duration can't be negative; {example}"));
+        return Err(format!("a duration must not be negative; {example}"));
     }
     if text.bytes().any(|b| b.is_ascii_digit()) && without_number(text).is_empty() {
         return Err(if text.bytes().all(|b| b == b'0' || b == b'.') {
@@ -67,14 +65,14 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
             format!("'{number}' has no unit; did you mean {number}s or {number}ms?")
         });
     }
-    let micros = micros(text).ok_or_else(|| format!("not a duration; {example}"))?;
+    let micros = micros(text).ok_or_else(|| format!("invalid duration; {example}"))?;
     if micros == 0 {
         return Err(format!("a duration must be longer than zero; {example}"));
     }
     Ok(Duration::from_micros(micros))
 }
 
-/// Numbers each with a unit, in falling order of units.
+/// Parses numbers with units, which must be in descending order.
 fn micros(text: &str) -> Option<u64> {
     let mut rest = text;
     let mut total = 0_u64;
@@ -93,12 +91,12 @@ fn micros(text: &str) -> Option<u64> {
     (!text.is_empty()).then_some(total)
 }
 
-/// Whether `word` is one of `names` in any case; only `M` is nobody's: a month to some.
+/// Ignores case, but rejects `M`, which could mean months.
 fn is_named(word: &str, names: &[&str]) -> bool {
     word != "M" && names.iter().any(|name| name.eq_ignore_ascii_case(word))
 }
 
-/// What follows the digits, with one point among them, that `text` begins with.
+/// The text after a leading decimal number.
 fn without_number(text: &str) -> &str {
     let rest = &text[digits(text)..];
     match rest.strip_prefix('.') {
@@ -107,7 +105,7 @@ fn without_number(text: &str) -> &str {
     }
 }
 
-/// A number such as `1`, `1.5` or `.5`, times `unit`; what is finer than 1 is dropped.
+/// Multiplies a number such as `1`, `1.5` or `.5` by `unit`, rounding down.
 fn times(number: &str, unit: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
     let mut total = match whole {
@@ -117,7 +115,6 @@ fn times(number: &str, unit: u64) -> Option<u64> {
     };
     let mut place = unit;
     for digit in fraction.bytes().take(18) {
-        // Units are whole only up to a point: 0.5 weeks are exact, a third of one is not.
         total = total.checked_add(place * u64::from(digit - b'0') / 10)?;
         place /= 10;
     }
@@ -129,10 +126,10 @@ fn digits(text: &str) -> usize {
         .unwrap_or(text.len())
 }
 
-/// A whole number as YAML writes it: `5`, `+5`, `0x1F`, `0o17`.
-pub fn whole(text: &str) -> Option<u64> {
+/// Parses an unsigned YAML integer: `5`, `+5`, `0x1F` or `0o17`.
+pub fn integer(text: &str) -> Option<u64> {
     let text = text.strip_prefix('+').unwrap_or(text);
-    let starts_well = text.starts_with(|c: char| c.is_ascii_digit());
+    let starts_with_digit = text.starts_with(|c: char| c.is_ascii_digit());
     let radix = [("0x", 16), ("0o", 8)];
     let based = radix.iter().find_map(|&(prefix, radix)| {
         let digits = text.strip_prefix(prefix)?;
@@ -141,11 +138,14 @@ pub fn whole(text: &str) -> Option<u64> {
     });
     match based {
         Some(number) => number,
-        None => text.parse().ok().filter(|_| starts_well),
+        None => text.parse().ok().filter(|_| starts_with_digit),
     }
 }
 
-/// Any number of YAML's, in JSON: also `.5`, `5.` and `+5`, which JSON does not know.
+#[doc(hidden)]
+pub use integer as whole;
+
+/// Parses a YAML number, including forms that JSON lacks, such as `.5`, `5.` and `+5`.
 pub fn number(text: &str) -> Option<Number> {
     if let Ok(number) = serde_json::from_str(text) {
         return Some(number);
@@ -155,7 +155,9 @@ pub fn number(text: &str) -> Option<Number> {
         None => ("", text),
     };
     if digits.starts_with("0x") || digits.starts_with("0o") {
-        return whole(digits).filter(|_| sign.is_empty()).map(Number::from);
+        return integer(digits)
+            .filter(|_| sign.is_empty())
+            .map(Number::from);
     }
     let zero = if digits.starts_with('.') { "0" } else { "" };
     let dotted = match digits.find(['e', 'E']).unwrap_or(digits.len()) {
@@ -169,11 +171,11 @@ pub fn number(text: &str) -> Option<Number> {
         .flatten()
 }
 
-/// The shortest text that [`duration`] reads as `span`; less than a microsecond is dropped.
+/// Formats a duration as the config accepts it, rounded down to microseconds.
 pub fn duration_text(span: Duration) -> String {
     let mut left = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     let mut text = String::new();
-    // Weeks are read, and shown in days.
+    // Weeks are accepted as input but formatted as days.
     for (size, names) in &TIME_UNITS[1..] {
         if left >= *size {
             text.push_str(&format!("{}{}", left / size, names[0]));
@@ -194,11 +196,11 @@ pub fn size(text: &str) -> Option<u64> {
     number.parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// `3` (in a row) or `3 of 5`: how many failures, among how many outcomes.
+/// Parses `3` (consecutive) or `3 of 5` into the number of failures and the size of the window.
 pub fn fall(text: &str) -> Option<(u16, u16)> {
     match text.split_once(" of ") {
         None => {
-            let fall = whole(text)?.try_into().ok()?;
+            let fall = integer(text)?.try_into().ok()?;
             Some((fall, fall))
         }
         Some((fall, of)) => Some((fall.trim().parse().ok()?, of.trim().parse().ok()?)),
@@ -237,25 +239,25 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_duration_names_the_way_out() {
+    fn invalid_durations_suggest_a_fix() {
         for (text, part) in [
             ("5", "did you mean 5s or 5ms?"),
             ("0", "longer than zero"),
             ("0s", "longer than zero"),
-            ("-5s", "can't be negative"),
+            ("-5s", "must not be negative"),
             ("", "500ms, 10s, 1m30s or 2h"),
-            ("s", "not a duration"),
+            ("s", "invalid duration"),
             ("0.5", "did you mean 0.5s or 0.5ms?"),
-            (".s", "not a duration"),
-            ("1.2.3s", "not a duration"),
-            ("1,5s", "not a duration"),
-            ("5M", "not a duration"),
-            ("1m1m", "not a duration"),
-            ("5s1m", "not a duration"),
-            ("1s5", "not a duration"),
-            ("99999999999999999999s", "not a duration"),
-            ("999999999999999999h", "not a duration"),
-            ("١s", "not a duration"),
+            (".s", "invalid duration"),
+            ("1.2.3s", "invalid duration"),
+            ("1,5s", "invalid duration"),
+            ("5M", "invalid duration"),
+            ("1m1m", "invalid duration"),
+            ("5s1m", "invalid duration"),
+            ("1s5", "invalid duration"),
+            ("99999999999999999999s", "invalid duration"),
+            ("999999999999999999h", "invalid duration"),
+            ("١s", "invalid duration"),
         ] {
             let message = duration(text).unwrap_err();
             assert!(message.contains(part), "{text}: {message}");
@@ -263,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_survives_its_text() {
+    fn durations_round_trip() {
         let mut rng = base::Rng::new(1);
         for _ in 0..1_000 {
             let shift = rng.below(50);
@@ -274,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_have_units_of_two_kinds() {
+    fn sizes_accept_decimal_and_binary_units() {
         assert_eq!(size("4096"), Some(4096));
         assert_eq!(size("10MiB"), Some(10 << 20));
         assert_eq!(size("64 KiB"), Some(64 << 10));
@@ -286,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_as_yaml_writes_them() {
+    fn yaml_number_forms_are_accepted() {
         for (text, json) in [
             ("5", "5"),
             ("+5", "5"),
@@ -313,7 +315,7 @@ mod tests {
             ("-5", None),
             ("++5", None),
         ] {
-            assert_eq!(whole(text), value, "{text}");
+            assert_eq!(integer(text), value, "{text}");
         }
     }
 

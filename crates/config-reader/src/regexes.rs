@@ -2,6 +2,7 @@
 
 use regex::bytes::{Regex, RegexBuilder};
 
+/// The maximum length of a pattern in bytes.
 pub const LENGTH_MAX: usize = 16 << 10;
 /// Program sizes that are tried in turn, since the library does not report the actual size.
 const SIZES: [usize; 3] = [32 << 10, 512 << 10, 4 << 20];
@@ -12,7 +13,7 @@ pub(crate) const TARGET_SIZE_MAX: usize = 32 << 20;
 /// breaks. Errors do not quote the pattern, because it may come from a variable.
 pub fn compile(pattern: &str, lines: bool) -> Result<(Regex, usize), String> {
     if pattern.len() > LENGTH_MAX {
-        return Err("it is longer than 16 KiB; split it".to_owned());
+        return Err("the pattern is longer than 16 KiB; split it".to_owned());
     }
     let mut builder = RegexBuilder::new(pattern);
     builder.multi_line(lines).crlf(lines);
@@ -27,5 +28,5 @@ pub fn compile(pattern: &str, lines: bool) -> Result<(Regex, usize), String> {
             }
         }
     }
-    Err("it compiles to more than 4 MiB; use smaller repetition counts".to_owned())
+    Err("the pattern compiles to more than 4 MiB; use smaller repetition counts".to_owned())
 }

@@ -1,7 +1,7 @@
-//! Secrets: text that cannot print itself, and where it comes from.
+//! Secrets and their sources.
 //!
-//! A definition names its secrets (`${…}` or a file); [`resolve`] fetches them on the node that
-//! probes. Errors name variables and files, never content.
+//! A definition refers to a secret by variable or file name, and [`resolve`] reads it on the node
+//! that runs the probe. Errors name the variable or file, never its content.
 
 mod redactor;
 
@@ -12,25 +12,25 @@ use health::SecretSource;
 use thiserror::Error;
 
 use crate::expand::{ExpandError, expand};
-use crate::files::patiently;
+use crate::files::read_with_timeout;
 
 pub use redactor::{ENVIRONMENT, Redactor, is_public_header};
 
-/// The longest content of a secret's file, in bytes.
+/// The maximum size of a secret file in bytes.
 pub const SECRET_FILE_MAX: u64 = 64 << 10;
 
-/// Text that cannot print itself.
+/// Text whose `Debug` output is redacted.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Box<str>);
 
 impl Secret {
-    /// Keeps `text`.
+    /// Wraps `text`.
     #[must_use]
     pub fn new(text: &str) -> Self {
         Self(text.into())
     }
 
-    /// The text; hand it to what needs it and to nothing that prints.
+    /// The secret text. It must not be logged or displayed.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
@@ -43,37 +43,37 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A secret that this node doesn't have.
+/// Why a secret is unavailable on this node.
 #[derive(Debug, Error)]
 pub enum SecretError {
-    /// Its text can't be expanded.
+    /// Its text cannot be expanded.
     #[error(transparent)]
     Expand(#[from] ExpandError),
-    /// Its file can't be read.
-    #[error("file '{path}' is not readable: {error}")]
+    /// Its file cannot be read.
+    #[error("cannot read file '{path}': {error}")]
     Unreadable {
-        /// As written.
+        /// The path of the file.
         path: String,
-        /// What the system says.
+        /// The operating system's error.
         error: io::Error,
     },
     /// Its file is a directory, a pipe or a device.
     #[error("'{0}' is not a regular file")]
     NotAFile(String),
     /// Its file is longer than [`SECRET_FILE_MAX`].
-    #[error("file '{0}' is longer than 64 KiB; is it the right one?")]
+    #[error("file '{0}' is larger than 64 KiB; check the path")]
     TooLong(String),
     /// Its file is not UTF-8.
     #[error("file '{0}' is not UTF-8 text")]
     NotText(String),
-    /// Nothing is in it.
+    /// Its file is empty.
     #[error("file '{0}' is empty")]
     Empty(String),
 }
 
-/// The secret that `source` names: its text expanded, or its file without the last line break.
+/// Expands a secret's text, or reads its file and strips the final line break.
 ///
-/// A relative path starts at the working directory of the process.
+/// Relative paths are resolved against the working directory.
 pub fn resolve(
     source: &SecretSource,
     env: &dyn Fn(&str) -> Option<String>,
@@ -98,28 +98,28 @@ pub fn read_file(path: &str) -> Result<Secret, SecretError> {
     Ok(Secret::new(text))
 }
 
-/// The content of the regular file at `path`, at most `longest` bytes.
-pub fn read_bounded(path: &str, longest: u64) -> Result<Vec<u8>, SecretError> {
+/// The content of the regular file at `path`, at most `limit` bytes.
+pub fn read_bounded(path: &str, limit: u64) -> Result<Vec<u8>, SecretError> {
     let unreadable = |error| SecretError::Unreadable {
         path: path.to_owned(),
         error,
     };
-    patiently(path, move |path| read_now(path, longest)).map_err(unreadable)?
+    read_with_timeout(path, move |path| read_now(path, limit)).map_err(unreadable)?
 }
 
-fn read_now(path: &str, longest: u64) -> Result<Vec<u8>, SecretError> {
+fn read_now(path: &str, limit: u64) -> Result<Vec<u8>, SecretError> {
     let unreadable = |error| SecretError::Unreadable {
         path: path.to_owned(),
         error,
     };
-    // Asked before opening: opening a pipe would wait for its writer.
+    // Opening a pipe would block until it has a writer.
     if !fs::metadata(path).map_err(unreadable)?.is_file() {
         return Err(SecretError::NotAFile(path.to_owned()));
     }
     let mut bytes = Vec::new();
     let file = fs::File::open(path).map_err(unreadable)?;
-    let read = file.take(longest + 1).read_to_end(&mut bytes);
-    if read.map_err(unreadable)? as u64 > longest {
+    let read = file.take(limit + 1).read_to_end(&mut bytes);
+    if read.map_err(unreadable)? as u64 > limit {
         return Err(SecretError::TooLong(path.to_owned()));
     }
     Ok(bytes)
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_does_not_print_itself() {
+    fn debug_output_is_redacted() {
         let secret = Secret::new("hunter2");
         assert_eq!(format!("{secret:?} {:?}", Some(&secret)), "*** Some(***)");
         assert_eq!(secret.expose(), "hunter2");
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_loses_one_line_break_and_no_more() {
+    fn one_trailing_line_break_is_stripped() {
         assert_eq!(of_file(b"a b").unwrap().expose(), "a b");
         assert_eq!(of_file(b"ab\n").unwrap().expose(), "ab");
         assert_eq!(of_file(b"ab\r\n").unwrap().expose(), "ab");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_secret_is_refused() {
+    fn invalid_secret_files_are_rejected() {
         assert!(matches!(of_file(b""), Err(SecretError::Empty(_))));
         assert!(matches!(of_file(b"\xff"), Err(SecretError::NotText(_))));
         let long = vec![b'a'; 64 * 1024 + 1];

@@ -1,4 +1,4 @@
-//! How moments, names and findings are written in JSON and paths.
+//! Formats timestamps, durations, names and findings for JSON and URL paths.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -14,16 +14,16 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'.')
     .remove(b'~');
 
-/// The last moment that RFC 3339 can write: the end of the year 9999.
+/// The end of the year 9999, the last time that RFC 3339 can represent.
 const LAST: u64 = 253_402_300_799_999;
 
-/// `at` as RFC 3339 in UTC with milliseconds; cut to the years 1970 to 9999.
+/// Formats `at` as RFC 3339 in UTC with milliseconds, clamped to the years 1970 to 9999.
 pub fn rfc3339(at: Wall) -> String {
     let millis = u64::try_from(at.0).unwrap_or(0).min(LAST);
     format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(millis)).to_string()
 }
 
-/// Reads RFC 3339; `None` if it is not.
+/// Parses an RFC 3339 timestamp.
 pub fn parse_rfc3339(text: &str) -> Option<Wall> {
     let (moment, offset_minutes) = split_offset(text)?;
     let at: SystemTime = humantime::parse_rfc3339(&moment).ok()?;
@@ -31,7 +31,7 @@ pub fn parse_rfc3339(text: &str) -> Option<Wall> {
     Some(Wall(i64::try_from(millis).ok()? - offset_minutes * 60_000))
 }
 
-/// The moment as if it were in UTC, and by how many minutes it is not.
+/// Splits a timestamp into its local time, marked as UTC, and its offset in minutes.
 fn split_offset(text: &str) -> Option<(String, i64)> {
     let at = text
         .len()
@@ -52,7 +52,7 @@ fn split_offset(text: &str) -> Option<(String, i64)> {
     (hours < 24 && minutes < 60).then(|| (format!("{moment}Z"), sign * (hours * 60 + minutes)))
 }
 
-/// "1.23 ms", "412 ms", "1.40 s": three digits.
+/// Formats a latency with three digits: "1.23 ms", "412 ms", "1.40 s".
 pub fn latency(span: Duration) -> String {
     let micros = span.as_micros();
     let millis = span.as_secs_f64() * 1_000.0;
@@ -64,7 +64,7 @@ pub fn latency(span: Duration) -> String {
     }
 }
 
-/// `name` as one segment of a path.
+/// Percent-encodes `name` as one path segment.
 pub fn encode_segment(name: &str) -> String {
     utf8_percent_encode(name, RESERVED).to_string()
 }
@@ -78,7 +78,7 @@ pub const fn finding_name(finding: Finding) -> &'static str {
     }
 }
 
-/// The stable code of why a check did not pass.
+/// The reason code of a check that did not pass.
 pub fn finding_code(finding: Finding) -> Option<String> {
     match finding {
         Finding::Passed => None,
@@ -91,9 +91,8 @@ fn doubt_code(doubt: Doubt) -> String {
     doubt.words().replace(' ', "_")
 }
 
-/// A span in milliseconds with its fraction.
+/// A duration in fractional milliseconds, at microsecond precision.
 pub fn millis(span: Duration) -> f64 {
-    // Whole microseconds: no more digits than were measured.
     #[expect(
         clippy::cast_precision_loss,
         reason = "52 bits hold 142 years of microseconds"
@@ -102,7 +101,7 @@ pub fn millis(span: Duration) -> f64 {
     micros / 1_000.0
 }
 
-/// A span in whole milliseconds.
+/// A duration in milliseconds, rounded down.
 pub fn whole_millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
@@ -125,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_read_back_and_never_panic() {
+    fn timestamps_round_trip_and_never_panic() {
         assert_eq!(rfc3339(Wall(1_500)), "1970-01-01T00:00:01.500Z");
         assert_eq!(parse_rfc3339("1970-01-01T00:00:01.500Z"), Some(Wall(1_500)));
         for same in [
@@ -136,14 +135,14 @@ mod tests {
         }
         let west = parse_rfc3339("1970-01-01T22:30:01.500-01:30");
         assert_eq!(west, Some(Wall(86_401_500)));
-        for wrong in [
+        for invalid in [
             "yesterday",
             "1970-01-01",
             "",
             "é+02:00",
             "1970-01-01T00:00:00+99:00",
         ] {
-            assert_eq!(parse_rfc3339(wrong), None, "{wrong}");
+            assert_eq!(parse_rfc3339(invalid), None, "{invalid}");
         }
         rfc3339(Wall(i64::MIN));
         assert_eq!(rfc3339(Wall(i64::MAX)), "9999-12-31T23:59:59.999Z");

@@ -7,36 +7,23 @@ use health::redact::HIDDEN;
 use ipnet::IpNet;
 use jiff::tz::TimeZone;
 
-use crate::check::Check;
+use crate::check::{Check, PLACEHOLDER_ERROR};
 use crate::decode::{Decoder, Fields};
-use crate::error::{Position, shown};
+use crate::error::{Position, quote};
 use crate::secret::Secret;
 use crate::yaml::{Kind, Node};
 
+/// Reads a secret from one of `keys`, as text or as a file name, and resolves it now.
 pub fn secret(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
     keys: (&'static str, &'static str),
 ) -> Option<Secret> {
-    let (source, at): (SecretSource, Position) = secret_source(decoder, fields, keys.0, keys.1)?;
+    let (source, at) = secret_source(decoder, fields, keys.0, keys.1)?;
     decoder.resolved(at, &source)
 }
 
-/// A time zone by its name.
-pub fn zone(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<TimeZone> {
-    let text = decoder.expanded(key, node)?;
-    let zone = TimeZone::get(&text).map_err(|_| {
-        format!(
-            "there is no time zone {}; write one such as Europe/Berlin",
-            shown(&text)
-        )
-    });
-    decoder.value(node.at, zone)
-}
-
-/// A secret given as text or as a file, and where it stands.
-///
-/// Text is checked once expanded; the file must be readable.
+/// Reads and validates a reference to a secret, given as text or as a file name.
 pub fn secret_source(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
@@ -45,11 +32,11 @@ pub fn secret_source(
 ) -> Option<(SecretSource, Position)> {
     let (text, file) = (fields.take(text_key), fields.take(file_key));
     if let (Some(text), Some(file)) = (&text, &file) {
-        let message = format!("'{text_key}' and '{file_key}' are both given; keep one");
+        let message = format!("'{text_key}' and '{file_key}' are mutually exclusive; remove one");
         decoder.error(text.at.max(file.at), message);
     }
     if let Some(node) = text {
-        // Written empty it is meant so; a variable that is empty was forgotten.
+        // A literal empty password is intentional, but an empty variable is probably an error.
         let is_empty = matches!(&node.kind, Kind::Scalar { text, plain: false } if text.is_empty());
         let check = match text_key {
             "password" if is_empty => Check::PASSWORD,
@@ -63,30 +50,41 @@ pub fn secret_source(
     Some((SecretSource::File(path), node.at))
 }
 
-/// A text that is sent to the target; `***` is none.
+/// Text to send to a target. The placeholder `***` is rejected.
 pub fn sent_text(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<str>> {
     let text = decoder.text(key, node, Check::ANY)?;
     if *text == *HIDDEN {
-        let message =
-            "'***' is shown in place of a secret and is not one; write the secret or ${NAME}";
-        decoder.error(node.at, message);
+        decoder.error(node.at, PLACEHOLDER_ERROR);
     }
     Some(text)
 }
 
+/// An IANA time zone.
+pub fn zone(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<TimeZone> {
+    let text = decoder.expanded(key, node)?;
+    let message = |_| {
+        format!(
+            "unknown time zone {}; use a name such as Europe/Berlin",
+            quote(&text)
+        )
+    };
+    decoder.value(node.at, TimeZone::get(&text).map_err(message))
+}
+
+/// An item of `allow_targets`: an IP address or a CIDR network.
 pub fn network(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<IpNet> {
     let text = decoder.expanded("allow_targets", node)?;
     let network = match text.parse::<IpAddr>() {
         Ok(address) => Ok(IpNet::from(address)),
         Err(_) => text.parse::<IpNet>().map_err(|_| {
-            let text = shown(&text);
-            format!("{text} is not a network; write one such as 10.0.0.0/8 or fd00::/8")
+            let text = quote(&text);
+            format!("invalid network {text}; use CIDR notation, such as 10.0.0.0/8 or fd00::/8")
         }),
     };
     let network = decoder.value(node.at, network)?;
     if network.addr() != network.network() {
         let message = format!(
-            "{network} has bits beyond its prefix; write {}",
+            "{network} has host bits set; did you mean {}?",
             network.trunc()
         );
         decoder.error(node.at, message);

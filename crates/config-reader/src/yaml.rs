@@ -1,11 +1,9 @@
-//! YAML events to small trees whose every node knows where it stands.
+//! Parses YAML into small trees whose nodes carry their positions.
 //!
-//! The file is never a tree: [`Reader::node`] builds one part (a section, or one target) and the
-//! caller drops it before the next. Refused, because a health checker's config needs none of
-//! them: tags, several documents, keys that are not text; and anchors with their aliases where
-//! nobody asked for them. Depth and size of a part are bounded, with all aliases written out: a few
-//! lines could unfold to gigabytes.
-//! Does not know which keys exist or what a value means.
+//! [`Reader::node`] builds one section or target at a time, so the whole file is never in memory as
+//! a tree. Multiple documents and non-scalar keys are rejected, and so are tags and anchors unless
+//! they are enabled. Depth and size are limited after alias expansion, because a few lines could
+//! otherwise expand to gigabytes.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -14,25 +12,26 @@ use base::hash64;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 use serde_json::Value;
 
-use crate::error::{Errors, Position, shown};
+use crate::error::{Errors, Position, quote};
 
-/// How deep lists and mappings may be nested.
+/// The maximum nesting depth of lists and mappings.
 pub(crate) const DEPTH_MAX: usize = 32;
-/// How many nodes one section or one target may have.
+/// The maximum number of nodes in one section or target.
 pub(crate) const NODES_MAX: usize = 100_000;
-/// The same for files of other programs, where one part can list all hosts.
+/// The limit for other programs' files, in which one section can list every host.
 const FOREIGN_NODES_MAX: usize = 2_000_000;
 
-/// A value and where it begins.
+/// A value and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node<'a> {
+    /// The start of the value.
     pub at: Position,
+    /// The value.
     pub kind: Kind<'a>,
 }
 
 impl Node<'_> {
-    /// The hash of what is written, variables unexpanded: quotes, comments and the order of keys
-    /// make no difference.
+    /// A hash of the unexpanded value that ignores quoting, comments and the order of keys.
     pub fn hash(&self) -> u64 {
         match &self.kind {
             Kind::Scalar { text, .. } => hash64(text.as_bytes()),
@@ -47,7 +46,7 @@ impl Node<'_> {
         }
     }
 
-    /// The same, to be kept longer than the text that it was read from.
+    /// Copies the borrowed text.
     pub fn into_owned(self) -> Node<'static> {
         let kind = match self.kind {
             Kind::Scalar { text, plain } => Kind::Scalar {
@@ -67,6 +66,7 @@ impl Node<'_> {
 }
 
 impl Key<'_> {
+    /// Copies the borrowed text.
     pub fn into_owned(self) -> Key<'static> {
         let text = Cow::Owned(self.text.into_owned());
         Key { at: self.at, text }
@@ -80,56 +80,63 @@ fn pair(a: u64, b: u64) -> u64 {
     hash64(&bytes)
 }
 
-/// What a [`Node`] holds.
+/// The content of a [`Node`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind<'a> {
-    /// Text, number, boolean or nothing; `plain` when written without quotes.
+    /// A string, number, boolean or null.
     Scalar {
         /// The text, not expanded.
         text: Cow<'a, str>,
-        /// Only plain text can be a number, a boolean or null.
+        /// Whether the text is unquoted. Only unquoted text can be a number, boolean or null.
         plain: bool,
     },
     /// A sequence.
     List(Vec<Node<'a>>),
-    /// A mapping, without the second of two equal keys.
+    /// A mapping, with duplicate keys removed.
     Map(Vec<(Key<'a>, Node<'a>)>),
-    /// Something already reported; whoever reads it stays silent.
+    /// A value whose error was already reported.
     Refused,
 }
 
 /// A key of a mapping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key<'a> {
+    /// The start of the key.
     pub at: Position,
+    /// The key's text.
     pub text: Cow<'a, str>,
 }
 
-/// The text can't be read any further. Everything before it was.
+/// An error that ends parsing.
 #[derive(Debug)]
 pub struct SyntaxError {
+    /// The position of the error.
     pub at: Position,
+    /// The description of the error.
     pub message: String,
 }
 
 impl From<ScanError> for SyntaxError {
     fn from(error: ScanError) -> Self {
         let at = Position::new(error.marker().line(), error.marker().col() + 1);
-        // The parser has a bound of its own, which its look-ahead reaches before ours.
+        // The parser's look-ahead reaches its own depth limit before ours applies.
         let message = match error.info() {
             "recursion limit exceeded" => too_deep(),
             flow if flow.contains("',' or") => {
-                format!("not YAML: {flow}; quote values such as \"${{NAME}}\" inside {{ }} and [ ]")
+                format!(
+                    "invalid YAML: {flow}; quote values such as \"${{NAME}}\" inside {{ }} \
+                     and [ ]"
+                )
             }
-            other => format!("not YAML: {other}"),
+            other => format!("invalid YAML: {other}"),
         };
         Self { at, message }
     }
 }
 
-/// What the next event begins.
+/// The kind of value that [`Reader::enter`] found.
 #[derive(Debug)]
-pub enum Begin {
+pub enum Container {
     /// A mapping; its keys follow.
     Map,
     /// A list; its items follow.
@@ -138,14 +145,14 @@ pub enum Begin {
     Other,
 }
 
-/// Takes one part after another out of a text.
+/// Reads a YAML document one part at a time.
 pub struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
-    held: Option<(Event<'a>, Position)>,
+    peeked: Option<(Event<'a>, Position)>,
     budget: usize,
-    /// What anchors stand for, in a text that may have them.
+    /// The values of the anchors, or `None` if anchors are not allowed.
     anchors: Option<HashMap<usize, Node<'a>>>,
-    /// How many values they have in all.
+    /// The total number of values under anchors.
     anchored: usize,
     nodes_max: usize,
     length: usize,
@@ -156,12 +163,12 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Reads `text` up to its first value; `None` when there is none.
+    /// Advances to the first value of `text`. Returns `None` if there is none.
     pub fn open(text: &'a str) -> Result<Option<Self>, SyntaxError> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut reader = Self {
             parser: Parser::new_from_str(text),
-            held: None,
+            peeked: None,
             budget: NODES_MAX,
             anchors: None,
             anchored: 0,
@@ -174,53 +181,52 @@ impl<'a> Reader<'a> {
             match reader.next()? {
                 (Event::StreamStart | Event::DocumentStart(_) | Event::Nothing, _) => {}
                 (Event::StreamEnd, _) => return Ok(None),
-                held => {
-                    reader.held = Some(held);
+                peeked => {
+                    reader.peeked = Some(peeked);
                     return Ok(Some(reader));
                 }
             }
         }
     }
 
-    /// Takes anchors, aliases and `<<` from here on. What an alias unfolds to counts as if it were
-    /// written out.
+    /// Enables anchors, aliases and `<<`. Expanded aliases count toward the limits.
     pub fn allow_anchors(&mut self) {
         self.anchors = Some(HashMap::new());
     }
 
-    /// The same for files of other programs, which may have tags, too.
+    /// For other programs' files: enables anchors, ignores tags and raises the size limit.
     pub fn allow_all(&mut self) {
         self.allow_anchors();
         self.ignores_tags = true;
         self.nodes_max = self.length.clamp(NODES_MAX, FOREIGN_NODES_MAX);
     }
 
-    /// Steps into a mapping or list, or stays before anything else.
-    pub fn begin(&mut self, errors: &mut Errors) -> Result<(Begin, Position), SyntaxError> {
+    /// Enters a mapping or list. Any other value is left unread.
+    pub fn enter(&mut self, errors: &mut Errors) -> Result<(Container, Position), SyntaxError> {
         let (event, at) = self.next()?;
-        let begin = match &event {
+        let container = match &event {
             Event::MappingStart(anchor, tag) => {
-                decorated(*anchor, tag.is_some(), at, errors);
-                Begin::Map
+                reject_anchor_or_tag(*anchor, tag.is_some(), at, errors);
+                Container::Map
             }
             Event::SequenceStart(anchor, tag) => {
-                decorated(*anchor, tag.is_some(), at, errors);
-                Begin::List
+                reject_anchor_or_tag(*anchor, tag.is_some(), at, errors);
+                Container::List
             }
             _ => {
-                self.held = Some((event, at));
-                Begin::Other
+                self.peeked = Some((event, at));
+                Container::Other
             }
         };
-        Ok((begin, at))
+        Ok((container, at))
     }
 
-    /// Whether the mapping or list stepped into ends here; steps out of it if so.
+    /// Leaves the current mapping or list and returns `true` if it has no more items.
     pub fn ends(&mut self) -> Result<bool, SyntaxError> {
         let (event, at) = self.next()?;
         let ends = matches!(event, Event::MappingEnd | Event::SequenceEnd);
         if !ends {
-            self.held = Some((event, at));
+            self.peeked = Some((event, at));
         }
         Ok(ends)
     }
@@ -231,13 +237,13 @@ impl<'a> Reader<'a> {
         self.tree(0, errors)
     }
 
-    /// The next key of the mapping stepped into; `None` after a fault, its value is skipped.
+    /// The next key of the current mapping, or `None` after an error.
     pub fn key(&mut self, errors: &mut Errors) -> Result<Option<Key<'a>>, SyntaxError> {
         self.budget = self.nodes_max;
         self.pair_key(0, errors)
     }
 
-    /// Passes over the next value without building it.
+    /// Skips the next value without building it.
     pub fn skip(&mut self) -> Result<(), SyntaxError> {
         let mut depth = 0_usize;
         loop {
@@ -253,7 +259,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Insists that nothing but the end follows.
+    /// Fails unless the input ends here.
     pub fn close(&mut self) -> Result<(), SyntaxError> {
         loop {
             let (event, at) = self.next()?;
@@ -261,9 +267,9 @@ impl<'a> Reader<'a> {
                 Event::StreamEnd => return Ok(()),
                 Event::DocumentEnd | Event::Nothing => {}
                 _ => {
-                    let message = "a second document begins here; a config is one document, \
-                                   remove the '---' or split the file";
-                    return Err(broken(at, message));
+                    let message = "multiple YAML documents are not supported; remove the '---' or split \
+                         the file";
+                    return Err(syntax_error(at, message));
                 }
             }
         }
@@ -293,7 +299,12 @@ impl<'a> Reader<'a> {
                 )
             }
             Event::Alias(anchor) => return self.alias(anchor, depth, at, errors),
-            _ => return Err(broken(at, "the text ends where a value should be")),
+            _ => {
+                return Err(syntax_error(
+                    at,
+                    "unexpected end of input; expected a value",
+                ));
+            }
         };
         let node = Node { at, kind };
         if let Some(anchors) = self.anchors.as_mut().filter(|_| anchor > 0) {
@@ -301,7 +312,10 @@ impl<'a> Reader<'a> {
             self.copied.charge(size, self.length, at)?;
             self.anchored += size.values;
             if self.anchored > self.nodes_max {
-                let message = format!("more than {} values under anchors", self.nodes_max);
+                let message = format!(
+                    "anchors contain too many values (limit: {})",
+                    self.nodes_max
+                );
                 return Err(SyntaxError { at, message });
             }
             anchors.insert(anchor, node.clone());
@@ -309,13 +323,13 @@ impl<'a> Reader<'a> {
         Ok(node)
     }
 
-    /// Reports an anchor or a tag that has no place here; true if there was one.
+    /// Reports an anchor or tag that is not allowed here, and returns whether there was one.
     fn is_refused(&self, anchor: usize, tag: bool, at: Position, errors: &mut Errors) -> bool {
         let anchor = if self.anchors.is_some() { 0 } else { anchor };
-        decorated(anchor, tag && !self.ignores_tags, at, errors)
+        reject_anchor_or_tag(anchor, tag && !self.ignores_tags, at, errors)
     }
 
-    /// What an alias stands for.
+    /// Expands an alias.
     fn alias(
         &mut self,
         anchor: usize,
@@ -329,19 +343,19 @@ impl<'a> Reader<'a> {
             return Ok(Node { at, kind });
         };
         let Some(node) = anchors.get(&anchor) else {
-            return Err(broken(
+            return Err(syntax_error(
                 at,
-                "this alias stands inside of what it stands for, or before it",
+                "an alias must come after the end of its anchor's value",
             ));
         };
         let size = node.size();
         if depth + size.depth > DEPTH_MAX {
-            return Err(broken(at, &too_deep()));
+            return Err(syntax_error(at, &too_deep()));
         }
         self.copied.charge(size, self.length, at)?;
         if size.values > self.budget {
             let message = format!(
-                "more than {} values once all aliases are written out",
+                "too many values after expanding aliases (limit: {})",
                 self.nodes_max
             );
             return Err(SyntaxError { at, message });
@@ -370,7 +384,7 @@ impl<'a> Reader<'a> {
             let value = self.tree(depth + 1, errors)?;
             pairs.extend(key.map(|key| (key, value)));
         }
-        drop_doubles(&mut pairs, errors);
+        remove_duplicates(&mut pairs, errors);
         if self.anchors.is_some() {
             merge(&mut pairs);
         }
@@ -385,13 +399,13 @@ impl<'a> Reader<'a> {
         let Node { at, kind } = self.tree(depth + 1, errors)?;
         match kind {
             Kind::Scalar { text, plain: true } if text == "<<" && self.anchors.is_none() => {
-                errors.push(at, format!("'<<' merges an alias, and {ANCHORS}"));
+                errors.push(at, format!("cannot merge with '<<': {ANCHORS}"));
                 Ok(None)
             }
             Kind::Scalar { text, .. } => Ok(Some(Key { at, text })),
             Kind::Refused => Ok(None),
             Kind::List(_) | Kind::Map(_) => {
-                let message = "a key must be text; quote it if it begins with '{' or '['";
+                let message = "a key must be a string; quote it if it starts with '{' or '['";
                 errors.push(at, message.to_owned());
                 Ok(None)
             }
@@ -405,7 +419,7 @@ impl<'a> Reader<'a> {
         }
         if self.budget == 0 {
             let message = format!(
-                "more than {} values in one section or target",
+                "too many values in one section or target (limit: {})",
                 self.nodes_max
             );
             return Err(SyntaxError { at, message });
@@ -415,8 +429,8 @@ impl<'a> Reader<'a> {
     }
 
     fn next(&mut self) -> Result<(Event<'a>, Position), SyntaxError> {
-        if let Some(held) = self.held.take() {
-            return Ok(held);
+        if let Some(peeked) = self.peeked.take() {
+            return Ok(peeked);
         }
         match self.parser.next_event() {
             None => Ok((Event::StreamEnd, Position::START)),
@@ -430,7 +444,7 @@ impl<'a> Reader<'a> {
 }
 
 impl Node<'_> {
-    /// The same without places. Plain text that reads as a number or a boolean is one.
+    /// Converts the node to JSON. Unquoted numbers and booleans keep their types.
     pub fn into_value(self) -> Value {
         match self.kind {
             Kind::Scalar { text, plain: false } => Value::from(text),
@@ -504,7 +518,7 @@ impl Size {
     }
 }
 
-/// Puts the pairs of mappings under `<<` beside the others, unless they are given there.
+/// Merges the mappings under `<<` into `pairs`. Existing keys take precedence.
 fn merge<'a>(pairs: &mut Vec<(Key<'a>, Node<'a>)>) {
     let Some(at) = pairs.iter().position(|(key, _)| key.text == "<<") else {
         return;
@@ -525,13 +539,13 @@ fn merge<'a>(pairs: &mut Vec<(Key<'a>, Node<'a>)>) {
     }
 }
 
-const ANCHORS: &str = "an anchor or an alias has no place here; write the value out";
+const ANCHORS: &str = "anchors and aliases are not allowed here; use the value itself";
 
 fn too_deep() -> String {
-    format!("nested deeper than {DEPTH_MAX} levels; flatten it")
+    format!("nested deeper than {DEPTH_MAX} levels; reduce the nesting")
 }
 
-fn broken(at: Position, message: &str) -> SyntaxError {
+fn syntax_error(at: Position, message: &str) -> SyntaxError {
     SyntaxError {
         at,
         message: message.to_owned(),
@@ -542,20 +556,21 @@ fn refuse_if(refused: bool, kind: Kind<'_>) -> Kind<'_> {
     if refused { Kind::Refused } else { kind }
 }
 
-/// Reports an anchor or a tag; true if there was one.
-fn decorated(anchor: usize, tag: bool, at: Position, errors: &mut Errors) -> bool {
+/// Reports an anchor or tag, and returns whether there was one.
+fn reject_anchor_or_tag(anchor: usize, tag: bool, at: Position, errors: &mut Errors) -> bool {
     if anchor > 0 {
         errors.push(at, ANCHORS.to_owned());
     }
     if tag {
-        let message = "tags ('!…') are not supported; remove it, and quote what begins with '!'";
+        let message =
+            "YAML tags are not supported; remove the tag, or quote a value that starts with '!'";
         errors.push(at, message.to_owned());
     }
     anchor > 0 || tag
 }
 
-/// Reports every key that an earlier one equals, and drops its value.
-fn drop_doubles(pairs: &mut Vec<(Key<'_>, Node<'_>)>, errors: &mut Errors) {
+/// Reports and removes duplicate keys, keeping the first.
+fn remove_duplicates(pairs: &mut Vec<(Key<'_>, Node<'_>)>, errors: &mut Errors) {
     let mut order: Vec<usize> = (0..pairs.len()).collect();
     order.sort_by(|&a, &b| pairs[a].0.text.cmp(&pairs[b].0.text));
     let mut earlier: Vec<Option<Position>> = vec![None; pairs.len()];
@@ -568,16 +583,14 @@ fn drop_doubles(pairs: &mut Vec<(Key<'_>, Node<'_>)>, errors: &mut Errors) {
     pairs.retain(|(key, _)| match earlier.next().flatten() {
         None => true,
         Some(first) => {
-            errors.push(key.at, given_twice(&key.text, first));
+            errors.push(key.at, duplicate_key(&key.text, first));
             false
         }
     });
 }
 
-/// The message for a key that is given twice.
-pub fn given_twice(key: &str, first: Position) -> String {
-    format!(
-        "key {} is given twice, first at {first}; keep one",
-        shown(key)
-    )
+/// The error for a duplicate key.
+pub fn duplicate_key(key: &str, first: Position) -> String {
+    let key = quote(key);
+    format!("duplicate key {key} (first defined at {first}); remove one")
 }

@@ -1,22 +1,20 @@
-//! A YAML file to a [`Config`], with every mistake in it named at its line and column.
+//! Parses a node's YAML config into a [`Config`] and reports every error with its position.
 //!
-//! Start reading at [`parse`]. A file of 100,000 targets is never a tree in memory: sections
-//! are read one by one, targets one by one (`config/yaml.rs`). `${ENV}` is expanded where a
-//! value is typed and only verified where it is text of a probe, which keeps it unexpanded, so
-//! that secrets never travel (`probe/prepare.rs`). Relative file names start at the working
-//! directory of the process. [`target_to_json`] goes the other way.
-//! Does not know what is done with a config.
+//! Start at [`parse`]. Sections and targets are parsed one at a time, so a large file is never in
+//! memory as a tree. `${ENV}` is expanded in typed values. In probe settings it is validated but
+//! kept, so that secrets are never replicated. Relative paths are resolved against the working
+//! directory.
 
-pub mod begin;
-mod building;
-mod folder;
+mod api_access;
+mod builder;
+mod directory;
 #[doc(hidden)]
 pub mod fuzz;
-mod readers;
-mod remarks;
-pub mod sections;
+mod lint;
+mod sections;
 pub mod secured;
 pub mod shared;
+mod startup;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +22,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use config_reader::error::ConfigError;
+use config_reader::error::{ConfigError, Position};
+use config_reader::expand::process_env;
 use config_reader::secret::Secret;
 use discovery::config::Discovery;
 use health::{Cause, Definition, Targets};
@@ -33,80 +32,79 @@ use notify::Alerting;
 use probes::blackbox::modules::Modules;
 use transport::{Address, Keyring};
 
-use building::parse_all;
+use builder::parse_all;
 use secured::Secured;
 
-pub use begin::{Rest, begin};
-pub use readers::Readers;
-pub use sections::check_node_name;
-pub use sections::check_seat;
+pub use api_access::Readers;
+pub use sections::{check_node_name, check_seat};
 pub use shared::SharedSections;
+pub use startup::{Rest, begin};
 
-/// What a node does, as its config file says.
+/// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Who this node is.
+    /// The `node` section.
     pub node: Node,
-    /// Where the API listens and who may write.
+    /// The `api` section.
     pub api: Api,
-    /// The other nodes, and how they are spoken to.
+    /// The `cluster` section.
     pub cluster: Cluster,
-    /// What `/metrics` says of targets.
+    /// The `metrics` section.
     pub metrics: Metrics,
-    /// How `/probe` asks; without them nobody can ask there.
+    /// The modules of `/probe`, which is disabled without them.
     pub probe_modules: Option<Arc<Modules>>,
-    /// Who is told of what.
+    /// The `alerts` and `maintenance` sections.
     pub alerting: Alerting,
-    /// Where more targets are found; `None` without `discover`: the file says nothing of them then.
+    /// The discovery sources, or `None` if the file has no `discover` section.
     pub discover: Option<Arc<[Discovery]>>,
     /// `alerts`, `maintenance` and `discover` in the form that is replicated.
     pub shared: SharedSections,
-    /// What to check, in the order of the file; every name once.
+    /// The targets in file order. Their names are unique.
     pub targets: Vec<Arc<Definition>>,
-    /// The hash of `defaults`, `discover` and `targets` as written, whatever their order; `None` without
-    /// `targets`: the file says nothing of them then.
+    /// An order-independent hash of the unexpanded `defaults`, `discover` and `targets`, or `None`
+    /// if the file has no `targets` section.
     pub targets_written: Option<u64>,
-    /// The file says nothing at all.
+    /// Whether the file has no sections.
     pub is_blank: bool,
 }
 
-/// Who a node is.
+/// The identity and capabilities of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     /// Unique in the cluster; see [`check_node_name`]. Default: the machine's host name.
     pub name: Arc<str>,
-    /// Where it stands; opinions are asked of other zones first. Default empty: no zone.
+    /// The failure domain. Nodes in other zones are preferred for confirmations. Default: none.
     pub zone: Arc<str>,
     /// Its share of the targets relative to other nodes. Default 1; 1 to 1000.
     pub weight: u32,
-    /// Whether it runs the programs of `exec` targets. Default false: whoever writes the config of
-    /// one node could run programs on all.
+    /// Whether the node runs `exec` targets. Default false, because write access to one node's
+    /// config would otherwise allow running programs on every node.
     pub exec: bool,
 }
 
-/// The API and its page.
+/// The settings of the HTTP API and web UI.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Api {
     /// Default 127.0.0.1:7717.
     pub listen: SocketAddr,
-    /// Where people find the page, for links in alerts. Default: where it listens.
+    /// The external URL, for links in notifications. Default: the listen address.
     pub url: Option<Arc<str>>,
-    /// Needed for writes; without one every write is refused.
+    /// The token for writes. Without one, every write is rejected.
     pub token: Option<Secret>,
-    /// What a reader must show; without it everybody may read.
+    /// The credentials for reads. Without them, reads are public.
     pub readers: Option<Readers>,
-    /// The certificate that the port answers with; without one it speaks plain HTTP.
+    /// The server certificate. Without one, the API uses plain HTTP.
     pub secured: Option<Secured>,
     /// Addresses that API-made targets may reach although they are denied by default.
     pub allow_targets: Vec<IpNet>,
 }
 
-/// What `/metrics` says of targets.
+/// The settings of `/metrics`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metrics {
-    /// Whether it has lines for every target. Default true.
+    /// Whether to export series for each target. Default true.
     pub per_target: bool,
-    /// Which labels of a target its state carries. Default none.
+    /// The target labels to add to the state series. Default none.
     pub labels: Vec<Box<str>>,
 }
 
@@ -119,27 +117,27 @@ impl Default for Metrics {
     }
 }
 
-/// The other nodes, and how they are spoken to.
+/// The settings of cluster membership and transport.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
-    /// Where the cluster port listens; none means that this node is alone.
+    /// The address of the cluster port, or `None` for a standalone node.
     pub listen: Option<SocketAddr>,
-    /// Where others may be found; looked up anew at each try. Default none: others find this one.
+    /// The seed addresses, which are resolved again for each attempt. Default none.
     pub join: Vec<Address>,
-    /// The keys of `key_file`; plain without one.
+    /// The keys from `key_file`. Without keys, traffic is not encrypted.
     pub keyring: Keyring,
-    /// Nodes with another label are not heard. Default empty; at most 200 characters.
+    /// Nodes with a different label are ignored. Default empty; at most 200 characters.
     pub label: Box<str>,
 }
 
 impl Api {
-    /// Where the API listens unless told otherwise.
+    /// The default listen address.
     pub const LISTEN: SocketAddr =
         SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 7717);
 }
 
 impl Default for Config {
-    /// What a node without a file does: nothing but answer on loopback.
+    /// The config of a node without a file: no targets, and the API on loopback.
     fn default() -> Self {
         Self {
             node: Node {
@@ -170,7 +168,7 @@ impl Default for Config {
 }
 
 impl Config {
-    /// What concerns all nodes, as the node takes it in; the targets go with it.
+    /// Returns the cluster-wide parts of the config, moving the targets out of it.
     pub fn take_file(&mut self, cause: Cause) -> health::File {
         let definitions = std::mem::take(&mut self.targets);
         health::File {
@@ -183,49 +181,43 @@ impl Config {
         }
     }
 
-    /// What is no mistake, but worth a look: targets that no sink hears of, and when windows open.
+    /// Warnings about likely errors, and the next start times of the maintenance windows.
     #[must_use]
     pub fn remarks(&self, now: base::Wall) -> Vec<String> {
         let lists = self.discover.as_deref();
         let has_lists = lists.is_some_and(|lists| !lists.is_empty());
-        remarks::remarks(&self.alerting, &self.targets, has_lists, now)
+        lint::warnings(&self.alerting, &self.targets, has_lists, now)
     }
 }
 
-/// Reads the file at `path`, or all files of a folder, with the variables of this process.
+/// Loads a file, or all files of a directory, with the environment of this process.
 ///
-/// A file that can't be read is one fault at 1:1.
+/// An unreadable file is reported as an error at 1:1.
 pub fn load(path: &Path) -> Result<Config, Vec<ConfigError>> {
-    let files = folder::read(path)?;
-    parse_all(&borrowed(&files), &|name| std::env::var(name).ok(), &|| {})
+    let files = directory::read(path)?;
+    parse_all(&borrowed(&files), &process_env, &|| {})
 }
 
-/// The same, but for a file in which nothing stands: it is being written, or was lost, and what it had
-/// would be taken away.
+/// Like [`load`], but rejects an empty file. It is probably being written, and loading it would
+/// remove its targets.
 pub fn load_unless_emptied(path: &Path) -> Result<Config, Vec<ConfigError>> {
-    let files = folder::read(path)?;
+    let files = directory::read(path)?;
     let blank = files.iter().filter(|(_, text)| text.trim().is_empty());
-    let errors = blank.map(|(file, _)| ConfigError {
-        file: file.as_str().into(),
-        line: 1,
-        column: 1,
-        message: EMPTIED.to_owned(),
-    });
+    let errors = blank.map(|(file, _)| ConfigError::new(&**file, Position::START, EMPTIED));
     let errors: Vec<ConfigError> = errors.collect();
     if !errors.is_empty() {
         return Err(errors);
     }
-    parse_all(&borrowed(&files), &|name| std::env::var(name).ok(), &|| {})
+    parse_all(&borrowed(&files), &process_env, &|| {})
 }
 
-/// What is wrong with a file in which nothing stands.
-pub const EMPTIED: &str =
-    "the file is empty; to take every target away on purpose, write `targets: []`";
+/// The error for an empty file.
+pub const EMPTIED: &str = "the file is empty; to remove all targets, set `targets: []`";
 
-/// The config that `text` describes, or every mistake in it; `file` names it in messages.
+/// Parses `text`, which errors refer to as `file`. Empty text yields the default config.
 ///
-/// An empty text gives the default. At most [`ERRORS_MAX`] mistakes are listed, and then one
-/// that says how many more there are.
+/// At most [`ERRORS_MAX`](config_reader::error::ERRORS_MAX) errors are listed, followed by the
+/// number of omitted ones.
 pub fn parse(
     file: &str,
     text: &str,

@@ -1,28 +1,26 @@
-//! Every section of a config but the targets: node, api, cluster, metrics, defaults.
-//!
-//! Each function fills what its section gives and leaves the rest at its default.
+//! The `node`, `api`, `cluster` and `metrics` sections. Absent keys keep their defaults.
 
 use std::sync::Arc;
 
 use config_reader::decode::{Decoder, Env, Fields, narrow};
-use config_reader::error::shown;
+use config_reader::error::quote;
 use config_reader::secret::Secret;
 use config_reader::values::network;
-use config_reader::yaml::{Begin, Node as Tree, Reader, SyntaxError};
+use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError};
 use health::ClusterConfig;
 use probes::target::defaults::{Defaults, defaults};
 use transport::{Address, Keyring, KeyringError};
 
 use crate::{Api, Cluster, Metrics, Node};
 
-/// Keys of `cluster` that a later version knows.
+/// Keys of `cluster` that are reserved for future versions.
 const LATER_CLUSTER: [&str; 2] = ["advertise", "drain_timeout"];
-/// Addresses that `join` names at most.
+/// The maximum number of addresses in `join`.
 const JOIN_MAX: usize = 256;
-/// Characters of a cluster's label at most.
+/// The maximum length of the cluster label in characters.
 const LABEL_MAX: usize = 200;
 
-/// The name that this machine gives itself, as far as it can name a node.
+/// The machine's host name, or `node` if that is not a valid node name.
 pub(crate) fn host_name() -> Arc<str> {
     let system = rustix::system::uname();
     let name = system.nodename().to_string_lossy();
@@ -32,31 +30,34 @@ pub(crate) fn host_name() -> Arc<str> {
     }
 }
 
-/// Whether a node, or its zone, can have this name: 1 to 200 characters, none of them a
-/// space, a control character or one of `,=@`, which separate names on the command line.
+/// Validates a node or zone name: 1 to 200 characters, without whitespace, control characters or
+/// `,=@`, which separate names on the command line.
 pub fn check_node_name(name: &str) -> Result<(), String> {
     let characters = name.chars().count();
     if !(1..=200).contains(&characters) {
         return Err(format!(
-            "a node's name or zone has 1 to 200 characters, this one has {characters}"
+            "a node name or zone must have 1 to 200 characters, not {characters}"
         ));
     }
     if name.contains(|c: char| c.is_whitespace() || c.is_control() || ",=@".contains(c)) {
-        return Err("a node's name or zone has no spaces and none of ',', '=', '@'".to_owned());
+        return Err(
+            "a node name or zone must not contain whitespace, control characters, ',', '=' or '@'"
+                .to_owned(),
+        );
     }
     Ok(())
 }
 
-/// Whether a node among others can have this name and stand in this zone: both travel in every packet.
+/// Applies the stricter length limits of a cluster, where every packet carries the name and zone.
 pub fn check_seat(node: &Node) -> Result<(), String> {
     let bounded = [
         ("name", &node.name, ClusterConfig::NAME_MAX),
         ("zone", &node.zone, ClusterConfig::ZONE_MAX),
     ];
-    for (key, text, longest) in bounded {
-        if text.len() > longest {
+    for (key, text, limit) in bounded {
+        if text.len() > limit {
             return Err(format!(
-                "node.{key} has {} bytes, at most {longest} in a cluster",
+                "node.{key} has {} bytes (limit in a cluster: {limit}); shorten it",
                 text.len()
             ));
         }
@@ -64,18 +65,18 @@ pub fn check_seat(node: &Node) -> Result<(), String> {
     Ok(())
 }
 
-pub fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
+pub(crate) fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
     let Some(mut fields) = decoder.fields("'node'", tree) else {
         return;
     };
-    let word = |r: &mut Decoder<'_>, key: &str, node: &Tree<'_>| -> Option<Arc<str>> {
+    let node_name = |r: &mut Decoder<'_>, key: &str, node: &Tree<'_>| -> Option<Arc<str>> {
         let text = r.expanded(key, node)?;
         r.value(node.at, check_node_name(&text))?;
         Some(text.into())
     };
-    let name = fields.read(decoder, "name", word);
-    let zone = fields.read(decoder, "zone", word);
-    let weight = fields.read(decoder, "weight", |r, k, n| r.whole(k, n, 1..=1_000));
+    let name = fields.read(decoder, "name", node_name);
+    let zone = fields.read(decoder, "zone", node_name);
+    let weight = fields.read(decoder, "weight", |r, k, n| r.integer(k, n, 1..=1_000));
     let exec = fields.read(decoder, "exec", Decoder::boolean);
     fields.finish(decoder, &[]);
     node.name = name.unwrap_or_else(|| Arc::clone(&node.name));
@@ -92,19 +93,20 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
     api.token = token(decoder, &mut fields);
     let url = fields.read(decoder, "url", |r, k, n| {
         let text = r.expanded(k, n)?;
-        // As a browser writes it: what it holds stands in links as it is.
+        // The normalized form is safe to embed in links.
         let parsed = url::Url::parse(&text).ok();
         let parsed = parsed.filter(|url| matches!(url.scheme(), "http" | "https"));
         let parsed = parsed.filter(|url| url.query().is_none() && url.fragment().is_none());
-        let message = "'url' is where people find the page, such as https://status.example.org";
+        let message = "'url' must be an http:// or https:// URL without a query or fragment, such as \
+             https://status.example.org";
         let url = parsed.map(|url| url.as_str().trim_end_matches('/').into());
         r.value(n.at, url.ok_or_else(|| message.to_owned()))
     });
     if let Some(node) = fields.take("read") {
-        api.readers = crate::readers::read(decoder, node);
+        api.readers = crate::api_access::read(decoder, node);
     }
     if let Some(node) = fields.take("tls") {
-        api.secured = crate::readers::secured(decoder, node);
+        api.secured = crate::api_access::secured(decoder, node);
     }
     if let Some(node) = fields.take("allow_targets") {
         for item in decoder.list("allow_targets", node).unwrap_or_default() {
@@ -116,13 +118,14 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
     api.url = url;
 }
 
-/// The secret of `token` or `token_file`, fetched now: it is this node's own.
+/// Resolves `token` or `token_file` immediately, because the token is never replicated.
 fn token(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Secret> {
     let (source, at) =
         config_reader::values::secret_source(decoder, fields, "token", "token_file")?;
     let secret = decoder.resolved(at, &source)?;
     let printable = secret.expose().bytes().all(|b| b.is_ascii_graphic());
-    let message = "the token must be printable ASCII without spaces; a header carries it";
+    let message =
+        "the token must be printable ASCII without spaces, because it is sent in a header";
     decoder.value(at, printable.then_some(secret).ok_or(message.to_owned()))
 }
 
@@ -154,7 +157,7 @@ fn join(decoder: &mut Decoder<'_>, node: Tree<'_>) -> Vec<Address> {
     }
     if found.len() > JOIN_MAX {
         let message = format!(
-            "'join' names {} addresses, more than {JOIN_MAX}; a few that are mostly up are enough",
+            "'join' has {} addresses (limit: {JOIN_MAX}); a few reliable nodes are enough",
             found.len()
         );
         decoder.error(at, message);
@@ -162,12 +165,11 @@ fn join(decoder: &mut Decoder<'_>, node: Tree<'_>) -> Vec<Address> {
     found
 }
 
-/// The keys in a file, fetched now: they are this node's own.
 fn keyring(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<Keyring> {
     let path = decoder.expanded(key, node)?;
     let ring = Keyring::load(&path).map_err(|error| match error {
         KeyringError::Unreadable(error) => error.to_string(),
-        other => format!("key file {}: {other}", shown(&path)),
+        other => format!("key file {}: {other}", quote(&path)),
     });
     decoder.value(node.at, ring)
 }
@@ -175,7 +177,8 @@ fn keyring(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<Keyr
 fn label(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<Box<str>> {
     let text = decoder.expanded(key, node)?;
     let fits = text.chars().count() <= LABEL_MAX && !text.contains(char::is_control);
-    let message = format!("'label' has at most {LABEL_MAX} characters and no control characters");
+    let message =
+        format!("'label' must have at most {LABEL_MAX} characters and no control characters");
     decoder.value(node.at, fits.then(|| text.into()).ok_or(message))
 }
 
@@ -194,9 +197,8 @@ pub(crate) fn metrics(decoder: &mut Decoder<'_>, tree: Tree<'_>, metrics: &mut M
     metrics.per_target = given.unwrap_or(metrics.per_target);
 }
 
-/// The defaults of a text that names its targets first.
-///
-/// Mistakes are left to the reading that gets there.
+/// Looks ahead for `defaults` in a file that lists its targets first. Errors are ignored here,
+/// because the main pass reports them.
 pub(crate) fn defaults_ahead(text: &str, env: Env<'_>) -> Defaults {
     let mut decoder = Decoder::new(env);
     match find_defaults(text, &mut decoder) {
@@ -214,14 +216,14 @@ fn find_defaults<'a>(
         return Ok(None);
     };
     reader.allow_anchors();
-    if !matches!(reader.begin(errors)?, (Begin::Map, _)) {
+    if !matches!(reader.enter(errors)?, (Container::Map, _)) {
         return Ok(None);
     }
     while !reader.ends()? {
         match reader.key(errors)? {
             Some(key) if key.text == "defaults" => return reader.node(errors).map(Some),
             Some(key) if key.text == "targets" => reader.skip()?,
-            // It may hold what the defaults use.
+            // Other sections may define anchors that the defaults use.
             Some(_) | None => drop(reader.node(errors)?),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! An item is replicated as its YAML tree, with aliases resolved and variables unexpanded. A value
 //! that may be a literal secret is replaced by a fingerprint, which only a node with the same value
-//! in its own file can resolve. Does not know which items are in effect.
+//! in its own file can resolve.
 
 mod literals;
 #[cfg(test)]
@@ -23,7 +23,9 @@ use probes::target::defaults::{self, Defaults};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+/// The name of the `alerts` section.
 pub const ALERTS: &str = "alerts";
+/// The name of the `discover` section.
 pub const DISCOVER: &str = "discover";
 
 /// The cluster-wide sections of this node's file.
@@ -45,8 +47,11 @@ impl fmt::Debug for SharedSections {
 /// An item with this node's variables and secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolved {
+    /// An item of `alerts`.
     Sink(Box<Way>),
+    /// An item of `maintenance`.
     Window(Box<Window>),
+    /// An item of `discover`.
     List(Box<Discovery>),
 }
 
@@ -228,7 +233,7 @@ impl SharedSections {
                 .pop()
                 .map(Box::new)
                 .map(Resolved::Window),
-            DISCOVER => discovery::config::read(&mut decoder, list, defaults)
+            DISCOVER => discovery::config::read(&mut decoder, list, defaults, &[])
                 .pop()
                 .map(Box::new)
                 .map(Resolved::List),

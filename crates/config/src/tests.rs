@@ -1,17 +1,13 @@
-//! What a config file promises, from the outside: text in, config or faults out.
-//!
-//! `faults.rs` holds the table of mistakes, `hostile.rs` what nobody writes in good faith,
-//! `round_trip.rs` the way to JSON and back.
+//! Tests of config parsing, from text to a config or its errors.
 
 mod cluster;
-#[cfg(test)]
 mod discover;
-mod faults;
+mod errors;
 mod golden;
-mod good;
 mod hostile;
-mod remarks;
+mod lint;
 mod round_trip;
+mod valid;
 
 use crate::*;
 
@@ -33,23 +29,23 @@ fn read(text: &str) -> Result<Config, Vec<ConfigError>> {
     parse("c.yaml", text, &env)
 }
 
-/// The config of a text without mistakes.
-fn good(text: &str) -> Config {
-    read(text).unwrap_or_else(|faults| panic!("{text}\n{faults:#?}"))
+/// Parses a valid config.
+fn valid(text: &str) -> Config {
+    read(text).unwrap_or_else(|errors| panic!("{text}\n{errors:#?}"))
 }
 
-/// The faults of a text as `line:column: message`.
-fn faults(text: &str) -> Vec<String> {
-    let Err(faults) = read(text) else {
-        panic!("no fault in:\n{text}");
+/// The errors of an invalid config, as `line:column: message`.
+fn errors(text: &str) -> Vec<String> {
+    let Err(errors) = read(text) else {
+        panic!("no error in:\n{text}");
     };
-    let line = |fault: &ConfigError| format!("{}:{}: {}", fault.line, fault.column, fault.message);
-    faults.iter().map(line).collect()
+    let line = |error: &ConfigError| format!("{}:{}: {}", error.line, error.column, error.message);
+    errors.iter().map(line).collect()
 }
 
 /// The only target of a text: `item` is what follows the name.
 fn target(item: &str) -> Definition {
-    let config = good(&format!("targets:\n- name: t\n{item}"));
+    let config = valid(&format!("targets:\n- name: t\n{item}"));
     assert_eq!(config.targets.len(), 1);
     (*config.targets[0]).clone()
 }

@@ -4,7 +4,8 @@ use std::fmt;
 
 use health::redact::{self, HIDDEN, is_sensitive};
 
-use crate::config::{Found, Service, Template};
+use crate::config::Template;
+use crate::source::ListedTarget;
 
 /// A shorter password is not searched for on its own, because it would match ordinary text.
 const SEARCHED_MIN: usize = 6;
@@ -39,7 +40,7 @@ pub(crate) struct Credentials(Vec<(String, &'static str)>);
 
 impl Credentials {
     /// Collects them from an entry before and after relabeling.
-    pub(crate) fn of(versions: [&Found; 2]) -> Self {
+    pub(crate) fn of(versions: [&ListedTarget; 2]) -> Self {
         let mut secrets = Vec::new();
         for found in versions {
             let urls = found.labels.values().filter(|value| value.contains("://"));
@@ -67,23 +68,17 @@ impl Credentials {
     /// A label value or error message without these credentials.
     pub(crate) fn remove(&self, text: &str) -> String {
         let secrets = self.0.iter();
-        secrets.fold(hide_query(text), |text, (secret, shown)| {
-            text.replace(secret, shown)
+        secrets.fold(hide_query(text), |text, (secret, replacement)| {
+            text.replace(secret, replacement)
         })
     }
 }
 
-impl fmt::Debug for Found {
+impl fmt::Debug for ListedTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Found")
+        f.debug_tuple("ListedTarget")
             .field(&redact::url(&self.address))
             .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Service {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Service").finish_non_exhaustive()
     }
 }
 

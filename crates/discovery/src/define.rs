@@ -1,39 +1,40 @@
-//! What was found as definitions: the address is put where the kind of probe wants it.
+//! Converts listed targets to definitions by combining each address with the source's template.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config_reader::decode::{Decoder, Env};
-use config_reader::error::{Errors, Position, shown};
+use config_reader::error::{Position, quote};
 use config_reader::yaml::{Key, Kind, Node};
 use health::Definition;
 use probes::discovered::Discovered;
 use probes::target;
 
-use crate::config::{Discovery, FOUND_BY, Found, MODULE, Probe, Template};
+use crate::config::{Discovery, FOUND_BY, MODULE, Probe, Template};
 use crate::credentials::{Credentials, userinfo, without_credentials};
 use crate::relabel::is_for_blackbox;
+use crate::source::ListedTarget;
 
 impl Discovery {
-    /// The definitions of what a list has, and what is wrong with the rest. Who is named twice
-    /// counts once.
+    /// Returns the definitions of the valid targets, and an error for each invalid one. Identical
+    /// duplicates count once.
     pub fn define(
         &self,
-        found: &BTreeSet<Found>,
+        found: &BTreeSet<ListedTarget>,
         env: Env<'_>,
     ) -> (BTreeMap<Arc<str>, Definition>, Vec<String>) {
         let mut decoder = Decoder::new(env);
         let mut defined = BTreeMap::new();
-        let mut wrong = Vec::new();
+        let mut errors = Vec::new();
         let mut variants: BTreeMap<String, BTreeMap<String, usize>> = BTreeMap::new();
         for listed in found {
-            let Some(one) = &self.template.relabelled(listed) else {
+            let Some(relabeled) = &self.template.relabel(listed) else {
                 continue;
             };
-            let credentials = Credentials::of([listed, one]);
+            let credentials = Credentials::of([listed, relabeled]);
             // Only values that relabeling made, and URLs, can hold a copy of the credentials.
-            let labels = one.labels.iter().map(|(label, value)| {
+            let labels = relabeled.labels.iter().map(|(label, value)| {
                 let is_plain =
                     listed.labels.get(label) == Some(value) && !value.contains(['@', '?']);
                 let value = if is_plain {
@@ -43,60 +44,60 @@ impl Discovery {
                 };
                 (label.clone(), value)
             });
-            let mut public = Found {
-                address: without_credentials(&one.address),
+            let mut public = ListedTarget {
+                address: without_credentials(&relabeled.address),
                 labels: labels.collect(),
             };
             // Addresses that differ only in their credentials remain separate targets.
             let known = variants.entry(public.address.clone()).or_default();
             let next = known.len() + 1;
-            if let number @ 2.. = *known.entry(one.address.clone()).or_insert(next) {
+            if let number @ 2.. = *known.entry(relabeled.address.clone()).or_insert(next) {
                 public.address = format!("{} ({number})", public.address);
             }
-            let name = self.template.title(&self.name, &public);
-            let target = self
-                .template
-                .target(&mut decoder, &self.name, &public, &Place::of(one));
+            let name = self.template.target_name(&self.name, &public);
+            let target =
+                self.template
+                    .target(&mut decoder, &self.name, &public, &Address::of(relabeled));
             let networks = self.networks.clone();
             match target.map(|target| Definition { networks, ..target }) {
                 Ok(definition) => match defined.get(&*name) {
                     None => drop(defined.insert(name.into(), definition)),
                     Some(first) if *first == definition => {}
-                    Some(_) => wrong.push(format!(
-                        "{} is listed again with other labels: only the first counts",
-                        shown(&name)
+                    Some(_) => errors.push(format!(
+                        "duplicate target {} with different labels; only the first is used",
+                        quote(&name)
                     )),
                 },
-                Err(why) => {
-                    let why = credentials.remove(&why);
-                    wrong.push(format!("{}: {why}", shown(&public.address)));
+                Err(error) => {
+                    let error = credentials.remove(&error);
+                    errors.push(format!("{}: {error}", quote(&public.address)));
                 }
             }
         }
-        (defined, wrong)
+        (defined, errors)
     }
 }
 
 impl Template {
-    /// Tries every probe with some address, so that mistakes are told where they stand.
+    /// Builds every probe for a sample address, so that errors are reported when the config loads.
     pub(crate) fn check(&self, decoder: &mut Decoder<'_>, name: &str) {
         let modules = self.probes.keys().map(|module| Some(&**module));
         for module in modules.chain(self.probe.is_some().then_some(None)) {
             let label = |module: &str| (MODULE.to_owned(), module.to_owned());
-            let sample = Found {
+            let sample = ListedTarget {
                 address: "target.example:443".to_owned(),
                 labels: module.map(label).into_iter().collect(),
             };
-            match self.tree(name, &sample, &Place::of(&sample)) {
+            match self.tree(name, &sample, &Address::of(&sample)) {
                 Ok(tree) => drop(target::item(decoder, tree, &self.defaults)),
-                Err(why) => decoder.error(self.at, why),
+                Err(error) => decoder.error(self.at, error),
             }
         }
     }
 
-    /// The target as the rules leave it; none if they drop it. What they would ask of
-    /// blackbox_exporter is asked of the target itself.
-    fn relabelled(&self, found: &Found) -> Option<Found> {
+    /// Applies the relabeling rules; `None` if they drop the target. If they point to
+    /// blackbox_exporter, the result is the target that the exporter would probe.
+    fn relabel(&self, found: &ListedTarget) -> Option<ListedTarget> {
         let is_plain = |label: &String| !label.starts_with("__");
         if self.rules.is_empty() && found.labels.keys().all(is_plain) {
             return Some(found.clone());
@@ -105,15 +106,15 @@ impl Template {
         labels.insert("__address__".to_owned(), found.address.clone());
         let mut labels = crate::relabel::relabel(labels, &self.rules)?;
         let address = labels.get("__address__").cloned();
-        let asked = labels.get("__param_target").cloned().or(address)?;
+        let target = labels.get("__param_target").cloned().or(address)?;
         if is_for_blackbox(&labels) {
             if let Some(module) = labels.remove("__param_module") {
                 labels.insert(MODULE.to_owned(), module);
             }
             labels.retain(|label, _| is_plain(label));
         }
-        Some(Found {
-            address: asked,
+        Some(ListedTarget {
+            address: target,
             labels,
         })
     }
@@ -122,58 +123,63 @@ impl Template {
         &self,
         decoder: &mut Decoder<'_>,
         name: &str,
-        found: &Found,
-        place: &Place<'_>,
+        found: &ListedTarget,
+        address: &Address<'_>,
     ) -> Result<Definition, String> {
-        let tree = self.tree(name, found, place)?;
+        let tree = self.tree(name, found, address)?;
         if let (_, Some(definition)) = target::item(decoder, tree, &self.defaults) {
             return Ok(definition);
         }
-        let errors = std::mem::take::<Errors>(&mut decoder.errors).into_sorted("");
-        let messages: Vec<String> = errors.into_iter().map(|fault| fault.message).collect();
+        let errors = std::mem::take(&mut decoder.errors).into_sorted("");
+        let messages: Vec<String> = errors.into_iter().map(|error| error.message).collect();
         Err(messages.join("; "))
     }
 
-    /// The probe that the target's label chooses among several.
-    fn module<'f>(&self, found: &'f Found) -> Option<&'f str> {
+    /// The value of the `module` label, if the source has several probes.
+    fn module<'f>(&self, found: &'f ListedTarget) -> Option<&'f str> {
         let module = found.labels.get(MODULE).filter(|_| !self.probes.is_empty());
         module.map(String::as_str)
     }
 
-    /// What people call the target: one address may be asked in several ways.
-    fn title(&self, name: &str, found: &Found) -> String {
+    /// The target's name. It includes the module, because one address may have several probes.
+    fn target_name(&self, name: &str, found: &ListedTarget) -> String {
         let label = self.name_from.as_ref();
         let label = label.and_then(|label| found.labels.get(&**label));
-        let called = label.unwrap_or(&found.address);
+        let label_or_address = label.unwrap_or(&found.address);
         match self.module(found) {
-            Some(module) => format!("{name}/{module}/{called}"),
-            None => format!("{name}/{called}"),
+            Some(module) => format!("{name}/{module}/{label_or_address}"),
+            None => format!("{name}/{label_or_address}"),
         }
     }
 
-    /// The target as it would stand in `targets`.
-    fn tree(&self, name: &str, found: &Found, place: &Place<'_>) -> Result<Node<'_>, String> {
+    /// The target as an item of `targets`.
+    fn tree(
+        &self,
+        name: &str,
+        found: &ListedTarget,
+        address: &Address<'_>,
+    ) -> Result<Node<'_>, String> {
         let at = self.at;
         let probe = match self.module(found) {
             Some(module) => self.probes.get(module).ok_or_else(|| {
                 format!(
-                    "its label 'module' is {}, which 'probes' lacks",
-                    shown(module)
+                    "label 'module' is {}, which is not a key of 'probes'",
+                    quote(module)
                 )
             })?,
             None => self
                 .probe
                 .as_ref()
-                .ok_or("it has no label 'module', and there is no 'probe' for such")?,
+                .ok_or("the target has no 'module' label and the source has no default 'probe'")?,
         };
         let key = |text: &'static str| Key {
             at,
             text: Cow::Borrowed(text),
         };
-        let title = self.title(name, found);
+        let target_name = self.target_name(name, found);
         let mut pairs = vec![
-            (key("name"), literal(at, &title)),
-            (probe.kind.clone(), probe.aim(place)?),
+            (key("name"), literal(at, &target_name)),
+            (probe.kind.clone(), probe.with_address(address)?),
             (key("labels"), self.labels(name, found)),
         ];
         let keys = self
@@ -188,8 +194,8 @@ impl Template {
         Ok(Node { at, kind })
     }
 
-    /// The item's labels and the list's, which come first; those for Prometheus alone stay out.
-    fn labels(&self, name: &str, found: &Found) -> Node<'_> {
+    /// The target's labels, which override the source's. Internal `__` labels are dropped.
+    fn labels(&self, name: &str, found: &ListedTarget) -> Node<'_> {
         let at = self.at;
         let key = |text: &str| Key {
             at,
@@ -210,28 +216,28 @@ impl Template {
 }
 
 impl Probe {
-    /// The probe's settings with the place in them.
-    fn aim(&self, place: &Place<'_>) -> Result<Node<'_>, String> {
+    /// The probe's settings with the address filled in.
+    fn with_address(&self, address: &Address<'_>) -> Result<Node<'_>, String> {
         let target = Discovered {
-            scheme: place.scheme.map(escaped),
-            userinfo: escaped(place.userinfo),
-            host: escaped(&place.host),
-            port: place.port.map(escaped),
-            path: escaped(place.path),
-            query: escaped(&place.query),
+            scheme: address.scheme.map(escaped),
+            userinfo: escaped(address.userinfo),
+            host: escaped(&address.host),
+            port: address.port.map(escaped),
+            path: escaped(address.path),
+            query: escaped(&address.query),
             settings: self.settings.clone(),
         };
         target.into_node(&self.kind)
     }
 }
 
-/// Where a target is: its address, which is a host, `HOST:PORT` or a URL, and what labels for
-/// Prometheus say of the URL that it would scrape.
-struct Place<'a> {
+/// The parts of a target's address (a host, `HOST:PORT` or a URL), overridden by Prometheus'
+/// `__scheme__`, `__metrics_path__` and `__param_*` labels.
+struct Address<'a> {
     scheme: Option<&'a str>,
     /// With its `@`; only `http` probes use it.
     userinfo: &'a str,
-    /// IPv6 stands in brackets.
+    /// An IPv6 address is in brackets.
     host: Cow<'a, str>,
     port: Option<&'a str>,
     path: &'a str,
@@ -239,10 +245,10 @@ struct Place<'a> {
     query: String,
 }
 
-impl<'a> Place<'a> {
-    fn of(found: &'a Found) -> Self {
+impl<'a> Address<'a> {
+    fn of(found: &'a ListedTarget) -> Self {
         let label = |name: &str| found.labels.get(name).map(String::as_str);
-        let place = Self::at(label("__address__").unwrap_or(&found.address));
+        let address = Self::at(label("__address__").unwrap_or(&found.address));
         let parameters = found.labels.iter();
         let parameters =
             parameters.filter_map(|(k, value)| Some((k.strip_prefix("__param_")?, value)));
@@ -250,14 +256,14 @@ impl<'a> Place<'a> {
             .extend_pairs(parameters)
             .finish();
         Self {
-            scheme: label("__scheme__").or(place.scheme),
-            path: label("__metrics_path__").unwrap_or(place.path),
+            scheme: label("__scheme__").or(address.scheme),
+            path: label("__metrics_path__").unwrap_or(address.path),
             query: if query.is_empty() {
                 query
             } else {
                 format!("?{query}")
             },
-            ..place
+            ..address
         }
     }
 
@@ -286,7 +292,7 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Text of others, of which nothing is to be taken for a variable.
+/// Escapes listed text so that it is not expanded.
 fn escaped(text: &str) -> String {
     text.replace('$', "$$")
 }

@@ -1,18 +1,17 @@
-//! Lists of targets in Prometheus' format: groups of addresses with their labels.
+//! Parses target lists in Prometheus' format: groups of addresses with labels.
 //!
-//! As strict as Prometheus, because a list that is read half takes targets away. Does not know what
-//! is done with a target.
+//! The parser is as strict as Prometheus, because accepting part of a list would remove targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use config_reader::decode::{Decoder, is_empty};
 use config_reader::error::Errors;
-use config_reader::yaml::{Begin, Node, Reader, SyntaxError};
+use config_reader::yaml::{Container, Node, Reader, SyntaxError};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, SeqAccess, Visitor};
 
-use crate::config::Found;
+use crate::source::ListedTarget;
 
 /// Every target gets a copy of its group's labels. These limit the copies of one list.
 const LABELS_MAX: usize = 4_000_000;
@@ -20,7 +19,7 @@ const LABEL_BYTES_MAX: usize = 128 << 20;
 /// Strings in a JSON list, which bound the memory of a single group before it is counted.
 const STRINGS_MAX: usize = 8_000_000;
 
-/// A group as JSON has it.
+/// A group in a JSON list.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Group {
@@ -28,25 +27,28 @@ struct Group {
     labels: Option<BTreeMap<String, String>>,
 }
 
-/// The targets of a file; its ending says the format.
-pub(crate) fn in_file(path: &Path) -> Result<BTreeSet<Found>, String> {
+/// The targets of a file, whose extension determines the format.
+pub(crate) fn in_file(path: &Path) -> Result<BTreeSet<ListedTarget>, String> {
     let text =
         config_reader::source::read(path).map_err(|(at, message)| format!("{at}: {message}"))?;
-    if path.extension().is_some_and(|ending| ending == "json") {
+    if path
+        .extension()
+        .is_some_and(|extension| extension == "json")
+    {
         return in_json(&text);
     }
     in_yaml(&text)
 }
 
 /// The targets of a YAML text.
-pub fn in_yaml(text: &str) -> Result<BTreeSet<Found>, String> {
+pub fn in_yaml(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
     let mut decoder = Decoder::new(&|_| None);
     let found = read_yaml(text, &mut decoder);
     let errors = std::mem::take::<Errors>(&mut decoder.errors).into_sorted("");
     match (errors.first(), found) {
-        (Some(fault), _) => Err(format!(
+        (Some(error), _) => Err(format!(
             "{}:{}: {}",
-            fault.line, fault.column, fault.message
+            error.line, error.column, error.message
         )),
         (None, Err(SyntaxError { at, message })) => Err(format!("{at}: {message}")),
         (None, Ok(found)) => Ok(found),
@@ -54,7 +56,7 @@ pub fn in_yaml(text: &str) -> Result<BTreeSet<Found>, String> {
 }
 
 /// The targets of a JSON text.
-pub fn in_json(text: &str) -> Result<BTreeSet<Found>, String> {
+pub fn in_json(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
     let text = text.trim_start_matches('\u{feff}');
     if text.trim().is_empty() {
         return Err(BLANK.to_owned());
@@ -79,9 +81,9 @@ pub fn in_json(text: &str) -> Result<BTreeSet<Found>, String> {
         })
 }
 
-const BLANK: &str = "it is empty; a list without targets is []";
+const BLANK: &str = "the list is empty; use [] for a list without targets";
 
-fn read_yaml(text: &str, decoder: &mut Decoder<'_>) -> Result<BTreeSet<Found>, SyntaxError> {
+fn read_yaml(text: &str, decoder: &mut Decoder<'_>) -> Result<BTreeSet<ListedTarget>, SyntaxError> {
     let blank = || SyntaxError {
         at: config_reader::error::Position::START,
         message: BLANK.to_owned(),
@@ -89,11 +91,11 @@ fn read_yaml(text: &str, decoder: &mut Decoder<'_>) -> Result<BTreeSet<Found>, S
     let mut reader = Reader::open(text)?.ok_or_else(blank)?;
     reader.allow_all();
     // An anchor or a tag on the list itself is harmless.
-    let (begin, at) = reader.begin(&mut Errors::default())?;
-    match begin {
-        Begin::List => {}
-        Begin::Other if is_empty(&reader.node(&mut decoder.errors)?) => return Err(blank()),
-        Begin::Map | Begin::Other => {
+    let (container, at) = reader.enter(&mut Errors::default())?;
+    match container {
+        Container::List => {}
+        Container::Other if is_empty(&reader.node(&mut decoder.errors)?) => return Err(blank()),
+        Container::Map | Container::Other => {
             let message =
                 "the file must be a list of groups, such as [{ targets: [a] }]".to_owned();
             return Err(SyntaxError { at, message });
@@ -139,10 +141,10 @@ fn group(
     Some((addresses, kept))
 }
 
-/// The groups read so far. The same target in two groups is one.
+/// The groups read so far. Identical targets are merged.
 #[derive(Default)]
 struct Groups {
-    found: BTreeSet<Found>,
+    found: BTreeSet<ListedTarget>,
     targets: usize,
     labels: usize,
     label_bytes: usize,
@@ -183,16 +185,17 @@ impl Groups {
                 return Err(format!("the list has more than {limit} {what}; split it"));
             }
         }
-        self.found.extend(targets.into_iter().map(|address| Found {
-            address,
-            labels: labels.clone(),
-        }));
+        self.found
+            .extend(targets.into_iter().map(|address| ListedTarget {
+                address,
+                labels: labels.clone(),
+            }));
         Ok(())
     }
 }
 
 impl<'de> Visitor<'de> for Groups {
-    type Value = BTreeSet<Found>;
+    type Value = BTreeSet<ListedTarget>;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("a sequence")
@@ -215,7 +218,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(name);
         std::fs::write(&path, text).unwrap();
-        let show = |found: Found| {
+        let show = |found: ListedTarget| {
             let labels = found.labels.iter().map(|(k, v)| format!(" {k}={v}"));
             format!("{}{}", found.address, labels.collect::<String>())
         };
@@ -223,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn both_formats_say_the_same() {
+    fn json_and_yaml_yield_the_same_targets() {
         let json = r#"[{"targets": ["a:1", "b"], "labels": {"n": "07"}}, {"targets": null}]"#;
         let yaml = "# all\n- targets: [a:1, b]\n  labels: { n: 07 }\n- labels:\n";
         let expected = Ok(vec!["a:1 n=07".to_owned(), "b n=07".to_owned()]);
@@ -236,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_wholly_right_is_no_list() {
+    fn any_error_rejects_the_whole_list() {
         for (name, text) in [
             ("a.json", ""),
             ("a.yml", ""),

@@ -1,9 +1,11 @@
 //! Service discovery: reads target lists that other programs maintain and converts them to
-//! definitions. Each source is one file in [`source`].
+//! definitions. Each source is one file that implements `SourceKind` (`source.rs`).
 
 pub mod config;
 mod credentials;
 mod define;
 pub mod groups;
 pub mod relabel;
-pub mod source;
+mod source;
+
+pub use source::{Fetcher, ListedTarget, Listing, Update, may_contain_secrets};

@@ -1,16 +1,16 @@
-//! Prometheus' `relabel_configs`, over the labels of one target.
-//!
-//! Does not know where the labels come from, nor what they are for.
+//! Applies Prometheus' `relabel_configs` to the labels of one target.
 
 use std::collections::BTreeMap;
 
+use config_reader::decode::unknown_key;
 use config_reader::pattern;
 use regex::Regex;
 use serde_json::Value;
 
+/// Label values by name.
 pub type Labels = BTreeMap<String, String>;
 
-/// What the rules make of `labels`; none if they drop the target, or are no rules.
+/// Applies the rules. Returns `None` if they drop the target or contain an invalid regex.
 pub fn relabel(mut labels: Labels, rules: &[Value]) -> Option<Labels> {
     for rule in rules {
         let separator = text(rule, "separator").unwrap_or_else(|| ";".to_owned());
@@ -58,20 +58,20 @@ pub fn relabel(mut labels: Labels, rules: &[Value]) -> Option<Labels> {
     Some(labels)
 }
 
-/// Whether Prometheus, led by these labels, has blackbox_exporter ask `__param_target`. Other
-/// exporters with such a label are asked themselves: they have paths and parameters of their own.
+/// Whether Prometheus would scrape blackbox_exporter to probe `__param_target`. Other exporters
+/// that use this label have their own paths and parameters.
 pub fn is_for_blackbox(labels: &Labels) -> bool {
-    const ITS_OWN: [&str; 4] = ["target", "module", "hostname", "debug"];
+    const BLACKBOX_PARAMETERS: [&str; 4] = ["target", "module", "hostname", "debug"];
     let path = labels.get("__metrics_path__");
     let mut parameters = labels
         .keys()
         .filter_map(|name| name.strip_prefix("__param_"));
     labels.contains_key("__param_target")
         && path.is_none_or(|path| path.ends_with("/probe"))
-        && parameters.all(|name| ITS_OWN.contains(&name))
+        && parameters.all(|name| BLACKBOX_PARAMETERS.contains(&name))
 }
 
-/// What is wrong with a rule, if anything is.
+/// Validates a rule.
 pub(crate) fn check(rule: &Value) -> Result<(), String> {
     const KEYS: [&str; 7] = [
         "source_labels",
@@ -95,30 +95,32 @@ pub(crate) fn check(rule: &Value) -> Result<(), String> {
         "labelmap",
         "",
     ];
-    let keys = rule
-        .as_object()
-        .ok_or("a rule is a mapping, such as { source_labels: [a], target_label: b }")?;
+    let keys = rule.as_object().ok_or(
+        "a relabeling rule must be a mapping, such as { source_labels: [a], target_label: b }",
+    )?;
     if let Some(unknown) = keys.keys().find(|key| !KEYS.contains(&&***key)) {
-        return Err(format!("a rule has no '{unknown}'"));
+        return Err(unknown_key(unknown, "a relabeling rule", &KEYS, &[]));
     }
     let action = text(rule, "action").unwrap_or_default().to_lowercase();
     if !ACTIONS.contains(&&*action) {
-        return Err(format!("the action '{action}' is not in this version"));
+        return Err(format!(
+            "the relabeling action '{action}' is not in this version of roundsman"
+        ));
     }
     if rule
         .get("source_labels")
         .is_some_and(|labels| !labels.is_array())
     {
-        return Err("'source_labels' is a list, such as [__address__]".to_owned());
+        return Err("'source_labels' must be a list, such as [__address__]".to_owned());
     }
     regex(rule).map(drop)
 }
 
-/// A dot is any character, also the end of a line, and the whole must match.
+/// As in Prometheus, the regex is anchored and a dot also matches line breaks.
 fn regex(rule: &Value) -> Result<Regex, String> {
     let written = text(rule, "regex").unwrap_or_else(|| "(.*)".to_owned());
-    let wrong = |why: String| format!("the regex '{written}' is not valid: {why}");
-    let ours = pattern::from_go(&written).map_err(|why| wrong(why.to_owned()))?;
+    let invalid = |reason: String| format!("invalid regex '{written}': {reason}");
+    let ours = pattern::from_go(&written).map_err(|reason| invalid(reason.to_owned()))?;
     let last = |error: regex::Error| {
         error
             .to_string()
@@ -127,7 +129,7 @@ fn regex(rule: &Value) -> Result<Regex, String> {
             .unwrap_or_default()
             .to_owned()
     };
-    Regex::new(&format!("^(?s:{ours})$")).map_err(|error| wrong(last(error)))
+    Regex::new(&format!("^(?s:{ours})$")).map_err(|error| invalid(last(error)))
 }
 
 /// A scalar as text.
@@ -140,7 +142,7 @@ fn text(rule: &Value, key: &str) -> Option<String> {
     }
 }
 
-/// An empty value is none.
+/// An empty value removes the label.
 fn set(labels: &mut Labels, name: String, value: String) {
     if value.is_empty() {
         labels.remove(&name);

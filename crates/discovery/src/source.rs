@@ -1,30 +1,261 @@
-//! The sources of target lists.
+//! The interface of a discovery source, and the list of sources.
+//!
+//! To add a source, implement [`SourceKind`] in one file and add it to `sources!` below.
 
-pub mod dns;
-pub mod file;
-pub mod http;
+mod dns;
+mod file;
+mod http;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::config::Found;
+use base::{Duration, Time};
+use config_reader::decode::{Decoder, Fields, one_of};
+use config_reader::yaml::Node;
 
-pub fn env(name: &str) -> Option<String> {
-    std::env::var(name).ok()
+/// A kind of discovery source, implemented by the type that holds its settings.
+pub(crate) trait SourceKind: Sized {
+    /// The key in a `discover` item.
+    const KEY: &str;
+    /// The default of the `refresh` key, which every source has.
+    const REFRESH: Duration;
+    /// Whether [`Self::fetch`] detects changes cheaply and should run on every poll.
+    const IS_WATCHED: bool = false;
+    /// Whether the settings may contain literal secrets, which must not be replicated.
+    const HAS_SECRETS: bool = true;
+
+    /// The data kept between fetches.
+    type State: Default;
+
+    /// Reads the keys under [`Self::KEY`]. Take every key before returning, even after an error,
+    /// because the caller reports the remaining ones as unknown.
+    fn parse(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Self>;
+
+    /// Fetches the list.
+    async fn fetch(&self, state: &mut Self::State, poll: Poll) -> Update;
 }
 
-/// What a list has now.
+/// Generates `Source`, `Running` and `KINDS` from a list of `Variant(Type)`.
+macro_rules! sources {
+    ($($variant:ident($kind:ty),)*) => {
+        /// The settings of a source of any kind.
+        #[derive(Clone, Debug, PartialEq, Eq)]
+        pub(crate) enum Source {
+            $($variant(Box<$kind>),)*
+        }
+
+        /// A source's settings and state.
+        enum Running {
+            $($variant(Box<($kind, <$kind as SourceKind>::State)>),)*
+        }
+
+        static KINDS: &[Entry] = &[$(Entry {
+            key: <$kind>::KEY,
+            refresh: <$kind>::REFRESH,
+            has_secrets: <$kind>::HAS_SECRETS,
+            parse: |decoder, fields| Some(Source::$variant(<$kind>::parse(decoder, fields)?.into())),
+        },)*];
+
+        impl Running {
+            fn new(source: &Source) -> Self {
+                match source {
+                    $(Source::$variant(it) => {
+                        Self::$variant(Box::new((<$kind>::clone(it), Default::default())))
+                    })*
+                }
+            }
+
+            const fn is_watched(&self) -> bool {
+                match self { $(Self::$variant(_) => <$kind>::IS_WATCHED,)* }
+            }
+
+            async fn fetch(&mut self, poll: Poll) -> Update {
+                match self { $(Self::$variant(it) => it.0.fetch(&mut it.1, poll).await,)* }
+            }
+        }
+    };
+}
+
+sources! {
+    File(file::FileSd),
+    Http(http::HttpSd),
+    Dns(dns::DnsSd),
+}
+
+/// The static parts of a [`SourceKind`].
+struct Entry {
+    key: &'static str,
+    refresh: Duration,
+    has_secrets: bool,
+    parse: fn(&mut Decoder<'_>, &mut Fields<'_>) -> Option<Source>,
+}
+
+/// Reads the source of a `discover` item and its refresh interval.
+pub(crate) fn parse(
+    decoder: &mut Decoder<'_>,
+    item: &mut Fields<'_>,
+) -> Option<(Source, Duration)> {
+    let given = KINDS.iter().filter_map(|it| Some((it, item.take(it.key)?)));
+    let mut given: Vec<(&Entry, Node<'_>)> = given.collect();
+    if let [(first, _), (second, _), ..] = given[..] {
+        let (first, second) = (first.key, second.key);
+        let message = format!("'{first}' and '{second}' are mutually exclusive; use two items");
+        decoder.error(item.at, message);
+        return None;
+    }
+    let Some((kind, node)) = given.pop() else {
+        let keys: Vec<String> = KINDS.iter().map(|it| format!("'{}'", it.key)).collect();
+        let keys = one_of(&keys.iter().map(String::as_str).collect::<Vec<_>>());
+        decoder.error(
+            item.at,
+            format!("a 'discover' item requires a source: {keys}"),
+        );
+        return None;
+    };
+    let mut fields = decoder.fields(format!("'{}'", kind.key), node)?;
+    let source = (kind.parse)(decoder, &mut fields);
+    let refresh = fields.read(decoder, "refresh", Decoder::duration);
+    fields.finish(decoder, &[]);
+    Some((source?, refresh.unwrap_or(kind.refresh)))
+}
+
+/// Whether `key` of a `discover` item is a source whose settings may contain literal secrets.
+pub fn may_contain_secrets(key: &str) -> bool {
+    KINDS.iter().any(|it| it.key == key && it.has_secrets)
+}
+
+/// Fetches the list of one source whenever it is due.
+pub struct Fetcher {
+    source: Running,
+    refresh: Duration,
+    due: Time,
+    error: Option<String>,
+}
+
+impl Fetcher {
+    pub(crate) fn new(source: &Source, refresh: Duration) -> Self {
+        Self {
+            source: Running::new(source),
+            refresh,
+            due: Time::ZERO,
+            error: None,
+        }
+    }
+
+    /// Fetches the list if it is due, and otherwise repeats the last error. With `is_forced`, a
+    /// source that watches for changes also rereads data that seems unchanged.
+    pub async fn poll(&mut self, now: Time, is_forced: bool) -> Update {
+        if now < self.due && !self.source.is_watched() {
+            return Update {
+                listing: None,
+                error: self.error.clone(),
+            };
+        }
+        let refresh = self.refresh;
+        self.due = now + refresh;
+        let update = self.source.fetch(Poll { refresh, is_forced }).await;
+        self.error.clone_from(&update.error);
+        update
+    }
+}
+
+/// The arguments of [`SourceKind::fetch`].
+#[derive(Clone, Copy)]
+pub(crate) struct Poll {
+    refresh: Duration,
+    /// See [`Fetcher::poll`].
+    is_forced: bool,
+}
+
+/// The result of a poll.
+#[derive(Debug)]
+pub struct Update {
+    /// The new list, or `None` if the previous one still applies.
+    pub listing: Option<Listing>,
+    /// Why the list, or part of it, cannot be read.
+    pub error: Option<String>,
+}
+
+impl Update {
+    const fn failed(error: String) -> Self {
+        Self {
+            listing: None,
+            error: Some(error),
+        }
+    }
+}
+
+/// The current targets of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing {
-    pub found: BTreeSet<Found>,
-    /// Not all of it could be read, and what the rest had is not known: nothing may be taken away.
+    /// The targets that could be read.
+    pub found: BTreeSet<ListedTarget>,
+    /// Whether part of the list is unknown, in which case no target may be removed.
     pub is_partial: bool,
 }
 
-/// What came of looking at a list.
-#[derive(Debug)]
-pub struct Look {
-    /// `None`: as before.
-    pub listing: Option<Listing>,
-    /// What is wrong with it.
-    pub trouble: Option<String>,
+/// A target as its source lists it, before relabeling.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ListedTarget {
+    /// A host, `HOST:PORT` or a URL. It may contain credentials.
+    pub address: String,
+    /// The labels, including internal ones that start with `__`.
+    pub labels: BTreeMap<String, String>,
+}
+
+impl ListedTarget {
+    /// Adds one of Prometheus' `__meta_*` labels, unless the list sets it.
+    fn with_label(mut self, label: &str, value: &dyn std::fmt::Display) -> Self {
+        let value = || value.to_string();
+        self.labels.entry(label.to_owned()).or_insert_with(value);
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use config_reader::yaml::Reader;
+
+    use super::*;
+
+    fn fetcher(yaml: &str) -> Result<Fetcher, Vec<String>> {
+        let mut decoder = Decoder::new(&|_| Some("a.example".to_owned()));
+        let mut reader = Reader::open(yaml).unwrap().unwrap();
+        let node = reader.node(&mut decoder.errors).unwrap();
+        let mut item = decoder.fields("an item", node).unwrap();
+        let source = parse(&mut decoder, &mut item).filter(|_| decoder.errors.count() == 0);
+        let errors = decoder.errors.into_sorted("").into_iter();
+        let fetcher = source.map(|(source, refresh)| Fetcher::new(&source, refresh));
+        fetcher.ok_or_else(|| errors.map(|error| error.message).collect())
+    }
+
+    #[test]
+    fn every_source_accepts_refresh_and_reports_missing_and_unknown_keys() {
+        for Entry { key, .. } in KINDS {
+            let errors = fetcher(&format!("{key}: {{ refresh: 1s, colour: red }}"))
+                .err()
+                .unwrap();
+            assert_eq!(errors.len(), 2, "{errors:?}");
+            assert!(errors[0].starts_with(&format!("'{key}' is missing the required key")));
+            assert!(errors[1].starts_with(&format!("unknown key 'colour' in '{key}'")));
+        }
+        let errors = fetcher("{ file_sd: {}, dns_sd: {} }").err().unwrap();
+        assert!(errors[0].contains("mutually exclusive"), "{errors:?}");
+    }
+
+    #[tokio::test]
+    async fn only_watched_sources_are_fetched_before_they_are_due() {
+        // Both fail without a request: the file is missing and the variable is not set.
+        for (yaml, due) in [
+            ("file_sd: { files: /no/such.json, refresh: 10s }", 15),
+            ("dns_sd: { names: '${NO_SUCH_VARIABLE}', refresh: 10s }", 10),
+        ] {
+            let mut fetcher = fetcher(yaml).unwrap();
+            let at = |seconds| Time::ZERO + Duration::from_secs(seconds);
+            for now in [at(0), at(5)] {
+                let update = fetcher.poll(now, false).await;
+                assert!(update.listing.is_none() && update.error.is_some(), "{yaml}");
+            }
+            assert_eq!(fetcher.due, at(due), "{yaml}");
+        }
+    }
 }

@@ -1,9 +1,7 @@
-//! What to check: one target's definition, a type here and bytes to the store.
+//! The definition of a target.
 //!
-//! Text that may hold a secret (`${…}`, file names) stays unexpanded: it is expanded on the node
-//! that probes, so that secrets never travel. Patterns and URLs are text too; `probes` compiles
-//! them. The codec is in `definition/codec.rs`.
-//! Does not know YAML, JSON or how a probe is made.
+//! Variables and file names stay unexpanded until they reach the probing node, so that secrets are
+//! never replicated. Patterns and URLs are stored as text, which the `probes` crate compiles.
 
 mod alerting;
 pub mod codec;
@@ -23,20 +21,20 @@ pub use probe::{ProbeKinds, ProbeSpec, probe_wire_version};
 pub use push::{Push, Schedule};
 pub use secret::{SecretSource, get_source, put_source};
 
-/// One target: a unique name, a probe, an interval and what its outcomes add up to.
+/// A target: its name, probe, schedule and thresholds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
     /// Unique; 1 to 200 characters, no control characters.
     pub name: Arc<str>,
-    /// How the target is asked.
+    /// How the target is checked.
     pub probe: ProbeSpec,
     /// Time between two checks. Default 10 s; at least [`Definition::INTERVAL_MIN`].
     pub interval: Duration,
     /// Time for one probe. Default 2 s, or the interval if that is shorter; at most the interval.
     pub timeout: Duration,
-    /// When outcomes become a status.
+    /// The thresholds for changing the status.
     pub rule: Rule,
-    /// How many other nodes are asked before `down`. Default 2; a node alone decides alone.
+    /// The number of other nodes that must confirm `down`. Default 2; a single node needs none.
     pub confirm: u8,
     /// Not checked at all, and shown as paused.
     pub paused: bool,
@@ -44,7 +42,7 @@ pub struct Definition {
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
     /// The group on the page and in the summary.
     pub group: Option<Arc<str>>,
-    /// When people are warned, and whose outage explains this one; `None` for the defaults.
+    /// Warning thresholds and dependencies; `None` for the defaults.
     pub alerting: Option<Box<Alerting>>,
     /// The only networks that the probe may connect to, in CIDR notation and separated by spaces.
     /// It comes from a discovery source and is stored here so that every node enforces it.
@@ -58,13 +56,12 @@ impl Definition {
     pub const INTERVAL_MAX: Duration = Duration::from_hours(24);
     /// The longest name, in characters.
     pub const NAME_MAX: usize = 200;
-    /// The most labels of one target.
+    /// The maximum number of labels.
     pub const LABELS_MAX: usize = 64;
-    /// The most bytes of one definition as it is stored: 60 KiB, so that the cluster's store, which
-    /// takes 64 KiB, refuses none.
+    /// The maximum encoded size: 60 KiB, which fits the store's limit of 64 KiB.
     pub const BYTES_MAX: usize = 60 << 10;
 
-    /// Checks what holds for every definition, wherever it comes from.
+    /// Validates the limits that apply to every definition, regardless of its source.
     pub fn check(&self) -> Result<(), DefinitionError> {
         check_name(&self.name)?;
         if self.interval < Self::INTERVAL_MIN || self.interval > Self::INTERVAL_MAX {
@@ -122,20 +119,20 @@ pub fn check_name(name: &str) -> Result<(), DefinitionError> {
     Ok(())
 }
 
-/// When outcomes become a status.
+/// The thresholds for changing a target's status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// How many failures make a target down. Default 3.
+    /// The number of failures that mark a target as down. Default 3.
     pub fall: u16,
-    /// Among the last how many outcomes they must lie; equal to `fall` means "in a row".
-    /// At most [`Rule::WINDOW_MAX`].
+    /// The number of recent outcomes in which failures are counted, at most [`Rule::WINDOW_MAX`].
+    /// If it equals `fall`, the failures must be consecutive.
     pub of: u16,
-    /// How many successes in a row bring it back. Default 2.
+    /// The number of consecutive successes that mark a target as up again. Default 2.
     pub rise: u16,
 }
 
 impl Rule {
-    /// The longest window: as many outcomes as fit the bits of a word.
+    /// The largest window, which is stored as one bit per outcome in a `u64`.
     pub const WINDOW_MAX: u16 = 64;
 
     fn check(self) -> Result<(), DefinitionError> {
@@ -162,17 +159,17 @@ impl Default for Rule {
     }
 }
 
-/// A definition that no node accepts. Nothing was changed.
+/// Why a definition is invalid.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DefinitionError {
     /// The name is empty or too long.
-    #[error("a name has 1 to 200 characters, this one has {0}")]
+    #[error("a target name must have 1 to 200 characters, not {0}")]
     NameLength(usize),
     /// The name holds a control character.
-    #[error("a name has no control characters")]
+    #[error("a target name must not contain control characters")]
     NameControl,
     /// The interval is out of bounds.
-    #[error("interval {0:?} is not between 100ms and 24h")]
+    #[error("'interval' must be from 100ms to 24h, not {0:?}")]
     Interval(Duration),
     /// The timeout is zero.
     #[error("timeout must be longer than zero")]
@@ -188,16 +185,16 @@ pub enum DefinitionError {
         interval: Duration,
     },
     /// Too many labels.
-    #[error("{0} labels, at most 64")]
+    #[error("'labels' has {0} entries (limit: 64)")]
     Labels(usize),
     /// The definition is too long for the cluster's store.
-    #[error("the definition has {0} bytes, at most 61440; shorten its body, headers or labels")]
+    #[error("the definition has {0} bytes (limit: 61440); shorten its body, headers or labels")]
     Bytes(usize),
     /// Fall or rise is zero.
     #[error("fall and rise must be at least 1")]
     ZeroCount,
-    /// The window can't hold the failures, or is too long.
-    #[error("fall {fall} of {of}: the window must be at least {fall} and at most 64")]
+    /// The window is smaller than `fall` or too large.
+    #[error("invalid 'fall: {fall} of {of}'; the second number must be from {fall} to 64")]
     Window {
         /// Failures.
         fall: u16,

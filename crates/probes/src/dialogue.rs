@@ -12,15 +12,32 @@ use serde_json::{Value, json};
 use crate::pattern::Pattern;
 use crate::prepare::{Preparer, patterns};
 
-/// The most steps of a dialogue.
+/// The maximum number of steps in a dialogue.
 const STEPS_MAX: usize = 100;
 
-/// The steps of a dialogue, at least one.
+/// One step of a dialogue.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Step {
+    /// Sends text, with `${…}` expanded and no line break appended.
+    Send(Box<str>),
+    /// Sends bytes.
+    Bytes(Box<[u8]>),
+    /// Reads until the data received since the previous step matches the regex.
+    Expect(Box<str>),
+}
+
+/// A [`Step`] with its text expanded or its pattern compiled.
+pub(crate) enum PreparedStep<P = Pattern> {
+    Send(Box<[u8]>),
+    Expect(P),
+}
+
+/// Reads the value of `dialogue`.
 pub(crate) fn dialogue(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Step]>> {
     let at = node.at;
     let items = decoder.list("dialogue", node)?;
     if items.len() > STEPS_MAX {
-        let message = format!("{} steps, at most {STEPS_MAX}", items.len());
+        let message = format!("'dialogue' has {} steps (limit: {STEPS_MAX})", items.len());
         decoder.error(at, message);
         return None;
     }
@@ -50,12 +67,12 @@ fn read_step(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Step>
         let text = r.expanded(k, n)?;
         r.value(n.at, from_hex(&text))
     });
-    let expect = fields.read(decoder, "expect", |r, k, n| r.text(k, n, Check::PATTERN));
+    let expect = fields.text(decoder, "expect", Check::PATTERN);
     let send = send.map(Step::Send).or(bytes.map(Step::Bytes));
     send.or(expect.map(Step::Expect))
 }
 
-const ONE_OF_THREE: &str = "a step is either 'send: text', 'send_hex: \"0a ff\"' or 'expect: regex'; write two steps for both";
+const ONE_OF_THREE: &str = "a step requires exactly one of 'send', 'send_hex' and 'expect'";
 
 fn from_hex(text: &str) -> Result<Box<[u8]>, String> {
     let digits: Vec<u8> = text.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
@@ -65,10 +82,12 @@ fn from_hex(text: &str) -> Result<Box<[u8]>, String> {
         is_hex.then(|| u8::from_str_radix(pair, 16).ok())?
     };
     let bytes: Option<Box<[u8]>> = digits.chunks(2).map(byte).collect();
-    bytes.ok_or_else(|| "'send_hex' is pairs of hexadecimal digits, such as \"0a ff\"".to_owned())
+    bytes.ok_or_else(|| {
+        "'send_hex' must be pairs of hexadecimal digits, such as \"0a ff\"".to_owned()
+    })
 }
 
-pub(crate) fn shown_dialogue(dialogue: &[Step]) -> Vec<Value> {
+pub(crate) fn dialogue_json(dialogue: &[Step]) -> Vec<Value> {
     let step = |step: &Step| match step {
         Step::Send(text) => json!({ "send": hide_sent(text) }),
         Step::Bytes(bytes) if bytes.len() > 4 => json!({ "send_hex": HIDDEN }),
@@ -81,24 +100,7 @@ pub(crate) fn shown_dialogue(dialogue: &[Step]) -> Vec<Value> {
     dialogue.iter().map(step).collect()
 }
 
-/// One step of a dialogue.
-pub(crate) enum PreparedStep<P = Pattern> {
-    Send(Box<[u8]>),
-    Expect(P),
-}
-
-/// One step of a dialogue.
-#[derive(Clone, PartialEq, Eq)]
-pub enum Step {
-    /// Send this text as it is (write `\r\n` yourself); `${…}` is expanded.
-    Send(Box<str>),
-    /// Send these bytes.
-    Bytes(Box<[u8]>),
-    /// Read until the regex is found in what came since the last step.
-    Expect(Box<str>),
-}
-
-/// Steps under the tags 4, 5 and 9, in their order.
+/// Writes the steps in order, under the tags 4, 5 and 9.
 pub(crate) fn put_dialogue(w: &mut Writer, dialogue: &[Step]) {
     for step in dialogue {
         match step {

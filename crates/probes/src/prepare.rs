@@ -1,9 +1,8 @@
-//! From a definition to a [`Prepared`] probe: text expanded, secrets read, patterns compiled.
+//! Converts a definition to a [`Prepared`] probe: expands text, reads secrets and compiles
+//! patterns.
 //!
-//! Done once per definition, so that a check does nothing of it. A hundred thousand prepared
-//! targets are normal: the plain ones take about 300 bytes each, and what is rare is boxed.
-//! Start reading at [`prepare`].
-//! Does not know sockets.
+//! This happens once per definition, not once per check. A node may hold 100,000 prepared probes,
+//! so rarely used parts are boxed; a simple probe takes about 300 bytes.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
@@ -11,7 +10,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use config_reader::expand::{self, expand_env, process_env};
-use config_reader::files::patiently;
+use config_reader::files::read_with_timeout;
 use config_reader::secret::{self, Redactor};
 use health::{Definition, SecretSource};
 use net::connect::ConnectOptions;
@@ -33,7 +32,7 @@ pub struct Prepared {
 }
 
 impl fmt::Debug for Prepared {
-    /// Request bytes hold secrets: only the address is shown.
+    /// Shows only the address, because the request contains secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Prepared")
             .field("endpoint", &self.options.endpoint)
@@ -41,7 +40,7 @@ impl fmt::Debug for Prepared {
     }
 }
 
-/// Why a definition can't be probed on this node; one sentence per fault.
+/// The reasons why a definition cannot be probed on this node.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("{}", .0.join("; "))]
 pub struct PrepareError(pub Vec<String>);
@@ -99,8 +98,8 @@ pub(crate) const NO_CONNECTION: ConnectOptions = ConnectOptions::new(Endpoint {
     port: 0,
 });
 
-const UNTRUSTED: &str = "a target made through the API can't read this node's environment or \
-                         files; define it in the config file";
+const UNTRUSTED: &str = "targets created through the API cannot read environment variables or files; define it in \
+     the config file";
 
 /// Prepares one probe. It continues after an error, so that all errors are reported.
 pub(crate) struct Preparer<'a> {
@@ -109,7 +108,7 @@ pub(crate) struct Preparer<'a> {
     /// may not, because their probes could send the contents anywhere.
     pub(crate) is_trusted: bool,
     pub(crate) shared: &'a Shared,
-    /// What the probe sends and its outcomes must not show.
+    /// The secrets to redact from outcomes.
     pub(crate) secrets: Redactor,
     pub(crate) errors: Vec<String>,
 }
@@ -147,7 +146,7 @@ impl Preparer<'_> {
         }
     }
 
-    /// `host:port`, or a host where there is a usual port.
+    /// Parses `host:port`, or a host alone if there is a default `port`.
     pub(crate) fn endpoint(&mut self, written: &str, port: Option<u16>) -> Option<Endpoint> {
         let text = self.expanded(written)?;
         let with_port = || {
@@ -159,7 +158,7 @@ impl Preparer<'_> {
         let endpoint = parse_address(&text).or_else(with_port);
         if endpoint.is_none() {
             let written = health::redact::url(written);
-            self.error(format!("address {written:?} is not host:port"));
+            self.error(format!("invalid address {written:?}; use host:port"));
         }
         endpoint
     }
@@ -183,7 +182,10 @@ impl Preparer<'_> {
             None => name_of(host),
         };
         if name.is_none() {
-            self.error("the server name is not a name that a certificate could have".to_owned());
+            self.error(
+                "invalid TLS server name; set 'server_name' to a host name or IP address"
+                    .to_owned(),
+            );
         }
         let client = match &tls.client {
             Some(client) => Some((self.file(&client.0)?, self.file(&client.1)?)),
@@ -199,7 +201,7 @@ impl Preparer<'_> {
             let place = tls
                 .ca_file
                 .as_deref()
-                .unwrap_or("the machine's certificates");
+                .unwrap_or("the system's CA certificates");
             self.error(format!("{place}: {error}"));
         });
         Some(TlsTarget {
@@ -210,24 +212,24 @@ impl Preparer<'_> {
         })
     }
 
-    /// What a file in PEM holds.
+    /// Reads a PEM file.
     fn file(&mut self, path: &str) -> Option<Vec<u8>> {
         if !self.is_trusted {
             self.error(format!("file {path}: {UNTRUSTED}"));
             return None;
         }
         let path = self.expanded(path)?;
-        let read = patiently(&path, |path| std::fs::read(path)).flatten();
-        read.map_err(|error| self.error(format!("file {path}: {error}")))
+        let read = read_with_timeout(&path, |path| std::fs::read(path)).flatten();
+        read.map_err(|error| self.error(format!("cannot read file {path}: {error}")))
             .ok()
     }
 
     pub(crate) fn expanded(&mut self, text: &str) -> Option<String> {
         let expanded = self.expander()(text);
-        expanded.map_err(|fault| self.error(fault)).ok()
+        expanded.map_err(|error| self.error(error)).ok()
     }
 
-    /// What replaces variables, as far as whoever wrote the definition may read them.
+    /// Returns a function that expands the variables which this definition may read.
     pub(crate) fn expander(&self) -> impl Fn(&str) -> Result<String, String> + 'static {
         let is_trusted = self.is_trusted;
         move |text| {
@@ -242,15 +244,15 @@ impl Preparer<'_> {
         match source {
             SecretSource::Text(text) => self.expanded(text),
             SecretSource::File(_) if !self.is_trusted => {
-                self.error(format!("secret in a file: {UNTRUSTED}"));
+                self.error(format!("secret file: {UNTRUSTED}"));
                 None
             }
-            SecretSource::File(_) => secret(source).map_err(|fault| self.error(fault)).ok(),
+            SecretSource::File(_) => secret(source).map_err(|error| self.error(error)).ok(),
         }
     }
 
-    pub(crate) fn error(&mut self, sentence: String) {
-        self.errors.push(sentence);
+    pub(crate) fn error(&mut self, message: String) {
+        self.errors.push(message);
     }
 }
 

@@ -1,7 +1,4 @@
-//! One target: an item of `targets`, or the body of a PUT.
-//!
-//! Both have the same shape. A definition comes out only if nothing in it is wrong.
-//! Does not know how other targets are named.
+//! Reads and exports one target: an item of `targets`, or the body of a PUT request.
 
 mod alerting;
 pub mod defaults;
@@ -10,7 +7,7 @@ use std::sync::Arc;
 
 use base::Duration;
 use config_reader::decode::{Decoder, Fields, one_of};
-use config_reader::error::{ConfigError, Position, shown};
+use config_reader::error::{ConfigError, Position, quote};
 use config_reader::expand::escape;
 use config_reader::export::{Object, pair, put, put_if};
 use config_reader::quantity::duration_text;
@@ -21,7 +18,7 @@ use serde_json::{Value, json};
 use crate::{KINDS, Probe};
 use defaults::{Defaults, Timing, over_interval};
 
-/// `definition` in the shape that a PUT takes; secrets are `***`.
+/// The definition as JSON that a PUT request accepts, with secrets replaced by `***`.
 #[must_use]
 pub fn target_to_json(definition: &Definition) -> Value {
     let mut out = Object::new();
@@ -49,19 +46,19 @@ pub fn target_to_json(definition: &Definition) -> Value {
         put(&mut out, "group", escape(group).as_ref());
     }
     if let Some(alerting) = &definition.alerting {
-        alerting::put(&mut out, alerting);
+        alerting::export(&mut out, alerting);
     }
     out.into()
 }
 
-/// What a target will know in a later version.
+/// Keys reserved for future versions.
 const LATER: [&str; 1] = ["exclusive"];
 
-/// The definition in the body of `PUT /v1/targets/{name}`.
+/// Parses the JSON or YAML body of `PUT /v1/targets/{name}`.
 ///
-/// Shaped like one item of `targets`, as JSON or YAML; `name` may be left out and must equal
-/// `name` otherwise. A file that it names is refused unread. Defaults are the built-in ones. The faults' file is called `body`; in JSON
-/// a column after an escaped surrogate pair counts the pair as one character.
+/// The body has the form of an item of `targets` and uses the built-in defaults. Its `name` is
+/// optional but must equal `name`. File names are rejected without opening the files. Errors use
+/// `body` as the file name, and their columns count an escaped surrogate pair as one character.
 pub fn parse_target(
     name: &str,
     json_or_yaml: &str,
@@ -86,7 +83,7 @@ fn only_node<'a>(text: &'a str, decoder: &mut Decoder<'_>) -> Result<Node<'a>, S
     let Some(mut reader) = Reader::open(text)? else {
         return Err(SyntaxError {
             at: Position::START,
-            message: format!("the body is empty; a target needs {}", kinds()),
+            message: format!("the body is empty; a target requires a probe: {}", kinds()),
         });
     };
     let node = reader.node(&mut decoder.errors)?;
@@ -103,14 +100,16 @@ fn from_request(decoder: &mut Decoder<'_>, node: Node<'_>, name: &str) -> Option
     if let Some((inner, at)) = fields.read_at(decoder, "name", Decoder::expanded)
         && inner != name
     {
-        let (inner, name) = (shown(&inner), shown(name));
-        let message = format!("'name' is {inner}, but the request is for {name}; leave it out");
+        let (inner, name) = (quote(&inner), quote(name));
+        let message =
+            format!("'name' is {inner} but the request path specifies {name}; remove 'name'");
         decoder.error(at, message);
     }
-    rest(decoder, fields, name.into(), &Defaults::built_in(), before)
+    definition_from(decoder, fields, name.into(), &Defaults::built_in(), before)
 }
 
-/// An item's name and where it stands, if it has a usable one; its definition if all is right.
+/// Reads an item of `targets`. Returns its name and position if the name is valid, and its
+/// definition if the whole item is valid.
 pub fn item(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,
@@ -120,16 +119,17 @@ pub fn item(
     let Some(mut fields) = decoder.fields("a target", node) else {
         return (None, None);
     };
-    if !fields.has("name") {
-        let message = "a target needs a 'name'";
-        decoder.error(fields.at, message);
-    }
-    let name = fields.read_at(decoder, "name", name);
+    let name = fields
+        .require(decoder, "name")
+        .read_at(decoder, "name", name);
     let placeholder = || Arc::from("unnamed");
     let known = name
         .as_ref()
         .map_or_else(placeholder, |(name, _)| Arc::clone(name));
-    (name, rest(decoder, fields, known, defaults, before))
+    (
+        name,
+        definition_from(decoder, fields, known, defaults, before),
+    )
 }
 
 fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str>> {
@@ -139,8 +139,8 @@ fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str
     Some(name.into())
 }
 
-/// Everything but the name; `before` is how many faults there were before this target.
-fn rest(
+/// Reads every key except `name`. `before` is the error count before this target.
+fn definition_from(
     decoder: &mut Decoder<'_>,
     mut fields: Fields<'_>,
     name: Arc<str>,
@@ -156,19 +156,19 @@ fn rest(
     let labels = fields.take("labels").and_then(|n| labels(decoder, n));
     let group = fields.read(decoder, "group", |r, k, n| {
         let group = r.expanded(k, n)?;
-        Some(r.word(&group))
+        Some(r.intern(&group))
     });
     let alerting = alerting::read(decoder, &mut fields);
     fields.finish(decoder, &LATER);
     if decoder.errors.count() > before {
-        // What is wrong elsewhere does not hide this; what is inherited may be wrong itself.
+        // Report this error too, unless it could result from a value that failed to parse.
         if timing.interval.is_some() && timing.timeout.is_some() {
             schedule(decoder, &timing, defaults, at);
         }
         return None;
     }
     let (interval, timeout) = schedule(decoder, &timing, defaults, at)?;
-    // Programs look at the machine that they run on: others would see another one's.
+    // Other nodes cannot confirm a probe of this node's own machine.
     let is_local = probe.as_ref().is_some_and(Probe::is_local);
     let votes = if is_local { 0 } else { defaults.confirm };
     let (mut rule, mut confirm) = (defaults.rule, votes);
@@ -186,13 +186,13 @@ fn rest(
         alerting,
         networks: None,
     };
-    // Everything it checks has been checked with a better position; this keeps it so.
+    // The checks above have better positions; this one catches any that they miss.
     let checked = definition.check().map_err(|error| error.to_string());
     decoder.value(at, checked)?;
     Some(definition)
 }
 
-/// The interval and the timeout, from the target or from what it inherits.
+/// The interval and timeout of the target, or their defaults.
 fn schedule(
     decoder: &mut Decoder<'_>,
     timing: &Timing,
@@ -231,14 +231,16 @@ fn probe(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Probe> {
         .filter_map(|kind| Some((kind.name, kind.parse, fields.take(kind.name)?)));
     let mut given: Vec<_> = given.collect();
     if let [(one, ..), .., (other, _, _)] = &given[..] {
-        let message =
-            format!("a target has one probe, this one has '{one}' and '{other}'; make two targets");
+        let message = format!(
+            "a target allows only one probe, but has both '{one}' and '{other}'; split it \
+                 into two targets"
+        );
         let last = given.iter().map(|(_, _, node)| node.at).max();
         decoder.error(last.unwrap_or(fields.at), message);
         return None;
     }
     let Some((_, read, node)) = given.pop() else {
-        decoder.error(fields.at, format!("a target needs {}", kinds()));
+        decoder.error(fields.at, format!("a target requires a probe: {}", kinds()));
         return None;
     };
     read(decoder, node)
@@ -250,17 +252,24 @@ fn labels(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Labels> {
     let at = node.at;
     let pairs = decoder.pairs("'labels'", node)?;
     if pairs.len() > Definition::LABELS_MAX {
-        let message = format!("{} labels, at most {}", pairs.len(), Definition::LABELS_MAX);
+        let message = format!(
+            "'labels' has {} entries (limit: {})",
+            pairs.len(),
+            Definition::LABELS_MAX
+        );
         decoder.error(at, message);
         return None;
     }
     let mut labels = Vec::with_capacity(pairs.len());
     for (key, value) in pairs {
         if key.text.is_empty() || key.text.contains(char::is_control) {
-            decoder.error(key.at, "a label's key is text without control characters");
+            decoder.error(
+                key.at,
+                "a label name must not be empty or contain control characters",
+            );
         }
         if let Some(value) = decoder.expanded(&key.text, &value) {
-            labels.push((decoder.word(&key.text), decoder.word(&value)));
+            labels.push((decoder.intern(&key.text), decoder.intern(&value)));
         }
     }
     labels.sort();

@@ -1,4 +1,4 @@
-//! What a list has, against what is defined: the difference is written.
+//! Writes the difference between a list and the stored definitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,17 +10,17 @@ use tokio::task::JoinSet;
 
 use crate::handle::{NodeHandle, QUEUE_CAPACITY, RequestError, found_by};
 
-/// Writes under way at once; the disk takes many with one flush.
-const AT_ONCE: usize = 256;
-/// The same for long lists; a quarter of the driver's queue.
-const AT_ONCE_MAX: usize = QUEUE_CAPACITY / 4;
+/// The minimum number of concurrent writes, which share one disk flush.
+const CONCURRENCY_MIN: usize = 256;
+/// The maximum for long lists: a quarter of the driver's queue.
+const CONCURRENCY_MAX: usize = QUEUE_CAPACITY / 4;
 
 enum Change {
     Define(Box<Definition>),
     Remove(Arc<str>),
 }
 
-/// Defines what the list has and takes away what it has no more; whether all of it is written.
+/// Stores `defined` and removes the list's other targets. Returns whether every write succeeded.
 pub(super) async fn write(
     handle: &Arc<NodeHandle>,
     source: &Discovery,
@@ -37,31 +37,45 @@ pub(super) async fn write(
         .filter(|one| matches!(one, Change::Remove(_)));
     let removed = removed.count();
     let changed = changes.len() - removed;
-    let is_written = carry_out(handle, changes).await;
-    tracing::info!(list, targets, changed, removed, "targets found");
+    let is_written = apply_all(handle, changes).await;
+    tracing::info!(
+        event = "discovery_updated",
+        list,
+        targets,
+        changed,
+        removed,
+        "updated discovered targets"
+    );
     is_written
 }
 
-/// Takes away all targets of lists that are `over`.
-pub(super) async fn sweep(handle: &Arc<NodeHandle>, is_over: impl Fn(&str) -> bool) {
+/// Removes the targets of every list for which `is_removed` returns true.
+pub(super) async fn sweep(handle: &Arc<NodeHandle>, is_removed: impl Fn(&str) -> bool) {
     let view = handle.view.load_full();
-    let mut over = BTreeMap::new();
+    let mut removed_lists = BTreeMap::new();
     let mut changes = Vec::new();
     for row in view.rows(None).filter(|row| row.source == Source::Api) {
-        // The name begins with the list's: most are passed over without looking at their labels.
+        // Discovered names start with the list's name, so most rows need no label lookup.
         let Some((list, _)) = row.name().split_once('/') else {
             continue;
         };
         if found_by(&row.definition()) != Some(list) {
             continue;
         }
-        if *over.entry(list.to_owned()).or_insert_with(|| is_over(list)) {
+        if *removed_lists
+            .entry(list.to_owned())
+            .or_insert_with(|| is_removed(list))
+        {
             changes.push(Change::Remove(row.title()));
         }
     }
     if !changes.is_empty() {
-        tracing::info!(removed = changes.len(), "the config has their list no more");
-        carry_out(handle, changes).await;
+        tracing::info!(
+            event = "discovery_removed",
+            removed = changes.len(),
+            "deleting the targets of removed discovery sources"
+        );
+        apply_all(handle, changes).await;
     }
 }
 
@@ -94,29 +108,29 @@ fn changes(
     changes
 }
 
-/// Of a name that the config file has, that counts.
+/// A target of the config file takes precedence over a discovered one with the same name.
 fn is_changed(row: &Row, new: &Definition) -> bool {
     row.source == Source::Api && *row.definition() != *new
 }
 
-async fn carry_out(handle: &Arc<NodeHandle>, changes: Vec<Change>) -> bool {
+async fn apply_all(handle: &Arc<NodeHandle>, changes: Vec<Change>) -> bool {
     // Every flush publishes a view at a cost that grows with the targets, so batches grow too.
-    let at_once = (changes.len() / 40).clamp(AT_ONCE, AT_ONCE_MAX);
-    let mut under_way = JoinSet::new();
+    let concurrency = (changes.len() / 40).clamp(CONCURRENCY_MIN, CONCURRENCY_MAX);
+    let mut pending = JoinSet::new();
     let mut is_written = true;
     for change in changes {
-        if under_way.len() >= at_once {
-            is_written &= matches!(under_way.join_next().await, Some(Ok(true)));
+        if pending.len() >= concurrency {
+            is_written &= matches!(pending.join_next().await, Some(Ok(true)));
         }
-        under_way.spawn(one(Arc::clone(handle), change));
+        pending.spawn(apply(Arc::clone(handle), change));
     }
-    while let Some(written) = under_way.join_next().await {
+    while let Some(written) = pending.join_next().await {
         is_written &= matches!(written, Ok(true));
     }
     is_written
 }
 
-async fn one(handle: Arc<NodeHandle>, change: Change) -> bool {
+async fn apply(handle: Arc<NodeHandle>, change: Change) -> bool {
     loop {
         let answer = match &change {
             Change::Define(definition) => {

@@ -117,11 +117,7 @@ async fn a_port_with_a_certificate_tells_plain_http_what_it_speaks() {
     let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     let other = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("another");
     let wrong = Secured::new(&certificate, &other.signing_key.serialize_pem());
-    assert!(
-        wrong
-            .expect_err("another key")
-            .contains("do not go together")
-    );
+    assert!(wrong.expect_err("another key").contains("do not match"));
     let secured = Secured::new(&certificate, &key).expect("they go together");
     let address = serve(with(|settings| settings.secured = Some(secured))).await;
     let answer = said(address, "/healthz").await;

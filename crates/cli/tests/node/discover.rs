@@ -80,7 +80,7 @@ fn what_a_file_lists_is_checked_on_all_nodes_and_the_death_of_any_changes_nothin
     }
     std::fs::write(&list, "[{\"targets\": [").expect("half a file");
     fleet.nodes[0].wait("it says so", || {
-        fleet.nodes[0].log().contains("can't be read; what it had")
+        fleet.nodes[0].log().contains("can't be read; keeping")
     });
     assert_eq!(found(&fleet.nodes[0]), addresses(&targets, 2..10));
     let metric = |name: &str| fleet.nodes[0].metric(&format!("roundsman_discovery_{name}"));
@@ -173,10 +173,10 @@ fn what_a_service_lists_stays_until_it_says_otherwise_and_goes_with_the_config()
             "[{\"targets\":[],\"more\":1}]".into(),
         ),
     ] {
-        let before = node.log().matches("can't be read; what it had").count();
+        let before = node.log().matches("can't be read; keeping").count();
         *said.lock().expect("no panic") = wrong;
         node.wait("it says so", || {
-            node.log().matches("can't be read; what it had").count() > before
+            node.log().matches("can't be read; keeping").count() > before
         });
         assert_eq!(found(&node), some);
     }

@@ -41,10 +41,12 @@ pub static ENVIRONMENT: LazyLock<Redactor> = LazyLock::new(|| {
 pub struct Redactor(Vec<Box<[u8]>>);
 
 impl Redactor {
+    /// Whether the set has no secrets.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// Adds a secret, along with its Base64 and percent-decoded forms.
     pub fn add(&mut self, secret: &str) {
         let secret = &secret.as_bytes()[..secret.len().min(LENGTH_MAX)];
         if secret.len() < LENGTH_MIN || self.0.iter().any(|known| **known == *secret) {
@@ -192,7 +194,7 @@ impl Redactor {
     }
 }
 
-/// Whether a header of this name never holds a secret. Of all others nobody knows what they open.
+/// Whether a header is known never to contain a secret.
 pub fn is_public_header(name: &str) -> bool {
     const NAMES: [&str; 19] = [
         "accept",

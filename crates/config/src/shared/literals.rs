@@ -31,7 +31,7 @@ pub(crate) fn visit(
 ) {
     for (key, value) in item {
         // A source's probe is part of every discovered target, and is replicated with those.
-        if section == ALERTS || key == "http_sd" {
+        if section == ALERTS || discovery::may_contain_secrets(key) {
             visit_value("", key, value, withhold);
         }
     }

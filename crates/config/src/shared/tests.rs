@@ -1,4 +1,4 @@
-use discovery::config::Found;
+use discovery::ListedTarget;
 
 use super::*;
 use crate::{Config, parse};
@@ -122,9 +122,9 @@ fn anchors_and_defaults_are_replicated_with_the_item() {
     else {
         panic!("the list is usable");
     };
-    let found = Found {
+    let found = ListedTarget {
         address: "h:1".to_owned(),
-        ..Found::default()
+        ..ListedTarget::default()
     };
     assert_eq!(
         list.define(&[found].into(), &env).0["d/h:1"]

@@ -5,10 +5,10 @@ use transport::fresh_key;
 use super::*;
 
 fn clustered(text: &str) -> Result<Cluster, Vec<String>> {
-    let line = |fault: &ConfigError| format!("{}:{}: {}", fault.line, fault.column, fault.message);
+    let line = |error: &ConfigError| format!("{}:{}: {}", error.line, error.column, error.message);
     parse("c.yaml", text, &env)
         .map(|config| config.cluster)
-        .map_err(|faults| faults.iter().map(line).collect())
+        .map_err(|errors| errors.iter().map(line).collect())
 }
 
 fn check(text: &str, expected: &[&str]) {
@@ -28,7 +28,7 @@ fn key_file(content: &str) -> (tempfile::TempDir, String) {
 }
 
 #[test]
-fn the_contracts_section_is_read() {
+fn cluster_section_is_parsed() {
     let key = fresh_key();
     let (_dir, path) = key_file(&format!("{}\n", key.expose()));
     let read = clustered(&format!(
@@ -58,7 +58,7 @@ fn a_config_with_a_key_does_not_print_it() {
 }
 
 #[test]
-fn mistakes_in_the_cluster_are_named_where_they_stand() {
+fn cluster_errors_have_positions() {
     check(
         "cluster: { listen: 7718 }",
         &["1:20: 'listen' must be an IP address and a port"],
@@ -72,7 +72,7 @@ fn mistakes_in_the_cluster_are_named_where_they_stand() {
         &[
             "3:5: the address has no port",
             "4:5: the port must be from 1 to 65535",
-            "6:5: an IPv6 address stands in brackets",
+            "6:5: an IPv6 address must be in brackets",
         ],
     );
     check(
@@ -81,20 +81,20 @@ fn mistakes_in_the_cluster_are_named_where_they_stand() {
     );
     check(
         "cluster: { join: [[a]] }",
-        &["1:19: 'join' must be one value, not a list"],
+        &["1:19: 'join' must be a single value, not a list"],
     );
     let many: Vec<String> = (1..=257).map(|n| format!("n{n}:1")).collect();
     check(
         &format!("cluster: {{ join: [{}] }}", many.join(", ")),
-        &["1:18: 'join' names 257 addresses, more than 256"],
+        &["1:18: 'join' has 257 addresses (limit: 256)"],
     );
     check(
         &format!("cluster: {{ label: {} }}", "x".repeat(201)),
-        &["1:19: 'label' has at most 200 characters"],
+        &["1:19: 'label' must have at most 200 characters"],
     );
     check(
         "cluster: { label: \"a\\tb\" }",
-        &["1:19: 'label' has at most"],
+        &["1:19: 'label' must have at most"],
     );
     check(
         "cluster: { labels: a }",
@@ -107,10 +107,10 @@ fn mistakes_in_the_cluster_are_named_where_they_stand() {
 }
 
 #[test]
-fn a_key_file_that_is_none_is_named_and_never_shown() {
+fn invalid_key_file_is_reported_without_its_content() {
     check(
         "cluster: { key_file: /no/such }",
-        &["1:22: file '/no/such' is not readable"],
+        &["1:22: cannot read file '/no/such'"],
     );
     check(
         "cluster: { key_file: / }",
@@ -122,10 +122,10 @@ fn a_key_file_that_is_none_is_named_and_never_shown() {
         &text,
         &[&format!("3:13: key file '{path}': line 2: not a key")],
     );
-    let said = clustered(&text).unwrap_err().join("");
+    let output = clustered(&text).unwrap_err().join("");
     assert!(
-        said.contains("roundsman keygen") && !said.contains("hunter2"),
-        "{said}"
+        output.contains("roundsman keygen") && !output.contains("hunter2"),
+        "{output}"
     );
     let (_dir, path) = key_file("# nothing yet\n");
     let text = format!("cluster: {{ key_file: {path} }}");

@@ -1,7 +1,8 @@
 use std::collections::BTreeSet;
 
 use base::Duration;
-use discovery::config::*;
+use discovery::ListedTarget;
+use discovery::config::Discovery;
 use probes::Probe;
 
 use crate::{Config, parse};
@@ -11,32 +12,32 @@ fn config(discover: &str) -> Config {
     parsed.unwrap_or_else(|errors| panic!("{errors:?}"))
 }
 
-fn found(address: &str, labels: &[(&str, &str)]) -> Found {
+fn found(address: &str, labels: &[(&str, &str)]) -> ListedTarget {
     let labels = labels.iter().map(|(k, v)| ((*k).into(), (*v).into()));
-    Found {
+    ListedTarget {
         address: address.into(),
         labels: labels.collect(),
     }
 }
 
-/// What is asked for each address, or what is wrong with it.
-fn aimed(probe: &str, addresses: &[&str]) -> Vec<String> {
+/// The probe's address for each listed address, or the error.
+fn probe_addresses(probe: &str, addresses: &[&str]) -> Vec<String> {
     let text = format!("discover: [{{ name: d, file_sd: {{ files: [a.json] }}, probe: {probe} }}]");
     let config = config(&text);
     let discovery = &config.discover.unwrap()[0];
-    let ask = |address: &&str| {
+    let define_one = |address: &&str| {
         let found = BTreeSet::from([found(address, &[])]);
-        let (defined, wrong) = discovery.define(&found, &|_| None);
+        let (defined, problems) = discovery.define(&found, &|_| None);
         match defined.into_values().next() {
             Some(one) => Probe::of(&one).address().to_owned(),
-            None => wrong.concat(),
+            None => problems.concat(),
         }
     };
-    addresses.iter().map(ask).collect()
+    addresses.iter().map(define_one).collect()
 }
 
 #[test]
-fn an_address_is_put_where_its_kind_of_probe_wants_it() {
+fn listed_address_is_adapted_to_the_probe_kind() {
     let http = [
         "10.0.0.1:9100",
         "shop.example",
@@ -53,16 +54,19 @@ fn an_address_is_put_where_its_kind_of_probe_wants_it() {
         "http://[fd00::1]/ok",
         "http://[fd00::1]:80/ok",
     ];
-    assert_eq!(aimed("{ http: { path: /ok } }", &http), urls);
-    let tcp = aimed("{ tcp: { port: 22 } }", &["a:9100", "a", "fd00::1"]);
+    assert_eq!(probe_addresses("{ http: { path: /ok } }", &http), urls);
+    let tcp = probe_addresses("{ tcp: { port: 22 } }", &["a:9100", "a", "fd00::1"]);
     assert_eq!(tcp, ["a:22", "a:22", "[fd00::1]:22"]);
-    let portless = aimed("tcp", &["a"]);
+    let portless = probe_addresses("tcp", &["a"]);
     assert!(portless[0].contains("no port"), "{portless:?}");
-    assert_eq!(aimed("icmp", &["a:9100", "fd00::1"]), ["a", "fd00::1"]);
+    assert_eq!(
+        probe_addresses("icmp", &["a:9100", "fd00::1"]),
+        ["a", "fd00::1"]
+    );
 }
 
 #[test]
-fn a_label_chooses_the_probe_and_labels_for_prometheus_alone_stay_out() {
+fn module_label_selects_the_probe_and_internal_labels_are_dropped() {
     let config = config(
         "discover:\n- name: d\n  file_sd: { files: [\"t/*.yml\"] }\n  interval: 30s\n  \
          labels: { team: web, env: test }\n  probes: { ping: icmp, ssh: { tcp: { port: 22 } } }\n",
@@ -73,13 +77,13 @@ fn a_label_chooses_the_probe_and_labels_for_prometheus_alone_stay_out() {
         found("b", &[("module", "ssh")]),
         found("c", &[("module", "ftp")]),
     ]);
-    let (defined, wrong) = discovery.define(&list, &|_| None);
+    let (defined, problems) = discovery.define(&list, &|_| None);
     let kinds: Vec<_> = defined
         .iter()
         .map(|(n, d)| (&**n, Probe::of(d).kind()))
         .collect();
     assert_eq!(kinds, [("d/ping/a", "icmp"), ("d/ssh/b", "tcp")]);
-    assert_eq!(wrong.len(), 1, "{wrong:?}");
+    assert_eq!(problems.len(), 1, "{problems:?}");
     let first = &defined["d/ping/a"];
     assert_eq!(first.interval, Duration::from_secs(30));
     let labels = first.labels.iter().map(|(k, v)| format!("{k}={v}"));
@@ -88,7 +92,7 @@ fn a_label_chooses_the_probe_and_labels_for_prometheus_alone_stay_out() {
 }
 
 #[test]
-fn rules_written_for_prometheus_do_here_what_they_do_there() {
+fn relabeling_matches_prometheus() {
     let config = config(
         "discover:\n- name: d\n  file_sd: { files: [a.json] }\n  probe: { http: { path: /ok } }\n  \
          probes: { ssh: { tcp: { port: 22 } } }\n  relabel_configs:\n  \
@@ -102,35 +106,35 @@ fn rules_written_for_prometheus_do_here_what_they_do_there() {
         found("b:9100", &[("kind", "ssh")]),
         found("c:9100", &[("env", "test")]),
     ]);
-    let (defined, wrong) = config.discover.unwrap()[0].define(&list, &|_| None);
-    let asked = defined
+    let (defined, problems) = config.discover.unwrap()[0].define(&list, &|_| None);
+    let addresses = defined
         .values()
         .map(|one| Probe::of(one).address().to_owned());
     assert_eq!(
-        asked.collect::<Vec<_>>(),
+        addresses.collect::<Vec<_>>(),
         ["https://a:443/ok", "b:22"],
-        "{wrong:?}"
+        "{problems:?}"
     );
 }
 
 #[test]
-fn mistakes_are_told_before_any_target_is_found() {
-    for (text, told) in [
+fn source_errors_are_reported_at_parse_time() {
+    for (text, messages) in [
         (
             "{ name: d, probe: icmp }",
-            "needs 'file_sd', 'http_sd' or 'dns_sd'",
+            "requires a source: 'file_sd', 'http_sd' or 'dns_sd'",
         ),
         (
             "{ name: d, dns_sd: { names: [a.example], type: A }, probe: icmp }",
-            "give the others a 'port'",
+            "A records have no port",
         ),
         (
             "{ name: d, file_sd: { files: [a.json] }, probe: icmp, relabel_configs: [{ regex: '(' }] }",
-            "the regex '('",
+            "invalid regex '('",
         ),
         (
             "{ name: d, file_sd: { files: [a.json] } }",
-            "how its targets are checked",
+            "requires 'probe' or 'probes'",
         ),
         (
             "{ name: d, file_sd: { files: [a.txt] }, probe: icmp }",
@@ -143,14 +147,14 @@ fn mistakes_are_told_before_any_target_is_found() {
     ] {
         let errors = parse("c", &format!("discover: [{text}]"), &|_| None).unwrap_err();
         assert!(
-            errors.iter().any(|f| f.message.contains(told)),
+            errors.iter().any(|f| f.message.contains(messages)),
             "{errors:?}"
         );
     }
 }
 
 #[test]
-fn labels_for_prometheus_say_what_is_asked_of_whom() {
+fn internal_labels_determine_the_url() {
     let config = config(
         "discover:\n- name: d\n  file_sd: { files: [a.json] }\n  probe: { http: { path: /ok } }\n  \
          name_from: instance\n  relabel_configs:\n  \
@@ -173,12 +177,12 @@ fn labels_for_prometheus_say_what_is_asked_of_whom() {
             ],
         ),
     ]);
-    let (defined, wrong) = config.discover.unwrap()[0].define(&list, &|_| None);
-    let asked = defined
+    let (defined, problems) = config.discover.unwrap()[0].define(&list, &|_| None);
+    let addresses = defined
         .iter()
         .map(|(name, one)| format!("{name} {}", Probe::of(one).address()));
     assert_eq!(
-        asked.collect::<Vec<_>>(),
+        addresses.collect::<Vec<_>>(),
         [
             "d/10.0.0.1 http://exporter:9116/snmp?module=if_mib&target=10.0.0.1",
             "d/a:1 https://a:1/healthz",
@@ -186,7 +190,10 @@ fn labels_for_prometheus_say_what_is_asked_of_whom() {
             "d/shop http://c:1/ok",
         ]
     );
-    assert!(wrong.concat().contains("listed again"), "{wrong:?}");
+    assert!(
+        problems.concat().contains("duplicate target"),
+        "{problems:?}"
+    );
 }
 
 fn only_source(settings: &str) -> Result<Discovery, String> {
@@ -216,7 +223,7 @@ fn credentials_reach_the_probe_but_no_name_label_or_error() {
         ] {
             let source = only_source(&format!("{more}, {rules}")).unwrap();
             let labels = [("db".to_owned(), "postgres://u:MARKER2@db/".to_owned())].into();
-            let found = [Found {
+            let found = [ListedTarget {
                 address: address.to_owned(),
                 labels,
             }]
@@ -250,9 +257,9 @@ fn probes_that_an_allow_list_cannot_restrict_are_refused() {
 
 #[test]
 fn addresses_that_differ_only_in_credentials_are_all_checked() {
-    let found = ["http://a:1@h/", "http://b:2@h/"].map(|address| Found {
+    let found = ["http://a:1@h/", "http://b:2@h/"].map(|address| ListedTarget {
         address: address.to_owned(),
-        ..Found::default()
+        ..ListedTarget::default()
     });
     let (defined, _) = only_source("probe: http")
         .unwrap()

@@ -13,14 +13,14 @@ fn deep_nesting_is_refused_at_the_level_too_deep() {
     for (open, close) in [("[", "]"), ("{a: ", "}")] {
         for depth in [40, 200, 1_000, 100_000] {
             let text = format!("node: {}{}", open.repeat(depth), close.repeat(depth));
-            let faults = faults(&text);
-            assert!(faults[0].contains("nested deeper than 32"), "{faults:?}");
+            let errors = errors(&text);
+            assert!(errors[0].contains("nested deeper than 32"), "{errors:?}");
         }
     }
     let block: String = (0..1_000)
         .map(|n| format!("{}a:\n", " ".repeat(n)))
         .collect();
-    assert!(faults(&block)[0].contains("unknown key"), "{block}");
+    assert!(errors(&block)[0].contains("unknown key"), "{block}");
 }
 
 #[test]
@@ -30,20 +30,21 @@ fn an_alias_bomb_is_refused_without_unfolding() {
         let aliases = vec![format!("*a{}", n - 1); 10].join(",");
         text.push_str(&format!("a{n}: &a{n} [{aliases}]\n"));
     }
-    let faults = faults(&text);
+    let errors = errors(&text);
     assert!(
-        faults
-            .iter()
-            .any(|f| f.contains("once all aliases are written out")),
-        "{faults:?}"
+        errors.iter().any(|f| f.contains("after expanding aliases")),
+        "{errors:?}"
     );
 }
 
 #[test]
 fn a_part_of_too_many_values_is_refused() {
     let text = format!("node: [{}]", "x,".repeat(200_000));
-    let faults = faults(&text);
-    assert!(faults[0].contains("more than 100000 values"), "{faults:?}");
+    let errors = errors(&text);
+    assert!(
+        errors[0].contains("too many values in one section or target (limit: 100000)"),
+        "{errors:?}"
+    );
 }
 
 #[test]
@@ -61,12 +62,12 @@ fn a_huge_scalar_is_one_short_message() {
         format!("targets: [ {{ name: a, http: 'http://{huge}/' }} ]"),
         format!("targets: [ {{ name: a, tcp: '{huge}:1' }} ]"),
     ] {
-        let Err(faults) = read(&text) else {
+        let Err(errors) = read(&text) else {
             assert!(text.contains("http://"), "{}", &text[..40]);
             continue;
         };
         assert!(
-            faults.iter().all(|f| f.message.len() < 400),
+            errors.iter().all(|f| f.message.len() < 400),
             "{}",
             &text[..40]
         );
@@ -74,20 +75,20 @@ fn a_huge_scalar_is_one_short_message() {
 }
 
 #[test]
-fn many_equal_keys_cost_no_square_of_time() {
+fn many_duplicate_keys_are_handled() {
     let text = format!("node: {{{}}}", "a: 1,".repeat(40_000));
-    assert_eq!(faults(&text).len(), ERRORS_MAX + 1);
+    assert_eq!(errors(&text).len(), ERRORS_MAX + 1);
     let many: String = (0..40_000).map(|n| format!("k{n}: v,")).collect();
     let text =
         format!("targets: [{{ name: a, http: {{ url: 'http://a', headers: {{{many}}} }} }}]");
-    assert!(faults(&text)[0].contains("40000 headers, at most 100"));
+    assert!(errors(&text)[0].contains("'headers' has 40000 entries (limit: 100)"));
     let text: String = (0..100_000).map(|n| format!("k{n}: 1\n")).collect();
-    let faults = faults(&text);
-    assert_eq!(faults.last().unwrap(), "100:1: … and 99900 more");
+    let errors = errors(&text);
+    assert_eq!(errors.last().unwrap(), "100:1: … and 99900 more");
 }
 
 #[test]
-fn tabs_and_broken_yaml_are_one_fault_at_their_place() {
+fn syntax_error_is_reported_once_at_its_position() {
     for (text, place) in [
         ("node:\n\tname: a\n", "2:"),
         ("node: { name: a\napi: {}\n", "2:"),
@@ -98,43 +99,49 @@ fn tabs_and_broken_yaml_are_one_fault_at_their_place() {
         ("node: {}\n%", "2:"),
         ("node: *nobody\n", "1:7:"),
     ] {
-        let faults = faults(text);
-        let broken: Vec<&String> = faults.iter().filter(|f| f.contains("not YAML")).collect();
-        assert_eq!(broken.len(), 1, "{text:?}: {faults:?}");
-        assert!(broken[0].starts_with(place), "{text:?}: {faults:?}");
+        let errors = errors(text);
+        let broken: Vec<&String> = errors
+            .iter()
+            .filter(|f| f.contains("invalid YAML"))
+            .collect();
+        assert_eq!(broken.len(), 1, "{text:?}: {errors:?}");
+        assert!(broken[0].starts_with(place), "{text:?}: {errors:?}");
     }
 }
 
 #[test]
-fn faults_before_broken_yaml_are_named_too() {
-    let faults = faults("nod: {}\ntargets:\n- { name: a, tpc: a:1 }\n- {\n");
-    assert_eq!(faults[0], "1:1: unknown key 'nod'; did you mean 'node'?");
-    assert!(faults[1].starts_with("3:3: a target needs"), "{faults:?}");
+fn errors_before_a_syntax_error_are_reported() {
+    let errors = errors("nod: {}\ntargets:\n- { name: a, tpc: a:1 }\n- {\n");
+    assert_eq!(errors[0], "1:1: unknown key 'nod'; did you mean 'node'?");
     assert!(
-        faults[2].starts_with("3:14: unknown key 'tpc'"),
-        "{faults:?}"
+        errors[1].starts_with("3:3: a target requires a probe"),
+        "{errors:?}"
     );
-    assert!(faults[3].contains("not YAML"), "{faults:?}");
+    assert!(
+        errors[2].starts_with("3:14: unknown key 'tpc'"),
+        "{errors:?}"
+    );
+    assert!(errors[3].contains("invalid YAML"), "{errors:?}");
 }
 
 #[test]
-fn a_file_that_is_not_utf_8_says_where() {
+fn invalid_utf_8_is_reported_at_its_position() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("c.yaml");
     std::fs::write(&path, b"node:\n  n\xc3\xa4me: \xff\n").unwrap();
-    let faults = load(&path).unwrap_err();
-    assert_eq!((faults[0].line, faults[0].column), (2, 9));
-    assert!(faults[0].message.contains("not UTF-8"));
+    let errors = load(&path).unwrap_err();
+    assert_eq!((errors[0].line, errors[0].column), (2, 9));
+    assert!(errors[0].message.contains("invalid UTF-8"));
 }
 
 #[test]
-fn a_file_that_can_not_be_read_is_one_fault_at_its_start() {
+fn unreadable_file_is_one_error() {
     for path in ["/no/such/file.yaml", "/no/such/folder"] {
-        let faults = load(Path::new(path)).unwrap_err();
-        assert_eq!(faults.len(), 1);
-        let text = faults[0].to_string();
+        let errors = load(Path::new(path)).unwrap_err();
+        assert_eq!(errors.len(), 1);
+        let text = errors[0].to_string();
         assert!(
-            text.starts_with(&format!("{path}:1:1: the file can't be read")),
+            text.starts_with(&format!("{path}:1:1: cannot read the file")),
             "{text}"
         );
     }
@@ -143,14 +150,14 @@ fn a_file_that_can_not_be_read_is_one_fault_at_its_start() {
 #[test]
 fn no_damage_to_a_valid_file_makes_it_panic() {
     let text = include_str!("whole.yaml");
-    good(text);
+    valid(text);
     for seed in 0..3_000 {
         let damaged = damage(text, &mut Rng::new(seed));
-        if let Err(faults) = read(&damaged) {
+        if let Err(errors) = read(&damaged) {
             let lines = u32::try_from(damaged.lines().count()).unwrap();
-            for fault in faults {
-                let inside = (1..=lines + 1).contains(&fault.line) && fault.column > 0;
-                assert!(inside, "seed {seed}: {fault}\n{damaged}");
+            for error in errors {
+                let inside = (1..=lines + 1).contains(&error.line) && error.column > 0;
+                assert!(inside, "seed {seed}: {error}\n{damaged}");
             }
         }
         let _ = parse_target("x", &damaged, &env);
@@ -193,12 +200,12 @@ fn aliases_are_bounded_in_bytes_depth_and_total_work() {
         format!("x-a: &a {value}\n{uses}")
     };
     for value in ["x".repeat(1 << 20), format!("[{}]", "x,".repeat(20_000))] {
-        assert!(faults(&many(&value))[0].contains("aliases expand to more than"));
+        assert!(errors(&many(&value))[0].contains("aliases expand to more than"));
     }
     let chain: String = (1..100)
         .map(|n| format!("x-{n}: &a{n} [*a{}]\n", n - 1))
         .collect();
-    assert!(faults(&format!("x-0: &a0 x\n{chain}"))[0].contains("nested deeper"));
+    assert!(errors(&format!("x-0: &a0 x\n{chain}"))[0].contains("nested deeper"));
 }
 
 #[test]
@@ -207,7 +214,7 @@ fn the_regexes_of_one_target_are_bounded_together() {
     let text = format!(
         "targets: [{{ name: a, http: {{ url: 'http://a', expect: {{ body: {{ matches: [{patterns}] }} }} }} }}]"
     );
-    assert!(faults(&text)[0].contains("more than 32 MiB"));
+    assert!(errors(&text)[0].contains("more than 32 MiB"));
 }
 
 #[test]

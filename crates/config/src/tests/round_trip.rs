@@ -373,18 +373,18 @@ fn json_shows_what_differs_from_the_defaults() {
 }
 
 #[test]
-fn json_never_shows_a_secret_and_its_stand_in_is_refused() {
+fn json_hides_secrets_and_the_placeholder_is_rejected() {
     let item = "  http:
     url: https://bob:pw@a/
     headers: { Authorization-X: Bearer hunter2, Cookie: hunter2 }
     auth: { basic: { username: bob, password: hunter2 } }";
     let json = target_to_json(&target(item)).to_string();
     assert!(!json.contains("hunter2") && !json.contains("pw@"), "{json}");
-    let faults = parse_target("t", &json, &env).unwrap_err();
-    assert_eq!(faults.len(), 5, "{faults:?}");
+    let errors = parse_target("t", &json, &env).unwrap_err();
+    assert_eq!(errors.len(), 5, "{errors:?}");
     assert!(
-        faults.iter().all(|f| f.message.contains("***")),
-        "{faults:?}"
+        errors.iter().all(|f| f.message.contains("***")),
+        "{errors:?}"
     );
     let json = target_to_json(&target(
         "  http: { url: 'http://a', auth: { bearer: { token: hunter2 } } }",
@@ -401,8 +401,8 @@ fn placeholders_in_headers_proxies_and_commands_are_refused() {
         "  exec: [check, -w, '5']",
     ] {
         let json = target_to_json(&target(item)).to_string();
-        let faults = parse_target("t", &json, &env).unwrap_err();
-        assert!(faults[0].message.contains("***"), "{item}: {faults:?}");
+        let errors = parse_target("t", &json, &env).unwrap_err();
+        assert!(errors[0].message.contains("***"), "{item}: {errors:?}");
     }
 }
 
@@ -428,24 +428,24 @@ fn a_put_body_is_an_item_of_targets() {
 }
 
 #[test]
-fn a_bad_put_body_has_faults_with_positions() {
-    for (name, body, fault) in [
+fn put_body_errors_have_positions() {
+    for (name, body, error) in [
         (
             "t",
             "",
-            "1:1: the body is empty; a target needs 'http', 'tcp', 'tls', 'udp', 'dns', 'icmp', 'grpc', 'exec' or 'push'",
+            "1:1: the body is empty; a target requires a probe: 'http', 'tcp', 'tls', 'udp', 'dns', 'icmp', 'grpc', 'exec' or 'push'",
         ),
-        ("t", "{", "2:1: not YAML"),
+        ("t", "{", "2:1: invalid YAML"),
         ("t", "[]", "1:1: a target must be a mapping"),
         (
             "t",
             r#"{"name":"u","tcp":"a:1"}"#,
-            "1:9: 'name' is 'u', but the request is for 't'",
+            "1:9: 'name' is 'u' but the request path specifies 't'",
         ),
         (
             "t",
             r#"{"tcp":"a:1","tcp":"b:1"}"#,
-            "1:14: key 'tcp' is given twice, first at 1:2",
+            "1:14: duplicate key 'tcp' (first defined at 1:2)",
         ),
         (
             "t",
@@ -456,19 +456,19 @@ fn a_bad_put_body_has_faults_with_positions() {
         (
             "",
             r#"{"tcp":"a:1"}"#,
-            "1:1: a name has 1 to 200 characters",
+            "1:1: a target name must have 1 to 200 characters",
         ),
         (
             "a\nb",
             r#"{"tcp":"a:1"}"#,
-            "1:1: a name has no control characters",
+            "1:1: a target name must not contain control characters",
         ),
     ] {
-        let faults = parse_target(name, body, &env).unwrap_err();
-        let text = faults[0].to_string();
+        let errors = parse_target(name, body, &env).unwrap_err();
+        let text = errors[0].to_string();
         assert!(
-            text.starts_with(&format!("body:{fault}")),
-            "{body}: {faults:?}"
+            text.starts_with(&format!("body:{error}")),
+            "{body}: {errors:?}"
         );
     }
 }
@@ -480,17 +480,20 @@ fn a_body_that_names_a_file_is_refused_before_anything_is_opened() {
     let there = dir.path().join("secret");
     std::fs::write(&there, "hunter2").unwrap();
     let there = there.to_str().unwrap();
-    let mut told = Vec::new();
+    let mut messages = Vec::new();
     for path in [there, "/no/such", "/"] {
         let file =
             json!({ "http": { "url": "https://a", "auth": { "bearer": { "token_file": path } } } });
         let ca = json!({ "http": { "url": "https://a", "tls": { "ca_file": path } } });
         for body in [file, ca] {
-            let faults = parse_target("t", &body.to_string(), &|_| None).unwrap_err();
-            assert_eq!(faults.len(), 1, "{faults:?}");
-            told.push(faults[0].message.clone());
+            let errors = parse_target("t", &body.to_string(), &|_| None).unwrap_err();
+            assert_eq!(errors.len(), 1, "{errors:?}");
+            messages.push(errors[0].message.clone());
         }
     }
-    assert!(told[0].contains("can't read this node's files"), "{told:?}");
-    assert!(told.iter().all(|message| *message == told[0]), "{told:?}");
+    assert!(messages[0].contains("cannot read files"), "{messages:?}");
+    assert!(
+        messages.iter().all(|message| *message == messages[0]),
+        "{messages:?}"
+    );
 }

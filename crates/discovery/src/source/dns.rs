@@ -1,100 +1,96 @@
-//! Targets that name servers know, as Prometheus' `dns_sd` has it.
+//! `dns_sd`: targets from DNS records, as in Prometheus.
 //!
-//! A name that does not exist has no targets; one that can't be asked for keeps what it had.
+//! A name that does not exist has no targets. If a query fails, the previous targets are kept.
 
 use std::collections::BTreeSet;
 
-use base::{Duration, Time};
-use config_reader::expand::expand;
+use base::Duration;
+use config_reader::check::Check;
+use config_reader::decode::{Decoder, Fields, narrow};
+use config_reader::expand::expand_env;
 use net::resolver::query::{Question, Record};
+use probes::dns::config::dns_name;
 
-use super::{Listing, Look};
-use crate::config::{Found, RecordKind, Records};
+use super::{ListedTarget, Listing, Poll, SourceKind, Update};
 
-/// An answer may take so long.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RECORD_TYPES: [&str; 5] = ["SRV", "A", "AAAA", "MX", "NS"];
 
-pub struct Names {
-    records: Records,
-    refresh: Duration,
-    due: Time,
-    trouble: Option<String>,
-    question: Question,
+/// The unexpanded settings of `dns_sd`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DnsSd {
+    names: Vec<Box<str>>,
+    record_type: &'static str,
+    /// The port of the targets, unless the records are SRV.
+    port: Option<u16>,
 }
 
-impl Names {
-    pub fn new(records: &Records, refresh: Duration) -> Self {
-        Self {
-            records: records.clone(),
-            refresh,
-            due: Time::ZERO,
-            trouble: None,
-            question: Question::default(),
+impl SourceKind for DnsSd {
+    const KEY: &str = "dns_sd";
+    const REFRESH: Duration = Duration::from_secs(30);
+    const HAS_SECRETS: bool = false;
+
+    type State = Question;
+
+    fn parse(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Self> {
+        let names = fields.require(decoder, "names").take("names");
+        let types = RECORD_TYPES.map(|it| (it, it));
+        let record_type = fields.read(decoder, "type", |r, k, n| r.choice(k, n, &types));
+        let record_type = record_type.unwrap_or("SRV");
+        let port = fields.read(decoder, "port", |r, k, n| r.integer(k, n, 1..=65_535));
+        if record_type == "SRV" && port.is_some() {
+            let message = "SRV records include their ports; remove 'port' or set 'type: A'";
+            decoder.error(fields.at, message);
+        } else if record_type != "SRV" && port.is_none() {
+            decoder.error(
+                fields.at,
+                format!("{record_type} records have no port; set 'port'"),
+            );
         }
+        let names = decoder.one_or_more("names", names?)?;
+        let name = |node| decoder.text("names", node, Check::Text(dns_name));
+        Some(Self {
+            names: names.iter().filter_map(name).collect(),
+            record_type,
+            port: port.map(narrow),
+        })
     }
 
-    pub const fn forget(&mut self) {
-        self.due = Time::ZERO;
-    }
-
-    /// Asks if it is time to.
-    pub async fn look(&mut self, now: Time) -> Look {
-        let mut listing = None;
-        if now >= self.due {
-            self.due = now + self.refresh;
-            let (found, trouble) = self.ask().await;
-            let is_partial = trouble.is_some();
-            if !found.is_empty() || !is_partial {
-                listing = Some(Listing { found, is_partial });
-            }
-            self.trouble = trouble;
-        }
-        Look {
-            listing,
-            trouble: self.trouble.clone(),
-        }
-    }
-
-    /// What all names have, and what is wrong with one of them.
-    async fn ask(&self) -> (BTreeSet<Found>, Option<String>) {
-        let mut found = BTreeSet::new();
-        let mut trouble = None;
-        let kind = match self.records.kind {
-            RecordKind::Srv => "SRV",
-            RecordKind::A => "A",
-            RecordKind::Aaaa => "AAAA",
-            RecordKind::Mx => "MX",
-            RecordKind::Ns => "NS",
-        };
-        for name in &self.records.names {
-            let name = match expand(name, &super::env) {
-                Ok(name) => name,
-                Err(error) => {
-                    trouble = Some(error.to_string());
-                    continue;
-                }
-            };
-            match self.question.ask(&name, kind, PATIENCE).await {
-                Ok(records) => {
-                    let targets = records.iter().filter_map(|record| self.target(record));
-                    found.extend(targets.map(|one| one.noting("__meta_dns_name", &name)));
-                }
-                Err(why) => trouble = Some(format!("{name}: {why}")),
+    async fn fetch(&self, resolver: &mut Question, _: Poll) -> Update {
+        let (mut found, mut error) = (BTreeSet::new(), None);
+        for name in &self.names {
+            match self.query(resolver, name).await {
+                Ok(targets) => found.extend(targets),
+                Err(message) => error = Some(message),
             }
         }
-        (found, trouble)
+        let is_partial = error.is_some();
+        let listing = (!found.is_empty() || !is_partial).then_some(Listing { found, is_partial });
+        Update { listing, error }
+    }
+}
+
+impl DnsSd {
+    async fn query(&self, resolver: &Question, name: &str) -> Result<Vec<ListedTarget>, String> {
+        let name = expand_env(name)?;
+        let records = resolver.ask(&name, self.record_type, TIMEOUT).await;
+        let records = records.map_err(|error| format!("{name}: {error}"))?;
+        let targets = records.iter().filter_map(|record| self.target(record));
+        Ok(targets
+            .map(|it| it.with_label("__meta_dns_name", &name))
+            .collect())
     }
 
-    fn target(&self, record: &Record) -> Option<Found> {
-        let port = record.port.or(self.records.port)?;
+    fn target(&self, record: &Record) -> Option<ListedTarget> {
+        let port = record.port.or(self.port)?;
         let host = record.host.trim_end_matches('.');
         let address = match host.contains(':') {
             true => format!("[{host}]:{port}"),
             false => format!("{host}:{port}"),
         };
-        Some(Found {
+        Some(ListedTarget {
             address,
-            ..Found::default()
+            ..ListedTarget::default()
         })
     }
 }

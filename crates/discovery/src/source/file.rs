@@ -1,7 +1,8 @@
-//! Lists of targets in files that other programs write.
+//! `file_sd`: target lists in files that other programs write.
 //!
-//! A file that has changed counts once it has stood still for a moment: half a YAML file is a whole
-//! one with fewer targets. One that can't be read keeps what it had; one that is gone has none.
+//! A changed file is read once it is unchanged for two polls, because a partly written YAML file
+//! looks like a valid list with fewer targets. An unreadable file keeps its previous targets, and a
+//! deleted file has none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,107 +10,133 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use base::Duration;
+use config_reader::decode::{Decoder, Fields};
 use config_reader::files::is_like;
+use config_reader::yaml::Node;
 
-use super::{Listing, Look};
-use crate::config::Found;
+use super::{ListedTarget, Listing, Poll, SourceKind, Update};
 use crate::groups;
 
-pub struct Files {
+/// The settings of `file_sd`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FileSd {
     patterns: Vec<Box<str>>,
-    known: BTreeMap<PathBuf, Known>,
-    /// A list was made of them.
+}
+
+impl SourceKind for FileSd {
+    const KEY: &str = "file_sd";
+    const REFRESH: Duration = Duration::from_mins(5);
+    const IS_WATCHED: bool = true;
+    const HAS_SECRETS: bool = false;
+
+    type State = Files;
+
+    fn parse(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Self> {
+        let files = fields.require(decoder, "files").take("files")?;
+        let files = decoder.one_or_more("files", files)?;
+        let patterns = files.iter().filter_map(|it| pattern(decoder, it)).collect();
+        Some(Self { patterns })
+    }
+
+    async fn fetch(&self, state: &mut Files, poll: Poll) -> Update {
+        // A network file system may block.
+        let (mut files, patterns) = (std::mem::take(state), self.patterns.clone());
+        let scan = move || (files.scan(&patterns, poll.is_forced), files);
+        let (update, files) = tokio::task::spawn_blocking(scan)
+            .await
+            .unwrap_or_else(|error| {
+                (
+                    Update::failed(format!("cannot read the files: {error}")),
+                    Files::default(),
+                )
+            });
+        *state = files;
+        update
+    }
+}
+
+/// As in Prometheus, the extension determines the format and only the file name may have wildcards.
+fn pattern(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<Box<str>> {
+    let path = decoder.expanded("files", node)?;
+    let (directory, file) = path.rsplit_once('/').unwrap_or(("", &path));
+    let message = if directory.contains('*') {
+        "a path in 'files' may contain '*' only in the file name"
+    } else if ![".json", ".yml", ".yaml"]
+        .iter()
+        .any(|it| file.ends_with(it))
+    {
+        "a path in 'files' must end with .json, .yml or .yaml"
+    } else {
+        return Some(path.into());
+    };
+    decoder.error(node.at, message);
+    None
+}
+
+/// The files that matched at the last poll.
+#[derive(Default)]
+pub(crate) struct Files {
+    known: BTreeMap<PathBuf, FileState>,
+    /// Whether a listing has been produced.
     was_read: bool,
 }
 
-/// What tells one content of a file from another without reading it.
+/// The metadata that reveals a change without reading the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stamp {
     modified: Option<SystemTime>,
     length: u64,
-    /// Copies may keep time and length: this also tells which file it is, and when that was changed.
+    /// The inode and change time, because a copy may keep the modification time and length.
     change: (u64, i64, i64),
 }
 
 #[derive(Clone, Debug, Default)]
-struct Known {
-    /// As it was at the last look.
+struct FileState {
+    /// The metadata at the last poll.
     stamp: Option<Stamp>,
-    /// As it was when it was read last.
+    /// The metadata at the last read.
     read: Option<Stamp>,
-    /// What it had then, or when it could last be read.
-    found: Option<BTreeSet<Found>>,
-    trouble: Option<String>,
+    /// The targets of the last successful read.
+    found: Option<BTreeSet<ListedTarget>>,
+    error: Option<String>,
 }
 
 impl Files {
-    pub fn new(patterns: &[Box<str>]) -> Self {
-        Self {
-            patterns: patterns.to_vec(),
-            known: BTreeMap::new(),
-            was_read: false,
-        }
-    }
-
-    /// The next look makes a list in any case.
-    pub fn forget(&mut self) {
-        self.known.clear();
-        self.was_read = false;
-    }
-
-    /// Looks at the files on another thread: a network disk may hang. `again`: reads also those that
-    /// seem unchanged.
-    pub async fn look(&mut self, again: bool) -> Look {
-        let mut files = std::mem::replace(self, Self::new(&[]));
-        let looked = tokio::task::spawn_blocking(move || (files.look_now(again), files)).await;
-        match looked {
-            Ok((look, files)) => {
-                *self = files;
-                look
-            }
-            Err(error) => Look {
-                listing: None,
-                trouble: Some(format!("reading it failed: {error}")),
-            },
-        }
-    }
-
-    fn look_now(&mut self, again: bool) -> Look {
-        let unchanged = |trouble| Look {
-            listing: None,
-            trouble: Some(trouble),
-        };
+    /// Reads the files that changed, or all of them if `is_forced` is set.
+    fn scan(&mut self, patterns: &[Box<str>], is_forced: bool) -> Update {
         let mut paths = BTreeSet::new();
-        for pattern in &self.patterns {
+        for pattern in patterns {
             match matching(pattern) {
                 Ok(found) => paths.extend(found),
-                Err(error) => return unchanged(format!("{pattern}: {error}")),
+                Err(error) => return Update::failed(format!("{pattern}: {error}")),
             }
         }
         if paths.is_empty() && !self.was_read {
-            return unchanged(format!("there is no file {}", self.patterns.join(", ")));
+            return Update::failed(format!("no file matches {}", patterns.join(", ")));
         }
         let before = self.known.len();
         self.known.retain(|path, _| paths.contains(path));
         let mut is_new = self.known.len() < before || !self.was_read;
         for path in paths {
-            // Of one that was not there before, nothing is lost while it can't be read.
-            let had_none = self.was_read.then(BTreeSet::new);
-            let known = self.known.entry(path.clone()).or_insert_with(|| Known {
-                found: had_none,
-                ..Known::default()
+            // A new file has no previous targets, so failing to read it does not make the list
+            // partial.
+            let empty = self.was_read.then(BTreeSet::new);
+            let known = self.known.entry(path.clone()).or_insert_with(|| FileState {
+                found: empty,
+                ..FileState::default()
             });
-            is_new |= known.look(&path, !self.was_read, again);
+            is_new |= known.update(&path, !self.was_read, is_forced);
         }
-        let trouble = self.known.iter().filter_map(|(path, known)| {
-            let why = known.trouble.as_ref()?;
-            Some(format!("{}: {why}", path.display()))
+        let error = self.known.iter().filter_map(|(path, known)| {
+            let error = known.error.as_ref()?;
+            Some(format!("{}: {error}", path.display()))
         });
-        let trouble: Vec<String> = trouble.collect();
+        let error: Vec<String> = error.collect();
         self.was_read = true;
-        Look {
+        Update {
             listing: is_new.then(|| self.listing()),
-            trouble: (!trouble.is_empty()).then(|| trouble.join("; ")),
+            error: (!error.is_empty()).then(|| error.join("; ")),
         }
     }
 
@@ -124,9 +151,10 @@ impl Files {
     }
 }
 
-impl Known {
-    /// Reads the file if it has changed and stands still, or `at_once`; whether it has other targets.
-    fn look(&mut self, path: &Path, at_once: bool, again: bool) -> bool {
+impl FileState {
+    /// Reads the file if its change has settled or `at_once` is set. Returns whether its targets
+    /// changed.
+    fn update(&mut self, path: &Path, at_once: bool, is_forced: bool) -> bool {
         let stamp = match std::fs::metadata(path) {
             Ok(meta) => Stamp {
                 modified: meta.modified().ok(),
@@ -134,13 +162,13 @@ impl Known {
                 change: (meta.ino(), meta.ctime(), meta.ctime_nsec()),
             },
             Err(error) => {
-                self.trouble = Some(error.to_string());
+                self.error = Some(error.to_string());
                 return false;
             }
         };
-        let is_still = self.stamp.replace(stamp) == Some(stamp);
-        let is_read = self.read == Some(stamp) && !again;
-        if is_read || !(is_still || at_once) {
+        let is_settled = self.stamp.replace(stamp) == Some(stamp);
+        let is_read = self.read == Some(stamp) && !is_forced;
+        if is_read || !(is_settled || at_once) {
             return false;
         }
         self.read = Some(stamp);
@@ -148,20 +176,20 @@ impl Known {
             Ok(found) => {
                 let found = found
                     .into_iter()
-                    .map(|one| one.noting("__meta_filepath", &path.display()));
+                    .map(|one| one.with_label("__meta_filepath", &path.display()));
                 let found = Some(found.collect());
-                self.trouble = None;
+                self.error = None;
                 std::mem::replace(&mut self.found, found) != self.found
             }
-            Err(why) => {
-                self.trouble = Some(why);
+            Err(error) => {
+                self.error = Some(error);
                 false
             }
         }
     }
 }
 
-/// The files that a pattern names, without hidden ones.
+/// The files that match a pattern.
 fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
     let path = Path::new(pattern);
     if !pattern.contains('*') {
@@ -194,71 +222,87 @@ mod tests {
     }
 
     #[test]
-    fn a_file_counts_once_it_stands_still_and_keeps_what_it_had_while_it_is_broken() {
+    fn changes_apply_once_settled_and_an_invalid_file_keeps_its_targets() {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         let pattern = at("t-*.yml").display().to_string();
-        let mut files = Files::new(&[pattern.into()]);
-        let look = files.look_now(false);
-        assert!(look.listing.is_none() && look.trouble.is_some(), "{look:?}");
+        let (mut files, patterns) = (Files::default(), [pattern.into()]);
+        let update = files.scan(&patterns, false);
+        assert!(
+            update.listing.is_none() && update.error.is_some(),
+            "{update:?}"
+        );
 
         fs::write(at("t-a.yml"), "- targets: [a, b]").unwrap();
         fs::write(at("t-b.yml"), "- targets: [c").unwrap();
         fs::write(at(".t-c.yml"), "- targets: [d]").unwrap();
-        let look = files.look_now(false);
-        let listing = look.listing.unwrap();
+        let update = files.scan(&patterns, false);
+        let listing = update.listing.unwrap();
         assert_eq!(
             (names(&listing), listing.is_partial),
             (vec!["a", "b"], true)
         );
-        assert!(look.trouble.unwrap().contains("t-b.yml"));
+        assert!(update.error.unwrap().contains("t-b.yml"));
 
         fs::write(at("t-b.yml"), "- targets: [c, e]").unwrap();
         assert!(
-            files.look_now(false).listing.is_none(),
-            "it may still be written"
+            files.scan(&patterns, false).listing.is_none(),
+            "the file may still be written to"
         );
-        let look = files.look_now(false);
-        let listing = look.listing.unwrap();
+        let update = files.scan(&patterns, false);
+        let listing = update.listing.unwrap();
         assert_eq!(names(&listing), ["a", "b", "c", "e"]);
-        assert!(!listing.is_partial && look.trouble.is_none());
+        assert!(!listing.is_partial && update.error.is_none());
         assert!(
-            files.look_now(false).listing.is_none(),
+            files.scan(&patterns, false).listing.is_none(),
             "nothing has changed"
         );
 
         fs::write(at("t-b.yml"), "").unwrap();
-        let looks = [files.look_now(false), files.look_now(false)];
-        assert!(looks.iter().all(|look| look.listing.is_none()), "{looks:?}");
-        assert!(looks[1].trouble.is_some());
+        let updates = [files.scan(&patterns, false), files.scan(&patterns, false)];
+        assert!(
+            updates.iter().all(|update| update.listing.is_none()),
+            "{updates:?}"
+        );
+        assert!(updates[1].error.is_some());
 
         fs::remove_file(at("t-b.yml")).unwrap();
-        assert_eq!(names(&files.look_now(false).listing.unwrap()), ["a", "b"]);
+        assert_eq!(
+            names(&files.scan(&patterns, false).listing.unwrap()),
+            ["a", "b"]
+        );
         fs::remove_file(at("t-a.yml")).unwrap();
-        assert!(files.look_now(false).listing.unwrap().found.is_empty());
+        assert!(
+            files
+                .scan(&patterns, false)
+                .listing
+                .unwrap()
+                .found
+                .is_empty()
+        );
     }
 
     #[test]
-    fn another_file_of_the_same_length_and_time_is_another_list() {
+    fn replacement_with_the_same_length_and_time_is_detected() {
         let folder = tempfile::tempdir().unwrap();
         let (at, next) = (folder.path().join("a.yml"), folder.path().join("next"));
-        let then = SystemTime::UNIX_EPOCH + std::time::Duration::from_secs(1_700_000_000);
+        let then = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
         let put = |text: &str| {
             fs::write(&next, text).unwrap();
             let file = fs::File::options().write(true).open(&next).unwrap();
             file.set_modified(then).unwrap();
             fs::rename(&next, &at).unwrap();
         };
-        let mut files = Files::new(&[at.display().to_string().into()]);
+        let (mut files, patterns) = (Files::default(), [at.display().to_string().into()]);
         put("- targets: [a]");
-        assert_eq!(names(&files.look_now(false).listing.unwrap()), ["a"]);
+        assert_eq!(names(&files.scan(&patterns, false).listing.unwrap()), ["a"]);
         put("- targets: [b]");
-        assert!(files.look_now(false).listing.is_none());
-        assert_eq!(names(&files.look_now(false).listing.unwrap()), ["b"]);
+        assert!(files.scan(&patterns, false).listing.is_none());
+        assert_eq!(names(&files.scan(&patterns, false).listing.unwrap()), ["b"]);
     }
 
     #[test]
-    fn a_star_stands_for_anything_but_a_hidden_file() {
+    fn wildcard_matches_everything_except_hidden_files() {
         for (name, pattern) in [
             ("a.json", "*.json"),
             ("a-b-c.yml", "a*b*.yml"),

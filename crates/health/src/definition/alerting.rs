@@ -1,37 +1,36 @@
-//! What people hear of a target beside its state, as its definition says it.
-//!
-//! Kept apart from what is checked: most targets say nothing here, and then it takes one word.
+//! The alerting settings of a target. They are boxed separately because most targets have none.
 
 use std::sync::Arc;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 
-/// When people are warned, and whose outage explains this target's.
+use super::codec::{get_span, put_span};
+
+/// The warning thresholds and dependencies of a target.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Alerting {
-    /// Warn when the target answers slower than this. Default: never.
+    /// Warn if the latency exceeds this. Default: never.
     pub latency: Option<Duration>,
-    /// Warn when its certificate holds for less than this. Default [`Alerting::CERT_VALID_FOR`].
+    /// Warn if the certificate expires within this time. Default [`Alerting::CERT_VALID_FOR`].
     pub cert_valid_for: Option<Duration>,
-    /// While one of these targets is down, nobody is told of this one. At most
+    /// Notifications are suppressed while any of these targets is down. At most
     /// [`Alerting::DEPENDS_MAX`].
     pub depends_on: Box<[Arc<str>]>,
 }
 
 impl Alerting {
-    /// A certificate's owner hears of its end three weeks before.
+    /// The default warning period before a certificate expires: three weeks.
     pub const CERT_VALID_FOR: Duration = Duration::from_hours(21 * 24);
-    /// The most targets that one depends on.
+    /// The maximum number of dependencies.
     pub const DEPENDS_MAX: usize = 16;
 
     pub(super) fn put(&self, w: &mut Writer) {
-        let span = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
         if let Some(latency) = self.latency {
-            w.field_number(1, span(latency));
+            put_span(w, 1, latency);
         }
         if let Some(valid) = self.cert_valid_for {
-            w.field_number(2, span(valid));
+            put_span(w, 2, valid);
         }
         for name in &self.depends_on {
             w.field_bytes(3, name.as_bytes());
@@ -40,10 +39,10 @@ impl Alerting {
 
     pub(super) fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
         let (mut alerting, mut depends_on) = (Self::default(), Vec::new());
-        while let Some((tag, mut field)) = r.field()? {
+        while let Some((tag, field)) = r.field()? {
             match tag {
-                1 => alerting.latency = Some(Duration::from_micros(field.number()?)),
-                2 => alerting.cert_valid_for = Some(Duration::from_micros(field.number()?)),
+                1 => alerting.latency = Some(get_span(field)?),
+                2 => alerting.cert_valid_for = Some(get_span(field)?),
                 3 => depends_on.push(field.rest_text()?.into()),
                 _ => {}
             }

@@ -1,7 +1,7 @@
-//! A definition as bytes: tagged fields, so that a newer node's extra fields are skipped.
+//! The stored form of a definition: tagged fields, so that older nodes can skip new ones.
 //!
-//! Defaults are not written. A value that this version does not know (a new kind of probe, a new
-//! comparison) is an error: better not checked, and said, than checked wrongly.
+//! An unknown value of a known field is an error, because checking a target incorrectly is worse
+//! than reporting that it cannot be checked.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use super::probe::is_probe_tag;
 use super::{Alerting, Definition, ProbeSpec, Rule};
 
-/// The definition as bytes.
+/// Encodes a definition.
 #[must_use]
 pub fn encode(definition: &Definition) -> Vec<u8> {
     let mut w = Writer::new();
@@ -42,7 +42,7 @@ pub fn encode(definition: &Definition) -> Vec<u8> {
     w.finish()
 }
 
-/// The definition that these bytes hold.
+/// Decodes a definition.
 pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
     let mut r = Reader::new(bytes);
     let (mut name, mut probe, mut labels) = (None, None, Vec::new());
@@ -93,14 +93,14 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
     })
 }
 
-/// The name in an encoded definition that was read before.
+/// The name in a valid encoded definition.
 pub(crate) fn name_in(bytes: &[u8]) -> &str {
     let name = fields_in(bytes).find(|(tag, _)| *tag == 1);
     let name = name.and_then(|(_, field)| field.rest_text().ok());
-    name.expect("a definition that was read before has a name")
+    name.expect("a valid definition has a name")
 }
 
-/// Interval and timeout in an encoded definition that was read before.
+/// The interval and timeout in a valid encoded definition.
 pub(crate) fn pace_in(bytes: &[u8]) -> (Duration, Duration) {
     let mut pace = (INTERVAL, TIMEOUT);
     for (tag, field) in fields_in(bytes) {
@@ -113,27 +113,25 @@ pub(crate) fn pace_in(bytes: &[u8]) -> (Duration, Duration) {
     pace
 }
 
-/// The group in an encoded definition that was read before.
+/// The group in a valid encoded definition.
 pub(crate) fn group_in(bytes: &[u8]) -> Option<&str> {
     let (_, field) = fields_in(bytes).find(|(tag, _)| *tag == 10)?;
     field.rest_text().ok()
 }
 
-/// The labels in an encoded definition that was read before.
+/// The labels in a valid encoded definition.
 pub(crate) fn labels_in(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
     let labels = fields_in(bytes).filter(|(tag, _)| *tag == 9);
     labels.filter_map(|(_, mut field)| Some((field.text().ok()?, field.text().ok()?)))
 }
 
-/// The probe's tag in an encoded definition that was read before.
+/// The probe's tag in a valid encoded definition.
 pub(crate) fn probe_tag_in(bytes: &[u8]) -> u64 {
     let probe = fields_in(bytes).find(|(tag, _)| is_probe_tag(*tag));
-    probe
-        .expect("a definition that was read before has a probe")
-        .0
+    probe.expect("a valid definition has a probe").0
 }
 
-/// Whether an encoded definition that was read before is paused.
+/// Whether a valid encoded definition is paused.
 pub(crate) fn is_paused_in(bytes: &[u8]) -> bool {
     fields_in(bytes).any(|(tag, _)| tag == 8)
 }
@@ -143,7 +141,7 @@ fn fields_in(bytes: &[u8]) -> impl Iterator<Item = (u64, Reader<'_>)> {
     std::iter::from_fn(move || r.field().ok().flatten())
 }
 
-/// What stands where nothing is written.
+/// The values of absent fields.
 const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -1,6 +1,4 @@
-//! A target that tells by itself that it is well, as a type and as bytes.
-//!
-//! Does not know how its word arrives.
+//! The settings and stored form of the `push` probe.
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
@@ -9,16 +7,16 @@ use super::codec::{get_span, put_pair, put_span};
 use super::secret::{get_source, put_source};
 use super::{ProbeSpec, SecretSource};
 
-/// A heartbeat that must come every so often, as from a cron job.
+/// A heartbeat that a job must send periodically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Push {
-    /// How often it comes, unless there is a schedule.
+    /// The expected period, unless there is a schedule.
     pub every: Duration,
-    /// When it comes.
+    /// The expected schedule.
     pub schedule: Option<Box<Schedule>>,
-    /// How late it may be.
+    /// How late a heartbeat may arrive.
     pub grace: Duration,
-    /// What it must show; without one whoever may read may push.
+    /// The token that a heartbeat must present. Without one, read access is enough to push.
     pub token: Option<SecretSource>,
 }
 
@@ -27,7 +25,7 @@ pub struct Push {
 pub struct Schedule {
     /// The five fields of cron.
     pub cron: Box<str>,
-    /// The time zone that they are meant in, such as `Europe/Berlin`.
+    /// The time zone of the schedule, such as `Europe/Berlin`.
     pub zone: Box<str>,
 }
 
@@ -56,7 +54,7 @@ impl Push {
     /// The tag of `push` probes.
     pub const TAG: u64 = 17;
 
-    /// A heartbeat that comes this often, with the usual grace: a tenth, from 10 s to an hour.
+    /// A periodic heartbeat with the default grace: a tenth of the period, from 10 s to one hour.
     #[must_use]
     pub fn every(every: Duration) -> Self {
         let grace = (every / 10).clamp(Duration::from_secs(10), Duration::from_hours(1));

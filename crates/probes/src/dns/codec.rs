@@ -16,7 +16,7 @@ pub(super) fn encode(w: &mut Writer, dns: &Dns) {
         w.field_bytes(3, server.as_bytes());
     }
     let transport = TRANSPORTS.iter().position(|&t| t == dns.transport);
-    w.field_number(4, transport.expect("the list is whole") as u64);
+    w.field_number(4, transport.expect("every transport is listed") as u64);
     w.field(5, |w| put_tls(w, &dns.tls));
     w.field_number(6, u64::from(dns.code));
     put_flag(w, 7, dns.absent);
@@ -28,7 +28,7 @@ pub(super) fn encode(w: &mut Writer, dns: &Dns) {
 }
 
 pub(super) fn decode(mut r: Reader<'_>) -> Result<Dns, DecodeError> {
-    let mut dns = Dns::ask("");
+    let mut dns = Dns::query("");
     let mut lists = [Vec::new(), Vec::new(), Vec::new()];
     while let Some((tag, mut field)) = r.field()? {
         match tag {

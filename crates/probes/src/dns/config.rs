@@ -1,11 +1,11 @@
-//! The `dns` probe of a target.
+//! The config keys of the `dns` probe.
 
 use std::str::FromStr;
 
 use config_reader::check::Check;
-use config_reader::decode::{Decoder, Fields};
-use config_reader::error;
-use config_reader::export::{Object, put, put_if, put_object, put_some, word};
+use config_reader::decode::Decoder;
+use config_reader::error::quote;
+use config_reader::export::{Object, choice_name, put, put_if, put_object, put_some};
 use config_reader::yaml::{Kind, Node};
 use hickory_proto::rr::RecordType;
 use net::options::{self, FAMILIES};
@@ -13,16 +13,15 @@ use net::tls::options::{parse_tls, tls_json};
 use serde_json::json;
 
 use super::{Dns, Transport};
-use crate::http::config::expect::patterns;
+use crate::http::config::expect::{patterns, texts};
 
-/// The words for transports.
 pub(crate) const TRANSPORTS: [(&str, Transport); 3] = [
     ("udp", Transport::Udp),
     ("tcp", Transport::Tcp),
     ("tls", Transport::Tls),
 ];
 
-/// The codes that an answer may have.
+/// The names of the response codes.
 pub(crate) const CODES: [(&str, u8); 6] = [
     ("NOERROR", 0),
     ("FORMERR", 1),
@@ -36,33 +35,31 @@ pub(crate) const CODES: [(&str, u8); 6] = [
 pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Dns> {
     if matches!(node.kind, Kind::Scalar { .. }) {
         let name = decoder.text("dns", &node, Check::Text(dns_name))?;
-        return Some(Dns::ask(&name));
+        return Some(Dns::query(&name));
     }
     let mut fields = decoder.fields("'dns'", node)?;
-    if !fields.has("name") {
-        decoder.error(fields.at, "'dns' needs a 'name' to ask for");
-    }
-    let name = fields.read(decoder, "name", |r, k, n| {
-        r.text(k, n, Check::Text(dns_name))
-    });
-    let mut dns = Dns::ask(&name?);
+    let name = fields
+        .require(decoder, "name")
+        .text(decoder, "name", Check::Text(dns_name));
+    let mut dns = Dns::query(&name?);
     if let Some(kind) = fields.read(decoder, "type", kind) {
         dns.kind = kind;
     }
-    dns.server = fields.read(decoder, "server", |r, k, n| r.text(k, n, Check::ANY_PORT));
+    dns.server = fields.text(decoder, "server", Check::ANY_PORT);
     let transport = fields.read_at(decoder, "transport", |r, k, n| r.choice(k, n, &TRANSPORTS));
     dns.family = options::family(decoder, &mut fields);
     let tls = fields.take("tls");
     if let Some((transport, at)) = transport {
         dns.transport = transport;
         if transport == Transport::Tls && dns.server.is_none() {
-            let message = "'transport: tls' needs a 'server': the machine's speak it rarely";
+            let message = "'transport: tls' requires a 'server', because system name servers rarely \
+                 support TLS";
             decoder.error(at, message);
         }
     }
     if let Some(node) = tls {
         if dns.transport != Transport::Tls {
-            decoder.error(node.at, "'tls' needs 'transport: tls'");
+            decoder.error(node.at, "'tls' requires 'transport: tls'");
         }
         dns.tls = parse_tls(decoder, node)?;
     }
@@ -76,8 +73,8 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Dns> {
 fn kind(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<str>> {
     let text = decoder.expanded(key, node)?.to_ascii_uppercase();
     let known = RecordType::from_str(&text).map_err(|_| {
-        let text = error::shown(&text);
-        format!("'{key}' must be a type of record such as A, AAAA, MX or TXT, not {text}")
+        let text = quote(&text);
+        format!("'{key}' must be a record type such as A, AAAA, MX or TXT, not {text}")
     });
     decoder.value(node.at, known)?;
     Some(text.into())
@@ -88,7 +85,7 @@ fn expect(decoder: &mut Decoder<'_>, node: Node<'_>, dns: &mut Dns) -> Option<()
     let code = fields.read(decoder, "code", |r, k, n| r.choice(k, n, &CODES));
     let absent = fields.read_at(decoder, "absent", Decoder::boolean);
     dns.code = code.unwrap_or(0);
-    dns.records = records(decoder, &mut fields);
+    dns.records = texts(decoder, &mut fields, "records", Check::ANY).into();
     dns.matches = patterns(decoder, &mut fields, "matches").into();
     dns.not_matches = patterns(decoder, &mut fields, "not_matches").into();
     fields.finish(decoder, &[]);
@@ -98,40 +95,25 @@ fn expect(decoder: &mut Decoder<'_>, node: Node<'_>, dns: &mut Dns) -> Option<()
         if code.is_some() || others.iter().any(|list| !list.is_empty()) {
             decoder.error(
                 at,
-                "'absent' expects no record: nothing else can be expected of it",
+                "'absent' cannot be combined with 'code', 'records', 'matches' or \
+                     'not_matches'",
             );
         }
     }
     Some(())
 }
 
-fn records(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Box<[Box<str>]> {
-    let Some(node) = fields.take("records") else {
-        return Box::default();
-    };
-    let items = decoder.one_or_more("records", node).unwrap_or_default();
-    let mut texts = items
-        .iter()
-        .filter_map(|node| decoder.text("records", node, Check::ANY));
-    texts.by_ref().collect()
-}
-
-/// The probe as a PUT takes it.
 pub(super) fn to_json(dns: &Dns) -> Object {
     let mut out = Object::new();
     put(&mut out, "name", &*dns.name);
     put_if(&mut out, "type", &*dns.kind, "A");
     put_some(&mut out, "server", dns.server.as_deref());
-    put_if(
-        &mut out,
-        "transport",
-        word(&TRANSPORTS, dns.transport),
-        "udp",
-    );
+    let transport = choice_name(&TRANSPORTS, dns.transport);
+    put_if(&mut out, "transport", transport, "udp");
     put_object(&mut out, "tls", tls_json(&dns.tls));
     let mut expect = Object::new();
     if dns.code != 0 {
-        put(&mut expect, "code", word(&CODES, dns.code));
+        put(&mut expect, "code", choice_name(&CODES, dns.code));
     }
     put_if(&mut expect, "absent", dns.absent, false);
     let lists = [
@@ -143,19 +125,20 @@ pub(super) fn to_json(dns: &Dns) -> Object {
         put(&mut expect, key, json!(list));
     }
     put_object(&mut out, "expect", expect);
-    put_if(&mut out, "ip", word(&FAMILIES, dns.family), "any");
+    put_if(&mut out, "ip", choice_name(&FAMILIES, dns.family), "any");
     out
 }
 
+/// Validates a domain name.
 pub fn dns_name(text: &str) -> Result<(), String> {
-    let example = "write a whole name, such as shop.example";
+    let example = "use a fully qualified name, such as shop.example";
     if text.contains(['/', ':']) {
-        return Err(format!("a name has neither scheme nor port; {example}"));
+        return Err(format!(
+            "a domain name must not have a scheme or port; {example}"
+        ));
     }
     match hickory_proto::rr::Name::from_utf8(text) {
         Ok(_) if !text.is_empty() => Ok(()),
-        _ => Err(format!(
-            "no name server can be asked for this name; {example}"
-        )),
+        _ => Err(format!("invalid domain name; {example}")),
     }
 }

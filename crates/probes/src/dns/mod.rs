@@ -22,49 +22,49 @@ use crate::discovered::Discovered;
 use crate::prepare::Preparer;
 use crate::{ProbeKind, Run};
 
-/// A question to a name server, and what its answer must hold.
+/// A DNS query and the conditions on its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dns {
-    /// The whole name that is asked for; no search list completes it. May hold `${…}`.
+    /// The fully qualified name to query; no search list applies. May contain `${…}`.
     pub name: Box<str>,
-    /// The type of the records: `A`, `MX`, `TXT`… Default `A`.
+    /// The record type, such as `A`, `MX` or `TXT`. Default: `A`.
     pub kind: Box<str>,
-    /// `host` or `host:port`; without one those of the machine are asked in their order.
+    /// `host` or `host:port`. Default: the system's name servers, in order.
     pub server: Option<Box<str>>,
-    /// How the question travels.
+    /// The transport protocol.
     pub transport: Transport,
-    /// Used over TLS.
+    /// The options for [`Transport::Tls`].
     pub tls: Tls,
-    /// The code that the answer must have; default 0, no error.
+    /// The expected response code. Default: 0 (NOERROR).
     pub code: u8,
-    /// There must be no such record, whether the name exists or not.
+    /// Whether the record must be absent, regardless of whether the name exists.
     pub absent: bool,
-    /// If not empty: exactly these records, in any order.
+    /// If not empty, the exact set of expected records.
     pub records: Box<[Box<str>]>,
-    /// Regexes, each found in some record.
+    /// Regexes that must each match some record.
     pub matches: Box<[Box<str>]>,
-    /// Regexes, found in no record.
+    /// Regexes that must not match any record.
     pub not_matches: Box<[Box<str>]>,
-    /// Which addresses of the server are used.
+    /// The address family used to reach the server.
     pub family: Family,
 }
 
-/// How a question travels to a name server.
+/// The transport protocol of a DNS query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Transport {
-    /// In a datagram, and over TCP where the answer does not fit.
+    /// UDP, with a retry over TCP if the response is truncated.
     #[default]
     Udp,
-    /// Over a TCP connection.
+    /// TCP.
     Tcp,
-    /// Over TLS (RFC 7858).
+    /// DNS over TLS (RFC 7858).
     Tls,
 }
 
 impl Dns {
-    /// A question for the IPv4 addresses of `name`, with every default.
+    /// An `A` query for `name` with default settings.
     #[must_use]
-    pub fn ask(name: &str) -> Self {
+    pub fn query(name: &str) -> Self {
         Self {
             name: name.into(),
             kind: "A".into(),
@@ -105,7 +105,7 @@ impl ProbeKind for Dns {
         let server = (!server.is_empty()).then(|| server.into());
         Ok(Self {
             server,
-            ..Self::ask(name)
+            ..Self::query(name)
         })
     }
 

@@ -1,4 +1,4 @@
-//! The `dns` probe, prepared.
+//! Prepares the query and patterns of a `dns` probe.
 
 use std::net::Ipv4Addr;
 use std::str::FromStr;
@@ -23,7 +23,7 @@ impl Preparer<'_> {
         };
         let endpoint = match &dns.server {
             Some(server) => self.endpoint(server, Some(port))?,
-            // What resolv.conf(5) says of a machine that names none.
+            // The default of resolv.conf(5) if it lists no server.
             None => Endpoint {
                 host: Host::Ip(Ipv4Addr::LOCALHOST.into()),
                 port,
@@ -34,7 +34,7 @@ impl Preparer<'_> {
         dns.records.iter().for_each(|it| self.hide_variables(it));
         let records = dns.records.iter().filter_map(|text| self.expanded(text));
         let records = records.collect();
-        let ask = PreparedDns {
+        let prepared = PreparedDns {
             question: question?,
             has_server: dns.server.is_some(),
             transport: dns.transport,
@@ -44,17 +44,14 @@ impl Preparer<'_> {
             matches: self.each_pattern(&dns.matches),
             not_matches: self.each_pattern(&dns.not_matches),
         };
-        Some((options, Box::new(ask)))
+        Some((options, Box::new(prepared)))
     }
 
     fn question(&mut self, dns: &Dns) -> Option<Query> {
         let name = self.expanded(&dns.name)?;
         let (Ok(mut name), Ok(kind)) = (Name::from_utf8(name), RecordType::from_str(&dns.kind))
         else {
-            self.error(format!(
-                "nobody can be asked for {} {:?}",
-                dns.kind, dns.name
-            ));
+            self.error(format!("invalid DNS query: {} {:?}", dns.kind, dns.name));
             return None;
         };
         name.set_fqdn(true);
@@ -67,7 +64,7 @@ impl Preparer<'_> {
             let pattern = patterns(self.shared).whole(text, &self.expander());
             match pattern {
                 Ok(pattern) => compiled.push(pattern),
-                Err(fault) => self.error(fault),
+                Err(error) => self.error(error),
             }
         }
         compiled.into()

@@ -11,7 +11,7 @@ use crate::Probe;
 use crate::tests::servers::{ask, assert_failed, assert_passed, nobody, serve};
 
 fn question(server: &str, name: &str, change: impl FnOnce(&mut Dns)) -> Outcome {
-    let mut dns = Dns::ask(name);
+    let mut dns = Dns::query(name);
     dns.server = Some(server.into());
     change(&mut dns);
     ask(Probe::Dns(Box::new(dns)), Duration::from_millis(600))

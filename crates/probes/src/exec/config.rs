@@ -1,4 +1,4 @@
-//! The `exec` probe of a target.
+//! The config keys of the `exec` probe.
 
 use config_reader::check::Check;
 use config_reader::decode::Decoder;
@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::Exec;
 
-/// The most parts of a command, and the longest of them, in bytes.
+/// The maximum length of a command, counting the program and each argument.
 const PARTS_MAX: usize = 100;
 
 /// A command, or a mapping with one.
@@ -22,10 +22,8 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Exec> {
         });
     }
     let mut fields = decoder.fields("'exec'", node)?;
-    if !fields.has("command") {
-        decoder.error(fields.at, "'exec' needs a 'command'");
-    }
     let command = fields
+        .require(decoder, "command")
         .take("command")
         .and_then(|node| command(decoder, node));
     let fail_on_warning = fields.read(decoder, "fail_on_warning", Decoder::boolean);
@@ -36,12 +34,12 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Exec> {
     })
 }
 
-/// One text for the shell, or a list: a program and its arguments.
+/// A string for the shell, or a list of a program and its arguments.
 fn command(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Box<str>]>> {
     let at = node.at;
     let parts = decoder.one_or_more("command", node)?;
     if parts.len() > PARTS_MAX {
-        let message = format!("{} parts of a command, at most {PARTS_MAX}", parts.len());
+        let message = format!("'command' has {} items (limit: {PARTS_MAX})", parts.len());
         decoder.error(at, message);
         return None;
     }
@@ -54,21 +52,20 @@ fn command(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Box<str>]>>
         .first()
         .is_none_or(|program| program.trim().is_empty())
     {
-        decoder.error(at, "'command' names no program");
+        decoder.error(at, "'command' must start with a program");
         return None;
     }
     let arguments = texts[0].split_once(' ').map(|(_, arguments)| arguments);
     if arguments == Some(HIDDEN) || texts.iter().any(|part| **part == *HIDDEN) {
         decoder.error(
             at,
-            "'***' is the placeholder for hidden arguments; write their values or ${NAME}",
+            "'***' is the placeholder for hidden arguments; use the real values or ${NAME}",
         );
         return None;
     }
     Some(texts)
 }
 
-/// The probe as the API shows it.
 pub(super) fn to_json(exec: &Exec) -> Object {
     let mut out = Object::new();
     let part = |(at, part): (usize, &str)| match (at, redact::program(part)) {

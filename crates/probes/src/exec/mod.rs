@@ -17,13 +17,14 @@ use net::trace::ProbeError;
 use crate::prepare::{NO_CONNECTION, Preparer};
 use crate::{ProbeKind, Run};
 
-/// A program whose exit status counts as a Nagios plugin's: 0 is well, 1 a warning, 3 unknown, and
-/// all else a failure.
+/// A program whose exit status follows the Nagios convention: 0 is OK, 1 is a warning, 3 is
+/// unknown, and any other status is a failure.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Exec {
-    /// The program and its arguments, each may hold `${…}`. One text alone is the shell's to read.
+    /// The program and its arguments, which may contain `${…}`. A single string is run by the
+    /// shell.
     pub command: Box<[Box<str>]>,
-    /// A warning fails the check, too.
+    /// Whether a warning fails the check.
     pub fail_on_warning: bool,
 }
 
@@ -71,7 +72,7 @@ impl ProbeKind for Exec {
 
     fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
         if !preparer.is_trusted {
-            preparer.error("a program is run only for targets of the config file".to_owned());
+            preparer.error("'exec' is allowed only for targets of the config file".to_owned());
             return None;
         }
         let command = self.command.iter().map(|part| preparer.expanded(part));

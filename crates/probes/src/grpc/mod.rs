@@ -22,23 +22,23 @@ use crate::discovered::Discovered;
 use crate::prepare::Preparer;
 use crate::{ProbeKind, Run};
 
-/// `grpc.health.v1.Health/Check`, which must answer `SERVING`.
+/// A call of `grpc.health.v1.Health/Check`, which must return `SERVING`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grpc {
-    /// `host:port`, may hold `${…}`.
+    /// `host:port`. May contain `${…}`.
     pub address: Box<str>,
-    /// The service that is asked about; empty for the whole server.
+    /// The service to check, or empty for the whole server.
     pub service: Box<str>,
-    /// Speak TLS.
+    /// The TLS options, or `None` for plaintext.
     pub tls: Option<Tls>,
-    /// The certificate must hold at least this much longer.
+    /// The minimum remaining validity of the certificate.
     pub cert_valid_for: Option<Duration>,
-    /// Which addresses of a name are used.
+    /// The address family.
     pub family: Family,
 }
 
 impl Grpc {
-    /// A question about the whole server at `address`, without TLS.
+    /// A plaintext check of the whole server at `address`.
     #[must_use]
     pub fn check(address: &str) -> Self {
         Self {

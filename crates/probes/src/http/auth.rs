@@ -5,24 +5,20 @@ use config_reader::check::Check;
 use config_reader::decode::Decoder;
 use config_reader::values;
 use config_reader::yaml::Node;
-use health::SecretSource;
 use health::redact::hide;
-use health::{get_source, put_source};
+use health::{SecretSource, get_source, put_source};
 use serde_json::{Value, json};
 
-pub(crate) fn auth_json(auth: &Auth) -> Value {
-    match auth {
-        Auth::Basic(username, SecretSource::Text(text)) => {
-            json!({ "basic": { "username": hide(username), "password": hide(text) } })
-        }
-        Auth::Basic(username, SecretSource::File(path)) => {
-            json!({ "basic": { "username": hide(username), "password_file": path } })
-        }
-        Auth::Bearer(SecretSource::Text(text)) => json!({ "bearer": { "token": hide(text) } }),
-        Auth::Bearer(SecretSource::File(path)) => json!({ "bearer": { "token_file": path } }),
-    }
+/// HTTP credentials.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Auth {
+    /// A user name and password for basic authentication.
+    Basic(Box<str>, SecretSource),
+    /// A bearer token.
+    Bearer(SecretSource),
 }
 
+/// Reads the value of `auth`.
 pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     let mut fields = decoder.fields("'auth'", node)?;
     let (basic_node, bearer_node) = (fields.take("basic"), fields.take("bearer"));
@@ -32,7 +28,7 @@ pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
         (Some(node), None) => basic(decoder, node),
         (None, Some(node)) => bearer(decoder, node),
         (Some(_), Some(_)) | (None, None) => {
-            decoder.error(at, "'auth' needs one of 'basic' and 'bearer'");
+            decoder.error(at, "'auth' requires exactly one of 'basic' and 'bearer'");
             None
         }
     }
@@ -43,11 +39,11 @@ fn basic(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     let at = fields.at;
     let complete =
         fields.has("username") && (fields.has("password") || fields.has("password_file"));
-    let username = fields.read(decoder, "username", |r, k, n| r.text(k, n, Check::USERNAME));
+    let username = fields.text(decoder, "username", Check::USERNAME);
     let password = values::secret_source(decoder, &mut fields, "password", "password_file");
     fields.finish(decoder, &[]);
     if !complete {
-        let message = "'basic' needs a 'username' and a 'password' or 'password_file'";
+        let message = "'basic' requires 'username' and either 'password' or 'password_file'";
         decoder.error(at, message);
     }
     Some(Auth::Basic(username?, password?.0))
@@ -60,18 +56,22 @@ fn bearer(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     let token = values::secret_source(decoder, &mut fields, "token", "token_file");
     fields.finish(decoder, &[]);
     if !complete {
-        decoder.error(at, "'bearer' needs a 'token' or a 'token_file'");
+        decoder.error(at, "'bearer' requires 'token' or 'token_file'");
     }
     Some(Auth::Bearer(token?.0))
 }
 
-/// Who is asking.
-#[derive(Clone, PartialEq, Eq)]
-pub enum Auth {
-    /// HTTP basic authentication.
-    Basic(Box<str>, SecretSource),
-    /// A bearer token.
-    Bearer(SecretSource),
+pub(crate) fn auth_json(auth: &Auth) -> Value {
+    match auth {
+        Auth::Basic(username, SecretSource::Text(text)) => {
+            json!({ "basic": { "username": hide(username), "password": hide(text) } })
+        }
+        Auth::Basic(username, SecretSource::File(path)) => {
+            json!({ "basic": { "username": hide(username), "password_file": path } })
+        }
+        Auth::Bearer(SecretSource::Text(text)) => json!({ "bearer": { "token": hide(text) } }),
+        Auth::Bearer(SecretSource::File(path)) => json!({ "bearer": { "token_file": path } }),
+    }
 }
 
 pub(crate) fn put_auth(w: &mut Writer, auth: &Auth) {

@@ -171,7 +171,7 @@ fn compare_number(compare: Compare) -> u64 {
     COMPARES
         .iter()
         .position(|&c| c == compare)
-        .expect("the list is whole") as u64
+        .expect("every comparison is listed") as u64
 }
 
 fn get_compare(value: u64) -> Result<Compare, DecodeError> {

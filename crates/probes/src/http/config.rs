@@ -1,10 +1,10 @@
-//! The `http` probe of a target.
+//! The config keys of the `http` probe.
 
 pub(crate) mod expect;
 
-use config_reader::check::{Check, is_https, is_token};
+use config_reader::check::{Check, PLACEHOLDER_ERROR, is_https, is_token};
 use config_reader::decode::{Decoder, Fields, narrow};
-use config_reader::error::{Position, shown, shown_key};
+use config_reader::error::{Position, quote, quote_key};
 use config_reader::expand::expand;
 use config_reader::host::check_address;
 use config_reader::quantity;
@@ -16,15 +16,16 @@ use net::tls::options::{Tls, parse_tls};
 
 use super::Http;
 use super::auth::auth;
-use super::export::is_stand_in;
+use super::export::is_placeholder;
 use expect::expect;
 
-/// The longest body that a probe may be told to read: 1 GiB.
+/// The upper limit of `max_body`: 1 GiB.
 const BODY_MAX: u64 = 1 << 30;
 
-/// The most headers of one request; servers refuse more.
+/// The maximum number of request headers. Servers commonly reject more.
 const HEADERS_MAX: usize = 100;
 
+/// Header names and values.
 pub type Pairs = Box<[(Box<str>, Box<str>)]>;
 
 /// A URL, or a mapping.
@@ -34,13 +35,10 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
         return Some(Http::get(&url));
     }
     let mut fields = decoder.fields("'http'", node)?;
-    if !fields.has("url") {
-        decoder.error(fields.at, "'http' needs a 'url'");
-    }
-    let url = fields.read_at(decoder, "url", |r, k, n| r.text(k, n, Check::URL));
-    let method = fields.read(decoder, "method", |r, k, n| {
-        r.text(k, n, Check::Text(check_method))
-    });
+    let url = fields
+        .require(decoder, "url")
+        .text(decoder, "url", Check::URL);
+    let method = fields.text(decoder, "method", Check::Text(check_method));
     let headers = fields.take("headers").and_then(|n| headers(decoder, n));
     let body = fields.read(decoder, "body", sent_text);
     let redirects = redirects(decoder, &mut fields);
@@ -50,12 +48,9 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
     let auth = fields.take("auth").map(|n| (n.at, auth(decoder, n)));
     let keep_alive = fields.read(decoder, "keep_alive", Decoder::boolean);
     let http2 = fields.read(decoder, "http2", Decoder::boolean);
-    let proxy = fields.read(decoder, "proxy", |r, k, n| {
-        r.text(k, n, Check::Text(check_proxy))
-    });
-    let resolver = fields.read(decoder, "resolver", |r, k, n| {
-        r.text(k, n, Check::Text(|text| options::resolver(text).map(drop)))
-    });
+    let proxy = fields.text(decoder, "proxy", Check::Text(check_proxy));
+    let resolver = Check::Text(|text| options::resolver(text).map(drop));
+    let resolver = fields.text(decoder, "resolver", resolver);
     let family = options::family(decoder, &mut fields);
     let close = options::close(decoder, &mut fields);
     fields.finish(decoder, &[]);
@@ -65,7 +60,7 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
         one_authorization(decoder, at, headers.iter().chain(&header_files));
     }
     let (expect, cert_at) = expect.unwrap_or_default();
-    let (url, _) = url?;
+    let url = url?;
     if redirects == 0 && !https(decoder, &url) {
         needs_https(decoder, tls.as_ref().map(|&(at, _)| at), "tls");
         needs_https(decoder, cert_at, "cert_valid_for");
@@ -94,28 +89,30 @@ fn https(decoder: &Decoder<'_>, url: &str) -> bool {
     expand(url, decoder.env()).is_ok_and(|url| is_https(&url))
 }
 
-/// A redirect may lead to https; without redirects nothing does.
+/// An `http://` URL can reach TLS only through a redirect.
 fn needs_https(decoder: &mut Decoder<'_>, at: Option<Position>, key: &str) {
     if let Some(at) = at {
         let message = format!(
-            "'{key}' is not used: the URL is http:// and redirects are not followed; remove it or write https://"
+            "'{key}' has no effect on an http:// URL without redirects; remove it or use \
+                 https://"
         );
         decoder.error(at, message);
     }
 }
 
-/// How many redirects are followed: 0 for `follow_redirects: false`.
+/// The number of redirects to follow: 0 for `follow_redirects: false`.
 fn redirects(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> u8 {
     let follow = fields.read(decoder, "follow_redirects", Decoder::boolean);
-    let most = fields.read_at(decoder, "max_redirects", |r, k, n| r.whole(k, n, 1..=50));
-    match (follow, most) {
+    let limit = fields.read_at(decoder, "max_redirects", |r, k, n| r.integer(k, n, 1..=50));
+    match (follow, limit) {
         (Some(false), Some((_, at))) => {
-            let message = "'max_redirects' is not used with 'follow_redirects: false'; remove one";
+            let message =
+                "'max_redirects' has no effect with 'follow_redirects: false'; remove one";
             decoder.error(at, message);
             0
         }
         (Some(false), None) => 0,
-        (_, Some((most, _))) => narrow(most),
+        (_, Some((limit, _))) => narrow(limit),
         (_, None) => Http::REDIRECTS,
     }
 }
@@ -124,21 +121,24 @@ fn max_body(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<u32
     let text = decoder.expanded(key, node)?;
     let size = quantity::size(&text).filter(|size| (1..=BODY_MAX).contains(size));
     let message = || {
-        let text = shown(&text);
+        let text = quote(&text);
         format!("'{key}' must be from 1 byte to 1024MiB, such as 65536, 64KiB or 10MiB, not {text}")
     };
     decoder.value(node.at, size.ok_or_else(message)).map(narrow)
 }
 
-/// Request headers, sorted by name, no name twice whatever its case: those with a value, and those
-/// whose value is a file's content.
+/// Reads request headers. Returns those with inline values and those with values in files, each
+/// sorted by name.
 pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pairs)> {
     let at = node.at;
     let pairs = decoder.pairs("'headers'", node)?;
     if pairs.len() > HEADERS_MAX {
         decoder.error(
             at,
-            format!("{} headers, at most {HEADERS_MAX}", pairs.len()),
+            format!(
+                "'headers' has {} entries (limit: {HEADERS_MAX})",
+                pairs.len()
+            ),
         );
         return None;
     }
@@ -148,10 +148,11 @@ pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pair
         header_name(decoder, &key.text, key.at);
         not_framing(decoder, &key.text, key.at);
         let mut known = headers.iter().chain(&files);
-        let twice = known.any(|(n, _)| n.eq_ignore_ascii_case(&key.text));
-        if twice {
-            let name = shown(&key.text);
-            let message = format!("header {name} is given twice; case does not matter, keep one");
+        let is_duplicate = known.any(|(n, _)| n.eq_ignore_ascii_case(&key.text));
+        if is_duplicate {
+            let name = quote(&key.text);
+            let message =
+                format!("duplicate header {name} (names are case-insensitive); remove one");
             decoder.error(key.at, message);
         }
         if matches!(value.kind, Kind::Map(_)) {
@@ -161,10 +162,8 @@ pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pair
         let Some(text) = decoder.text(&key.text, &value, Check::HEADER_VALUE) else {
             continue;
         };
-        if is_stand_in(&key.text, &text) {
-            let message =
-                "'***' is shown in place of a secret and is not one; write the secret or ${NAME}";
-            decoder.error(value.at, message);
+        if is_placeholder(&key.text, &text) {
+            decoder.error(value.at, PLACEHOLDER_ERROR);
         }
         headers.push((key.text.into(), text));
     }
@@ -175,18 +174,17 @@ pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pair
 
 /// `{ file: PATH }` in place of a header's value.
 fn file(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<str>> {
-    let mut fields = decoder.fields("a header", node)?;
-    if !fields.has("file") {
-        decoder.error(fields.at, "a header is a value, or { file: PATH }");
-    }
-    let path = fields.read(decoder, "file", |r, k, n| r.text(k, n, Check::SECRET_FILE));
+    let mut fields = decoder.fields("a header given as a mapping", node)?;
+    let path = fields
+        .require(decoder, "file")
+        .text(decoder, "file", Check::SECRET_FILE);
     fields.finish(decoder, &[]);
     path
 }
 
-/// Reports a header that says where the request ends or what becomes of the connection.
+/// Rejects headers that control message framing or the connection.
 fn not_framing(decoder: &mut Decoder<'_>, name: &str, at: Position) {
-    const OURS: [&str; 7] = [
+    const RESERVED: [&str; 7] = [
         "connection",
         "content-length",
         "keep-alive",
@@ -195,19 +193,23 @@ fn not_framing(decoder: &mut Decoder<'_>, name: &str, at: Position) {
         "transfer-encoding",
         "upgrade",
     ];
-    if OURS.iter().any(|ours| ours.eq_ignore_ascii_case(name)) {
-        let message =
-            format!("header {name} is the probe's own to send; remove it (see 'keep_alive')");
+    if RESERVED
+        .iter()
+        .any(|reserved| reserved.eq_ignore_ascii_case(name))
+    {
+        let message = format!(
+            "header '{name}' is set by the probe; remove it (see 'keep_alive' for \
+                 connection reuse)"
+        );
         decoder.error(at, message);
     }
 }
 
-/// Reports a name that no header can have.
+/// Validates a header name.
 pub(crate) fn header_name(decoder: &mut Decoder<'_>, name: &str, at: Position) {
     if !is_token(name) {
-        let name = shown_key(name);
-        let message =
-            format!("{name} can't be the name of a header; names are letters, digits and '-'");
+        let name = quote_key(name);
+        let message = format!("invalid header name {name}; use letters, digits and '-'");
         decoder.error(at, message);
     }
 }
@@ -219,7 +221,7 @@ fn one_authorization<'h>(
 ) {
     let both = headers.any(|(name, _)| name.eq_ignore_ascii_case("authorization"));
     if both {
-        let message = "'auth' and a header 'Authorization' are both given; keep one";
+        let message = "'auth' and the 'Authorization' header are mutually exclusive; remove one";
         decoder.error(at, message);
     }
 }
@@ -229,21 +231,21 @@ pub(crate) fn check_method(text: &str) -> Result<(), String> {
         "GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH", "TRACE",
     ];
     if !is_token(text) {
-        return Err(
-            "the method is not a word that HTTP allows; write GET, HEAD or POST".to_owned(),
-        );
+        return Err("invalid HTTP method; use one such as GET, HEAD or POST".to_owned());
     }
     match KNOWN.iter().find(|known| known.eq_ignore_ascii_case(text)) {
-        Some(known) if *known != text => Err(format!("methods are upper case; write {known}")),
+        Some(known) if *known != text => Err(format!(
+            "the method must be upper case; did you mean {known}?"
+        )),
         _ if text.eq_ignore_ascii_case("CONNECT") => {
-            Err("CONNECT opens a tunnel and can't be a check; use 'tcp'".to_owned())
+            Err("the CONNECT method is not supported; use a 'tcp' probe".to_owned())
         }
         _ => Ok(()),
     }
 }
 
 pub(crate) fn check_proxy(text: &str) -> Result<(), String> {
-    let example = "write http://HOST:PORT or socks5://HOST:PORT";
+    let example = "invalid proxy URL; use http://HOST:PORT or socks5://HOST:PORT";
     let known = ["http://", "socks5://", "socks5h://"];
     let rest = known.iter().find_map(|scheme| text.strip_prefix(scheme));
     let rest = rest.ok_or(example)?;
@@ -251,7 +253,7 @@ pub(crate) fn check_proxy(text: &str) -> Result<(), String> {
     let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
     if login.split(':').any(|part| part == HIDDEN) {
         return Err(
-            "'***' is the placeholder for a hidden user or password; write the value or ${NAME}"
+            "'***' is the placeholder for hidden credentials; use the real values or ${NAME}"
                 .to_owned(),
         );
     }

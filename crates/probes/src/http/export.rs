@@ -1,7 +1,8 @@
 //! The JSON form of an `http` probe, with secrets hidden.
 
-use config_reader::export::{Object, hide_sent, pair, put, put_if, put_object, put_some, word};
-use config_reader::quantity::duration_text;
+use config_reader::export::{
+    Object, choice_name, hide_sent, pair, put, put_duration, put_if, put_object, put_some,
+};
 use config_reader::secret::is_public_header as is_public;
 use health::redact::{self, HIDDEN, hide, is_sensitive};
 use net::options::put_connection;
@@ -16,7 +17,7 @@ pub(crate) fn to_json(http: &Http) -> Object {
     let mut out = Object::new();
     put(&mut out, "url", hide_url(&http.url));
     put_if(&mut out, "method", &*http.method, "GET");
-    let header = |(name, value): &(Box<str>, Box<str>)| pair(name, &shown_header(name, value));
+    let header = |(name, value): &(Box<str>, Box<str>)| pair(name, &redact_header(name, value));
     let file =
         |(name, path): &(Box<str>, Box<str>)| (name.as_ref().to_owned(), json!({ "file": path }));
     let headers = http.headers.iter().map(header);
@@ -55,12 +56,8 @@ fn expect(expect: &Expect) -> Object {
     }
     put_object(&mut out, "body", body(&expect.body));
     put_object(&mut out, "headers", header_rules(&expect.headers));
-    if let Some(span) = expect.cert_valid_for {
-        put(&mut out, "cert_valid_for", duration_text(span));
-    }
-    if let Some(span) = expect.latency {
-        put(&mut out, "latency", duration_text(span));
-    }
+    put_duration(&mut out, "cert_valid_for", expect.cert_valid_for);
+    put_duration(&mut out, "latency", expect.latency);
     out
 }
 
@@ -90,7 +87,7 @@ fn json_rule(rule: &JsonRule) -> Value {
         Compare::Exists | Compare::Absent => Value::Bool(true),
         _ => serde_json::from_str(&rule.value).unwrap_or_else(|_| json!(rule.value)),
     };
-    put(&mut out, word(&COMPARES, rule.compare), value);
+    put(&mut out, choice_name(&COMPARES, rule.compare), value);
     put_if(&mut out, "any", rule.any, false);
     out.into()
 }
@@ -112,14 +109,14 @@ fn header_rules(rules: &[HeaderRule]) -> Object {
     out
 }
 
-/// Whether a header's value is what stands in place of a secret.
-pub(crate) fn is_stand_in(name: &str, value: &str) -> bool {
+/// Whether a header value is the placeholder for a secret.
+pub(crate) fn is_placeholder(name: &str, value: &str) -> bool {
     value.contains(HIDDEN)
-        && (is_sensitive(name) || !is_public(name) && shown_header(name, value) == value)
+        && (is_sensitive(name) || !is_public(name) && redact_header(name, value) == value)
 }
 
-/// A header's value; of one that may be secret the scheme ("Bearer") and variables are shown.
-fn shown_header(name: &str, value: &str) -> String {
+/// Redacts a header value that may be secret, keeping its scheme ("Bearer") and variables.
+fn redact_header(name: &str, value: &str) -> String {
     const SCHEMES: [&str; 3] = ["Bearer", "Basic", "Token"];
     if is_public(name) {
         return value.to_owned();
@@ -147,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_secret_is_hidden_unless_it_only_names_variables() {
-        for (text, shown) in [
+        for (text, expected) in [
             ("${TOKEN}", "${TOKEN}"),
             ("${A}${B}", "${A}${B}"),
             ("hunter2", HIDDEN),
@@ -156,13 +153,13 @@ mod tests {
             ("$${TOKEN}", HIDDEN),
             ("${TOKEN", HIDDEN),
         ] {
-            assert_eq!(hide(text), shown, "{text}");
+            assert_eq!(hide(text), expected, "{text}");
         }
     }
 
     #[test]
     fn headers_that_hold_secrets_hide_them() {
-        for (name, value, shown) in [
+        for (name, value, expected) in [
             ("Accept", "text/html", "text/html"),
             ("Authorization", "Bearer ${T}", "Bearer ${T}"),
             ("authorization", "Bearer hunter2", "Bearer ***"),
@@ -174,13 +171,13 @@ mod tests {
             ("user-agent", "probe/1", "probe/1"),
             ("Proxy-Authorization", "Basic aHVudGVyMg==", "Basic ***"),
         ] {
-            assert_eq!(shown_header(name, value), shown, "{name}: {value}");
+            assert_eq!(redact_header(name, value), expected, "{name}: {value}");
         }
     }
 
     #[test]
     fn query_values_and_sent_text_are_hidden() {
-        for (url, shown) in [
+        for (url, expected) in [
             (
                 "http://a/b?x=1&token=hunter2#c",
                 "http://a/b?x=1&token=***#c",
@@ -188,7 +185,7 @@ mod tests {
             ("http://a/?api_key=${K}&q", "http://a/?api_key=${K}&q"),
             ("http://a/b", "http://a/b"),
         ] {
-            assert_eq!(hide_url(url), shown);
+            assert_eq!(hide_url(url), expected);
         }
         assert_eq!(hide_sent("AUTH hunter2\r\n"), HIDDEN);
         assert_eq!(hide_sent("PING\r\n"), "PING\r\n");
@@ -197,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_url_hides_user_and_password_wherever_they_are_written() {
-        for (url, shown) in [
+        for (url, expected) in [
             ("http://a/b@c", "http://a/b@c"),
             ("http://a?b@c", "http://a?***"),
             ("http://bob:pw@a/b", "http://***:***@a/b"),
@@ -213,7 +210,7 @@ mod tests {
             ("http://ä:ö@ü/", "http://***:***@ü/"),
         ] {
             let hidden = hide_url(url);
-            assert_eq!(hidden, shown, "{url}");
+            assert_eq!(hidden, expected, "{url}");
             assert!(!hidden.contains("pw"), "{url}");
         }
     }

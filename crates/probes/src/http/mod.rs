@@ -39,40 +39,41 @@ use crate::discovered::Discovered;
 use crate::prepare::Preparer;
 use crate::{ProbeKind, Run};
 
-/// An HTTP/1.1 request and what is expected of the answer.
+/// An HTTP request and the conditions on its response.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Http {
-    /// `http://` or `https://`, may hold `${…}`.
+    /// An `http://` or `https://` URL. May contain `${…}`.
     pub url: Box<str>,
-    /// Default GET.
+    /// The request method. Default: GET.
     pub method: Box<str>,
-    /// Sent besides Host, User-Agent, Accept and Connection; may replace them.
+    /// Additional request headers, which override the default ones.
     pub headers: Box<[(Box<str>, Box<str>)]>,
-    /// Sent with the request.
+    /// The request body.
     pub body: Option<Box<str>>,
-    /// How many redirects are followed; 0 takes a redirect as the answer. Default 10.
+    /// The maximum number of redirects to follow. With 0, a redirect is the final response.
+    /// Default: 10.
     pub redirects: u8,
-    /// What the answer must look like.
+    /// The conditions on the response.
     pub expect: Expect,
-    /// The longest body that is read, in bytes. Default 10 MiB.
+    /// The maximum size of the response body in bytes. Default: 10 MiB.
     pub max_body: u32,
-    /// Used for `https://`.
+    /// The options for `https://`.
     pub tls: Tls,
-    /// Sent as `Authorization`.
+    /// The credentials for the `Authorization` header.
     pub auth: Option<Auth>,
-    /// Keep the connection for the next check. Default false: connecting is part of the check.
+    /// Whether to reuse the connection. Default: false, so that every check tests connecting.
     pub keep_alive: bool,
-    /// Which addresses of a name are used.
+    /// The address family.
     pub family: Family,
-    /// How a fresh connection is closed.
+    /// How to close the connection.
     pub close: Close,
-    /// Headers whose values are the contents of files on the probing node.
+    /// Headers whose values are read from files on the probing node.
     pub header_files: Box<[(Box<str>, Box<str>)]>,
-    /// An `http://` proxy through which the target is asked; may hold `${…}`.
+    /// The URL of an HTTP or SOCKS proxy. May contain `${…}`.
     pub proxy: Option<Box<str>>,
-    /// Let the server choose HTTP/2, over TLS.
+    /// Whether to offer HTTP/2 over TLS.
     pub http2: bool,
-    /// The name server that is asked in place of the machine's; may hold `${…}`.
+    /// The name server to use instead of the system's. May contain `${…}`.
     pub resolver: Option<Box<str>>,
 }
 
@@ -82,7 +83,7 @@ impl Http {
     /// The default of [`Http::redirects`].
     pub const REDIRECTS: u8 = 10;
 
-    /// Whether it asks for what older nodes would leave out.
+    /// Whether the probe has settings that older nodes would ignore.
     pub(crate) fn is_newer(&self) -> bool {
         self.http2
             || self.proxy.is_some()
@@ -91,7 +92,7 @@ impl Http {
             || self.tls.is_newer()
     }
 
-    /// A GET of `url` with every default.
+    /// A GET request for `url` with default settings.
     #[must_use]
     pub fn get(url: &str) -> Self {
         Self {
@@ -115,18 +116,18 @@ impl Http {
     }
 }
 
-/// What an HTTP answer must look like; everything given must hold.
+/// The conditions on an HTTP response, all of which must hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expect {
-    /// Ranges of the status, inclusive; empty means 200–299.
+    /// Inclusive ranges of status codes. Empty means 200–299.
     pub status: Box<[(u16, u16)]>,
     /// Conditions on the body.
     pub body: Box<[BodyRule]>,
     /// Conditions on headers.
     pub headers: Box<[HeaderRule]>,
-    /// The certificate must hold at least this much longer.
+    /// The minimum remaining validity of the certificate.
     pub cert_valid_for: Option<Duration>,
-    /// The whole answer must take no longer.
+    /// The maximum time until the response is complete.
     pub latency: Option<Duration>,
 }
 
@@ -141,7 +142,7 @@ pub enum BodyRule {
     Json(JsonRule),
 }
 
-/// A JSONPath compared with a value: holds when all selected values compare, and there is one.
+/// Compares the values that a JSONPath selects. It must select at least one, and all must match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JsonRule {
     /// RFC 9535.
@@ -150,7 +151,7 @@ pub struct JsonRule {
     pub compare: Compare,
     /// JSON text; unused by [`Compare::Exists`] and [`Compare::Absent`].
     pub value: Box<str>,
-    /// One selected value that compares is enough.
+    /// Whether one matching value is enough.
     pub any: bool,
 }
 
@@ -173,7 +174,7 @@ pub enum Compare {
     Greater,
     /// Greater or equal.
     AtLeast,
-    /// Text in which the regex is found.
+    /// A string that matches the regex.
     Matches,
 }
 
@@ -182,20 +183,20 @@ pub enum Compare {
 pub struct HeaderRule {
     /// The header's name; case does not matter.
     pub name: Box<str>,
-    /// What its value must do.
+    /// The condition on the header.
     pub condition: HeaderCondition,
 }
 
-/// What a header must do.
+/// A condition on a response header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HeaderCondition {
-    /// It is there.
+    /// The header is present.
     Present,
-    /// It is not there.
+    /// The header is absent.
     Absent,
-    /// The regex is found in a value.
+    /// Some value matches the regex.
     Matches(Box<str>),
-    /// The regex is found in no value.
+    /// No value matches the regex.
     NotMatches(Box<str>),
 }
 
@@ -266,7 +267,8 @@ impl ProbeKind for Http {
         run::run(run, prepared).await?;
         let secure = run.options.secure.as_deref();
         if secure.is_some_and(|it| it.valid_for.is_some()) && !run.trace.is_certified() {
-            let detail = "'cert_valid_for' expects a certificate, and http:// has none";
+            let detail =
+                "'cert_valid_for' requires a certificate, but http:// has none; use https://";
             return Err(ProbeError::new(Reason::CertInvalid, detail));
         }
         run.trace.took_at_most(prepared.slowest)

@@ -1,6 +1,4 @@
-//! A request as its bytes, with what is expected of the answer.
-//!
-//! Does not know how it is sent.
+//! Prepares the request bytes and response conditions of an `http` probe.
 
 use std::sync::Arc;
 
@@ -23,7 +21,7 @@ use super::keep::is_repeatable;
 use super::request::Request;
 use crate::prepare::{Preparer, patterns};
 
-/// A request and what is expected of its answer.
+/// A serialized request and the conditions on its response.
 pub(crate) struct PreparedHttp {
     pub(crate) request: Box<[u8]>,
     pub(crate) status: Box<[(u16, u16)]>,
@@ -32,7 +30,7 @@ pub(crate) struct PreparedHttp {
     pub(crate) redirects: u8,
     pub(crate) keep_alive: bool,
     pub(crate) bodiless: bool,
-    /// In milliseconds, how long the whole answer may take; 0: as long as there is time.
+    /// The maximum latency in milliseconds, or 0 for no limit.
     pub(crate) slowest: u32,
 }
 
@@ -40,7 +38,7 @@ impl Preparer<'_> {
     pub(super) fn http(&mut self, http: &Http) -> Option<(ConnectOptions, PreparedHttp)> {
         let url = self.url(&http.url);
         let method = self.expanded(&http.method);
-        // What must not be sent twice can't go over a connection that may be dead.
+        // A reused connection may be dead, and only idempotent requests can be retried.
         let keep_alive = http.keep_alive
             && !http.http2
             && http.proxy.is_none()
@@ -117,8 +115,8 @@ impl Preparer<'_> {
         drop(patterns);
         match compiled {
             Ok(conditions) => conditions.map(Arc::new),
-            Err(faults) => {
-                self.errors.extend(faults);
+            Err(errors) => {
+                self.errors.extend(errors);
                 None
             }
         }
@@ -126,20 +124,20 @@ impl Preparer<'_> {
 
     fn url(&mut self, text: &str) -> Option<Url> {
         let expanded = self.expanded(text)?;
-        // The text as written, not as expanded: that may hold a secret.
+        // Errors quote the unexpanded text, because the expanded text may contain a secret.
         let text = health::redact::url(text);
         match Url::parse(&expanded) {
             Ok(url) if !matches!(url.scheme(), "http" | "https") => {
-                self.error(format!("url {text:?} is neither http:// nor https://"));
+                self.error(format!("URL {text:?} must start with http:// or https://"));
                 None
             }
             Ok(url) if url.host().is_none() || url.port() == Some(0) => {
-                self.error(format!("url {text:?} has no host and port to ask"));
+                self.error(format!("URL {text:?} has no host or an invalid port"));
                 None
             }
             Ok(url) => Some(url),
             Err(error) => {
-                self.error(format!("url {text:?}: {error}"));
+                self.error(format!("invalid URL {text:?}: {error}"));
                 None
             }
         }
@@ -153,12 +151,12 @@ impl Preparer<'_> {
         keep_alive: bool,
     ) -> Option<Box<[u8]>> {
         if method.is_some_and(|method| !is_token(method)) {
-            self.error(format!("method {:?} is not a word", http.method));
+            self.error(format!("invalid HTTP method {:?}", http.method));
         }
         let mut headers = self.headers(http);
         let is_given = |name: &str| headers.iter().any(|(n, _)| n.eq_ignore_ascii_case(name));
         if !http.expect.body.is_empty() && !is_given("accept-encoding") {
-            // Whoever says nothing may be sent anything.
+            // Without this header, the server may use any encoding.
             headers.push(("Accept-Encoding".to_owned(), "identity".to_owned()));
         }
         if !headers
@@ -177,7 +175,7 @@ impl Preparer<'_> {
         let mut headers = Vec::with_capacity(http.headers.len());
         for (name, value) in &http.headers {
             if !is_token(name) {
-                self.error(format!("header name {name:?} is not a word"));
+                self.error(format!("invalid header name {name:?}"));
             }
             let Some(value) = self.expanded(value) else {
                 continue;
@@ -198,26 +196,26 @@ impl Preparer<'_> {
 
     fn proxy(&mut self, written: &str) -> Option<Proxy> {
         if !self.is_trusted {
-            // It would reach for the target what the target may not reach itself.
-            self.error("a target made through the API has no proxy".to_owned());
+            // A proxy would bypass the address restrictions.
+            self.error("targets created through the API cannot use 'proxy'".to_owned());
             return None;
         }
         let url = Url::parse(&self.expanded(written)?);
-        let proxy = url.map_err(|_| "it is no URL");
+        let proxy = url.map_err(|_| "invalid URL");
         let proxy = proxy.and_then(|url| Proxy::at(&url, String::new()));
         proxy
-            .map_err(|why| self.error(format!("'proxy': {why}")))
+            .map_err(|error| self.error(format!("'proxy': {error}")))
             .ok()
     }
 
     fn resolver(&mut self, written: &str) -> Option<Arc<Names>> {
         if !self.is_trusted {
-            // Whoever may only write through the API could ask servers that are not to be asked.
-            self.error("a target made through the API has no resolver".to_owned());
+            // A custom resolver would bypass the address restrictions.
+            self.error("targets created through the API cannot use 'resolver'".to_owned());
             return None;
         }
         let resolver = options::resolver(&self.expanded(written)?);
-        let resolver = resolver.map_err(|fault| self.error(format!("'resolver': {fault}")));
+        let resolver = resolver.map_err(|error| self.error(format!("'resolver': {error}")));
         Some(self.shared.resolvers.of(resolver.ok()?))
     }
 
@@ -241,7 +239,9 @@ impl Preparer<'_> {
             }
         };
         if value.chars().any(char::is_control) {
-            self.error("the secret holds a line break or another control character".to_owned());
+            self.error(
+                "the secret must not contain line breaks or other control characters".to_owned(),
+            );
             return None;
         }
         Some(value)

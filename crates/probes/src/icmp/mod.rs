@@ -18,16 +18,16 @@ use crate::discovered::Discovered;
 use crate::prepare::Preparer;
 use crate::{ProbeKind, Run};
 
-/// Echo requests, and how many of them may be lost.
+/// ICMP echo requests and the acceptable packet loss.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Icmp {
-    /// A host without a port; may hold `${…}`.
+    /// A host without a port. May contain `${…}`.
     pub address: Box<str>,
-    /// How many are sent in one check. Default 1.
+    /// The number of requests per check. Default: 1.
     pub packets: u8,
-    /// So many percent of them may stay without a reply. Default 0.
+    /// The maximum packet loss in percent. Default: 0.
     pub max_loss: u8,
-    /// Which addresses of a name are used.
+    /// The address family.
     pub family: Family,
 }
 
@@ -89,10 +89,10 @@ impl ProbeKind for Icmp {
         // The address parser requires a port, but ICMP has none.
         let mut endpoint = preparer.endpoint(&self.address, Some(1))?;
         endpoint.port = 0;
-        let may_miss = u16::from(self.packets) * u16::from(self.max_loss) / 100;
+        let allowed_loss = u16::from(self.packets) * u16::from(self.max_loss) / 100;
         let prepared = run::PreparedIcmp {
             packets: self.packets,
-            needed: self.packets - u8::try_from(may_miss).unwrap_or(0),
+            needed: self.packets - u8::try_from(allowed_loss).unwrap_or(0),
         };
         Some((preparer.options(endpoint, self.family, None)?, prepared))
     }

@@ -1,4 +1,4 @@
-//! The `push` probe of a target.
+//! The config keys of the `push` probe.
 
 use base::Duration;
 use config_reader::cron::Cron;
@@ -12,10 +12,10 @@ use health::{Push, Schedule, SecretSource};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-/// Heartbeats come at most this often, and at least that often.
+/// The minimum and maximum of `every`.
 const EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_hours(24 * 400));
 
-/// How often the heartbeat comes, or a mapping.
+/// A duration, or a mapping.
 pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Push> {
     if matches!(node.kind, Kind::Scalar { .. }) {
         let every = every(decoder, "push", &node)?;
@@ -23,8 +23,8 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Push> {
     }
     let mut fields = decoder.fields("'push'", node)?;
     if fields.has("every") == fields.has("cron") {
-        let message =
-            "'push' needs to know when it comes, either 'every: 1d' or 'cron: \"0 3 * * 1-5\"'";
+        let message = "'push' requires exactly one of 'every' (such as 1d) and 'cron' (such as \"0 \
+                 3 * * 1-5\")";
         decoder.error(fields.at, message);
     }
     let every = fields.read(decoder, "every", every);
@@ -47,12 +47,17 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Push> {
 
 fn every(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Duration> {
     let every = decoder.duration(key, node)?;
-    let is_right = (EVERY.0..=EVERY.1).contains(&every);
-    let message = || format!("'{key}' is how often a heartbeat comes, from 1s to 400d");
-    decoder.value(node.at, is_right.then_some(every).ok_or_else(message))
+    let is_valid = (EVERY.0..=EVERY.1).contains(&every);
+    let message = || {
+        format!(
+            "'{key}' must be from 1s to 400d, not {}",
+            duration_text(every)
+        )
+    };
+    decoder.value(node.at, is_valid.then_some(every).ok_or_else(message))
 }
 
-/// A crontab's five fields and their zone, and how often that is at most.
+/// Reads `cron` and `zone`. Also returns the shortest gap between runs.
 fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Schedule, Duration)> {
     let zone = fields.read_at(decoder, "zone", values::zone);
     let cron = fields.read(decoder, "cron", |r, k, n| {
@@ -62,12 +67,12 @@ fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Sched
     });
     let Some((text, cron)) = cron else {
         if let Some((_, at)) = zone {
-            decoder.error(at, "'zone' is that of 'cron', which is not there");
+            decoder.error(at, "'zone' requires 'cron'");
         }
         return None;
     };
     let zone = zone.map_or(TimeZone::UTC, |(zone, _)| zone);
-    // The same on every node, whenever it reads this.
+    // A fixed start gives the same result on every node at any time.
     let from = Timestamp::constant(1_767_225_600, 0);
     let times = cron.after(from, &TimeZone::UTC, 8);
     let gaps = times
@@ -80,7 +85,6 @@ fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Sched
     Some((schedule, gaps.min().unwrap_or(EVERY.1)))
 }
 
-/// The probe as a PUT takes it.
 pub(super) fn to_json(push: &Push) -> Object {
     let mut out = Object::new();
     match &push.schedule {

@@ -49,7 +49,7 @@ impl ProbeKind for Push {
 
     async fn run(run: &Run<'_>, (): &Self::Prepared) -> Result<(), ProbeError> {
         // A node evaluates heartbeats itself, so only `roundsman check` gets here.
-        run.trace.note("no heartbeat has come yet");
+        run.trace.note("no heartbeat received yet");
         Ok(())
     }
 }

@@ -1,14 +1,13 @@
-//! `warn` and `depends_on` of a target: what people hear beside its state.
+//! The `warn` and `depends_on` keys of a target.
 
 use std::sync::Arc;
 
 use config_reader::decode::{Decoder, Fields};
 use config_reader::expand::escape;
-use config_reader::export::{Object, put as set};
-use config_reader::quantity::duration_text;
+use config_reader::export::{Object, put, put_duration, put_object};
 use health::{Alerting, check_name};
 
-/// What a target says of it; `None` when it says nothing.
+/// Returns `None` if neither key is set.
 pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<Alerting>> {
     let mut alerting = Alerting::default();
     if let Some(node) = fields.take("warn")
@@ -29,8 +28,8 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option
             }
         }
         if names.len() > Alerting::DEPENDS_MAX {
-            let (count, most) = (names.len(), Alerting::DEPENDS_MAX);
-            let message = format!("'depends_on' names {count} targets, at most {most}");
+            let (count, limit) = (names.len(), Alerting::DEPENDS_MAX);
+            let message = format!("'depends_on' has {count} targets (limit: {limit})");
             decoder.error(at, message);
         }
         alerting.depends_on = names.into();
@@ -38,24 +37,14 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option
     (alerting != Alerting::default()).then(|| Box::new(alerting))
 }
 
-/// The same as JSON, into the target's.
-pub(crate) fn put(out: &mut Object, alerting: &Alerting) {
+pub(crate) fn export(out: &mut Object, alerting: &Alerting) {
     let mut warn = Object::new();
-    let spans = [
-        ("latency", alerting.latency),
-        ("cert_valid_for", alerting.cert_valid_for),
-    ];
-    for (key, span) in spans {
-        if let Some(span) = span {
-            set(&mut warn, key, duration_text(span));
-        }
-    }
-    if !warn.is_empty() {
-        set(out, "warn", warn);
-    }
+    put_duration(&mut warn, "latency", alerting.latency);
+    put_duration(&mut warn, "cert_valid_for", alerting.cert_valid_for);
+    put_object(out, "warn", warn);
     if !alerting.depends_on.is_empty() {
         let names = alerting.depends_on.iter().map(|name| escape(name));
         let names: Vec<serde_json::Value> = names.map(|name| name.as_ref().into()).collect();
-        set(out, "depends_on", names);
+        put(out, "depends_on", names);
     }
 }

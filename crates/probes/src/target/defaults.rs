@@ -2,26 +2,26 @@
 
 use base::Duration;
 use config_reader::decode::{Decoder, Fields, narrow};
-use config_reader::error::{Position, shown};
+use config_reader::error::{Position, quote};
 use config_reader::quantity;
-use config_reader::yaml::Node as Tree;
+use config_reader::yaml::Node;
 use health::{Definition, Rule};
 
-/// What a target inherits unless it says otherwise.
+/// The settings that a target inherits unless it overrides them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Defaults {
     pub(crate) interval: Duration,
-    /// Without one: [`Defaults::TIMEOUT`], or the interval if that is shorter.
+    /// If `None`, the shorter of [`Defaults::TIMEOUT`] and the interval applies.
     pub(crate) timeout: Option<Duration>,
     pub(crate) rule: Rule,
     pub(crate) confirm: u8,
 }
 
 impl Defaults {
-    /// The timeout where none is given, unless the interval is shorter.
+    /// The default timeout, unless the interval is shorter.
     pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
-    /// The defaults of a config without a word about them.
+    /// The defaults of a config without a `defaults` section.
     pub fn built_in() -> Self {
         Self {
             interval: Duration::from_secs(10),
@@ -32,10 +32,11 @@ impl Defaults {
     }
 }
 
-pub fn defaults(decoder: &mut Decoder<'_>, tree: Tree<'_>) -> Defaults {
+/// Reads the `defaults` section.
+pub fn defaults(decoder: &mut Decoder<'_>, node: Node<'_>) -> Defaults {
     let mut defaults = Defaults::built_in();
     let before = decoder.errors.count();
-    let Some(mut fields) = decoder.fields("'defaults'", tree) else {
+    let Some(mut fields) = decoder.fields("'defaults'", node) else {
         return defaults;
     };
     let timing = Timing::read(decoder, &mut fields);
@@ -72,15 +73,15 @@ impl Timing {
             timeout: fields.read_at(decoder, "timeout", Decoder::duration),
             fall: fields.read(decoder, "fall", fall),
             rise: fields
-                .read(decoder, "rise", |r, k, n| r.whole(k, n, 1..=65_535))
+                .read(decoder, "rise", |r, k, n| r.integer(k, n, 1..=65_535))
                 .map(narrow),
             confirm: fields
-                .read(decoder, "confirm", |r, k, n| r.whole(k, n, 0..=255))
+                .read(decoder, "confirm", |r, k, n| r.integer(k, n, 0..=255))
                 .map(narrow),
         }
     }
 
-    /// Replaces what is given.
+    /// Overrides the values that were set.
     pub(crate) fn apply(&self, rule: &mut Rule, confirm: &mut u8) {
         if let Some((fall, of)) = self.fall {
             (rule.fall, rule.of) = (fall, of);
@@ -90,30 +91,30 @@ impl Timing {
     }
 }
 
-fn interval(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<Duration> {
+fn interval(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Duration> {
     let interval = decoder.duration(key, node)?;
     let bounds = Definition::INTERVAL_MIN..=Definition::INTERVAL_MAX;
     let message = || {
         let interval = quantity::duration_text(interval);
-        format!("interval {interval} is not between 100ms and 24h")
+        format!("'interval' must be from 100ms to 24h, not {interval}")
     };
     let inside = bounds.contains(&interval).then_some(interval);
     decoder.value(node.at, inside.ok_or_else(message))
 }
 
-fn fall(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<(u16, u16)> {
+fn fall(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<(u16, u16)> {
     let text = decoder.expanded(key, node)?;
     let Some((fall, of)) = quantity::fall(&text) else {
-        let text = shown(&text);
+        let text = quote(&text);
         let message =
-            format!("'fall' must be a whole number, or k of n such as \"3 of 5\", not {text}");
+            format!("'fall' must be an integer or a ratio such as \"3 of 5\", not {text}");
         decoder.error(node.at, message);
         return None;
     };
     let message = if fall == 0 {
-        "'fall' must be at least 1: how many failures make a target down".to_owned()
+        "'fall' must be at least 1".to_owned()
     } else if of < fall || (of > fall && of > Rule::WINDOW_MAX) {
-        format!("'fall' {fall} of {of}: the second number must be from {fall} to 64")
+        format!("invalid 'fall: {fall} of {of}'; the second number must be from {fall} to 64")
     } else {
         return Some((fall, of));
     };
@@ -121,7 +122,7 @@ fn fall(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<(u16, u
     None
 }
 
-/// The message for a probe that could still run when the next is due.
+/// The error for a timeout that exceeds the interval.
 pub(crate) fn over_interval(timeout: Duration, interval: Duration) -> String {
     let (timeout, interval) = (
         quantity::duration_text(timeout),

@@ -9,7 +9,7 @@ use super::{StartTls, Tcp};
 use crate::dialogue::{get_step, put_dialogue};
 
 /// In the order of their stored numbers.
-const STARTS: [StartTls; 5] = [
+const STARTTLS_PROTOCOLS: [StartTls; 5] = [
     StartTls::Smtp,
     StartTls::Imap,
     StartTls::Pop3,
@@ -47,8 +47,8 @@ pub(super) fn decode(mut r: Reader<'_>) -> Result<Tcp, DecodeError> {
             8 => {
                 let value = field.number()?;
                 let at = usize::try_from(value).unwrap_or(usize::MAX);
-                let what = "protocol of STARTTLS";
-                let known = STARTS.get(at).copied();
+                let what = "STARTTLS protocol";
+                let known = STARTTLS_PROTOCOLS.get(at).copied();
                 tcp.starttls = Some(known.ok_or(DecodeError::Unknown { what, value })?);
             }
             _ => {}

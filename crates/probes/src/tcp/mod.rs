@@ -24,27 +24,27 @@ use crate::discovered::Discovered;
 use crate::prepare::Preparer;
 use crate::{ProbeKind, Run};
 
-/// A TCP connection and, if wanted, what is said over it.
+/// A TCP connection with optional TLS and dialogue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tcp {
-    /// `host:port`, may hold `${…}`.
+    /// `host:port`. May contain `${…}`.
     pub address: Box<str>,
-    /// Speak TLS once connected.
+    /// The TLS options, or `None` for plaintext.
     pub tls: Option<Tls>,
-    /// The certificate must hold at least this much longer.
+    /// The minimum remaining validity of the certificate.
     pub cert_valid_for: Option<Duration>,
-    /// Ask for TLS in the words of this protocol, instead of speaking it from the start.
+    /// The protocol that negotiates the upgrade to TLS, or `None` to start with TLS.
     pub starttls: Option<StartTls>,
-    /// What is sent and expected, in turn; empty means that connecting is enough.
+    /// The steps to perform. If empty, a successful connection passes the check.
     pub dialogue: Box<[Step]>,
-    /// Which addresses of a name are used.
+    /// The address family.
     pub family: Family,
     /// How the connection is closed.
     pub close: Close,
 }
 
 impl Tcp {
-    /// Whether it asks for what older nodes would leave out.
+    /// Whether the probe has settings that older nodes would ignore.
     pub(crate) fn is_newer(&self) -> bool {
         let has_bytes = |step: &Step| matches!(step, Step::Bytes(_));
         self.starttls.is_some()
@@ -52,7 +52,7 @@ impl Tcp {
             || self.dialogue.iter().any(has_bytes)
     }
 
-    /// A connection to `address` with every default.
+    /// A connection to `address` with default settings.
     #[must_use]
     pub fn connect(address: &str) -> Self {
         Self {
@@ -67,16 +67,16 @@ impl Tcp {
     }
 }
 
-/// A protocol in whose words a client asks for TLS.
+/// A protocol that can upgrade a connection to TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartTls {
-    /// Mail, from server to server and from clients.
+    /// SMTP.
     Smtp,
-    /// Mailboxes.
+    /// IMAP.
     Imap,
-    /// Mailboxes.
+    /// POP3.
     Pop3,
-    /// Files.
+    /// FTP.
     Ftp,
     /// PostgreSQL.
     Postgres,

@@ -1,4 +1,4 @@
-//! Whatever a definition says comes back from its bytes.
+//! Tests of the stored form of definitions and probes.
 
 use base::Duration;
 use base::Rng;
@@ -226,7 +226,7 @@ fn definition(rng: &mut Rng) -> Definition {
 }
 
 #[test]
-fn every_definition_comes_back_as_it_was() {
+fn definitions_round_trip() {
     for seed in 0..2_000 {
         let probe = probe(&mut Rng::new(seed));
         assert_eq!(Probe::decode(&probe.spec()), Ok(probe), "seed {seed}");
@@ -245,7 +245,7 @@ fn a_field_of_a_newer_version_is_skipped() {
 }
 
 #[test]
-fn a_probe_of_a_newer_version_is_refused_not_guessed() {
+fn unknown_or_malformed_probes_are_rejected() {
     let unknown = ProbeSpec::new(499, |w| w.field_bytes(1, b"a:1"));
     assert_eq!((PROBE_KINDS.canonical)(&unknown), None);
     let malformed = ProbeSpec::new(3, |w| w.field_number(6, 99));
@@ -253,7 +253,7 @@ fn a_probe_of_a_newer_version_is_refused_not_guessed() {
 
     let mut w = Writer::new();
     w.field_bytes(1, b"web");
-    w.field_bytes(50, b"a probe that is not made yet");
+    w.field_bytes(50, b"a future probe kind");
     assert_eq!(decode(&w.finish()), Err(DecodeError::Missing("probe")));
 }
 
@@ -272,7 +272,7 @@ fn damaged_bytes_never_panic() {
 }
 
 #[test]
-fn what_older_nodes_would_leave_out_is_a_probe_that_they_do_not_know() {
+fn newer_settings_use_a_tag_that_older_nodes_reject() {
     let mut http = Http::get("https://a/");
     assert_eq!(
         Probe::Http(http.clone().into()).spec(),

@@ -2,17 +2,16 @@
 
 use config_reader::check::Check;
 use config_reader::decode::Decoder;
-use config_reader::export::{Object, put, put_some, word};
-use config_reader::quantity::duration_text;
+use config_reader::export::{Object, choice_name, put, put_duration, put_some};
 use config_reader::yaml::{Kind, Node};
 use net::options::{close, family, put_connection};
 use net::tls::options::{Tls, tls_fields, tls_json};
 
 use super::TlsProbe;
 use crate::tcp::Tcp;
-use crate::tcp::config::STARTS;
+use crate::tcp::config::STARTTLS_PROTOCOLS;
 
-/// `host`, `host:port` or a mapping that says at once what elsewhere stands under `tls`.
+/// `host`, `host:port`, or a mapping with the TLS options at its top level.
 pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<TlsProbe> {
     if matches!(node.kind, Kind::Scalar { .. }) {
         let address = decoder.text("tls", &node, Check::ANY_PORT)?;
@@ -21,14 +20,15 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<TlsProb
         return Some(TlsProbe(tcp));
     }
     let mut fields = decoder.fields("'tls'", node)?;
-    if !fields.has("address") {
-        decoder.error(fields.at, "'tls' needs an 'address'");
-    }
-    let address = fields.read(decoder, "address", |r, k, n| r.text(k, n, Check::ANY_PORT));
+    let address = fields
+        .require(decoder, "address")
+        .text(decoder, "address", Check::ANY_PORT);
     let tls = tls_fields(decoder, &mut fields);
     let tcp = Tcp {
         tls: Some(tls),
-        starttls: fields.read(decoder, "starttls", |r, k, n| r.choice(k, n, &STARTS)),
+        starttls: fields.read(decoder, "starttls", |r, k, n| {
+            r.choice(k, n, &STARTTLS_PROTOCOLS)
+        }),
         cert_valid_for: fields.read(decoder, "cert_valid_for", Decoder::duration),
         family: family(decoder, &mut fields),
         close: close(decoder, &mut fields),
@@ -39,18 +39,12 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<TlsProb
     Some(TlsProbe(tcp))
 }
 
-/// A `tls` probe as a PUT takes it.
 pub(super) fn to_json(tcp: &Tcp) -> Object {
     let mut out = tcp.tls.as_ref().map(tls_json).unwrap_or_default();
     put(&mut out, "address", &*tcp.address);
-    put_some(
-        &mut out,
-        "starttls",
-        tcp.starttls.map(|start| word(&STARTS, start)),
-    );
-    if let Some(span) = tcp.cert_valid_for {
-        put(&mut out, "cert_valid_for", duration_text(span));
-    }
+    let starttls = tcp.starttls.map(|it| choice_name(&STARTTLS_PROTOCOLS, it));
+    put_some(&mut out, "starttls", starttls);
+    put_duration(&mut out, "cert_valid_for", tcp.cert_valid_for);
     put_connection(&mut out, tcp.family, tcp.close);
     out
 }

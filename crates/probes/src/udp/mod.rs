@@ -14,20 +14,19 @@ use net::connect::ConnectOptions;
 use net::options::Family;
 use net::trace::ProbeError;
 
-use crate::dialogue::PreparedStep;
-use crate::dialogue::Step;
+use crate::dialogue::{PreparedStep, Step};
 use crate::discovered::Discovered;
 use crate::prepare::Preparer;
 use crate::{ProbeKind, Run};
 
-/// Datagrams, and what must come back.
+/// Datagrams to send and the responses to expect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Udp {
-    /// `host:port`, may hold `${…}`.
+    /// `host:port`. May contain `${…}`.
     pub address: Box<str>,
-    /// What is sent and expected, in turn; each step is one datagram.
+    /// The steps to perform. Each step is one datagram.
     pub dialogue: Box<[Step]>,
-    /// Which addresses of a name are used.
+    /// The address family.
     pub family: Family,
 }
 

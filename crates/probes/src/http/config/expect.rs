@@ -1,10 +1,10 @@
-//! What an HTTP answer must look like: `expect` of the http probe.
+//! The `expect` section of the `http` probe.
 //!
-//! Rules come out in one order whatever the file's: matches, not_matches, json; headers by name.
+//! Rules have a canonical order: `matches`, `not_matches`, `json`, and headers by name.
 
 use config_reader::check::Check;
 use config_reader::decode::{Decoder, Fields, is_null, one_of};
-use config_reader::error::{Position, shown};
+use config_reader::error::{Position, quote};
 use config_reader::quantity;
 use config_reader::yaml::{Kind, Node};
 use serde_json::{Map, Value};
@@ -13,7 +13,7 @@ use super::header_name;
 use crate::http::json::Path;
 use crate::http::{BodyRule, Compare, Expect, HeaderCondition, HeaderRule, JsonRule};
 
-/// The words for comparing a JSON value.
+/// The comparison keys of a `json` rule.
 pub(crate) const COMPARES: [(&str, Compare); 9] = [
     ("exists", Compare::Exists),
     ("absent", Compare::Absent),
@@ -26,7 +26,7 @@ pub(crate) const COMPARES: [(&str, Compare); 9] = [
     ("matches", Compare::Matches),
 ];
 
-/// A mapping of `expect`, and where `cert_valid_for` stands in it.
+/// Reads `expect`. Also returns the position of `cert_valid_for`.
 pub(crate) fn expect(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,
@@ -68,7 +68,7 @@ fn status(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<(u16, u16)> {
     };
     let valid = range.filter(|&(low, high)| 100 <= low && low <= high && high <= 999);
     let message = || {
-        let text = shown(&text);
+        let text = quote(&text);
         format!("'status' must be a code from 100 to 999 or a range such as 200-299, not {text}")
     };
     decoder.value(node.at, valid.ok_or_else(message))
@@ -97,45 +97,51 @@ pub(crate) fn patterns(
     fields: &mut Fields<'_>,
     key: &'static str,
 ) -> Vec<Box<str>> {
-    let Some(node) = fields.take(key) else {
-        return Vec::new();
-    };
-    let items = decoder.one_or_more(key, node).unwrap_or_default();
-    items
-        .iter()
-        .filter_map(|n| decoder.text(key, n, Check::PATTERN))
-        .collect()
+    texts(decoder, fields, key, Check::PATTERN)
+}
+
+/// One string or a list of them.
+pub(crate) fn texts(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+    check: Check,
+) -> Vec<Box<str>> {
+    let items = fields
+        .take(key)
+        .and_then(|node| decoder.one_or_more(key, node));
+    let items = items.iter().flatten();
+    items.filter_map(|n| decoder.text(key, n, check)).collect()
 }
 
 fn json_rule(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<JsonRule> {
     let mut fields = decoder.fields("'json'", node)?;
-    if !fields.has("path") {
-        decoder.error(fields.at, "'json' needs a 'path', such as $.status");
-    }
-    let path = fields.read(decoder, "path", |r, k, n| r.text(k, n, JSON_PATH));
+    let path = fields
+        .require(decoder, "path")
+        .text(decoder, "path", JSON_PATH);
     let any = fields.read_at(decoder, "any", Decoder::boolean);
     let at = fields.at;
     let mut given = Vec::new();
-    for (word, compare) in COMPARES {
-        given.extend(fields.take(word).map(|node| (word, compare, node)));
+    for (name, compare) in COMPARES {
+        given.extend(fields.take(name).map(|node| (name, compare, node)));
     }
     fields.finish(decoder, &[]);
     if given.len() > 1 {
-        let message = "a 'json' rule has one comparison; write a list of rules for more";
+        let message = "a 'json' rule allows only one comparison; use a list of rules";
         decoder.error(at, message);
         return None;
     }
-    let Some((word, compare, node)) = given.pop() else {
-        let words = COMPARES.map(|(word, _)| word);
-        let message = format!("'json' needs a comparison: {}", one_of(&words));
+    let Some((name, compare, node)) = given.pop() else {
+        let names = COMPARES.map(|(name, _)| name);
+        let message = format!("'json' requires a comparison: {}", one_of(&names));
         decoder.error(at, message);
         return None;
     };
     let is_about_values = !matches!(compare, Compare::Exists | Compare::Absent);
     if let Some((true, at)) = any.filter(|_| !is_about_values) {
-        decoder.error(at, format!("'any' is not used with '{word}'; remove it"));
+        decoder.error(at, format!("'any' has no effect with '{name}'; remove it"));
     }
-    let value = compared(decoder, word, compare, &node)?;
+    let value = compared(decoder, name, compare, &node)?;
     Some(JsonRule {
         path: path?,
         compare,
@@ -147,15 +153,15 @@ fn json_rule(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<JsonRule> {
 /// The JSON text that a rule compares with.
 fn compared(
     decoder: &mut Decoder<'_>,
-    word: &str,
+    name: &str,
     compare: Compare,
     node: &Node<'_>,
 ) -> Option<Box<str>> {
     if matches!(compare, Compare::Exists | Compare::Absent) {
-        let holds = decoder.boolean(word, node)?;
+        let holds = decoder.boolean(name, node)?;
         if !holds {
-            let other = if word == "exists" { "absent" } else { "exists" };
-            let message = format!("'{word}: false' is written '{other}: true'");
+            let other = if name == "exists" { "absent" } else { "exists" };
+            let message = format!("'{name}: false' is not supported; use '{other}: true'");
             decoder.error(node.at, message);
             return None;
         }
@@ -163,28 +169,24 @@ fn compared(
     }
     if compare == Compare::Matches {
         let is_text = matches!(node.kind, Kind::Scalar { .. });
-        let pattern = is_text.then(|| decoder.text(word, node, Check::PATTERN));
-        let pattern = pattern.ok_or_else(|| format!("'{word}' needs a regex"));
+        let pattern = is_text.then(|| decoder.text(name, node, Check::PATTERN));
+        let pattern = pattern.ok_or_else(|| format!("'{name}' must be a regex"));
         let pattern = decoder.value(node.at, pattern)??;
         return Some(Value::from(&*pattern).to_string().into());
     }
     let value = json_value(decoder, node)?;
-    let wanted = match compare {
+    let is_ordering = matches!(
+        compare,
         Compare::Less | Compare::AtMost | Compare::Greater | Compare::AtLeast
-            if !(value.is_number() || value.is_string()) =>
-        {
-            "a number or text"
-        }
-        _ => "",
-    };
-    if !wanted.is_empty() {
-        decoder.error(node.at, format!("'{word}' needs {wanted}"));
+    );
+    if is_ordering && !(value.is_number() || value.is_string()) {
+        decoder.error(node.at, format!("'{name}' must be a number or a string"));
         return None;
     }
     Some(value.to_string().into())
 }
 
-/// A node as JSON; plain text may be a number, a boolean or null. `None` if it was refused.
+/// Converts a node to JSON. Unquoted text may be a number, a boolean or null.
 fn json_value(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<Value> {
     Some(match &node.kind {
         Kind::Scalar { text, plain } => {
@@ -243,7 +245,7 @@ fn conditions(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Vec<Head
         return pattern.map(HeaderCondition::Matches).into_iter().collect();
     }
     let before = decoder.errors.count();
-    let Some(mut fields) = decoder.fields("a header's rule", node) else {
+    let Some(mut fields) = decoder.fields("a header rule", node) else {
         return Vec::new();
     };
     let present = fields.read_at(decoder, "present", Decoder::boolean);
@@ -261,13 +263,13 @@ fn conditions(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Vec<Head
     if let Some((false, at)) = present
         && !(matches.is_empty() && not_matches.is_empty())
     {
-        let message = "a header that must be absent matches nothing; remove the other rules";
+        let message = "'present: false' cannot be combined with 'matches' or 'not_matches'";
         decoder.error(at, message);
     }
     all.extend(matches.into_iter().map(HeaderCondition::Matches));
     all.extend(not_matches.into_iter().map(HeaderCondition::NotMatches));
     if all.is_empty() && decoder.errors.count() == before {
-        let message = "a header's rule needs 'present', 'matches' or 'not_matches'";
+        let message = "a header rule requires 'present', 'matches' or 'not_matches'";
         decoder.error(at, message);
     }
     all

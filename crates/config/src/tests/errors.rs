@@ -1,24 +1,24 @@
-//! The table of mistakes: what is wrong, where it says so, and what it says.
+//! Invalid configs and the errors that they produce.
 
 use super::*;
 
-/// Each text has exactly the faults listed; a fault is a place and how its message goes on.
+/// Asserts that each text has exactly the listed errors, given as prefixes of their messages.
 fn check(table: &[(&str, &[&str])]) {
-    let mut wrong = String::new();
+    let mut problems = String::new();
     for &(text, expected) in table {
         let found = match read(text) {
             Ok(_) => Vec::new(),
-            Err(_) => faults(text),
+            Err(_) => errors(text),
         };
         let fits = found.len() == expected.len()
             && found.iter().zip(expected).all(|(f, e)| f.starts_with(e));
         if !fits {
-            wrong.push_str(&format!(
+            problems.push_str(&format!(
                 "{text}\n  found {found:#?}\n  expected {expected:#?}\n\n"
             ));
         }
     }
-    assert!(wrong.is_empty(), "{wrong}");
+    assert!(problems.is_empty(), "{problems}");
 }
 
 /// Like [`check`], for the keys of one target; its first line is line 1, from column 3.
@@ -38,7 +38,7 @@ fn check_target(table: &[(&str, &[&str])]) {
 }
 
 #[test]
-fn every_mistake_of_a_file_is_named_at_once() {
+fn all_errors_are_reported_in_one_run() {
     let text = "node: { name: a, zon: eu-1, weight: 0 }
 api:
   listen: localhost:7717
@@ -62,29 +62,29 @@ targets:
 ";
     let expected = [
         "1:18: unknown key 'zon'; did you mean 'zone'?",
-        "1:37: 'weight' must be a whole number from 1 to 1000, not '0'",
+        "1:37: 'weight' must be an integer from 1 to 1000, not '0'",
         "3:11: 'listen' must be an IP address and a port, such as 127.0.0.1:7717 or [::1]:7717, not 'localhost:7717'",
-        "5:15: 'token' and 'token_file' are both given; keep one",
-        "6:19: '10.0.0.0/33' is not a network; write one such as 10.0.0.0/8 or fd00::/8",
-        "6:32: 10.0.0.1/8 has bits beyond its prefix; write 10.0.0.0/8",
-        "7:1: 'state' is not in this version",
+        "5:15: 'token' and 'token_file' are mutually exclusive; remove one",
+        "6:19: invalid network '10.0.0.0/33'; use CIDR notation, such as 10.0.0.0/8 or fd00::/8",
+        "6:32: 10.0.0.1/8 has host bits set; did you mean 10.0.0.0/8?",
+        "7:1: 'state' is not in this version of roundsman; remove the key",
         "8:23: 'interval': '10' has no unit; did you mean 10s or 10ms?",
-        "8:33: 'fall' 5 of 3: the second number must be from 5 to 64",
-        "11:18: the URL must begin with http:// or https://",
-        "11:48: methods are upper case; write GET",
+        "8:33: invalid 'fall: 5 of 3'; the second number must be from 5 to 64",
+        "11:18: the URL must start with http:// or https://",
+        "11:48: the method must be upper case; did you mean GET?",
         "12:5: unknown key 'intervall'; did you mean 'interval'?",
-        "14:10: the address has no port; write host:port, such as db.example:5432, 10.0.0.9:5432 or [::1]:5432",
+        "14:10: the address has no port; use host:port, such as db.example:5432, 10.0.0.9:5432 or [::1]:5432",
         "16:13: 'labels' must be a mapping, such as { key: value }",
-        "17:11: a target named 'shop' is already on line 10; give this one another name",
+        "17:11: duplicate target name 'shop' (first defined on line 10); rename one",
         "20:14: timeout 5s is longer than interval 1s; shorten the timeout or lengthen the interval",
     ];
-    assert_eq!(faults(text), expected);
+    assert_eq!(errors(text), expected);
     let first = read(text).unwrap_err()[0].to_string();
     assert_eq!(first, format!("c.yaml:{}", expected[0]));
 }
 
 #[test]
-fn the_contracts_example_is_read_but_for_what_is_not_in_this_version() {
+fn full_example_is_valid_except_for_reserved_keys() {
     let dir = tempfile::tempdir().unwrap();
     let token = dir.path().join("token");
     std::fs::write(&token, "t").unwrap();
@@ -115,7 +115,7 @@ discover:
 {targets}",
         token.display()
     );
-    assert_eq!(good(&today).targets.len(), 2);
+    assert_eq!(valid(&today).targets.len(), 2);
     let later = format!(
         "cluster: {{ listen: \"10.0.0.1:7718\", join: [\"10.0.0.2:7718\"], label: prod }}
 state: {{ backend: gossip }}   # or raft | etcd, each with its own keys
@@ -123,17 +123,17 @@ probe_modules: blackbox.yml
 {targets}"
     );
     let expected = [
-        "2:1: 'state' is not in this version",
-        "1:1: the file can't be read: No such file or directory (os error 2)",
+        "2:1: 'state' is not in this version of roundsman; remove the key",
+        "1:1: cannot read the file: No such file or directory (os error 2)",
     ];
-    assert_eq!(faults(&later), expected);
+    assert_eq!(errors(&later), expected);
 }
 
 #[test]
 fn the_shape_of_a_file_is_checked() {
     check(&[
-        ("- a\n- b", &["1:1: a config is a mapping"]),
-        ("hello", &["1:1: a config is a mapping"]),
+        ("- a\n- b", &["1:1: the config must be a mapping"]),
+        ("hello", &["1:1: the config must be a mapping"]),
         ("node: []", &["1:7: 'node' must be a mapping"]),
         ("node:", &["1:5: 'node' has no value"]),
         ("targets: {}", &["1:10: 'targets' must be a list"]),
@@ -143,37 +143,37 @@ fn the_shape_of_a_file_is_checked() {
         (
             "defaults:\n  interval:\u{a0}10s\n  timeout: 2s",
             &[
-                "2:3: the blank at 2:12 is no space but U+00A0; type a space",
-                "3:10: not YAML",
+                "2:3: non-ASCII whitespace U+00A0 at 2:12",
+                "3:10: invalid YAML",
             ],
         ),
         (
             "api: {}\nnode: {}\napi: {}",
-            &["3:1: key 'api' is given twice, first at 1:1"],
+            &["3:1: duplicate key 'api' (first defined at 1:1)"],
         ),
-        ("api: {}\n---\nnode: {}", &["2:1: a second document"]),
+        ("api: {}\n---\nnode: {}", &["2:1: multiple YAML documents"]),
         (
             "node: { name: a, name: b }",
-            &["1:18: key 'name' is given twice, first at 1:9"],
+            &["1:18: duplicate key 'name' (first defined at 1:9)"],
         ),
-        ("node: { [a]: b }", &["1:9: a key must be text"]),
-        ("[a]: b", &["1:1: a key must be text"]),
+        ("node: { [a]: b }", &["1:9: a key must be a string"]),
+        ("[a]: b", &["1:1: a key must be a string"]),
         (
             "targets: &t []",
-            &["1:10: an anchor or an alias has no place here"],
+            &["1:10: anchors and aliases are not allowed here"],
         ),
-        ("node: &n { zone: *n }", &["1:18: this alias stands inside"]),
+        ("node: &n { zone: *n }", &["1:18: an alias must come after"]),
         (
             "defaults: &d { fall: 2 }\ntargets: [{ name: a, tcp: 'a:1', <<: *d, rise: 0 }]",
             &["2:48: 'rise' must be"],
         ),
         (
             "node: { name: !!str a }",
-            &["1:15: tags ('!…') are not supported"],
+            &["1:15: YAML tags are not supported"],
         ),
         (
             "colour: red",
-            &["1:1: unknown key 'colour'; a config knows node, api, cluster"],
+            &["1:1: unknown key 'colour' in the config; valid keys: node, api, cluster"],
         ),
         (
             "target: []",
@@ -188,24 +188,24 @@ fn the_sections_of_a_node_are_checked() {
     check(&[
         (
             "node: { name: '' }",
-            &["1:15: a node's name or zone has 1 to 200 characters"],
+            &["1:15: a node name or zone must have 1 to 200 characters"],
         ),
         (
             "node: { name: 'a b' }",
-            &["1:15: a node's name or zone has no spaces"],
+            &["1:15: a node name or zone must not contain whitespace"],
         ),
         (
             "node: { zone: 'a@b' }",
-            &["1:15: a node's name or zone has no spaces"],
+            &["1:15: a node name or zone must not contain whitespace"],
         ),
         (
             "node: { weight: 1.5 }",
-            &["1:17: 'weight' must be a whole number from 1 to 1000"],
+            &["1:17: 'weight' must be an integer from 1 to 1000"],
         ),
         (
             "node: { weight: ${NONE} }",
             &[
-                "1:18: not YAML: while parsing a flow mapping, did not find expected ',' or '}'; quote values such as \"${NAME}\"",
+                "1:18: invalid YAML: while parsing a flow mapping, did not find expected ',' or '}'; quote values such as \"${NAME}\"",
             ],
         ),
         (
@@ -214,7 +214,7 @@ fn the_sections_of_a_node_are_checked() {
         ),
         (
             "node: { name: [a] }",
-            &["1:15: 'name' must be one value, not a list"],
+            &["1:15: 'name' must be a single value, not a list"],
         ),
         ("api: { token: '' }", &["1:15: the secret is empty"]),
         (
@@ -223,7 +223,7 @@ fn the_sections_of_a_node_are_checked() {
         ),
         (
             "api: { token_file: /no/such }",
-            &["1:20: file '/no/such' is not readable"],
+            &["1:20: cannot read file '/no/such'"],
         ),
         (
             "api: { token_file: / }",
@@ -235,7 +235,7 @@ fn the_sections_of_a_node_are_checked() {
         ),
         (
             "api: { port: 80 }",
-            &["1:8: unknown key 'port'; 'api' knows listen, token"],
+            &["1:8: unknown key 'port' in 'api'; valid keys: listen, token"],
         ),
         (
             "cluster: { listen: 7718 }",
@@ -263,44 +263,44 @@ fn the_sections_of_a_node_are_checked() {
         ),
         (
             "targets: []\ndefaults: { rise: 0 }",
-            &["2:19: 'rise' must be a whole number from 1"],
+            &["2:19: 'rise' must be an integer from 1"],
         ),
     ]);
 }
 
 #[test]
-fn a_target_names_itself_once_and_has_one_probe() {
+fn target_requires_a_unique_name_and_one_probe() {
     check(&[
         (
             "targets: [{ tcp: 'a:1' }]",
-            &["1:11: a target needs a 'name'"],
+            &["1:11: a target is missing the required key 'name'"],
         ),
         (
             "targets: [{ name: '', tcp: 'a:1' }]",
-            &["1:19: a name has 1 to 200 characters"],
+            &["1:19: a target name must have 1 to 200 characters"],
         ),
         (
             "targets: [{ name: \"a\\tb\", tcp: 'a:1' }]",
-            &["1:19: a name has no control"],
+            &["1:19: a target name must not contain control"],
         ),
         (
             "targets: [{ name: a }]",
             &[
-                "1:11: a target needs 'http', 'tcp', 'tls', 'udp', 'dns', 'icmp', 'grpc', 'exec' or 'push'",
+                "1:11: a target requires a probe: 'http', 'tcp', 'tls', 'udp', 'dns', 'icmp', 'grpc', 'exec' or 'push'",
             ],
         ),
         (
             "targets: [{ name: a, tcp: 'a:1' }, { name: a, tcp: 'a:1' },\n{ name: a, tcp: 'a:1' }]",
             &[
-                "1:44: a target named 'a' is already on line 1",
-                "2:9: a target named 'a'",
+                "1:44: duplicate target name 'a' (first defined on line 1)",
+                "2:9: duplicate target name 'a'",
             ],
         ),
     ]);
     check_target(&[
         (
             "tcp: 'a:1', http: 'http://a'",
-            &["1:19: a target has one probe"],
+            &["1:19: a target allows only one probe"],
         ),
         (
             "tcp: 'a:1', exclusive: true",
@@ -314,7 +314,7 @@ fn a_target_names_itself_once_and_has_one_probe() {
 }
 
 #[test]
-fn the_beats_of_a_target_are_checked() {
+fn timing_and_labels_are_validated() {
     check_target(&[
         (
             "tcp: 'a:1', interval: 5",
@@ -322,7 +322,7 @@ fn the_beats_of_a_target_are_checked() {
         ),
         (
             "tcp: 'a:1', interval: -5s",
-            &["1:23: 'interval': a duration can't be negative"],
+            &["1:23: 'interval': a duration must not be negative"],
         ),
         (
             "tcp: 'a:1', interval: 0s",
@@ -330,15 +330,15 @@ fn the_beats_of_a_target_are_checked() {
         ),
         (
             "tcp: 'a:1', interval: 50ms",
-            &["1:23: interval 50ms is not between 100ms and 24h"],
+            &["1:23: 'interval' must be from 100ms to 24h, not 50ms"],
         ),
         (
             "tcp: 'a:1', interval: 25h",
-            &["1:23: interval 1d1h is not between 100ms and 24h"],
+            &["1:23: 'interval' must be from 100ms to 24h, not 1d1h"],
         ),
         (
             "tcp: 'a:1', interval: fast",
-            &["1:23: 'interval': not a duration; write"],
+            &["1:23: 'interval': invalid duration; use"],
         ),
         (
             "tcp: 'a:1', timeout: 11s",
@@ -347,19 +347,19 @@ fn the_beats_of_a_target_are_checked() {
         ("tcp: 'a:1', fall: 0", &["1:19: 'fall' must be at least 1"]),
         (
             "tcp: 'a:1', fall: 3 of 65",
-            &["1:19: 'fall' 3 of 65: the second number"],
+            &["1:19: invalid 'fall: 3 of 65'; the second number"],
         ),
         (
             "tcp: 'a:1', fall: often",
-            &["1:19: 'fall' must be a whole number, or k of n"],
+            &["1:19: 'fall' must be an integer or a ratio"],
         ),
         (
             "tcp: 'a:1', rise: 0",
-            &["1:19: 'rise' must be a whole number from 1"],
+            &["1:19: 'rise' must be an integer from 1"],
         ),
         (
             "tcp: 'a:1', confirm: 300",
-            &["1:22: 'confirm' must be a whole number from 0 to 255"],
+            &["1:22: 'confirm' must be an integer from 0 to 255"],
         ),
         (
             "tcp: 'a:1', paused: 1",
@@ -367,17 +367,17 @@ fn the_beats_of_a_target_are_checked() {
         ),
         (
             "tcp: 'a:1', labels: { a: [b] }",
-            &["1:26: 'a' must be one value, not a list"],
+            &["1:26: 'a' must be a single value, not a list"],
         ),
         (
             "tcp: 'a:1', labels: { '': b }",
-            &["1:23: a label's key is text"],
+            &["1:23: a label name must not be empty"],
         ),
         ("tcp: 'a:1', group: null", &["1:20: 'group' has no value"]),
-        // One mistake does not lead to a second one about what it spoiled.
+        // An invalid value does not cause a follow-up error.
         (
             "tcp: 'a:1', interval: x, timeout: 1h",
-            &["1:23: 'interval': not a duration"],
+            &["1:23: 'interval': invalid duration"],
         ),
     ]);
     check(&[(
@@ -389,7 +389,7 @@ fn the_beats_of_a_target_are_checked() {
     let many: String = (0..65).map(|n| format!("k{n}: v,")).collect();
     check_target(&[(
         &format!("tcp: 'a:1', labels: {{ {many} }}"),
-        &["1:21: 65 labels, at most 64"],
+        &["1:21: 'labels' has 65 entries (limit: 64)"],
     )]);
 }
 
@@ -398,34 +398,31 @@ fn urls_and_addresses_are_checked_once_expanded() {
     for (url, message) in [
         (
             "shop.example",
-            "the URL must begin with http:// or https://",
+            "the URL must start with http:// or https://",
         ),
         (
             "http:shop.example",
-            "the URL must begin with http:// or https://",
+            "the URL must start with http:// or https://",
         ),
-        ("http://", "the URL is not valid: empty host"),
+        ("http://", "invalid URL: empty host"),
         ("http:///x", "the URL has no host"),
         ("https:///x", "the URL has no host"),
-        (
-            "http://a:99999/",
-            "the URL is not valid: invalid port number",
-        ),
-        ("http://a:0/", "the URL's port is 0"),
-        ("http://a b/", "the URL has a space"),
-        ("http://${LINES}/", "the URL has a space"),
-        ("http://[::1/", "the URL is not valid: invalid IPv6 address"),
+        ("http://a:99999/", "invalid URL: invalid port number"),
+        ("http://a:0/", "the URL's port must be from 1"),
+        ("http://a b/", "the URL contains a space"),
+        ("http://${LINES}/", "the URL contains a space"),
+        ("http://[::1/", "invalid URL: invalid IPv6 address"),
         ("http://${NONE}/", "environment variable NONE is not set"),
         ("http://${EMPTY}/", "the URL has no host after"),
         ("http://${HOST/", "'${' has no closing '}'"),
         (
             "http://***:***@a/",
-            "'***' is shown in place of a user and password",
+            "'***' is the placeholder for hidden credentials",
         ),
     ] {
-        let fault = format!("1:7: {message}");
+        let error = format!("1:7: {message}");
         let item = format!("http: '{url}'");
-        check_target(&[(&item, &[&fault])]);
+        check_target(&[(&item, &[&error])]);
     }
     for (address, message) in [
         ("a", "the address has no port"),
@@ -440,45 +437,45 @@ fn urls_and_addresses_are_checked_once_expanded() {
         ("10.0.0.256:80", "the address has no valid host"),
         ("[::1:80", "the address has no valid host"),
         ("[::g]:80", "the address has no valid host"),
-        ("::1:80", "an IPv6 address stands in brackets"),
-        ("tcp://a:80", "an address has no scheme"),
+        ("::1:80", "an IPv6 address must be in brackets"),
+        ("tcp://a:80", "the address must not have a scheme"),
         ("${NONE}:80", "environment variable NONE is not set"),
         ("${LINES}:80", "the address has no valid host"),
     ] {
-        let fault = format!("1:6: {message}");
-        check_target(&[(&format!("tcp: '{address}'"), &[&fault])]);
-        let fault = format!("1:17: {message}");
-        check_target(&[(&format!("tcp: {{ address: '{address}' }}"), &[&fault])]);
+        let error = format!("1:6: {message}");
+        check_target(&[(&format!("tcp: '{address}'"), &[&error])]);
+        let error = format!("1:17: {message}");
+        check_target(&[(&format!("tcp: {{ address: '{address}' }}"), &[&error])]);
     }
 }
 
 #[test]
 fn the_request_of_a_probe_is_checked() {
     let with = |keys: &str| format!("http: {{ url: 'https://a',\n{keys} }}");
-    for (keys, fault) in [
-        ("method: 'G T'", "2:9: the method is not a word"),
-        ("method: CONNECT", "2:9: CONNECT opens a tunnel"),
+    for (keys, error) in [
+        ("method: 'G T'", "2:9: invalid HTTP method"),
         (
-            "headers: { 'A B': c }",
-            "2:12: 'A B' can't be the name of a header",
+            "method: CONNECT",
+            "2:9: the CONNECT method is not supported",
         ),
+        ("headers: { 'A B': c }", "2:12: invalid header name 'A B'"),
         (
             "headers: { A: \"b\\r\\nc\" }",
-            "2:15: a header's value can't hold a line break",
+            "2:15: a header value must not contain line breaks",
         ),
         (
             "headers: { A: '${LINES}' }",
-            "2:15: a header's value can't hold a line break",
+            "2:15: a header value must not contain line breaks",
         ),
         (
             "headers: { A: ' b' }",
-            "2:15: a header's value can't begin or end with a space",
+            "2:15: a header value must not start or end with a space",
         ),
-        ("headers: { A: b, a: c }", "2:18: header 'a' is given twice"),
+        ("headers: { A: b, a: c }", "2:18: duplicate header 'a'"),
         ("headers: { A: }", "2:13: 'A' has no value"),
         (
             "headers: { Cookie: '***' }",
-            "2:20: '***' is shown in place of a secret",
+            "2:20: '***' is the placeholder for a hidden secret",
         ),
         (
             "follow_redirects: maybe",
@@ -486,11 +483,11 @@ fn the_request_of_a_probe_is_checked() {
         ),
         (
             "max_redirects: 51",
-            "2:16: 'max_redirects' must be a whole number from 1 to 50",
+            "2:16: 'max_redirects' must be an integer from 1 to 50",
         ),
         (
             "follow_redirects: false, max_redirects: 3",
-            "2:41: 'max_redirects' is not used",
+            "2:41: 'max_redirects' has no effect",
         ),
         ("max_body: 0", "2:11: 'max_body' must be from 1 byte"),
         ("max_body: 2048MiB", "2:11: 'max_body' must be from 1 byte"),
@@ -506,7 +503,7 @@ fn the_request_of_a_probe_is_checked() {
         ("keep_alive: 1", "2:13: 'keep_alive' must be true or false"),
         (
             "tls: { ca_file: /no/such }",
-            "2:17: file '/no/such' is not readable",
+            "2:17: cannot read file '/no/such'",
         ),
         (
             "tls: { ca_file: Cargo.toml }",
@@ -522,60 +519,66 @@ fn the_request_of_a_probe_is_checked() {
             "2:8: unknown key 'verfy'; did you mean 'verify'?",
         ),
         ("tls: true", "2:6: 'tls' must be a mapping"),
-        ("auth: {}", "2:7: 'auth' needs one of 'basic' and 'bearer'"),
+        (
+            "auth: {}",
+            "2:7: 'auth' requires exactly one of 'basic' and 'bearer'",
+        ),
         (
             "auth: { basic: {} }",
-            "2:16: 'basic' needs a 'username' and",
+            "2:16: 'basic' requires 'username' and",
         ),
         (
             "auth: { basic: { username: 'a:b', password: p } }",
-            "2:28: a username of basic",
+            "2:28: 'username' must not contain ':'",
         ),
-        ("auth: { bearer: {} }", "2:17: 'bearer' needs a 'token' or"),
+        ("auth: { bearer: {} }", "2:17: 'bearer' requires 'token' or"),
         (
             "auth: { bearer: { token: '${NONE}' } }",
             "2:26: environment variable NONE",
         ),
         (
             "auth: { bearer: { token: '***' } }",
-            "2:26: '***' is shown in place",
+            "2:26: '***' is the placeholder",
         ),
         (
             "auth: { bearer: { token: '${LINES}' } }",
-            "2:26: the secret has a line break",
+            "2:26: the secret must not contain line breaks",
         ),
         (
             "auth: { bearer: { token_file: /no/such } }",
-            "2:31: file '/no/such' is not readable",
+            "2:31: cannot read file '/no/such'",
         ),
-        ("auth: { digest: {} }", "2:7: 'auth' needs"),
+        ("auth: { digest: {} }", "2:7: 'auth' requires"),
     ] {
-        let found = faults(&format!("{{targets: [{{ name: t, {}}}]}}", with(keys)));
-        assert!(found[0].starts_with(fault), "{keys}: {found:#?}");
+        let found = errors(&format!("{{targets: [{{ name: t, {}}}]}}", with(keys)));
+        assert!(found[0].starts_with(error), "{keys}: {found:#?}");
     }
     check_target(&[
-        ("http: {}", &["1:7: 'http' needs a 'url'"]),
+        (
+            "http: {}",
+            &["1:7: 'http' is missing the required key 'url'"],
+        ),
         (
             "http: { uri: 'http://a' }",
             &[
-                "1:7: 'http' needs a 'url'",
+                "1:7: 'http' is missing the required key 'url'",
                 "1:9: unknown key 'uri'; did you mean 'url'?",
             ],
         ),
         (
             "http: { url: 'http://a', follow_redirects: false, tls: {} }",
-            &["1:56: 'tls' is not used"],
+            &["1:56: 'tls' has no effect"],
         ),
         (
             "http: { url: 'https://a', headers: { authorization: x },\nauth: { bearer: { token: a } } }",
-            &["2:7: 'auth' and a header 'Authorization' are both given"],
+            &["2:7: 'auth' and the 'Authorization' header are mutually exclusive"],
         ),
     ]);
 }
 
 #[test]
 fn the_expectations_of_a_probe_are_checked() {
-    for (keys, fault) in [
+    for (keys, error) in [
         ("status: 99", "2:9: 'status' must be a code from 100 to 999"),
         ("status: 2x", "2:9: 'status' must be a code from 100 to 999"),
         (
@@ -590,11 +593,11 @@ fn the_expectations_of_a_probe_are_checked() {
         ("body: ok", "2:7: 'body' must be a mapping"),
         (
             "body: { matches: '(' }",
-            "2:18: the regex is not valid: unclosed group",
+            "2:18: invalid regex: unclosed group",
         ),
         (
             "body: { not_matches: [a, '*'] }",
-            "2:26: the regex is not valid: repetition",
+            "2:26: invalid regex: repetition",
         ),
         (
             "body: { match: a }",
@@ -602,11 +605,11 @@ fn the_expectations_of_a_probe_are_checked() {
         ),
         (
             "body: { json: { exists: true } }",
-            "2:15: 'json' needs a 'path'",
+            "2:15: 'json' is missing the required key 'path'",
         ),
         (
             "body: { json: { path: $.a } }",
-            "2:15: 'json' needs a comparison: exists, absent",
+            "2:15: 'json' requires a comparison: exists, absent",
         ),
         (
             "body: { json: { path: a, exists: true } }",
@@ -614,19 +617,19 @@ fn the_expectations_of_a_probe_are_checked() {
         ),
         (
             "body: { json: { path: $.a, equals: 1, less: 2 } }",
-            "2:15: a 'json' rule has one comp",
+            "2:15: a 'json' rule allows only one comp",
         ),
         (
             "body: { json: { path: $.a, less: [1] } }",
-            "2:34: 'less' needs a number or text",
+            "2:34: 'less' must be a number or a string",
         ),
         (
             "body: { json: { path: $.a, matches: [a] } }",
-            "2:37: 'matches' needs a regex",
+            "2:37: 'matches' must be a regex",
         ),
         (
             "body: { json: { path: $.a, matches: '[' } }",
-            "2:37: the regex is not valid",
+            "2:37: invalid regex",
         ),
         (
             "body: { json: { path: $.a, equals: '${NONE}' } }",
@@ -634,33 +637,30 @@ fn the_expectations_of_a_probe_are_checked() {
         ),
         (
             "body: { json: { path: $.a, exists: true, any: true } }",
-            "2:47: 'any' is not used with 'exists'",
+            "2:47: 'any' has no effect with 'exists'",
         ),
         (
             "body: { json: { path: $.a, exists: false } }",
-            "2:36: 'exists: false' is written 'absent: true'",
+            "2:36: 'exists: false' is not supported; use 'absent: true'",
         ),
-        ("headers: { A: '(' }", "2:15: the regex is not valid"),
-        ("headers: { A: {} }", "2:15: a header's rule needs"),
+        ("headers: { A: '(' }", "2:15: invalid regex"),
+        ("headers: { A: {} }", "2:15: a header rule requires"),
         (
             "headers: { A: { present: false, matches: b } }",
-            "2:26: a header that must be absent",
+            "2:26: 'present: false' cannot be combined",
         ),
-        (
-            "headers: { 'A B': c }",
-            "2:12: 'A B' can't be the name of a header",
-        ),
+        ("headers: { 'A B': c }", "2:12: invalid header name 'A B'"),
         (
             "delay: 1s",
-            "2:1: unknown key 'delay'; 'expect' knows status, body",
+            "2:1: unknown key 'delay' in 'expect'; valid keys: status, body",
         ),
     ] {
         let text = format!(
             "{{targets: [{{ name: t, http: {{ url: 'http://a', expect: {{\n{keys} }} }} }}]}}"
         );
-        let found = faults(&text);
+        let found = errors(&text);
         assert!(
-            found.len() == 1 && found[0].starts_with(fault),
+            found.len() == 1 && found[0].starts_with(error),
             "{keys}: {found:#?}"
         );
     }
@@ -669,10 +669,13 @@ fn the_expectations_of_a_probe_are_checked() {
 #[test]
 fn the_dialogue_of_a_probe_is_checked() {
     check_target(&[
-        ("tcp: {}", &["1:6: 'tcp' needs an 'address'"]),
+        (
+            "tcp: {}",
+            &["1:6: 'tcp' is missing the required key 'address'"],
+        ),
         (
             "tcp: { address: 'a:1', cert_valid_for: 1d }",
-            &["1:40: 'cert_valid_for' needs 'tls: true'"],
+            &["1:40: 'cert_valid_for' requires 'tls: true'"],
         ),
         (
             "tcp: { address: 'a:1', tls: always }",
@@ -684,15 +687,15 @@ fn the_dialogue_of_a_probe_is_checked() {
         ),
         (
             "tcp: { address: 'a:1', dialogue: [{}] }",
-            &["1:35: a step is either"],
+            &["1:35: a step requires exactly one of"],
         ),
         (
             "tcp: { address: 'a:1', dialogue: [{ send: a, expect: b }] }",
-            &["1:35: a step is either"],
+            &["1:35: a step requires exactly one of"],
         ),
         (
             "tcp: { address: 'a:1', dialogue: [{ expect: '(' }] }",
-            &["1:45: the regex is not valid"],
+            &["1:45: invalid regex"],
         ),
         (
             "tcp: { address: 'a:1', dialogue: [{ send: '${NONE}' }] }",
@@ -700,7 +703,7 @@ fn the_dialogue_of_a_probe_is_checked() {
         ),
         (
             "tcp: { address: 'a:1', url: b }",
-            &["1:24: unknown key 'url'; 'tcp' knows address"],
+            &["1:24: unknown key 'url' in 'tcp'; valid keys: address"],
         ),
     ]);
 }
@@ -717,43 +720,46 @@ fn a_message_never_holds_what_a_variable_expands_to() {
         "http: { url: 'http://a', headers: { A: \"${PASSWORD}\\n\" } }",
         "http: { url: 'http://a', auth: { bearer: { token: \"${PASSWORD}\\n\" } } }",
     ] {
-        let found = faults(&format!("targets: [{{ name: t, {item} }}]"));
+        let found = errors(&format!("targets: [{{ name: t, {item} }}]"));
         assert!(!format!("{found:?}").contains("hunter2"), "{found:?}");
     }
 }
 
 #[test]
-fn a_hundred_faults_are_listed_and_the_rest_is_counted() {
+fn errors_beyond_the_limit_are_counted() {
     let items: String = (0..150)
         .map(|n| format!("- {{ name: t{n}, tcp: a }}\n"))
         .collect();
-    let found = faults(&format!("targets:\n{items}"));
+    let found = errors(&format!("targets:\n{items}"));
     assert_eq!(found.len(), 101);
     assert!(found[99].starts_with("101:"), "{}", found[99]);
     assert!(found[100].ends_with("… and 50 more"), "{}", found[100]);
 }
 
 #[test]
-fn probes_of_all_kinds_say_what_they_lack() {
+fn every_probe_kind_reports_missing_keys() {
     check_target(&[
         ("grpc: a", &["1:7: the address has no port"]),
         ("tls: 'a:0'", &["1:6: the port must be"]),
-        ("tls: { verify: true }", &["1:6: 'tls' needs an 'address'"]),
+        (
+            "tls: { verify: true }",
+            &["1:6: 'tls' is missing the required key 'address'"],
+        ),
         (
             "udp: { address: 'a:1' }",
-            &["1:6: 'udp' needs a 'dialogue'"],
+            &["1:6: 'udp' is missing the required key 'dialogue'"],
         ),
         (
             "udp: { address: 'a:1', dialogue: [{ expect: a }] }",
-            &["1:6: 'udp' needs a 'dialogue' that begins with what is sent"],
+            &["1:6: 'udp.dialogue' must start with 'send' or 'send_hex'"],
         ),
         (
             "tcp: { address: 'a:1', dialogue: [{ send_hex: 'abc' }] }",
-            &["1:47: 'send_hex' is pairs of hexadecimal digits"],
+            &["1:47: 'send_hex' must be pairs of hexadecimal digits"],
         ),
         (
             "tcp: { address: 'a:25', tls: false, starttls: smtp }",
-            &["1:30: 'starttls' asks for TLS"],
+            &["1:30: 'starttls' conflicts with 'tls: false'"],
         ),
         (
             "tcp: { address: 'a:25', starttls: lmtp }",
@@ -761,16 +767,16 @@ fn probes_of_all_kinds_say_what_they_lack() {
         ),
         (
             "exec: { fail_on_warning: true }",
-            &["1:7: 'exec' needs a 'command'"],
+            &["1:7: 'exec' is missing the required key 'command'"],
         ),
         ("exec: []", &["1:7: 'command' is an empty list"]),
         (
             "push: 10ms",
-            &["1:7: 'push' is how often a heartbeat comes, from 1s to 400d"],
+            &["1:7: 'push' must be from 1s to 400d, not 10ms"],
         ),
         (
             "push: { grace: 1h }",
-            &["1:7: 'push' needs to know when it comes"],
+            &["1:7: 'push' requires exactly one of 'every'"],
         ),
         (
             "http: { url: 'https://a', tls: { cert_file: /no/such } }",
@@ -781,12 +787,12 @@ fn probes_of_all_kinds_say_what_they_lack() {
         ),
         (
             "http: { url: 'http://a', proxy: 'https://p:1' }",
-            &["1:33: write http://HOST:PORT"],
+            &["1:33: invalid proxy URL; use http://HOST:PORT"],
         ),
         (
             "http: { url: 'http://a', headers: { X: { path: a } } }",
             &[
-                "1:40: a header is a value, or { file: PATH }",
+                "1:40: a header given as a mapping is missing the required key 'file'",
                 "1:42: unknown key 'path'",
             ],
         ),

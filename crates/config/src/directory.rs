@@ -1,17 +1,15 @@
-//! A config in several files: all of a folder that end with `.yaml` or `.yml`.
-//!
-//! Does not know what is in them.
+//! Reads a config that is split over the `.yaml` and `.yml` files of a directory.
 
 use std::path::{Path, PathBuf};
 
-use config_reader::error::ConfigError;
+use config_reader::error::{ConfigError, Position};
 use config_reader::source::read_named;
 
-/// The most files of one folder.
+/// The maximum number of config files in a directory.
 const FILES_MAX: usize = 10_000;
 
-/// The text of a file, or of each file in a folder, with the names that messages give them. A file
-/// with `defaults` comes first, since the targets of all files inherit them.
+/// The name and text of the file at `path`, or of each config file in that directory. A file with
+/// `defaults` comes first, because the targets of all files inherit them.
 pub(crate) fn read(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
     if !path.is_dir() {
         return Ok(vec![read_named(path)?]);
@@ -32,30 +30,26 @@ pub(crate) fn read(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError
     Ok(texts)
 }
 
-/// The files in the order of their names; hidden ones are other programs' affair.
+/// The config files in name order, excluding hidden ones.
 fn files(folder: &Path) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
-    let fault = |message: String| {
-        vec![ConfigError {
-            file: folder.display().to_string().into(),
-            line: 1,
-            column: 1,
-            message,
-        }]
-    };
-    let unreadable = |error| fault(format!("the folder can't be read: {error}"));
+    let name = folder.display().to_string();
+    let fail = |message: String| vec![ConfigError::new(&*name, Position::START, message)];
+    let unreadable = |error| fail(format!("cannot read the directory: {error}"));
     let mut files = Vec::new();
     for entry in std::fs::read_dir(folder).map_err(unreadable)? {
         let name = entry.map_err(unreadable)?.file_name();
         let text = name.to_string_lossy();
-        let is_ours = text.ends_with(".yaml") || text.ends_with(".yml");
-        if is_ours && !text.starts_with('.') {
+        let is_yaml = text.ends_with(".yaml") || text.ends_with(".yml");
+        if is_yaml && !text.starts_with('.') {
             files.push(folder.join(name));
         }
     }
     files.sort();
     match files.len() {
-        0 => Err(fault("no file in it ends with .yaml or .yml".to_owned())),
-        count if count > FILES_MAX => Err(fault(format!("{count} files, at most {FILES_MAX}"))),
+        0 => Err(fail("the directory has no .yaml or .yml file".to_owned())),
+        count if count > FILES_MAX => Err(fail(format!(
+            "the directory has {count} config files (limit: {FILES_MAX})"
+        ))),
         _ => Ok(files),
     }
 }
@@ -108,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_with_their_file() {
+    fn errors_name_their_file() {
         let errors = folder(&[
             ("a.yaml", "targets: [{ name: shop, tcp: \"a:1\" }]\napi: {}"),
             (
@@ -116,16 +110,16 @@ mod tests {
                 "api: {}\ntargets:\n- { name: shop, tcp: \"a:1\" }\n- { name: x, tpc: 1 }",
             ),
         ]);
-        let told: Vec<String> = errors
+        let messages: Vec<String> = errors
             .unwrap_err()
             .iter()
             .map(ToString::to_string)
             .collect();
-        let [api, twice, unknown, ..] = &told[..] else {
-            panic!("{told:?}");
+        let [api, twice, unknown, ..] = &messages[..] else {
+            panic!("{messages:?}");
         };
         assert!(
-            api.contains("b.yaml:1:1: 'api' is given in ") && api.contains("a.yaml already"),
+            api.contains("b.yaml:1:1: 'api' is already defined in ") && api.contains("a.yaml;"),
             "{api}"
         );
         assert!(
@@ -136,7 +130,7 @@ mod tests {
         assert!(
             folder(&[]).unwrap_err()[0]
                 .message
-                .contains("ends with .yaml")
+                .contains("no .yaml or .yml file")
         );
     }
 }

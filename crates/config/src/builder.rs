@@ -1,15 +1,13 @@
-//! Sections and targets, read one after the other into a [`Config`].
-//!
-//! Start reading at [`parse_all`]. Does not know files.
+//! Builds a [`Config`] from the sections of one or more files, one section or target at a time.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use config_reader::decode::{self, Decoder, unknown_key};
 use config_reader::encoding;
-use config_reader::error::{ConfigError, Position, shown};
+use config_reader::error::{ConfigError, Position, quote};
 use config_reader::source::TARGETS_MAX;
-use config_reader::yaml::{Begin, Node as Tree, Reader, SyntaxError, given_twice};
+use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError, duplicate_key};
 use health::section;
 use probes::blackbox::modules;
 use probes::target;
@@ -18,14 +16,13 @@ use probes::target::defaults::{self, Defaults};
 use crate::sections::{self, check_seat};
 use crate::{Config, shared};
 
-/// The config that several texts describe together, each with its file's name; calls `count` for
-/// every target.
+/// Parses `files`, given as names and texts, into one config. Calls `count` for every target.
 pub(crate) fn parse_all(
     files: &[(&str, &str)],
     env: &dyn Fn(&str) -> Option<String>,
     count: &dyn Fn(),
 ) -> Result<Config, Vec<ConfigError>> {
-    let mut building = Building {
+    let mut builder = Builder {
         count,
         decoder: Decoder::new(env),
         files,
@@ -39,54 +36,53 @@ pub(crate) fn parse_all(
         lines: HashMap::new(),
         seen: Vec::new(),
         written: 1,
-        elsewhere: Vec::new(),
+        errors: Vec::new(),
         modules: Vec::new(),
     };
     for (at, &(file, text)) in files.iter().enumerate() {
-        (building.file, building.text) = (at, text);
-        building.whole(file);
+        (builder.file, builder.text) = (at, text);
+        builder.parse_file(file);
     }
-    building.seat();
-    building.config.is_blank = building.seen.is_empty();
-    let has_targets = building.seen.iter().any(|(name, ..)| *name == "targets");
-    building.config.targets_written = has_targets.then_some(building.written);
-    match building.elsewhere.is_empty() {
-        true => Ok(building.config),
-        false => Err(building.elsewhere),
+    builder.check_cluster_names();
+    builder.config.is_blank = builder.seen.is_empty();
+    let has_targets = builder.seen.iter().any(|(name, ..)| *name == "targets");
+    builder.config.targets_written = has_targets.then_some(builder.written);
+    match builder.errors.is_empty() {
+        true => Ok(builder.config),
+        false => Err(builder.errors),
     }
 }
 
-/// A config on its way from the text.
-struct Building<'a> {
+struct Builder<'a> {
     /// Called for every target.
     count: &'a dyn Fn(),
     decoder: Decoder<'a>,
-    /// All files with their texts; which of them is read, and its text.
+    /// The names and texts of all files, followed by the index and text of the current one.
     files: &'a [(&'a str, &'a str)],
     file: usize,
     text: &'a str,
     config: Config,
-    /// What targets inherit; known before the first of them.
+    /// The `defaults` section, once it has been read.
     defaults: Option<Defaults>,
-    /// The same as written; discovery sources take them to other nodes.
+    /// The unexpanded `defaults`, which are replicated with discovery sources.
     written_defaults: Option<shared::Tree>,
-    /// What targets inherited that came before the defaults.
+    /// The defaults that the first target or discovery source inherited.
     inherited: Option<Defaults>,
     /// Read at the end, when the defaults are known.
     discover: Option<Tree<'a>>,
-    /// Every target's name, its file and its line.
+    /// The file index and line of every target name.
     lines: HashMap<Arc<str>, (u16, u32)>,
-    /// The sections so far, in which file and where their keys stand.
+    /// The sections so far, with their file index and position.
     seen: Vec<(&'static str, usize, Position)>,
-    /// The hashes of `defaults`, `discover` and every target as written, added up.
+    /// The sum of the hashes of `defaults`, `discover` and every unexpanded target.
     written: u64,
-    /// Mistakes in files that were read to their ends.
-    elsewhere: Vec<ConfigError>,
-    /// Mistakes in the file of modules.
+    /// The errors of the files that are finished.
+    errors: Vec<ConfigError>,
+    /// The errors of the `probe_modules` file.
     modules: Vec<ConfigError>,
 }
 
-/// Sections that each file of a folder may have: what they list is checked together.
+/// Sections that may appear in several files of a directory. Their items are concatenated.
 const LISTS: [&str; 4] = ["targets", "discover", "alerts", "maintenance"];
 
 const SECTIONS: [&str; 10] = [
@@ -101,13 +97,13 @@ const SECTIONS: [&str; 10] = [
     "discover",
     "targets",
 ];
-/// What begins so is the author's own: a place for what anchors stand for.
-const OWN: &str = "x-";
+/// Top-level keys with this prefix are ignored, so that they can hold anchors.
+const EXTENSION_PREFIX: &str = "x-";
 const LATER_SECTIONS: [&str; 2] = ["state", "revision"];
 
-impl<'a> Building<'a> {
-    /// One file from its beginning to its end; its mistakes are put aside under its name.
-    fn whole(&mut self, file: &str) {
+impl<'a> Builder<'a> {
+    /// Parses the current file and attributes its errors to the name `file`.
+    fn parse_file(&mut self, file: &str) {
         if let Err(SyntaxError { at, message }) = self.document() {
             self.decoder.error(at, message);
         }
@@ -118,29 +114,25 @@ impl<'a> Building<'a> {
                 line: first.line,
                 column: first.column,
             };
-            if let Some(cause) = encoding::odd_blank(self.text, at) {
+            if let Some(cause) = encoding::find_unicode_space(self.text, at) {
                 first.message = format!("{cause} ({})", first.message);
             }
         }
-        // Those of the module file come after those of the file that names it.
+        // The module file's errors follow those of the file that refers to it.
         let modules = std::mem::take(&mut self.modules);
-        self.elsewhere.extend(errors.into_iter().chain(modules));
+        self.errors.extend(errors.into_iter().chain(modules));
     }
 
-    /// What the sections `node` and `cluster` only say together.
-    fn seat(&mut self) {
+    /// Applies the limits on `node` that hold only if `cluster` is set.
+    fn check_cluster_names(&mut self) {
         let config = &self.config;
         let place = self.seen.iter().find(|(name, ..)| *name == "node");
         let Some(&(_, file, at)) = place.filter(|_| config.cluster.listen.is_some()) else {
             return;
         };
         if let Err(message) = check_seat(&config.node) {
-            self.elsewhere.push(ConfigError {
-                file: self.files[file].0.into(),
-                line: at.line,
-                column: at.column,
-                message,
-            });
+            self.errors
+                .push(ConfigError::new(self.files[file].0, at, message));
         }
     }
 
@@ -152,20 +144,9 @@ impl<'a> Building<'a> {
                 .add(&mut self.decoder, shared::DISCOVER, &node, written);
             let defaults = self.defaults.unwrap_or_else(Defaults::built_in);
             self.inherited.get_or_insert(defaults);
-            let mut all = self
-                .config
-                .discover
-                .take()
-                .map_or_else(Vec::new, |all| all.to_vec());
-            let at = node.at;
-            for one in discovery::config::read(&mut self.decoder, node, defaults) {
-                if all.iter().any(|known| known.name == one.name) {
-                    let message = format!("there are two named {} in 'discover'", shown(&one.name));
-                    self.decoder.error(at, message);
-                }
-                all.push(one);
-            }
-            self.config.discover = Some(all.into());
+            let known = self.config.discover.take().unwrap_or_default();
+            let new = discovery::config::read(&mut self.decoder, node, defaults, &known);
+            self.config.discover = Some(known.iter().cloned().chain(new).collect());
         }
     }
 
@@ -174,19 +155,19 @@ impl<'a> Building<'a> {
             return Ok(());
         };
         reader.allow_anchors();
-        match reader.begin(&mut self.decoder.errors)? {
-            (Begin::Map, _) => {
+        match reader.enter(&mut self.decoder.errors)? {
+            (Container::Map, _) => {
                 while !reader.ends()? {
                     self.section(&mut reader)?;
                 }
             }
-            (Begin::List, at) => {
+            (Container::List, at) => {
                 self.decoder.error(at, NOT_A_MAPPING);
                 while !reader.ends()? {
                     reader.node(&mut self.decoder.errors)?;
                 }
             }
-            (Begin::Other, at) => {
+            (Container::Other, at) => {
                 let node = reader.node(&mut self.decoder.errors)?;
                 if !decode::is_empty(&node) {
                     self.decoder.error(at, NOT_A_MAPPING);
@@ -201,11 +182,11 @@ impl<'a> Building<'a> {
         let Some(key) = reader.key(errors)? else {
             return reader.node(errors).map(drop);
         };
-        if key.text.starts_with(OWN) {
+        if key.text.starts_with(EXTENSION_PREFIX) {
             return reader.node(errors).map(drop);
         }
         let Some(name) = SECTIONS.into_iter().find(|&name| name == key.text) else {
-            let message = unknown_key(&key.text, "a config", &SECTIONS, &LATER_SECTIONS);
+            let message = unknown_key(&key.text, "the config", &SECTIONS, &LATER_SECTIONS);
             errors.push(key.at, message);
             return reader.node(errors).map(drop);
         };
@@ -215,9 +196,9 @@ impl<'a> Building<'a> {
             seen.find(|(seen, file, _)| *seen == name && is_here(*file))
         {
             let message = match file == self.file {
-                true => given_twice(name, first),
+                true => duplicate_key(name, first),
                 false => format!(
-                    "'{name}' is given in {} already; keep one",
+                    "'{name}' is already defined in {}; remove one",
                     self.files[file].0
                 ),
             };
@@ -236,7 +217,7 @@ impl<'a> Building<'a> {
             self.discover = Some(node);
             return Ok(());
         }
-        self.fill(name, node);
+        self.read_section(name, node);
         if name == "defaults"
             && self
                 .inherited
@@ -248,7 +229,7 @@ impl<'a> Building<'a> {
         Ok(())
     }
 
-    fn fill(&mut self, name: &str, node: Tree<'_>) {
+    fn read_section(&mut self, name: &str, node: Tree<'_>) {
         let (decoder, config) = (&mut self.decoder, &mut self.config);
         match name {
             shared::ALERTS | section::MAINTENANCE => config.shared.add(decoder, name, &node, None),
@@ -264,12 +245,15 @@ impl<'a> Building<'a> {
                 let at = node.at;
                 let sinks = notify::config::sinks(decoder, node);
                 let known = &mut config.alerting.sinks;
-                if let Some(twice) = sinks
+                if let Some(duplicate) = sinks
                     .iter()
                     .find(|one| known.iter().any(|k| k.sink.name == one.sink.name))
                 {
-                    let name = shown(&twice.sink.name);
-                    decoder.error(at, format!("another file has an alert named {name}, too"));
+                    let name = quote(&duplicate.sink.name);
+                    decoder.error(
+                        at,
+                        format!("duplicate alert name {name}; another file already uses it"),
+                    );
                 }
                 known.extend(sinks);
             }
@@ -295,11 +279,11 @@ impl<'a> Building<'a> {
             None => sections::defaults_ahead(self.text, self.decoder.env()),
         };
         self.inherited.get_or_insert(defaults);
-        let (begin, at) = reader.begin(&mut self.decoder.errors)?;
-        if !matches!(begin, Begin::List) {
-            let message = "'targets' must be a list; begin each with '- name: …'";
+        let (container, at) = reader.enter(&mut self.decoder.errors)?;
+        if !matches!(container, Container::List) {
+            let message = "'targets' must be a list; start each item with '- name: …'";
             self.decoder.error(at, message);
-            if matches!(begin, Begin::Other) {
+            if matches!(container, Container::Other) {
                 return reader.node(&mut self.decoder.errors).map(drop);
             }
             while !reader.ends()? {
@@ -310,7 +294,7 @@ impl<'a> Building<'a> {
         while !reader.ends()? {
             let item = reader.node(&mut self.decoder.errors)?;
             if self.lines.len() >= TARGETS_MAX {
-                let message = format!("more than {TARGETS_MAX} targets; split the file");
+                let message = format!("too many targets (limit: {TARGETS_MAX})");
                 return Err(SyntaxError {
                     at: item.at,
                     message,
@@ -328,13 +312,14 @@ impl<'a> Building<'a> {
         if let Some((name, at)) = name {
             let here = u16::try_from(self.file).unwrap_or(u16::MAX);
             if let Some(&(file, line)) = self.lines.get(&name) {
-                let name = shown(&name);
+                let name = quote(&name);
                 let place = match file == here {
                     true => String::new(),
                     false => format!(" of {}", self.files[usize::from(file)].0),
                 };
                 let message = format!(
-                    "a target named {name} is already on line {line}{place}; give this one another name"
+                    "duplicate target name {name} (first defined on line {line}{place}); \
+                         rename one"
                 );
                 self.decoder.error(at, message);
             } else {
@@ -345,4 +330,5 @@ impl<'a> Building<'a> {
     }
 }
 
-const NOT_A_MAPPING: &str = "a config is a mapping with keys such as 'node', 'api' and 'targets'";
+const NOT_A_MAPPING: &str =
+    "the config must be a mapping with keys such as 'node', 'api' and 'targets'";

@@ -1,49 +1,44 @@
-//! How a node begins with a long config: everything but its targets first, so that the API answers
-//! while they are read.
-//!
-//! Does not know what a target is.
+//! Loads a large config in two steps, so that the API is available while the targets are parsed.
 
 use std::path::Path;
 
 use config_reader::error::ConfigError;
+use config_reader::expand::process_env;
 
-use crate::building::parse_all;
-use crate::{Config, borrowed, folder, parse};
+use crate::builder::parse_all;
+use crate::{Config, borrowed, directory, parse};
 
-/// A text of more bytes is read in two steps. A shorter one takes a moment, and all its mistakes are
-/// told before any port is opened.
-const LONG: usize = 1 << 20;
+/// Files of this size or larger are loaded in two steps. For smaller ones, all errors are reported
+/// before any port is opened.
+const DEFER_BYTES_MIN: usize = 1 << 20;
 
-/// A long config whose targets are still to be read.
+/// A large config whose targets have not been parsed yet.
 #[derive(Debug)]
 pub struct Rest {
     file: String,
     text: String,
 }
 
-/// The config at `path`, and what of it is still to be read; without a path the default.
+/// Loads the config at `path`, or the default config. The targets of a large file are deferred.
 pub fn begin(path: Option<&Path>) -> Result<(Config, Option<Rest>), Vec<ConfigError>> {
     let Some(path) = path else {
         return Ok((Config::default(), None));
     };
-    let mut files = folder::read(path)?;
+    let mut files = directory::read(path)?;
     if let [(file, text)] = &files[..]
-        && text.len() >= LONG
+        && text.len() >= DEFER_BYTES_MIN
         && let Some((head, _)) = split(text)
-        && let Ok(config) = parse(file, &head, &env)
+        && let Ok(config) = parse(file, &head, &process_env)
     {
         let (file, text) = files.remove(0);
         return Ok((config, Some(Rest { file, text })));
     }
-    parse_all(&borrowed(&files), &env, &|| {}).map(|config| (config, None))
-}
-
-fn env(name: &str) -> Option<String> {
-    std::env::var(name).ok()
+    parse_all(&borrowed(&files), &process_env, &|| {}).map(|config| (config, None))
 }
 
 impl Rest {
-    /// How many targets there will be, as far as the lines tell; 0 where they don't.
+    /// Estimates the number of targets from the indentation. Returns 0 unless they are a block
+    /// list.
     pub fn targets_expected(&self) -> usize {
         let Some((_, targets)) = split(&self.text) else {
             return 0;
@@ -57,15 +52,15 @@ impl Rest {
         1 + items.filter(|indent| *indent == first).count()
     }
 
-    /// All of the config; `count` is called for every target.
+    /// Parses the whole config, calling `count` for every target.
     pub fn read(&self, count: &dyn Fn()) -> Result<Config, Vec<ConfigError>> {
-        parse_all(&[(&self.file, &self.text)], &env, count)
+        parse_all(&[(&self.file, &self.text)], &process_env, count)
     }
 }
 
-/// The text without its section of targets, and that section, if it is written as a list of lines.
+/// Splits the text into everything except `targets`, and `targets` itself.
 ///
-/// A line that begins with anything but a space, a dash or a comment begins another section.
+/// The section ends at the first line that does not start with a space, a dash or a comment.
 fn split(text: &str) -> Option<(String, &str)> {
     let from = match text.starts_with("targets:") {
         true => 0,
@@ -96,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_config_says_at_once_where_the_api_listens_and_its_targets_later() {
+    fn targets_of_a_large_config_are_deferred() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("long.yaml");
         for text in [
@@ -108,7 +103,7 @@ mod tests {
             let (config, rest) = begin(Some(&path)).unwrap();
             assert_eq!(config.api.listen.port(), 9);
             assert_eq!(config.targets.len(), 0);
-            let rest = rest.expect("it is long");
+            let rest = rest.expect("the file is large");
             assert_eq!(rest.targets_expected(), 6_000);
             let counted = std::cell::Cell::new(0);
             let whole = rest.read(&|| counted.set(counted.get() + 1)).unwrap();
@@ -117,14 +112,14 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_of_a_config_are_told_before_anything_is_opened_unless_it_is_long() {
+    fn errors_are_immediate_unless_they_are_in_deferred_targets() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("short.yaml");
         std::fs::write(&path, "targets: [{ name: a }]\n").unwrap();
         assert!(begin(Some(&path)).is_err());
-        // Written as no list of lines, or wrong in its head: read whole.
-        let wrong_head = long("apj: {}\n", "");
-        std::fs::write(&path, wrong_head).unwrap();
+        // An error outside `targets` makes even a large file load in one step.
+        let invalid = long("apj: {}\n", "");
+        std::fs::write(&path, invalid).unwrap();
         assert!(begin(Some(&path)).is_err());
     }
 }

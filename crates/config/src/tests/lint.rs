@@ -5,7 +5,7 @@ use base::Wall;
 use crate::parse;
 
 #[test]
-fn validate_names_what_never_comes_to_anything() {
+fn validate_warns_about_settings_without_effect() {
     let yaml = "
 alerts:
   - { name: all, webhook: 'http://x/' }
@@ -20,15 +20,15 @@ targets: [{ name: a, tcp: 'x:1', group: db, labels: { team: pay }, depends_on: [
             .remarks(Wall(0))
             .join("\n")
     };
-    let said = remarks(yaml);
-    for slip in ["'oncall'", "'ups'", "the 'match' of window 'w'", "'gatway'"] {
-        assert!(said.contains(slip), "{slip}\n{said}");
+    let output = remarks(yaml);
+    for expected in ["'oncall'", "'ups'", "'match' of window 'w'", "'gatway'"] {
+        assert!(output.contains(expected), "{expected}\n{output}");
     }
-    // Lists may bring what they fit.
+    // Discovered targets may match.
     let found =
         format!("discover: [{{ name: l, dns_sd: {{ names: [a.example] }}, probe: tcp }}]{yaml}");
     assert!(!remarks(&found).contains("payy"));
-    assert!(!remarks(&found).contains("'oncall' fits"));
+    assert!(!remarks(&found).contains("'oncall' selects"));
 }
 
 #[test]
@@ -45,7 +45,7 @@ targets:
 }
 
 #[test]
-fn pain_19_validate_names_targets_that_no_sink_hears_of_and_when_windows_open() {
+fn validate_lists_unrouted_targets_and_window_times() {
     let yaml = "
 alerts: [{ name: s, webhook: 'http://x/', match: { group: [web, db] } }]
 maintenance: [{ name: backups, cron: '0 3 * * 0', for: 2h, zone: Europe/Berlin }]
@@ -55,7 +55,10 @@ targets:
 ";
     let config = parse("c", yaml, &|_| None).unwrap();
     let remarks = config.remarks(Wall(1_790_000_000_000));
-    assert_eq!(remarks[0], "no sink hears when these are down: b");
+    assert_eq!(
+        remarks[0],
+        "no sink is notified when these targets are down: b"
+    );
     let opens = "window 'backups' opens Sun 2026-09-27 03:00 Europe/Berlin, ";
     assert!(remarks[1].starts_with(opens), "{remarks:?}");
 }

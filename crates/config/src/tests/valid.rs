@@ -38,7 +38,7 @@ fn an_empty_file_is_the_default() {
         "~",
         "{}",
     ] {
-        assert_eq!(good(text), Config::default(), "{text:?}");
+        assert_eq!(valid(text), Config::default(), "{text:?}");
     }
     let config = Config::default();
     assert_eq!(config.api.listen.to_string(), "127.0.0.1:7717");
@@ -48,8 +48,8 @@ fn an_empty_file_is_the_default() {
 }
 
 #[test]
-fn what_stands_often_is_written_once() {
-    let config = good(
+fn anchors_and_merge_keys_are_supported() {
+    let config = valid(
         "x-inner: &inner { tls: { verify: false }, headers: { Accept: text/html } }
 targets:
   - &shop
@@ -81,7 +81,7 @@ defaults: { <<: *pace, rise: 1 }
 
 #[test]
 fn every_section_is_read() {
-    let config = good(
+    let config = valid(
         "node: { name: a, zone: eu-1, weight: 3 }
 api: { listen: \"[::1]:80\", token: \"${TOKEN}\", allow_targets: [10.0.0.0/8, \"::1\"] }
 cluster: { listen: \"10.0.0.1:7718\" }
@@ -115,11 +115,11 @@ targets: [ { name: db, tcp: \"10.0.0.9:5432\" } ]
 }
 
 #[test]
-fn a_token_may_stand_in_a_file_and_never_prints() {
+fn token_file_is_read_and_redacted() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("token");
     std::fs::write(&path, "s3cret\n").unwrap();
-    let config = good(&format!("api: {{ token_file: '{}' }}", path.display()));
+    let config = valid(&format!("api: {{ token_file: '{}' }}", path.display()));
     assert_eq!(config.api.token, Some(Secret::new("s3cret")));
     assert!(!format!("{config:?}").contains("s3cret"));
 }
@@ -159,12 +159,12 @@ fn the_timeout_follows_a_short_interval_unless_it_is_given() {
 }
 
 #[test]
-fn defaults_hold_wherever_they_stand_and_a_target_overrides_them() {
+fn defaults_apply_in_any_order_unless_overridden() {
     let defaults = "defaults: { interval: 30s, rise: 9 }\n";
     let targets = "targets:\n- { name: a, tcp: a:1 }\n- { name: b, tcp: b:1, interval: 5s }\n";
     let (first, last) = (
-        good(&format!("{defaults}{targets}")),
-        good(&format!("api: {{}}\n{targets}{defaults}")),
+        valid(&format!("{defaults}{targets}")),
+        valid(&format!("api: {{}}\n{targets}{defaults}")),
     );
     assert_eq!(first, last);
     let seconds: Vec<u64> = first.targets.iter().map(|t| t.interval.as_secs()).collect();
@@ -173,7 +173,7 @@ fn defaults_hold_wherever_they_stand_and_a_target_overrides_them() {
 }
 
 #[test]
-fn what_a_target_shows_is_expanded_and_what_its_probe_needs_is_not() {
+fn metadata_is_expanded_but_probe_settings_are_not() {
     let shop = target(
         "  group: g-${HOST}
   labels: { z: '${EMPTY:-none}', a: $$1, 8080: true }
@@ -294,7 +294,7 @@ fn every_expectation_is_read() {
 }
 
 #[test]
-fn values_are_read_as_people_write_them() {
+fn common_value_spellings_are_accepted() {
     let expect = http(
         "  http:
     url: http://a/
@@ -353,7 +353,7 @@ fn a_file_may_be_in_utf_16() {
     assert!(
         load(&path).unwrap_err()[0]
             .to_string()
-            .contains(":2:1: not UTF-16")
+            .contains(":2:1: invalid UTF-16")
     );
 }
 
@@ -408,7 +408,7 @@ fn a_file_of_certificates_is_accepted() {
 #[test]
 fn equal_labels_share_their_memory() {
     let config =
-        good("targets:\n- { name: a, tcp: a:1, group: web }\n- { name: b, tcp: b:1, group: web }");
+        valid("targets:\n- { name: a, tcp: a:1, group: web }\n- { name: b, tcp: b:1, group: web }");
     let group = |n: usize| config.targets[n].group.clone().unwrap();
     assert!(Arc::ptr_eq(&group(0), &group(1)));
 }
@@ -417,7 +417,7 @@ fn equal_labels_share_their_memory() {
 fn a_name_may_be_almost_anything() {
     for name in ["a/b?c", "ä ö", "'", "🙂", &"x".repeat(200)] {
         let quoted = name.replace('\'', "''");
-        let config = good(&format!("targets: [ {{ name: '{quoted}', tcp: 'a:1' }} ]"));
+        let config = valid(&format!("targets: [ {{ name: '{quoted}', tcp: 'a:1' }} ]"));
         assert_eq!(&*config.targets[0].name, name);
     }
 }
@@ -439,18 +439,21 @@ fn twenty_thousand_targets_are_read() {
             n % 60_000 + 1
         ));
     }
-    let config = good(&text);
+    let config = valid(&text);
     assert_eq!(config.targets.len(), 20_000);
     assert_eq!(&*config.targets[19_999].name, "t19999");
 }
 
 #[test]
-fn a_question_to_a_name_server_is_a_name_or_a_mapping() {
+fn dns_probe_is_a_name_or_a_mapping() {
     let dns = |probe: &str| match Probe::of(&target(&format!("  dns: {probe}"))) {
         Probe::Dns(dns) => *dns,
         other => panic!("{other:?}"),
     };
-    assert_eq!(dns("shop.example"), probes::dns::Dns::ask("shop.example"));
+    assert_eq!(
+        dns("shop.example"),
+        probes::dns::Dns::query("shop.example")
+    );
     let whole = dns(
         "{ name: shop.example, type: mx, server: '10.0.0.53', transport: TCP, ip: ipv4, \
          expect: { records: '10 mail.example', matches: ['^10 '] } }",

@@ -1,4 +1,4 @@
-//! `api.read` and `api.tls`: what a reader must show, and how the way to the port is protected.
+//! The `api.read` and `api.tls` sections.
 
 use config_reader::decode::{Decoder, Fields};
 use config_reader::secret::Secret;
@@ -8,16 +8,16 @@ use health::SecretSource;
 
 use crate::secured::Secured;
 
-/// What a reader must show, one of both.
+/// The credentials for reading the API. Either kind is sufficient.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Readers {
-    /// As `Authorization: Bearer …`.
+    /// A bearer token.
     pub token: Option<Secret>,
-    /// A name and its password, which browsers ask for.
+    /// A user name and password for basic authentication.
     pub basic: Option<(String, Secret)>,
 }
 
-/// A mapping of `read`; with nothing in it, it would promise what it does not hold.
+/// Reads `api.read`. An empty mapping is an error, because it would protect nothing.
 pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Readers> {
     let at = node.at;
     let before = decoder.errors.count();
@@ -27,7 +27,7 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Readers>
     fields.finish(decoder, &[]);
     if token.is_none() && basic.is_none() {
         if decoder.errors.count() == before {
-            let message = "'read' needs a 'token', a 'token_file' or 'basic' with 'username' and 'password' or 'password_file'";
+            let message = "'read' requires 'token', 'token_file' or 'basic'";
             decoder.error(at, message);
         }
         return None;
@@ -38,19 +38,19 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Readers>
 fn login(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(String, Secret)> {
     let at = node.at;
     let mut fields = decoder.fields("'basic'", node)?;
-    let is_whole =
+    let is_complete =
         fields.has("username") && (fields.has("password") || fields.has("password_file"));
     let user = fields.read(decoder, "username", Decoder::expanded);
     let password = secret(decoder, &mut fields, ("password", "password_file"));
     fields.finish(decoder, &[]);
-    if !is_whole {
-        let message = "'basic' needs a 'username' and a 'password' or 'password_file'";
+    if !is_complete {
+        let message = "'basic' requires 'username' and either 'password' or 'password_file'";
         decoder.error(at, message);
     }
     user.zip(password)
 }
 
-/// A mapping of `tls`; both files are read now.
+/// Reads `api.tls` and loads both files.
 pub(crate) fn secured(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Secured> {
     let at = node.at;
     let before = decoder.errors.count();
@@ -60,7 +60,7 @@ pub(crate) fn secured(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Secur
     fields.finish(decoder, &[]);
     let (Some(certificate), Some(key)) = (certificate, key) else {
         if decoder.errors.count() == before {
-            decoder.error(at, "'tls' needs a 'cert_file' and a 'key_file'");
+            decoder.error(at, "'tls' requires 'cert_file' and 'key_file'");
         }
         return None;
     };
