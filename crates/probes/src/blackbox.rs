@@ -10,9 +10,9 @@ mod grpc;
 mod http;
 mod icmp;
 pub mod modules;
+mod oauth;
 mod secured;
 mod tcp;
-mod token;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};

@@ -44,7 +44,7 @@ pub fn json_rule(path: &str, body: &[u8]) -> Option<bool> {
     let document = json::parse(body, [&check].into_iter(), 1 << 20).ok()?;
     Some(
         check
-            .hold(&document, Instant::now() + Duration::from_millis(100))
+            .evaluate(&document, Instant::now() + Duration::from_millis(100))
             .is_ok(),
     )
 }

@@ -13,22 +13,21 @@ use crate::capacity::INLINE_MAX;
 /// The estimated size at which the cache of compiled patterns is cleared.
 const CACHE_MAX: usize = 128 << 20;
 
-/// Compiled patterns; a thousand targets with the same one share it.
+/// A cache of compiled patterns, so that targets with the same pattern share it.
 #[derive(Default)]
 pub(crate) struct Patterns {
     compiled: HashMap<(Box<str>, bool), Regex>,
     size: usize,
 }
 
-/// What replaces variables in a text; its errors are sentences.
+/// Expands the variables in a string.
 pub(crate) type Expand<'e> = &'e dyn Fn(&str) -> Result<String, String>;
 
-/// A compiled pattern that shows itself as it was written: what a variable stands for is nobody's
-/// business.
+/// A compiled pattern. It is displayed unexpanded, because variables may hold secrets.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     regex: Regex,
-    /// Only where it is not the regex's own text.
+    /// The unexpanded text, if it differs from the regex.
     written: Option<Box<str>>,
 }
 
@@ -74,12 +73,12 @@ impl fmt::Display for Pattern {
 }
 
 impl Patterns {
-    /// A pattern over a whole body or header.
+    /// Compiles a pattern for a whole body or header.
     pub(crate) fn whole(&mut self, written: &str, expand: Expand<'_>) -> Result<Pattern, String> {
         self.get(written, false, expand)
     }
 
-    /// A pattern over a dialogue, in which `^` and `$` stand for each line's ends.
+    /// Compiles a pattern for a dialogue, in which `^` and `$` match at line boundaries.
     pub(crate) fn line(&mut self, written: &str, expand: Expand<'_>) -> Result<Pattern, String> {
         self.get(written, true, expand)
     }

@@ -149,7 +149,7 @@ fn a_node_runs_programs_only_if_its_config_lets_it() {
     let node = Node::start(targets);
     node.wait("it says why it can't tell", || {
         let why = node.get("/v1/targets/load/explain").to_string();
-        why.contains("this node runs no programs")
+        why.contains("exec probes are disabled")
     });
     assert_eq!(node.state("disk"), "unknown");
     let config = std::fs::read_to_string(node.config()).expect("a config");

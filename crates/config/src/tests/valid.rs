@@ -450,10 +450,7 @@ fn dns_probe_is_a_name_or_a_mapping() {
         Probe::Dns(dns) => *dns,
         other => panic!("{other:?}"),
     };
-    assert_eq!(
-        dns("shop.example"),
-        probes::dns::Dns::query("shop.example")
-    );
+    assert_eq!(dns("shop.example"), probes::dns::Dns::query("shop.example"));
     let whole = dns(
         "{ name: shop.example, type: mx, server: '10.0.0.53', transport: TCP, ip: ipv4, \
          expect: { records: '10 mail.example', matches: ['^10 '] } }",

@@ -14,7 +14,7 @@ use net::trace::Trace;
 use url::Url;
 
 use super::modules::{Credentials, HttpModule, ProxyModule, SecretText};
-use super::{Failure, Probing, connect, token};
+use super::{Failure, Probing, connect, oauth};
 use crate::http::redirect::{self, Client, is_redirect, location, redacted};
 use crate::http::request::{Request, authority};
 use crate::http::response::{Body, ReadOptions, Response};
@@ -58,8 +58,8 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
         gauges.add_phase(DURATION, phase, Duration::ZERO);
     }
     let mut request = request(probing, module, &url)?;
-    if let Some(oauth) = &module.oauth {
-        request.set("Authorization", token::fetch(probing, oauth).await?);
+    if let Some(settings) = &module.oauth {
+        request.set("Authorization", oauth::fetch(probing, settings).await?);
     }
     request.secrets(&mut gauges.secrets.borrow_mut());
     if let Some(proxy) = &module.proxy {

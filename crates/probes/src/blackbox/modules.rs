@@ -1,15 +1,13 @@
-//! A module file of Prometheus' blackbox_exporter, read as that reads it.
+//! Reads a module file of Prometheus' blackbox_exporter.
 //!
-//! What it refuses is refused, with every mistake at its place; what it takes and then never does as
-//! its writer meant becomes a warning. Nothing is expanded in it: `${1}` is a group of a pattern.
-//! Start reading at [`read`].
-//! Does not know how anything is asked.
+//! Input that the exporter rejects is an error, reported with its position. Input that it accepts
+//! but that is probably a mistake is a warning. Variables are not expanded: `${1}` is a regex group.
 
-mod away;
+mod auth;
 mod dns;
 mod http;
-mod newer;
-mod other;
+mod probers;
+mod unsupported;
 mod values;
 
 use std::collections::BTreeMap;
@@ -17,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config_reader::decode::Decoder;
+use config_reader::decode::{Decoder, is_empty};
 use config_reader::error::{ConfigError, Position};
 use config_reader::yaml::{Kind, Node, Reader};
 use net::options::Family;
@@ -26,15 +24,15 @@ use regex::bytes::Regex;
 /// All modules of a file.
 #[derive(Default)]
 pub struct Modules {
-    /// As the config names it.
+    /// The path as written in the config.
     pub file: Arc<str>,
     pub(crate) by_name: BTreeMap<Box<str>, Arc<Module>>,
-    /// What is allowed and yet not what it looks like.
+    /// Settings that are valid but probably mistakes.
     pub warnings: Vec<ConfigError>,
     text: Box<str>,
 }
 
-/// Two readings of the same text are the same.
+/// Modules are equal if they come from the same file and text.
 impl PartialEq for Modules {
     fn eq(&self, other: &Self) -> bool {
         (&self.file, &self.text) == (&other.file, &other.text)
@@ -52,20 +50,22 @@ impl std::fmt::Debug for Modules {
     }
 }
 
-/// One way to probe.
+/// One module: a prober and its settings.
 #[derive(Default)]
 pub struct Module {
+    /// The name of the prober, such as `http`.
     pub prober: String,
-    /// None, or not longer than zero: the scrape's own.
+    /// `None` means the scrape timeout.
     pub timeout: Option<Duration>,
+    /// The `http` section.
     pub http: HttpModule,
     pub(crate) tcp: TcpModule,
     pub(crate) dns: DnsModule,
     pub(crate) icmp: IcmpModule,
     pub(crate) grpc: GrpcModule,
-    /// Keys of newer releases that it uses: it can't be probed with.
+    /// Unsupported keys that the module uses. `/probe` rejects a module that has any.
     pub lacks: Vec<String>,
-    /// The module as YAML, for people, without secrets.
+    /// The module as YAML for debug output, without secrets.
     pub shown: String,
 }
 
@@ -85,6 +85,7 @@ pub struct HttpModule {
     pub(crate) statuses: Vec<i64>,
     pub(crate) versions: Vec<String>,
     pub(crate) method: String,
+    /// The request headers.
     pub headers: Vec<(String, String)>,
     pub(crate) body: String,
     pub(crate) follows: bool,
@@ -95,7 +96,7 @@ pub struct HttpModule {
     pub(crate) header_matches: Vec<HeaderMatch>,
     pub(crate) header_not_matches: Vec<HeaderMatch>,
     pub(crate) compression: String,
-    /// 0: none.
+    /// 0 means no limit.
     pub(crate) body_limit: u64,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) tls: TlsModule,
@@ -140,15 +141,15 @@ impl Default for HttpModule {
 /// A proxy between this node and the target.
 #[derive(Default)]
 pub(crate) struct ProxyModule {
-    /// `http://HOST:PORT`, with who asks if the proxy wants to know.
+    /// `http://HOST:PORT`, optionally with credentials.
     pub(crate) url: String,
-    /// Said to the proxy when it is asked for a tunnel.
+    /// Headers of the CONNECT request.
     pub(crate) connect_headers: Vec<(String, String)>,
-    /// The proxy looks up the target's name, and this node does not.
+    /// Whether the proxy resolves the target's name instead of this node.
     pub(crate) resolves: bool,
 }
 
-/// Where the request's token comes from (OAuth 2.0, client credentials).
+/// The settings of the OAuth 2.0 client credentials grant.
 pub(crate) struct OAuth2 {
     pub(crate) client: String,
     pub(crate) secret: SecretText,
@@ -165,11 +166,11 @@ pub(crate) struct HeaderMatch {
     pub(crate) allow_missing: bool,
 }
 
-/// What goes into `Authorization`; files are read for every probe.
+/// The source of the `Authorization` header. Files are read for every probe.
 #[derive(Debug)]
 pub(crate) enum Credentials {
     Basic(String, SecretText),
-    /// A scheme such as `Bearer`, and what follows it.
+    /// A scheme such as `Bearer`, and its credentials.
     Other(String, SecretText),
 }
 
@@ -189,7 +190,7 @@ pub(crate) struct TlsModule {
     pub(crate) ca_file: String,
     pub(crate) server_name: String,
     pub(crate) skips_verification: bool,
-    /// The files of the certificate that is shown, and of its key.
+    /// The paths of the client certificate and its key.
     pub(crate) client: Option<(String, String)>,
 }
 
@@ -209,18 +210,18 @@ pub(crate) struct DnsModule {
     pub(crate) over_tls: bool,
     pub(crate) tls: TlsModule,
     pub(crate) name: String,
-    /// The type and class of the records asked for, as numbers.
+    /// The numeric query type and class.
     pub(crate) kind: u16,
     pub(crate) class: u16,
     pub(crate) is_recursive: bool,
-    /// None: only a good answer.
+    /// The valid response codes. `None` means `NOERROR`.
     pub(crate) codes: Option<Vec<String>>,
     pub(crate) answer: RecordRules,
     pub(crate) authority: RecordRules,
     pub(crate) additional: RecordRules,
 }
 
-/// What the records of one section must look like.
+/// The rules for the records of one section.
 #[derive(Debug, Default)]
 pub(crate) struct RecordRules {
     pub(crate) matches: Vec<Regex>,
@@ -232,9 +233,9 @@ pub(crate) struct RecordRules {
 #[derive(Debug, Default)]
 pub(crate) struct IcmpModule {
     pub(crate) ip: IpProtocol,
-    /// 0: as this program likes.
+    /// 0 means the default size.
     pub(crate) payload: usize,
-    /// 0: as the machine likes.
+    /// 0 means the system's default.
     pub(crate) ttl: u32,
 }
 
@@ -254,7 +255,7 @@ pub(crate) struct QueryResponse {
     pub(crate) starts_tls: bool,
 }
 
-/// The modules in the file at `path`, or every mistake in it.
+/// Reads the file at `path`. Returns all errors if it is invalid.
 pub fn read(path: &str) -> Result<Modules, Vec<ConfigError>> {
     let text = config_reader::source::read(Path::new(path)).map_err(|(at, message)| {
         vec![ConfigError {
@@ -267,6 +268,7 @@ pub fn read(path: &str) -> Result<Modules, Vec<ConfigError>> {
     parse(path, text)
 }
 
+/// Parses `text`, which was read from `file`.
 pub fn parse(file: &str, text: String) -> Result<Modules, Vec<ConfigError>> {
     let no_variables = |_: &str| None;
     let mut decoder = Decoder::new(&no_variables);
@@ -274,10 +276,7 @@ pub fn parse(file: &str, text: String) -> Result<Modules, Vec<ConfigError>> {
     let by_name = match tree(&text, &mut decoder) {
         Ok(Some(node)) => all(&mut decoder, node, &mut warnings),
         Ok(None) => {
-            decoder.error(
-                Position::START,
-                "the file is empty; blackbox_exporter refuses that",
-            );
+            decoder.error(Position::START, "the file is empty");
             BTreeMap::new()
         }
         Err(broken) => {
@@ -305,10 +304,10 @@ pub fn parse(file: &str, text: String) -> Result<Modules, Vec<ConfigError>> {
     })
 }
 
-/// Where something is not what it looks like, and what it is.
+/// The position and message of a warning.
 type Warning = (Position, String);
 
-/// The first document; others are not looked at.
+/// The first YAML document. Later ones are ignored, as by the exporter.
 fn tree<'a>(
     text: &'a str,
     decoder: &mut Decoder<'_>,
@@ -326,15 +325,13 @@ fn all(
     warnings: &mut Vec<Warning>,
 ) -> BTreeMap<Box<str>, Arc<Module>> {
     let mut by_name = BTreeMap::new();
-    if config_reader::decode::is_empty(&node) {
+    if is_empty(&node) {
         return by_name;
     }
     let Some(mut fields) = decoder.fields("a module file", node) else {
         return by_name;
     };
-    let modules = fields
-        .take("modules")
-        .filter(|node| !config_reader::decode::is_empty(node));
+    let modules = fields.take("modules").filter(|node| !is_empty(node));
     fields.finish(decoder, &[]);
     let modules = modules.and_then(|node| decoder.pairs("'modules'", node));
     for (key, node) in modules.unwrap_or_default() {
@@ -350,14 +347,14 @@ fn module(
     mut node: Node<'_>,
     warnings: &mut Vec<Warning>,
 ) -> Option<Module> {
-    if config_reader::decode::is_empty(&node) {
+    if is_empty(&node) {
         return Some(Module::default());
     }
     let mut shown = String::new();
     values::show(&node, 0, &mut shown);
     let mut lacks = Vec::new();
-    for (at, key) in newer::take(&mut node) {
-        let message = format!("'{key}' is not in this version: /probe refuses this module");
+    for (at, key) in unsupported::take(&mut node) {
+        let message = format!("'{key}' is not in this version; /probe rejects this module");
         warnings.push((at, message));
         lacks.push(key);
     }
@@ -368,15 +365,11 @@ fn module(
         && timeout > Duration::from_millis(9_500)
     {
         let message = format!(
-            "a timeout of {timeout:?} is cut to half a second less than Prometheus' scrape_timeout, which is 10s unless it is set"
+            "the timeout of {timeout:?} is capped at Prometheus' scrape_timeout (default: 10s) minus 0.5s"
         );
         warnings.push((at, message));
     }
-    let mut section = |key| {
-        fields
-            .take(key)
-            .filter(|node| !config_reader::decode::is_empty(node))
-    };
+    let mut section = |key| fields.take(key).filter(|node| !is_empty(node));
     let (http, tcp, dns) = (section("http"), section("tcp"), section("dns"));
     let (icmp, grpc) = (section("icmp"), section("grpc"));
     fields.finish(decoder, &[]);
@@ -384,21 +377,21 @@ fn module(
         prober,
         timeout: timeout.map(|(timeout, _)| timeout),
         http: http.map_or_else(HttpModule::default, |n| http::http(decoder, n, warnings)),
-        tcp: tcp.map_or_else(TcpModule::default, |n| other::tcp(decoder, n, warnings)),
+        tcp: tcp.map_or_else(TcpModule::default, |n| probers::tcp(decoder, n, warnings)),
         dns: dns.map_or_else(DnsModule::default, |n| dns::dns(decoder, n, warnings)),
-        icmp: icmp.map_or_else(IcmpModule::default, |n| other::icmp(decoder, n, warnings)),
-        grpc: grpc.map_or_else(GrpcModule::default, |n| other::grpc(decoder, n, warnings)),
+        icmp: icmp.map_or_else(IcmpModule::default, |n| probers::icmp(decoder, n, warnings)),
+        grpc: grpc.map_or_else(GrpcModule::default, |n| probers::grpc(decoder, n, warnings)),
         lacks,
         shown,
     })
 }
 
-/// Whether a node is a mapping or list without anything in it.
+/// Whether a node is null, or an empty mapping or list.
 fn is_bare(node: &Node<'_>) -> bool {
     match &node.kind {
         Kind::List(items) => items.is_empty(),
         Kind::Map(pairs) => pairs.is_empty(),
-        Kind::Scalar { .. } => config_reader::decode::is_empty(node),
+        Kind::Scalar { .. } => is_empty(node),
         Kind::Refused => true,
     }
 }

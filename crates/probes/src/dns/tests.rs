@@ -1,4 +1,4 @@
-//! Questions to name servers that answer, refuse, keep silent or send something else.
+//! DNS checks against servers that respond, refuse, stall or send garbage.
 
 use std::net::UdpSocket;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::{Dns, Transport};
 use crate::Probe;
 use crate::tests::servers::{ask, assert_failed, assert_passed, nobody, serve};
 
-fn question(server: &str, name: &str, change: impl FnOnce(&mut Dns)) -> Outcome {
+fn query(server: &str, name: &str, change: impl FnOnce(&mut Dns)) -> Outcome {
     let mut dns = Dns::query(name);
     dns.server = Some(server.into());
     change(&mut dns);
@@ -21,24 +21,24 @@ fn question(server: &str, name: &str, change: impl FnOnce(&mut Dns)) -> Outcome 
 fn records_are_compared_with_what_is_expected() {
     let net = Net::knowing(&[("shop.test.", &["10.0.0.1", "10.0.0.2"])]);
     let at = &*net.server();
-    let found = |change: fn(&mut Dns)| question(at, "shop.test", change);
+    let found = |change: fn(&mut Dns)| query(at, "shop.test", change);
     let list = |texts: &[&str]| texts.iter().map(|&text| text.into()).collect::<Box<[_]>>();
     assert_passed(&found(|_| {}));
     assert_passed(&found(|dns| dns.transport = Transport::Tcp));
     assert_passed(&found(|dns| {
         dns.matches = ["^10\\.0\\.0\\.2$".into()].into()
     }));
-    let both = question(at, "shop.test.", |dns| {
+    let both = query(at, "shop.test.", |dns| {
         dns.records = list(&["10.0.0.2", "10.0.0.1"])
     });
     assert_passed(&both);
-    let one = question(at, "shop.test", |dns| dns.records = list(&["10.0.0.1"]));
+    let one = query(at, "shop.test", |dns| dns.records = list(&["10.0.0.1"]));
     assert_failed(
         &one,
         Reason::Unexpected,
         "expected only 10.0.0.1, found 10.0.0.1, 10.0.0.2",
     );
-    let other = question(at, "shop.test", |dns| dns.records = list(&["10.0.0.9"]));
+    let other = query(at, "shop.test", |dns| dns.records = list(&["10.0.0.9"]));
     assert_failed(&other, Reason::Unexpected, "expected 10.0.0.9, found");
     let bad = found(|dns| dns.not_matches = ["^10\\.".into()].into());
     assert_failed(
@@ -60,17 +60,17 @@ fn records_are_compared_with_what_is_expected() {
 }
 
 #[test]
-fn a_name_that_must_not_exist_passes_where_it_does_not() {
+fn absent_passes_for_a_missing_name() {
     let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
     let at = &*net.server();
     assert_failed(
-        &question(at, "nobody.test", |_| {}),
+        &query(at, "nobody.test", |_| {}),
         Reason::NameNotFound,
         "nobody.test",
     );
-    assert_passed(&question(at, "nobody.test", |dns| dns.absent = true));
-    assert_passed(&question(at, "nobody.test", |dns| dns.code = 3));
-    assert_passed(&question(at, "shop.test", |dns| {
+    assert_passed(&query(at, "nobody.test", |dns| dns.absent = true));
+    assert_passed(&query(at, "nobody.test", |dns| dns.code = 3));
+    assert_passed(&query(at, "shop.test", |dns| {
         (dns.kind, dns.absent) = ("AAAA".into(), true);
     }));
 }
@@ -80,24 +80,24 @@ fn servers_that_misbehave_fail_the_check_in_time() {
     let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
     let at = silent.local_addr().unwrap().to_string();
     let timeout = Reason::Timeout(Phase::Processing);
-    assert_failed(&question(&at, "shop.test", |_| {}), timeout, "");
-    let talker = std::thread::spawn(move || {
+    assert_failed(&query(&at, "shop.test", |_| {}), timeout, "");
+    let responder = std::thread::spawn(move || {
         // An answer to another question, and no message at all.
         let (length, peer) = silent.recv_from(&mut [0; 512]).unwrap();
         silent.send_to(&vec![0xFF; length], peer).unwrap();
         silent.send_to(b"hello", peer).unwrap();
         silent
     });
-    assert_failed(&question(&at, "shop.test", |_| {}), timeout, "");
-    drop(talker.join().unwrap());
+    assert_failed(&query(&at, "shop.test", |_| {}), timeout, "");
+    drop(responder.join().unwrap());
     let by_tcp = |dns: &mut Dns| dns.transport = Transport::Tcp;
     let closes = serve(drop).to_string();
-    let closed = question(&closes, "shop.test", by_tcp);
+    let closed = query(&closes, "shop.test", by_tcp);
     let found = crate::tests::servers::reason(&closed);
     assert!(
         matches!(found, Reason::ClosedEarly | Reason::Reset),
         "{closed:?}"
     );
-    let refused = question(&nobody().to_string(), "shop.test", by_tcp);
+    let refused = query(&nobody().to_string(), "shop.test", by_tcp);
     assert_failed(&refused, Reason::Refused, "");
 }

@@ -1,8 +1,6 @@
-//! A program that says how a target is, by Nagios' rules.
+//! Runs a plugin and interprets its exit status as Nagios does.
 //!
-//! Each runs in a process group of its own, which ends with the check whatever becomes of the
-//! program. Start reading at [`run`].
-//! Does not know what the program looks at.
+//! Each plugin runs in its own process group, which is killed when the check ends.
 
 use std::process::Stdio;
 use std::sync::atomic::AtomicBool;
@@ -22,24 +20,23 @@ use tokio::time::timeout;
 
 use crate::Run;
 
-/// So many programs run at once; the others wait.
-const AT_ONCE: usize = 64;
-/// So much of what a program says is kept.
-const KEPT: usize = 4 << 10;
-/// So much of it is shown.
-const TOLD: usize = 200;
-/// What holds a program's output open after it ended is waited for this long.
-const PATIENCE: Duration = Duration::from_millis(100);
+/// The most plugins that run concurrently.
+const CONCURRENT_MAX: usize = 64;
+/// The most bytes of output that are stored.
+const OUTPUT_MAX: usize = 4 << 10;
+/// The most characters of output that are reported.
+const DETAIL_MAX: usize = 200;
+/// How long to wait for the output pipes to close after the plugin has exited.
+const PIPE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Whether this process runs programs for targets, and room for them.
+/// The permission to run plugins, and the limits on them.
 pub(crate) struct Programs {
     pub(crate) are_allowed: AtomicBool,
     slots: Arc<Semaphore>,
-    /// Places for checks that run or wait for a slot.
+    /// Limits the checks that are running or waiting for a slot.
     queue: Semaphore,
-    /// Groups that were ended, where this process is the first of its machine or container: what
-    /// they leave is its own to bury.
-    ended: Mutex<Vec<Pid>>,
+    /// Killed process groups. As PID 1, this process must reap their orphans.
+    killed: Mutex<Vec<Pid>>,
 }
 
 impl Default for Programs {
@@ -47,20 +44,20 @@ impl Default for Programs {
         // A waiting check counts against the node's limit on concurrent checks, about a third of its
         // descriptors. Half of that limit must remain for other targets.
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let places = u16::try_from(descriptors / 6).unwrap_or(u16::MAX);
+        let capacity = u16::try_from(descriptors / 6).unwrap_or(u16::MAX);
         Self {
             are_allowed: AtomicBool::new(false),
-            slots: Arc::new(Semaphore::new(AT_ONCE)),
-            queue: Semaphore::new(places.into()),
-            ended: Mutex::default(),
+            slots: Arc::new(Semaphore::new(CONCURRENT_MAX)),
+            queue: Semaphore::new(capacity.into()),
+            killed: Mutex::default(),
         }
     }
 }
 
 impl Programs {
-    fn bury(&self) {
-        let mut ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
-        ended.retain(|group| {
+    fn reap(&self) {
+        let mut killed = self.killed.lock().unwrap_or_else(PoisonError::into_inner);
+        killed.retain(|group| {
             while let Ok(found) = waitpgid(*group, WaitOptions::NOHANG) {
                 if found.is_none() {
                     return true;
@@ -78,54 +75,54 @@ pub(crate) struct PreparedExec {
     pub(crate) fail_on_warning: bool,
 }
 
-/// Runs the program, and takes its exit status for an answer.
-pub(crate) async fn run(run: &Run<'_>, ask: &PreparedExec) -> Result<(), ProbeError> {
+/// Runs the plugin and evaluates its exit status.
+pub(crate) async fn run(run: &Run<'_>, exec: &PreparedExec) -> Result<(), ProbeError> {
     let programs = &run.shared.programs;
     if !programs.are_allowed.load(Relaxed) {
         return Err(unable(
-            "this node runs no programs; 'node: { exec: true }' in its config lets it",
+            "exec probes are disabled on this node; enable them with 'node: { exec: true }'",
         ));
     }
     let full = |_| ProbeError::local(Doubt::Late, "too many plugins are waiting on this node");
-    let _place = programs.queue.try_acquire().map_err(full)?;
+    let _queued = programs.queue.try_acquire().map_err(full)?;
     let _slot = run.acquire(&programs.slots, 1, "plugin slot").await?;
     run.enter(Phase::Processing);
-    programs.bury();
+    programs.reap();
     let mut child = run
         .trace
-        .untimed(async { ask.spawn() })
+        .untimed(async { exec.spawn() })
         .await
         .map_err(|error| {
-            let program = ask
+            let program = exec
                 .command
                 .first()
                 .map_or("", |first| health::redact::program(first));
-            unable(&format!("'{program}' can't be run: {error}"))
+            unable(&format!("cannot run '{program}': {error}"))
         })?;
     let group = Group(child.id(), programs);
     let (out, err) = (child.stdout.take(), child.stderr.take());
-    let (mut heard, mut complaints) = (Vec::new(), Vec::new());
+    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
     let status = {
-        let said = async { tokio::join!(hear(out, &mut heard), hear(err, &mut complaints)) };
-        tokio::pin!(said);
+        let output = async { tokio::join!(capture(out, &mut stdout), capture(err, &mut stderr)) };
+        tokio::pin!(output);
         tokio::select! {
             status = child.wait() => {
-                // A process that it left behind may hold its output open.
-                let _ = run.trace.untimed(timeout(PATIENCE, said)).await;
+                // A background process may keep the pipes open.
+                let _ = run.trace.untimed(timeout(PIPE_TIMEOUT, output)).await;
                 status
             }
-            _ = &mut said => child.wait().await,
+            _ = &mut output => child.wait().await,
         }
     };
     let status = status.map_err(|error| unable(&error.to_string()))?;
     drop(group);
-    if !status.success() && could_not_fork(&complaints) {
+    if !status.success() && could_not_fork(&stderr) {
         return Err(unable(
             "the shell could not fork: this machine is out of processes or memory",
         ));
     }
-    let words = first_line(&heard).or_else(|| first_line(&complaints));
-    ask.judge(run, status.code(), words)
+    let message = first_line(&stdout).or_else(|| first_line(&stderr));
+    exec.evaluate(run, status.code(), message)
 }
 
 impl PreparedExec {
@@ -154,40 +151,36 @@ impl PreparedExec {
         command.spawn()
     }
 
-    fn judge(
+    fn evaluate(
         &self,
         run: &Run<'_>,
         code: Option<i32>,
-        words: Option<String>,
+        message: Option<String>,
     ) -> Result<(), ProbeError> {
-        let detail = || {
-            words
-                .clone()
-                .unwrap_or_else(|| "it said nothing".to_owned())
-        };
+        let detail = || message.clone().unwrap_or_else(|| "no output".to_owned());
         match code {
             Some(0) => {}
             Some(1) if !self.fail_on_warning => run.trace.note("warning"),
-            // The shell's words for a program that is not there or can't be run.
+            // 3 is UNKNOWN. The shell uses 126 and 127 for a program that it cannot run.
             Some(3 | 126 | 127) => return Err(unable(&detail())),
             Some(code) => {
                 let code = u8::try_from(code).unwrap_or(u8::MAX);
                 return Err(ProbeError::new(Reason::Exit(code), detail()));
             }
             None => {
-                let detail = format!("ended by a signal: {}", detail());
+                let detail = format!("killed by a signal: {}", detail());
                 return Err(ProbeError::new(Reason::Exit(u8::MAX), detail));
             }
         }
-        if let Some(words) = &words {
-            run.trace.note(words);
+        if let Some(message) = &message {
+            run.trace.note(message);
         }
         Ok(())
     }
 }
 
-fn unable(words: &str) -> ProbeError {
-    ProbeError::local(Doubt::Unable, words)
+fn unable(message: &str) -> ProbeError {
+    ProbeError::local(Doubt::Unable, message)
 }
 
 /// dash and BusyBox exit with status 2 when `fork` fails, which otherwise means CRITICAL.
@@ -201,39 +194,39 @@ fn could_not_fork(stderr: &[u8]) -> bool {
             .any(|error| last.contains(error))
 }
 
-/// Reads to the end, and keeps the beginning.
-async fn hear(pipe: Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>) {
+/// Reads to the end and stores the first bytes.
+async fn capture(pipe: Option<impl AsyncRead + Unpin>, kept: &mut Vec<u8>) {
     let Some(mut pipe) = pipe else {
         return;
     };
-    let mut room = [0; 4_096];
-    while let Ok(count @ 1..) = pipe.read(&mut room).await {
-        let more = KEPT.saturating_sub(kept.len()).min(count);
-        kept.extend_from_slice(&room[..more]);
+    let mut buffer = [0; 4_096];
+    while let Ok(count @ 1..) = pipe.read(&mut buffer).await {
+        let more = OUTPUT_MAX.saturating_sub(kept.len()).min(count);
+        kept.extend_from_slice(&buffer[..more]);
     }
 }
 
-/// What a plugin says for people: its first line, up to the figures behind a `|`.
-fn first_line(said: &[u8]) -> Option<String> {
-    let text = String::from_utf8_lossy(said);
+/// The first line of a plugin's output, without the performance data after `|`.
+fn first_line(output: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(output);
     let line = text.lines().map(str::trim).find(|line| !line.is_empty())?;
-    let words = line.split('|').next().unwrap_or(line).trim();
-    let plain = words.chars().filter(|c| !c.is_control());
-    Some(plain.take(TOLD).collect())
+    let message = line.split('|').next().unwrap_or(line).trim();
+    let plain = message.chars().filter(|c| !c.is_control());
+    Some(plain.take(DETAIL_MAX).collect())
 }
 
-/// Ends all that a program has started, if the check ends before it.
+/// Kills the plugin's process group when dropped.
 struct Group<'p>(Option<u32>, &'p Programs);
 
 impl Drop for Group<'_> {
     fn drop(&mut self) {
         let pid = self.0.and_then(|id| i32::try_from(id).ok());
         if let Some(pid) = pid.and_then(Pid::from_raw) {
-            // Nobody may be left in it.
+            // The group may already be empty.
             let _ = kill_process_group(pid, Signal::KILL);
             if std::process::id() == 1 {
-                let ended = &self.1.ended;
-                ended
+                let killed = &self.1.killed;
+                killed
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner)
                     .push(pid);
@@ -247,11 +240,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plugin_says_its_first_line_without_figures() {
-        let said = |text: &str| first_line(text.as_bytes());
+    fn the_detail_is_the_first_line_without_performance_data() {
+        let output = |text: &str| first_line(text.as_bytes());
         let disk = "\n DISK OK - free: 3 GB | /=3GB;9;8\nmore";
-        assert_eq!(said(disk).as_deref(), Some("DISK OK - free: 3 GB"));
-        assert_eq!(said("\u{1b}[31mred").as_deref(), Some("[31mred"));
-        assert_eq!(said(" \n"), None);
+        assert_eq!(output(disk).as_deref(), Some("DISK OK - free: 3 GB"));
+        assert_eq!(output("\u{1b}[31mred").as_deref(), Some("[31mred"));
+        assert_eq!(output(" \n"), None);
     }
 }

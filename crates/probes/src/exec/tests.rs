@@ -1,4 +1,4 @@
-//! Programs that say how a target is, and those that say nothing.
+//! Plugins: exit statuses, output and cleanup.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ fn shell(line: &str) -> Outcome {
 }
 
 #[test]
-fn an_exit_status_counts_as_a_plugins() {
+fn exit_statuses_follow_the_nagios_convention() {
     let well = shell("echo 'DISK OK - 3 GB free | /=3GB'");
     assert_eq!(well.finding, Finding::Passed);
     assert_eq!(well.detail.as_deref(), Some("DISK OK - 3 GB free"));
@@ -50,7 +50,7 @@ fn an_exit_status_counts_as_a_plugins() {
     };
     strict.fail_on_warning = true;
     let outcome = run(Probe::Exec(strict), Duration::from_secs(10));
-    assert_failed(&outcome, Reason::Exit(1), "said nothing");
+    assert_failed(&outcome, Reason::Exit(1), "no output");
 }
 
 #[test]
@@ -59,11 +59,11 @@ fn a_list_is_a_program_with_its_arguments_and_no_shell() {
     assert_eq!(outcome.detail.as_deref(), Some("a  b; $(c)"));
     let missing = run(exec(&["/no/such", "x"]), Duration::from_secs(10));
     assert_eq!(missing.finding, Finding::Inconclusive(Doubt::Unable));
-    assert!(missing.detail.unwrap().contains("'/no/such' can't be run"));
+    assert!(missing.detail.unwrap().contains("cannot run '/no/such'"));
 }
 
 #[test]
-fn a_program_that_hangs_ends_with_all_that_it_started() {
+fn a_timeout_kills_the_process_group() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("alive");
     let line = format!("(sleep 1; touch {}) & sleep 60", file.display());
@@ -74,7 +74,7 @@ fn a_program_that_hangs_ends_with_all_that_it_started() {
 }
 
 #[test]
-fn what_a_program_leaves_behind_holds_no_check_up() {
+fn a_background_process_does_not_delay_the_check() {
     let begin = Instant::now();
     let outcome = shell("echo fine; sleep 30 &");
     assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
@@ -88,7 +88,7 @@ fn endless_output_is_not_kept() {
 }
 
 #[test]
-fn no_program_is_run_that_this_machine_has_not_allowed() {
+fn plugins_run_only_if_the_node_allows_them() {
     let shared = Shared::new();
     let prepared = prepared(exec(&["exit 0"]), &shared).unwrap();
     let outcome = ask_prepared(&prepared, &shared, Duration::from_secs(10));

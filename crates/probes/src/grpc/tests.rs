@@ -1,4 +1,4 @@
-//! A health service made by hand on HTTP/2.
+//! gRPC checks against a minimal health service.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -12,8 +12,8 @@ use super::Grpc;
 use crate::Probe;
 use crate::tests::servers::{answer, ask, assert_failed, assert_passed, ok};
 
-/// Answers by the service's name: with a status of gRPC, and how it serves.
-fn serve(says: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
+/// `handler` maps a service name to a gRPC status and a serving status.
+fn serve(handler: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.set_nonblocking(true).expect("a socket");
     let address = listener.local_addr().expect("it is bound");
@@ -28,8 +28,8 @@ fn serve(says: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
                     assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
                     tokio::spawn(async move {
                         let mut body = request.into_body();
-                        let asked = body.data().await.expect("a question").expect("whole");
-                        let (code, serving) = says(asked.get(7..).unwrap_or_default());
+                        let received = body.data().await.expect("a question").expect("whole");
+                        let (code, serving) = handler(received.get(7..).unwrap_or_default());
                         let mut status = HeaderMap::new();
                         status.insert("grpc-status", code.into());
                         let Some(serving) = serving else {
@@ -61,7 +61,7 @@ fn check(address: SocketAddr, service: &str) -> Outcome {
 }
 
 #[test]
-fn only_a_service_that_serves_is_well() {
+fn only_a_serving_service_passes() {
     let address = serve(|service| match service {
         b"" | b"shop" => (0, Some(1)),
         b"cart" => (0, Some(2)),
@@ -90,7 +90,7 @@ fn only_a_service_that_serves_is_well() {
 }
 
 #[test]
-fn a_server_that_speaks_something_else_is_named_as_such() {
+fn an_http1_server_is_reported_as_an_http2_error() {
     let outcome = check(answer(ok("hello")), "");
     assert_failed(&outcome, Reason::Unexpected, "HTTP/2 error");
 }

@@ -1,9 +1,6 @@
-//! A body as its readers see it: unpacked, and as text in UTF-8.
+//! Decompresses a body and converts it to UTF-8, because patterns match characters, not bytes.
 //!
-//! A request that says nothing of compression allows it, and some servers hold their pages in
-//! no other form. Old pages are in Latin-1 or Shift_JIS, and a pattern speaks of characters, not
-//! of bytes. Start reading at [`Content::read`].
-//! Does not know patterns or JSON.
+//! Some servers compress a response even if the request does not allow it.
 
 use std::borrow::Cow;
 use std::io::{self, Read};
@@ -14,15 +11,15 @@ use health::Reason;
 use httparse::Header;
 use net::trace::ProbeError;
 
-/// A page is packed once; twice by a proxy that does not look. More is a bomb.
+/// A body is compressed once, or twice by a careless proxy. More suggests a decompression bomb.
 const CODINGS_MAX: usize = 3;
-/// How far into a page its own word on its charset is looked for, as browsers do.
-const SNIFFED: usize = 1_024;
+/// How many bytes are searched for a charset declaration, as in browsers.
+const SNIFF_MAX: usize = 1_024;
 
-/// What the head says about the body.
+/// The encoding and charset that the headers declare.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Content {
-    /// How it was packed, in the order in which that was done.
+    /// The content codings, in the order in which they were applied.
     codings: Vec<Coding>,
     charset: Option<&'static Encoding>,
     is_binary: bool,
@@ -33,19 +30,18 @@ enum Coding {
     Gzip,
     Deflate,
     Brotli,
-    /// A way to pack that this program can't undo.
+    /// A coding that is not supported.
     Unknown(&'static str),
 }
 
 impl Content {
-    /// What these headers say.
     pub(crate) fn of(headers: &[Header<'_>]) -> Self {
         let mut content = Self::default();
         for header in headers {
             let is = |name: &str| header.name.eq_ignore_ascii_case(name);
             if is("content-encoding") || is("transfer-encoding") {
-                let words = header.value.split(|&b| b == b',');
-                content.codings.extend(words.filter_map(Coding::named));
+                let tokens = header.value.split(|&b| b == b',');
+                content.codings.extend(tokens.filter_map(Coding::named));
             } else if is("content-type") {
                 let kind = String::from_utf8_lossy(header.value).to_ascii_lowercase();
                 content.charset = charset_in(&kind);
@@ -65,23 +61,27 @@ impl Content {
         }
     }
 
-    /// `body` unpacked and as UTF-8, without a byte-order mark. What is not text stays as it is.
+    /// Returns `body` decompressed and as UTF-8 without a byte-order mark. Binary data is not
+    /// converted.
     pub(crate) fn read<'b>(&self, body: &'b [u8], most: u32) -> Result<Cow<'b, [u8]>, ProbeError> {
-        let plain = self.unpack(body, most)?;
+        let plain = self.decompress(body, most)?;
         Ok(match plain {
             Cow::Borrowed(bytes) => self.decode(bytes),
             Cow::Owned(bytes) => Cow::Owned(self.decode(&bytes).into_owned()),
         })
     }
 
-    fn unpack<'b>(&self, body: &'b [u8], most: u32) -> Result<Cow<'b, [u8]>, ProbeError> {
+    fn decompress<'b>(&self, body: &'b [u8], most: u32) -> Result<Cow<'b, [u8]>, ProbeError> {
         if self.codings.len() > CODINGS_MAX {
-            let detail = format!("packed {} times over", self.codings.len());
+            let detail = format!(
+                "the body is compressed {} times (limit: {CODINGS_MAX})",
+                self.codings.len()
+            );
             return Err(ProbeError::new(Reason::TooLarge, detail));
         }
         let mut plain = Cow::Borrowed(body);
         for coding in self.codings.iter().rev() {
-            if let Some(unpacked) = coding.undo(&plain, most)? {
+            if let Some(unpacked) = coding.decompress(&plain, most)? {
                 plain = Cow::Owned(unpacked);
             }
         }
@@ -96,9 +96,9 @@ impl Content {
             return Cow::Borrowed(bytes);
         }
         let is_utf8 = std::str::from_utf8(bytes).is_ok();
-        // Many servers say Latin-1 of everything; what reads as UTF-8 is no Latin-1 by accident.
+        // Many servers declare Latin-1 for everything, and Latin-1 is rarely valid UTF-8 by chance.
         let declared = self.charset.or_else(|| {
-            let start = &bytes[..bytes.len().min(SNIFFED)];
+            let start = &bytes[..bytes.len().min(SNIFF_MAX)];
             charset_in(&String::from_utf8_lossy(start).to_ascii_lowercase()).filter(|_| !is_utf8)
         });
         match declared {
@@ -112,7 +112,7 @@ impl Content {
     }
 }
 
-/// `bytes` in UTF-8; what is none of its charset's characters becomes U+FFFD.
+/// Converts `bytes` to UTF-8. Invalid sequences become U+FFFD.
 fn to_utf8<'b>(encoding: &'static Encoding, bytes: &'b [u8]) -> Cow<'b, [u8]> {
     match encoding.decode_without_bom_handling(bytes).0 {
         Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
@@ -120,15 +120,15 @@ fn to_utf8<'b>(encoding: &'static Encoding, bytes: &'b [u8]) -> Cow<'b, [u8]> {
     }
 }
 
-/// Whether there is UTF-8 beyond ASCII in text that is not all UTF-8: one broken character.
+/// Whether invalid UTF-8 contains valid multi-byte characters, which suggests a local defect.
 fn has_wide_characters(bytes: &[u8]) -> bool {
     bytes.utf8_chunks().any(|chunk| !chunk.valid().is_ascii())
 }
 
-/// The charset that a Content-Type, a `<meta>` or an XML declaration names, in lower case.
+/// The charset declared in a lower-case Content-Type, `<meta>` tag or XML declaration.
 fn charset_in(text: &str) -> Option<&'static Encoding> {
-    let after = ["charset", "encoding"].iter().find_map(|word| {
-        let (_, after) = text.split_once(word)?;
+    let after = ["charset", "encoding"].iter().find_map(|token| {
+        let (_, after) = text.split_once(token)?;
         after.trim_start().strip_prefix('=')
     })?;
     let label = after.trim_start().trim_start_matches(['"', '\'']);
@@ -154,10 +154,10 @@ fn is_binary(kind: &str) -> bool {
 }
 
 impl Coding {
-    /// The coding of this name; none for `identity`, `chunked` and words that say nothing.
-    fn named(word: &[u8]) -> Option<Self> {
-        let word = word.trim_ascii().to_ascii_lowercase();
-        match word.strip_prefix(b"x-").unwrap_or(&word) {
+    /// Returns `None` for `identity`, `chunked` and unknown tokens.
+    fn named(token: &[u8]) -> Option<Self> {
+        let token = token.trim_ascii().to_ascii_lowercase();
+        match token.strip_prefix(b"x-").unwrap_or(&token) {
             b"gzip" => Some(Self::Gzip),
             b"deflate" => Some(Self::Deflate),
             b"br" => Some(Self::Brotli),
@@ -176,54 +176,55 @@ impl Coding {
         }
     }
 
-    /// What was packed; none if `bytes` are not packed at all, whatever the head says.
-    fn undo(self, bytes: &[u8], most: u32) -> Result<Option<Vec<u8>>, ProbeError> {
+    /// Returns `None` if `bytes` are not compressed, whatever the headers declare.
+    fn decompress(self, bytes: &[u8], most: u32) -> Result<Option<Vec<u8>>, ProbeError> {
         let unpacked = match self {
             _ if bytes.is_empty() => return Ok(None),
             Self::Gzip if !bytes.starts_with(&[0x1f, 0x8b]) => return Ok(None),
             Self::Gzip => take(MultiGzDecoder::new(bytes), most),
             Self::Deflate if is_zlib(bytes) => take(ZlibDecoder::new(bytes), most),
-            // The name means zlib, yet some servers send what is inside of it.
+            // `deflate` means zlib, but some servers send a raw deflate stream.
             Self::Deflate => take(DeflateDecoder::new(bytes), most),
             // This header is invalid in RFC 7932. The decoder would allocate up to 1 GiB for it.
             Self::Brotli if bytes[0] & 0x7f == 0x11 => {
                 return Err(ProbeError::new(
                     Reason::TooLarge,
-                    "a brotli window larger than 16 MiB",
+                    "the brotli window exceeds 16 MiB",
                 ));
             }
             Self::Brotli => take(brotli_decompressor::Decompressor::new(bytes, 4_096), most),
             Self::Unknown(name) => {
-                let detail =
-                    format!("the body is packed with {name}, which this program can't read");
+                let detail = format!("the content encoding {name} is not supported");
                 return Err(ProbeError::new(Reason::BodyMismatch, detail));
             }
         };
         match unpacked {
             Ok(unpacked) if unpacked.len() > most as usize => {
-                let detail = format!("unpacked the body is longer than the limit, {most} bytes");
+                let detail = format!("the decompressed body is too large (limit: {most} bytes)");
                 Err(ProbeError::new(Reason::TooLarge, detail))
             }
             Ok(unpacked) => Ok(Some(unpacked)),
             Err(_) if self != Self::Gzip && std::str::from_utf8(bytes).is_ok() => Ok(None),
             Err(error) => {
-                let detail = format!("the body is not whole {}: {error}", self.name());
+                let detail = format!("the body is not valid {}: {error}", self.name());
                 Err(ProbeError::new(Reason::BodyMismatch, detail))
             }
         }
     }
 }
 
-/// `body` unpacked as `coding` says; none if it is not packed so.
+/// Decompresses `body` with `coding`. Returns `None` if that fails.
 pub(crate) fn decompress_as(coding: &str, body: &[u8], most: u32) -> Option<Vec<u8>> {
-    Coding::named(coding.as_bytes())?.undo(body, most).ok()?
+    Coding::named(coding.as_bytes())?
+        .decompress(body, most)
+        .ok()?
 }
 
 fn is_zlib(bytes: &[u8]) -> bool {
     matches!(bytes, [a, b, ..] if a & 0x0f == 8 && (u16::from(*a) << 8 | u16::from(*b)) % 31 == 0)
 }
 
-/// All that `reader` gives, and one byte more than allowed if there is more.
+/// Reads at most one byte more than the limit, so that the caller can detect an excess.
 fn take(reader: impl Read, most: u32) -> io::Result<Vec<u8>> {
     let mut unpacked = Vec::new();
     reader
@@ -251,7 +252,7 @@ mod tests {
 
     fn text(headers: &[(&str, &str)], body: &[u8]) -> Result<String, Reason> {
         let read = content(headers).read(body, 1_000);
-        let read = read.map_err(|fault| fault.reason().unwrap())?;
+        let read = read.map_err(|error| error.reason().unwrap())?;
         Ok(String::from_utf8_lossy(&read).into_owned())
     }
 
@@ -262,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn packed_pages_are_unpacked_however_they_are_called() {
+    fn every_supported_coding_is_decompressed() {
         let mut zlib = ZlibEncoder::new(Vec::new(), Compression::fast());
         zlib.write_all(b"ready").unwrap();
         let mut bare = DeflateEncoder::new(Vec::new(), Compression::fast());
@@ -288,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_unpacks_without_end_or_not_at_all_is_a_fault() {
+    fn oversized_or_invalid_compressed_data_is_an_error() {
         let gzipped = [("Content-Encoding", "gzip")];
         let bomb = gzip(&[b'x'; 100_000]);
         assert_eq!(text(&gzipped, &bomb), Err(Reason::TooLarge));
@@ -303,12 +304,12 @@ mod tests {
     }
 
     #[test]
-    fn text_is_read_in_its_charset() {
+    fn text_is_converted_from_its_charset() {
         let latin = [("Content-Type", "text/html; charset=\"ISO-8859-1\"")];
         let none = [("Content-Type", "text/html")];
         for (headers, body, expected) in [
             (&latin, &b"Ger\xe4te"[..], "Geräte"),
-            // Said to be Latin-1 by a server that says so of everything.
+            // Declared as Latin-1, but actually UTF-8.
             (&latin, "Geräte".as_bytes(), "Geräte"),
             (&none, b"Ger\xe4te", "Geräte"),
             (&none, b"Ger\xc3\xa4te \xe2\x82", "Geräte \u{fffd}"),

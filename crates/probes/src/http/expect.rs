@@ -1,8 +1,6 @@
-//! What an HTTP answer must look like, compiled, and held against an answer.
+//! The compiled conditions on an HTTP response.
 //!
-//! Status first, then headers, then the body: the first that does not hold is the reason.
-//! Equal patterns are compiled once per process. Start reading at [`Conditions::check`].
-//! Does not know sockets, or what values in JSON mean (`json.rs`).
+//! The status is evaluated first, then headers, then the body. The first failure is reported.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -31,10 +29,10 @@ pub(crate) struct Conditions {
 
 struct HeaderCheck {
     name: Box<str>,
-    must: HeaderMust,
+    test: HeaderTest,
 }
 
-enum HeaderMust {
+enum HeaderTest {
     Present,
     Absent,
     Match(Pattern),
@@ -48,21 +46,21 @@ enum BodyCheck {
 }
 
 impl Conditions {
-    /// `None` if there are none; otherwise all of them, or all their faults.
+    /// Returns `None` if there are no conditions, or all errors if any is invalid.
     pub(crate) fn compile(
         expect: &Expect,
         patterns: &mut Patterns,
         expand: Expand<'_>,
     ) -> Result<Option<Self>, Vec<String>> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         for &(from, to) in &expect.status {
             if from > to || from < 100 || to > 999 {
-                faults.push(format!(
+                errors.push(format!(
                     "status {from}-{to} is not a range between 100 and 999"
                 ));
             }
         }
-        let mut keep = |fault| faults.push(fault);
+        let mut keep = |error| errors.push(error);
         let headers = expect.headers.iter();
         let headers = headers
             .filter_map(|r| header(r, patterns, expand).map_err(&mut keep).ok())
@@ -71,8 +69,8 @@ impl Conditions {
         let body = body
             .filter_map(|r| body_rule(r, patterns, expand).map_err(&mut keep).ok())
             .collect();
-        if !faults.is_empty() {
-            return Err(faults);
+        if !errors.is_empty() {
+            return Err(errors);
         }
         let mut all = Self {
             headers,
@@ -128,7 +126,7 @@ impl Conditions {
         for check in &self.headers {
             let values = response.header(&check.name);
             let values: Vec<_> = values.into_iter().map(unfolded).collect();
-            check.hold(&values)?;
+            check.evaluate(&values)?;
         }
         if self.body.is_empty() {
             return Ok(());
@@ -139,15 +137,17 @@ impl Conditions {
             let detail = match check {
                 _ if Instant::now() >= deadline => return Err(overrun()),
                 BodyCheck::Match(regex) if !regex.is_match(&text) => {
-                    format!("{} bytes without a match of {regex}", text.len())
+                    format!("no match of {regex} in the body ({} bytes)", text.len())
                 }
-                BodyCheck::NotMatch(regex) if regex.is_match(&text) => format!("matches {regex}"),
+                BodyCheck::NotMatch(regex) if regex.is_match(&text) => {
+                    format!("the body matches {regex}")
+                }
                 BodyCheck::Match(_) | BodyCheck::NotMatch(_) => continue,
                 BodyCheck::Json(check) => {
                     let parse =
                         || json::parse(&text, self.json(), json::budget(response.max_body()));
                     let document = json.get_or_insert_with(parse).as_ref();
-                    check.hold(document.map_err(ProbeError::clone)?, deadline)?;
+                    check.evaluate(document.map_err(ProbeError::clone)?, deadline)?;
                     continue;
                 }
             };
@@ -157,7 +157,7 @@ impl Conditions {
     }
 }
 
-/// A header's value on one line, and in UTF-8 if it was in Latin-1.
+/// A header value on one line, converted from Latin-1 if it is not UTF-8.
 fn unfolded(value: &[u8]) -> Cow<'_, [u8]> {
     let is_plain = !value.contains(&b'\n') && std::str::from_utf8(value).is_ok();
     if is_plain {
@@ -171,7 +171,7 @@ fn unfolded(value: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(lines.collect::<Vec<_>>().join(" ").into_bytes())
 }
 
-/// Whether a status is among the expected ones; none given means 200 to 299.
+/// Checks `status` against the expected ranges. The default is 200 to 299.
 pub(crate) fn check_status(expected: &[(u16, u16)], status: u16) -> Result<(), ProbeError> {
     let expected = if expected.is_empty() {
         &[(200, 299)]
@@ -205,16 +205,16 @@ fn header(
     patterns: &mut Patterns,
     expand: Expand<'_>,
 ) -> Result<HeaderCheck, String> {
-    let must = match &rule.condition {
-        HeaderCondition::Present => HeaderMust::Present,
-        HeaderCondition::Absent => HeaderMust::Absent,
-        HeaderCondition::Matches(pattern) => HeaderMust::Match(patterns.whole(pattern, expand)?),
+    let test = match &rule.condition {
+        HeaderCondition::Present => HeaderTest::Present,
+        HeaderCondition::Absent => HeaderTest::Absent,
+        HeaderCondition::Matches(pattern) => HeaderTest::Match(patterns.whole(pattern, expand)?),
         HeaderCondition::NotMatches(pattern) => {
-            HeaderMust::NotMatch(patterns.whole(pattern, expand)?)
+            HeaderTest::NotMatch(patterns.whole(pattern, expand)?)
         }
     };
     let name = rule.name.clone();
-    Ok(HeaderCheck { name, must })
+    Ok(HeaderCheck { name, test })
 }
 
 fn body_rule(
@@ -233,22 +233,22 @@ fn body_rule(
 
 impl HeaderCheck {
     fn cost(&self) -> usize {
-        match &self.must {
-            HeaderMust::Present | HeaderMust::Absent => 1,
-            HeaderMust::Match(regex) | HeaderMust::NotMatch(regex) => 1 + regex.cost(),
+        match &self.test {
+            HeaderTest::Present | HeaderTest::Absent => 1,
+            HeaderTest::Match(regex) | HeaderTest::NotMatch(regex) => 1 + regex.cost(),
         }
     }
 
-    fn hold(&self, values: &[Cow<'_, [u8]>]) -> Result<(), ProbeError> {
+    fn evaluate(&self, values: &[Cow<'_, [u8]>]) -> Result<(), ProbeError> {
         let name = &self.name;
-        let detail = match &self.must {
-            HeaderMust::Present if values.is_empty() => format!("{name} is missing"),
-            HeaderMust::Absent if !values.is_empty() => format!("{name} is there"),
-            HeaderMust::Match(_) if values.is_empty() => format!("{name} is missing"),
-            HeaderMust::Match(regex) if !values.iter().any(|value| regex.is_match(value)) => {
+        let detail = match &self.test {
+            HeaderTest::Present if values.is_empty() => format!("{name} is missing"),
+            HeaderTest::Absent if !values.is_empty() => format!("{name} is present"),
+            HeaderTest::Match(_) if values.is_empty() => format!("{name} is missing"),
+            HeaderTest::Match(regex) if !values.iter().any(|value| regex.is_match(value)) => {
                 format!("{name} does not match {regex}")
             }
-            HeaderMust::NotMatch(regex) if values.iter().any(|value| regex.is_match(value)) => {
+            HeaderTest::NotMatch(regex) if values.iter().any(|value| regex.is_match(value)) => {
                 format!("{name} matches {regex}")
             }
             _ => return Ok(()),

@@ -1,8 +1,7 @@
-//! JSON in a body, and conditions on the values that a path selects.
+//! Conditions on the values that a JSONPath selects in a body.
 //!
-//! A rule speaks of all values that its path selects, unless it says `any`. Numbers are compared by
-//! value, also where an API writes them as strings. Start reading at [`JsonCheck::hold`].
-//! Does not know how a body came.
+//! A rule applies to all selected values unless it specifies `any`. Numbers are compared by value,
+//! even if an API writes them as strings.
 
 mod document;
 mod path;
@@ -25,14 +24,14 @@ pub(crate) use path::Path;
 /// One rule, compiled.
 pub(crate) struct JsonCheck {
     path: Path,
-    must: Must,
-    /// One value that compares is enough.
+    condition: Condition,
+    /// Whether one matching value is sufficient.
     any: bool,
-    /// For people: `$.status == "ok"`.
-    words: String,
+    /// The rule for error messages, such as `$.status == "ok"`.
+    description: String,
 }
 
-enum Must {
+enum Condition {
     Exist,
     BeAbsent,
     Compare(Compare, Value),
@@ -53,7 +52,7 @@ pub(crate) fn parse<'c>(
     let prefixes: Vec<&[String]> = checks.map(|check| &check.path.prefix[..]).collect();
     let parse = |text: &[u8]| Document::parse(text, &prefixes, budget);
     let parsed = parse(text).or_else(|error| match std::str::from_utf8(text) {
-        Ok(text) if !error.is_data() => parse(mend(text).as_bytes())
+        Ok(text) if !error.is_data() => parse(repair(text).as_bytes())
             .map_err(|again| if again.is_data() { again } else { error }),
         _ => Err(error),
     });
@@ -69,9 +68,9 @@ pub(crate) fn parse<'c>(
     })
 }
 
-/// `text` without what some writers put into JSON although it has no place there: the guard line
-/// `)]}'`, halves of surrogate pairs, and numbers that are none.
-fn mend(text: &str) -> Cow<'_, str> {
+/// Repairs common deviations from JSON: the anti-hijacking prefix `)]}'`, unpaired surrogates,
+/// `NaN` and `Infinity`.
+fn repair(text: &str) -> Cow<'_, str> {
     let text = text.trim_start();
     let text = match text.strip_prefix(")]}'") {
         Some(guarded) => guarded.trim_start_matches(','),
@@ -87,7 +86,7 @@ fn mend(text: &str) -> Cow<'_, str> {
                 (1, None)
             }
             '\\' if is_quoted => escape(rest),
-            '-' | 'N' | 'I' if !is_quoted => no_number(rest),
+            '-' | 'N' | 'I' if !is_quoted => non_finite(rest),
             c => (c.len_utf8(), None),
         };
         mended.push_str(instead.unwrap_or(&rest[..length]));
@@ -96,7 +95,8 @@ fn mend(text: &str) -> Cow<'_, str> {
     Cow::Owned(mended)
 }
 
-/// How long an escape at the start of `text` is, and what stands for it if it is half a pair.
+/// The length of the escape at the start of `text`, and its replacement if it is an unpaired
+/// surrogate.
 fn escape(text: &str) -> (usize, Option<&'static str>) {
     let unit = |text: &str| {
         let digits = text.strip_prefix("\\u")?.get(..4)?;
@@ -110,65 +110,64 @@ fn escape(text: &str) -> (usize, Option<&'static str>) {
     }
 }
 
-/// How long the word at the start of `text` is, and what stands for it if it is no number.
-fn no_number(text: &str) -> (usize, Option<&'static str>) {
+/// The length of the token at the start of `text`, and its replacement if it is not finite.
+fn non_finite(text: &str) -> (usize, Option<&'static str>) {
     let words = ["NaN", "Infinity", "-Infinity"];
     let word = words.iter().find(|&&word| text.starts_with(word));
     word.map_or((1, None), |word| (word.len(), Some("null")))
 }
 
 impl JsonCheck {
-    /// The check that `rule` describes.
     pub(crate) fn compile(
         rule: &JsonRule,
         patterns: &mut Patterns,
         expand: Expand<'_>,
     ) -> Result<Self, String> {
         let path = Path::parse(&expand(&rule.path)?)?;
-        let must = match rule.compare {
-            Compare::Exists => Must::Exist,
-            Compare::Absent => Must::BeAbsent,
+        let condition = match rule.compare {
+            Compare::Exists => Condition::Exist,
+            Compare::Absent => Condition::BeAbsent,
             Compare::Matches => {
-                // A pattern may stand there as JSON text or bare.
+                // A pattern may be a JSON string or bare text.
                 let quoted: Result<String, _> = serde_json::from_str(&rule.value);
                 let written = quoted.as_deref().unwrap_or(&rule.value);
-                Must::Match(patterns.whole(written, expand)?)
+                Condition::Match(patterns.whole(written, expand)?)
             }
             compare => {
                 let mut value = serde_json::from_str(&rule.value)
                     .map_err(|error| format!("JSON value {:?}: {error}", rule.value))?;
                 expand_in(&mut value, expand)?;
-                Must::Compare(compare, value)
+                Condition::Compare(compare, value)
             }
         };
         let any = if rule.any { "any " } else { "" };
-        let words = format!("{any}{} {} {}", rule.path, sign(rule.compare), rule.value);
+        let description = format!("{any}{} {} {}", rule.path, sign(rule.compare), rule.value);
         Ok(Self {
             path,
-            must,
+            condition,
             any: rule.any,
-            words: words.trim_end().to_owned(),
+            description: description.trim_end().to_owned(),
         })
     }
 
     /// The worst-case work per byte of the body, in the unit of [`Pattern::cost`].
     pub(crate) fn cost(&self) -> usize {
-        match &self.must {
+        match &self.condition {
             _ if !self.path.is_linear() => usize::MAX,
-            Must::Match(pattern) => pattern.cost() + 64,
+            Condition::Match(pattern) => pattern.cost() + 64,
             _ => 64,
         }
     }
 
-    /// Whether `body` is as the rule says.
-    pub(crate) fn hold(&self, body: &Document, deadline: Instant) -> Result<(), ProbeError> {
+    /// Evaluates the rule on `body`.
+    pub(crate) fn evaluate(&self, body: &Document, deadline: Instant) -> Result<(), ProbeError> {
         let nodes = self.path.select(body, deadline)?;
-        let wrong = match &self.must {
-            Must::Exist if nodes.is_empty() => None,
-            Must::BeAbsent if !nodes.is_empty() => nodes.first().copied(),
-            Must::Exist | Must::BeAbsent => return Ok(()),
-            Must::Compare(..) | Must::Match(_) if nodes.is_empty() => None,
-            Must::Compare(..) | Must::Match(_) => {
+        let wrong = match &self.condition {
+            Condition::Exist if nodes.is_empty() => None,
+            Condition::BeAbsent if !nodes.is_empty() => nodes.first().copied(),
+            Condition::Exist | Condition::BeAbsent => return Ok(()),
+            Condition::Compare(..) | Condition::Match(_) if nodes.is_empty() => None,
+            Condition::Compare(..) | Condition::Match(_) => {
                 let mut wrong = None;
                 for &node in &nodes {
                     if Instant::now() >= deadline {
@@ -191,21 +190,21 @@ impl JsonCheck {
             0 | 1 => String::new(),
             count => format!(" among {count} values"),
         };
-        let detail = format!("expected {}, found {found}{among}", self.words);
+        let detail = format!("expected {}, found {found}{among}", self.description);
         Err(ProbeError::new(Reason::JsonMismatch, detail))
     }
 
     fn compares(&self, node: &Value) -> bool {
-        match (&self.must, node) {
-            (Must::Compare(compare, value), _) => compares(node, *compare, value),
-            (Must::Match(regex), Value::String(text)) => regex.is_match(text.as_bytes()),
-            (Must::Match(regex), other) => regex.is_match(other.to_string().as_bytes()),
-            (Must::Exist | Must::BeAbsent, _) => false,
+        match (&self.condition, node) {
+            (Condition::Compare(compare, value), _) => compares(node, *compare, value),
+            (Condition::Match(regex), Value::String(text)) => regex.is_match(text.as_bytes()),
+            (Condition::Match(regex), other) => regex.is_match(other.to_string().as_bytes()),
+            (Condition::Exist | Condition::BeAbsent, _) => false,
         }
     }
 }
 
-/// Replaces the variables in every text of `value`.
+/// Expands the variables in every string of `value`.
 fn expand_in(value: &mut Value, expand: Expand<'_>) -> Result<(), String> {
     match value {
         Value::String(text) => *text = expand(text)?,
@@ -251,12 +250,12 @@ fn compares(node: &Value, compare: Compare, value: &Value) -> bool {
     }
 }
 
-/// Numbers are equal by value: `1` is `1.0`, and `"1"` if one of both is no text.
+/// Numbers are equal by value: `1` equals `1.0` and `"1"`. Two strings are compared as text.
 fn is_equal(a: &Value, b: &Value) -> bool {
     a == b || (a.is_number() || b.is_number()) && order(a, b) == Some(Ordering::Equal)
 }
 
-/// Which comes first: as numbers if both can be read as such, otherwise as text.
+/// Orders two values as numbers if both are numeric, otherwise as text.
 fn order(a: &Value, b: &Value) -> Option<Ordering> {
     if let (Some(a), Some(b)) = (Number::of(a), Number::of(b)) {
         return a.compare(b);
@@ -267,7 +266,7 @@ fn order(a: &Value, b: &Value) -> Option<Ordering> {
     }
 }
 
-/// A number, exact if it is whole.
+/// A number. Integers are kept exact.
 #[derive(Clone, Copy)]
 enum Number {
     Whole(i128),
@@ -286,7 +285,7 @@ impl Number {
         }
     }
 
-    /// Digits only: "inf" and "nan" are words.
+    /// Accepts only numeric syntax, not "inf" or "nan".
     fn parse(text: &str) -> Option<Self> {
         let is_number = text.bytes().any(|b| b.is_ascii_digit())
             && text
@@ -306,7 +305,7 @@ impl Number {
 
     #[expect(
         clippy::cast_precision_loss,
-        reason = "beside a float nothing is more exact"
+        reason = "only used for comparison with a float"
     )]
     const fn float(self) -> f64 {
         match self {
@@ -320,7 +319,7 @@ impl Number {
 mod tests {
     use super::*;
 
-    fn holds(body: &str, path: &str, compare: Compare, value: &str, any: bool) -> bool {
+    fn passes(body: &str, path: &str, compare: Compare, value: &str, any: bool) -> bool {
         let rule = JsonRule {
             path: path.into(),
             compare,
@@ -331,16 +330,16 @@ mod tests {
         let check = JsonCheck::compile(&rule, &mut Patterns::default(), &expand).unwrap();
         let deadline = Instant::now() + std::time::Duration::from_secs(60);
         check
-            .hold(&parse(body.as_bytes()).unwrap(), deadline)
+            .evaluate(&parse(body.as_bytes()).unwrap(), deadline)
             .is_ok()
     }
 
     fn parse_for(path: &str, text: &[u8]) -> Result<Document, ProbeError> {
         let check = JsonCheck {
             path: Path::parse(path).unwrap(),
-            must: Must::Exist,
+            condition: Condition::Exist,
             any: false,
-            words: String::new(),
+            description: String::new(),
         };
         super::parse(text, [&check].into_iter(), 1 << 20)
     }
@@ -353,14 +352,14 @@ mod tests {
     fn only_the_values_that_a_rule_reads_count_against_the_memory_budget() {
         let body = format!(r#"{{"items":[{}0],"ok":1}}"#, r#"{"a":1},"#.repeat(5_000));
         assert_eq!(parse_for("$.ok", body.as_bytes()).unwrap().values, 2);
-        let fault = parse_for("$.items[*].a", body.as_bytes()).unwrap_err();
-        assert_eq!(fault.reason(), Some(Reason::TooLarge));
+        let error = parse_for("$.items[*].a", body.as_bytes()).unwrap_err();
+        assert_eq!(error.reason(), Some(Reason::TooLarge));
         assert!(parse_for("$.ok", br#"{"ok":1,"items":[}"#).is_err());
         assert!(parse("[".repeat(100_000).as_bytes()).is_err());
     }
 
     #[test]
-    fn all_selected_values_must_compare_unless_any_is_enough() {
+    fn all_selected_values_must_match_unless_any_is_set() {
         let disks = r#"{"disks": [{"used": 40, "name": "a"}, {"used": 97, "name": "b"}]}"#;
         for (path, compare, value, all, any) in [
             ("$.disks[*].used", Compare::Less, "90", false, true),
@@ -375,12 +374,12 @@ mod tests {
             ("$.disks[*].name", Compare::Absent, "", false, false),
         ] {
             assert_eq!(
-                holds(disks, path, compare, value, false),
+                passes(disks, path, compare, value, false),
                 all,
                 "{path} {value}"
             );
             assert_eq!(
-                holds(disks, path, compare, value, true),
+                passes(disks, path, compare, value, true),
                 any,
                 "{path} {value}"
             );
@@ -409,13 +408,13 @@ mod tests {
             (r#""nan""#, Compare::Less, "5", false),
             ("true", Compare::Less, "5", false),
         ] {
-            let found = holds(node, "$", compare, value, false);
+            let found = passes(node, "$", compare, value, false);
             assert_eq!(found, expected, "{node} {} {value}", sign(compare));
         }
     }
 
     #[test]
-    fn json_with_slips_of_its_writer_is_read() {
+    fn common_deviations_from_json_are_accepted() {
         for (text, value) in [
             (r#"{"a": "x\ud83d"}"#, "x\u{fffd}"),
             (r#"{"a": "\ude00\ud83d\ude00"}"#, "\u{fffd}😀"),

@@ -1,23 +1,20 @@
-//! Request bytes, built once per target and sent as they are.
-//!
-//! Only a redirect looks into them again: [`Request::parse`] takes them apart, so that nothing
-//! else of a request has to be kept in memory. Start reading at [`Request::bytes`].
-//! Does not know connections or answers.
+//! HTTP requests. A target stores only the serialized bytes, which are parsed again for redirects
+//! and HTTP/2.
 
 use url::Url;
 
-/// A request in parts.
+/// A parsed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) method: String,
     /// Path and query.
     pub(crate) path: String,
-    /// Values are bytes: a cookie goes back as it came.
+    /// Values are bytes, because cookies are returned unchanged.
     pub(crate) headers: Vec<(String, Vec<u8>)>,
     pub(crate) body: Vec<u8>,
 }
 
-/// Sent unless the target says otherwise.
+/// The default `User-Agent`.
 const USER_AGENT: &str = concat!("roundsman/", env!("CARGO_PKG_VERSION"));
 
 impl Request {
@@ -30,7 +27,7 @@ impl Request {
         secrets.line(&String::from_utf8_lossy(&self.body));
     }
 
-    /// A request for `url` with the headers that every request has, unless `headers` has them.
+    /// A request for `url` with `headers`, and the default headers that they do not override.
     pub(crate) fn new(
         method: &str,
         url: &Url,
@@ -45,14 +42,14 @@ impl Request {
             body: body.unwrap_or_default().into(),
         };
         let connection = if keep_alive { None } else { Some("close") };
-        let ours = [
+        let defaults = [
             ("Host", Some(authority(url))),
             ("User-Agent", Some(USER_AGENT.to_owned())),
             ("Accept", Some("*/*".to_owned())),
             ("Connection", connection.map(str::to_owned)),
             ("Content-Length", length(method, body)),
         ];
-        for (name, value) in ours {
+        for (name, value) in defaults {
             let replaced = headers.iter().any(|(n, _)| n.eq_ignore_ascii_case(name));
             if let Some(value) = value.filter(|_| !replaced) {
                 request.headers.push((name.to_owned(), value.into()));
@@ -64,10 +61,10 @@ impl Request {
         request
     }
 
-    /// The parts of what [`Request::bytes`] made.
+    /// The inverse of [`Request::bytes`].
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
-        let mut room = vec![httparse::EMPTY_HEADER; 256];
-        let mut parsed = httparse::Request::new(&mut room);
+        let mut slots = vec![httparse::EMPTY_HEADER; 256];
+        let mut parsed = httparse::Request::new(&mut slots);
         let Ok(httparse::Status::Complete(head)) = parsed.parse(bytes) else {
             return None;
         };
@@ -82,7 +79,7 @@ impl Request {
         })
     }
 
-    /// What goes over the wire.
+    /// The request in HTTP/1.1 syntax.
     pub(crate) fn bytes(&self) -> Box<[u8]> {
         let mut out = format!("{} {} HTTP/1.1\r\n", self.method, self.path).into_bytes();
         for (name, value) in &self.headers {
@@ -102,7 +99,7 @@ impl Request {
         self.headers.insert(0, (name.to_owned(), value.into()));
     }
 
-    /// The value of the header of this name; empty without one.
+    /// The first value of the header `name`; empty if it is missing.
     pub(crate) fn header(&self, name: &str) -> &[u8] {
         let mut headers = self.headers.iter();
         let found = headers.find(|(n, _)| n.eq_ignore_ascii_case(name));
@@ -114,7 +111,7 @@ impl Request {
     }
 }
 
-/// A method that may have a body says so even if it is empty.
+/// Methods that expect a body declare a length even if it is empty.
 fn length(method: &str, body: Option<&str>) -> Option<String> {
     let expects_body = matches!(method, "POST" | "PUT" | "PATCH");
     match body {
@@ -130,7 +127,7 @@ pub(crate) fn path_of(url: &Url) -> String {
     }
 }
 
-/// The host, with its port unless that is the scheme's own.
+/// The host, and the port unless it is the scheme's default.
 pub(crate) fn authority(url: &Url) -> String {
     let host = url.host_str().unwrap_or_default();
     match url.port() {
@@ -144,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_comes_back_from_its_bytes() {
+    fn parsing_reverses_serialization() {
         let url = Url::parse("http://[::1]:8080/a?b=c#d").unwrap();
         let headers = vec![("X-Key".to_owned(), "v".to_owned())];
         let request = Request::new("POST", &url, headers, Some("body"), true);
@@ -161,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn given_headers_replace_ours() {
+    fn configured_headers_override_the_defaults() {
         let url = Url::parse("http://x/").unwrap();
         let headers = vec![("host".to_owned(), "other".to_owned())];
         let request = Request::new("GET", &url, headers, None, false);

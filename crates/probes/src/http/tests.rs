@@ -1,4 +1,4 @@
-//! What an HTTP answer leads to.
+//! HTTP checks against local servers.
 
 mod keep;
 mod old;
@@ -25,7 +25,7 @@ use crate::tests::servers::{
 use crate::{Probe, Shared, prepare};
 
 #[test]
-fn a_good_answer_passes_and_is_timed() {
+fn a_successful_response_passes_with_timings() {
     let outcome = ask_http(get(answer(ok("hi"))));
     assert_passed(&outcome);
     assert_eq!(outcome.http_status, Some(200));
@@ -38,7 +38,7 @@ fn a_good_answer_passes_and_is_timed() {
 }
 
 #[test]
-fn a_good_answer_that_comes_late_fails_where_that_was_expected() {
+fn a_slow_response_fails_the_latency_limit() {
     let address = serve(|mut stream| {
         hear(&mut stream);
         std::thread::sleep(std::time::Duration::from_millis(60));
@@ -61,7 +61,7 @@ fn localhost_is_found_without_a_name_server() {
 }
 
 #[test]
-fn a_port_without_listener_refuses() {
+fn a_closed_port_is_refused() {
     let address = nobody();
     assert_failed(
         &ask_http(get(address)),
@@ -71,7 +71,7 @@ fn a_port_without_listener_refuses() {
 }
 
 #[test]
-fn a_reset_is_a_reset() {
+fn a_connection_reset_is_reported() {
     let address = serve(|mut stream| {
         hear(&mut stream);
         SockRef::from(&stream)
@@ -82,7 +82,7 @@ fn a_reset_is_a_reset() {
 }
 
 #[test]
-fn a_close_before_the_end_is_early() {
+fn a_truncated_response_is_closed_early() {
     for (bytes, detail) in [
         ("", "without a response"),
         ("HTTP/1.1 200 OK\r\nContent-Le", "in the response headers"),
@@ -100,7 +100,7 @@ fn a_close_before_the_end_is_early() {
 }
 
 #[test]
-fn what_is_not_http_is_named() {
+fn invalid_http_is_described() {
     for (bytes, detail) in [
         ("SSH-2.0-OpenSSH_9.6\r\n", "SSH-2.0"),
         ("\0\u{1}\u{2}binary", "binary"),
@@ -160,7 +160,7 @@ fn bodies_beyond_the_limit_are_too_large() {
 }
 
 #[test]
-fn nobody_waits_for_the_end_of_a_body_that_nobody_looks_at() {
+fn an_unneeded_body_is_not_awaited() {
     for head in [
         "Content-Type: text/event-stream\r\n\r\ndata: x\n\n",
         "Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n",
@@ -182,10 +182,10 @@ fn nobody_waits_for_the_end_of_a_body_that_nobody_looks_at() {
 }
 
 #[test]
-fn an_answer_before_the_request_was_read_counts() {
+fn an_early_response_is_accepted() {
     let address = serve(|mut stream| {
         let _ = stream.write_all(ok("go away").as_bytes());
-        // With the request unread, closing resets.
+        // Closing with unread data sends a reset.
         std::thread::sleep(std::time::Duration::from_millis(50));
     });
     let mut http = get(address);
@@ -195,7 +195,7 @@ fn an_answer_before_the_request_was_read_counts() {
 }
 
 #[test]
-fn a_packed_page_is_unpacked_and_read_in_its_charset() {
+fn the_body_is_decompressed_and_decoded() {
     use flate2::write::GzEncoder;
     let mut packer = GzEncoder::new(Vec::new(), flate2::Compression::fast());
     packer.write_all(b"Ger\xe4te: bereit").unwrap();
@@ -241,7 +241,7 @@ fn variables_are_replaced_in_every_value_and_never_shown() {
 }
 
 #[test]
-fn a_status_counts_as_expected() {
+fn the_status_is_compared_with_the_expected_ranges() {
     let teapot = || {
         get(answer(
             "HTTP/1.1 418 I'm a teapot\r\nContent-Length: 0\r\n\r\n",
@@ -256,7 +256,7 @@ fn a_status_counts_as_expected() {
 }
 
 #[test]
-fn body_rules_hold_or_name_what_does_not() {
+fn a_failed_body_rule_is_reported() {
     let with = |rule: BodyRule| {
         let mut http = get(answer(ok(
             r#"{"state":"ok","lag":7,"nodes":[{"up":true}]}"#,
@@ -317,7 +317,7 @@ fn a_body_that_is_not_json_fails_a_json_rule() {
 }
 
 #[test]
-fn header_rules_hold_or_name_the_header() {
+fn a_failed_header_rule_names_the_header() {
     let with = |name: &str, condition| {
         let bytes = "HTTP/1.1 200 OK\r\nX-Version: 7\r\nContent-Length: 0\r\n\r\n";
         let mut http = get(answer(bytes));
@@ -342,9 +342,9 @@ fn header_rules_hold_or_name_the_header() {
     }
 }
 
-/// What goes over the wire for a definition.
-fn heard(change: impl FnOnce(&mut Http)) -> String {
-    let (sender, heard) = mpsc::channel();
+/// The request that a definition sends.
+fn sent_request(change: impl FnOnce(&mut Http)) -> String {
+    let (sender, sent_request) = mpsc::channel();
     let sender = Mutex::new(sender);
     let address = route(move |request| {
         sender.lock().unwrap().send(request.to_owned()).unwrap();
@@ -353,19 +353,19 @@ fn heard(change: impl FnOnce(&mut Http)) -> String {
     let mut http = get(address);
     change(&mut http);
     assert_passed(&ask_http(http));
-    heard.recv().unwrap()
+    sent_request.recv().unwrap()
 }
 
 #[test]
-fn the_request_says_who_asks_and_what_was_defined() {
-    let plain = heard(|_| {});
+fn the_request_has_default_and_configured_headers() {
+    let plain = sent_request(|_| {});
     assert!(
         plain.starts_with("GET / HTTP/1.1\r\nHost: 127.0.0.1:"),
         "{plain}"
     );
     assert!(plain.contains("\r\nUser-Agent: roundsman/") && plain.contains("\r\nAccept: */*\r\n"));
     assert!(plain.contains("\r\nConnection: close\r\n"));
-    let basic = heard(|http| {
+    let basic = sent_request(|http| {
         http.auth = Some(Auth::Basic(
             "aladdin".into(),
             SecretSource::Text("opensesame".into()),
@@ -378,7 +378,7 @@ fn the_request_says_who_asks_and_what_was_defined() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "s3cret\n").unwrap();
     let path = file.path().to_str().unwrap();
-    let bearer = heard(|http| {
+    let bearer = sent_request(|http| {
         http.auth = Some(Auth::Bearer(SecretSource::File(path.into())));
         http.headers = [("User-Agent".into(), "${NOT_SET:-mine}$$".into())].into();
     });
@@ -390,7 +390,7 @@ fn the_request_says_who_asks_and_what_was_defined() {
 }
 
 #[test]
-fn a_definition_that_cannot_be_probed_names_all_its_faults() {
+fn an_invalid_definition_reports_all_errors() {
     let mut http = Http::get("ftp://x/");
     http.headers = [
         ("X Y".into(), "z".into()),
@@ -417,7 +417,7 @@ fn redirect(status: u16, to: &str) -> String {
 }
 
 #[test]
-fn redirects_are_followed_to_the_answer() {
+fn redirects_are_followed() {
     let address = route(|request| match request.split(' ').nth(1) {
         Some("/") => redirect(301, "a/b"),
         Some("/a/b") => redirect(307, "../c?d#e"),
@@ -431,7 +431,7 @@ fn redirects_are_followed_to_the_answer() {
 }
 
 #[test]
-fn an_expected_redirect_is_the_answer() {
+fn an_expected_redirect_is_not_followed() {
     let asked = |status: &[(u16, u16)], body: Option<&str>, to: &'static str| {
         let address = route(move |request| match request.split(' ').nth(1) {
             Some("/") if to.is_empty() => {
@@ -456,19 +456,19 @@ fn an_expected_redirect_is_the_answer() {
         asked(&[(302, 302)], Some("log"), "/login"),
         Reason::BodyMismatch
     );
-    // What the last page must say can only be found there.
+    // The body rule can only pass on the final page.
     assert_eq!(
         asked(&[(200, 200), (302, 302)], Some("log"), "/login"),
         Reason::None
     );
-    // A range over several classes names no redirect: the last answer counts.
+    // A range that spans several classes applies to the final response.
     assert_eq!(asked(&[(200, 399)], None, "/login"), Reason::None);
     assert_eq!(asked(&[(200, 399)], None, "/broken"), Reason::Status(500));
     assert_eq!(asked(&[(200, 399)], None, ""), Reason::None);
 }
 
 #[test]
-fn a_cookie_opens_the_page_that_sets_it() {
+fn cookies_are_sent_after_a_redirect() {
     let address = route(|request| {
         if request.contains("\r\nCookie: mine=1; seen=yes\r\n") {
             return ok("welcome");
@@ -481,7 +481,7 @@ fn a_cookie_opens_the_page_that_sets_it() {
 }
 
 #[test]
-fn bytes_of_a_location_go_back_as_they_came() {
+fn non_ascii_location_bytes_are_preserved() {
     let address = serve(|mut stream| {
         let request = hear(&mut stream);
         let answer = match request.split(' ').nth(1) {
@@ -498,7 +498,7 @@ fn bytes_of_a_location_go_back_as_they_came() {
 }
 
 #[test]
-fn redirects_in_a_circle_or_without_end_are_loops() {
+fn circular_and_endless_redirects_fail() {
     let circle = route(|request| {
         if request.starts_with("GET / ") {
             redirect(302, "/b")
@@ -515,7 +515,7 @@ fn redirects_in_a_circle_or_without_end_are_loops() {
 }
 
 #[test]
-fn redirects_to_nowhere_are_bad() {
+fn invalid_redirects_fail() {
     for (location, detail) in [("ftp://x/", "ftp"), ("http://[", "not a valid URL")] {
         let address = answer(redirect(302, location));
         assert_failed(&ask_http(get(address)), Reason::BadRedirect, detail);
@@ -526,14 +526,14 @@ fn redirects_to_nowhere_are_bad() {
 
 #[test]
 fn a_redirected_post_becomes_a_get_and_credentials_stay_with_their_host() {
-    let heard = Arc::new(Mutex::new(Vec::new()));
-    let note = Arc::clone(&heard);
+    let sent_request = Arc::new(Mutex::new(Vec::new()));
+    let note = Arc::clone(&sent_request);
     let other = route(move |request| {
         note.lock().unwrap().push(request.to_owned());
         ok("")
     });
     let port = other.port();
-    let note = Arc::clone(&heard);
+    let note = Arc::clone(&sent_request);
     let first = route(move |request| {
         note.lock().unwrap().push(request.to_owned());
         if request.starts_with("POST / ") {
@@ -547,20 +547,24 @@ fn a_redirected_post_becomes_a_get_and_credentials_stay_with_their_host() {
     http.body = Some("x=1".into());
     http.auth = Some(Auth::Bearer(SecretSource::Text("s3cret".into())));
     assert_passed(&ask_http(http));
-    let heard = heard.lock().unwrap();
-    assert!(heard[0].starts_with("POST / ") && heard[0].contains("s3cret"));
-    assert!(heard[1].starts_with("GET /same ") && heard[1].contains("s3cret"));
-    assert!(!heard[1].contains("Content-Length"), "{}", heard[1]);
-    assert!(heard[2].starts_with("GET /other ") && !heard[2].contains("s3cret"));
+    let sent_request = sent_request.lock().unwrap();
+    assert!(sent_request[0].starts_with("POST / ") && sent_request[0].contains("s3cret"));
+    assert!(sent_request[1].starts_with("GET /same ") && sent_request[1].contains("s3cret"));
     assert!(
-        heard[2].contains(&format!("Host: localhost:{port}\r\n")),
+        !sent_request[1].contains("Content-Length"),
         "{}",
-        heard[2]
+        sent_request[1]
+    );
+    assert!(sent_request[2].starts_with("GET /other ") && !sent_request[2].contains("s3cret"));
+    assert!(
+        sent_request[2].contains(&format!("Host: localhost:{port}\r\n")),
+        "{}",
+        sent_request[2]
     );
 }
 
 #[test]
-fn a_target_made_through_the_api_reaches_no_denied_address_not_even_by_redirect() {
+fn an_api_target_cannot_reach_denied_addresses_even_by_redirect() {
     let shared = Shared::new();
     let timeout = std::time::Duration::from_secs(10);
     let ask = |url: &str, allow: &[&str]| {
@@ -598,7 +602,7 @@ fn a_plain_prepared_target_is_small() {
 }
 
 #[test]
-fn a_connection_is_closed_by_reset_unless_asked_otherwise() {
+fn connections_are_reset_by_default() {
     use std::io::Read;
     for (close, is_reset) in [
         (net::options::Close::Reset, true),
@@ -620,7 +624,7 @@ fn a_connection_is_closed_by_reset_unless_asked_otherwise() {
 }
 
 #[test]
-fn a_target_made_through_the_api_carries_nothing_of_this_node_away() {
+fn an_api_target_cannot_read_local_files_or_variables() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let path: Box<str> = file.path().to_str().unwrap().into();
     let shared = Shared::new();

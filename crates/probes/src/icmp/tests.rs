@@ -1,4 +1,4 @@
-//! Pings of this machine. That packets get lost is tried in `probe/icmp.rs`.
+//! Pings to loopback addresses. The unit tests of `Pinger` cover lost packets.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::Probe;
 use crate::tests::servers::ask;
 
 #[test]
-fn this_machine_answers_pings_by_both_families() {
+fn loopback_replies_over_ipv4_and_ipv6() {
     if !testkit::enter_network() {
         return;
     }

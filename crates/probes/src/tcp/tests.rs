@@ -14,7 +14,7 @@ fn expect(pattern: &str) -> Step {
     Step::Expect(pattern.into())
 }
 
-fn talk(greeting: &'static str, steps: &[Step]) -> health::Outcome {
+fn converse(greeting: &'static str, steps: &[Step]) -> health::Outcome {
     let address = serve(move |mut stream| {
         let _ = stream.write_all(greeting.as_bytes());
         let mut line = String::new();
@@ -28,7 +28,7 @@ fn talk(greeting: &'static str, steps: &[Step]) -> health::Outcome {
 
 #[test]
 fn connecting_is_enough_without_a_dialogue() {
-    assert_passed(&talk("", &[]));
+    assert_passed(&converse("", &[]));
     let address = nobody();
     let refused = ask_tcp(Tcp::connect(&address.to_string()));
     assert_failed(&refused, Reason::Refused, &address.to_string());
@@ -42,17 +42,17 @@ fn a_dialogue_goes_line_by_line() {
         Step::Send("EHLO ${NOT_SET:-me}\r\n".into()),
         expect("^250 you said EHLO me"),
     ];
-    assert_passed(&talk("220 hello there\r\n221 we are ready\r\n", &steps));
+    assert_passed(&converse("220 hello there\r\n221 we are ready\r\n", &steps));
 }
 
 #[test]
-fn a_pattern_that_anything_matches_waits_for_a_line() {
+fn a_pattern_that_matches_empty_input_waits_for_a_line() {
     let steps = [
         expect(".*"),
         Step::Send("hi\n".into()),
         expect("^250 you said hi$"),
     ];
-    assert_passed(&talk("220 ready\r\n", &steps));
+    assert_passed(&converse("220 ready\r\n", &steps));
     let silent = serve(drop);
     let mut tcp = Tcp::connect(&silent.to_string());
     tcp.dialogue = [expect(".*")].into();
@@ -69,14 +69,14 @@ fn a_line_in_pieces_is_one_line() {
     });
     let mut tcp = Tcp::connect(&address.to_string());
     tcp.dialogue = [expect("^220"), expect(".*"), expect("x")].into();
-    // The rest of the first line was not taken for the second.
+    // The rest of the first line must not match the second pattern.
     assert_failed(&ask_tcp(tcp), Reason::Unexpected, "no further data");
 }
 
 #[test]
-fn another_answer_is_unexpected_and_shown() {
+fn an_unexpected_reply_is_quoted() {
     let steps = [Step::Send("hi\n".into()), expect("^500")];
-    let outcome = talk("", &steps);
+    let outcome = converse("", &steps);
     assert_failed(
         &outcome,
         Reason::Unexpected,
@@ -85,7 +85,7 @@ fn another_answer_is_unexpected_and_shown() {
 }
 
 #[test]
-fn an_answer_without_end_is_too_large() {
+fn an_endless_reply_is_too_large() {
     let address = serve(|mut stream| while stream.write_all(&[b'x'; 8_192]).is_ok() {});
     let mut tcp = Tcp::connect(&address.to_string());
     tcp.dialogue = [expect("y")].into();
@@ -104,9 +104,9 @@ fn an_address_has_a_port() {
     }
 }
 
-/// Redis that wants a password, for one.
+/// For example, Redis when it requires a password.
 #[test]
-fn who_answers_something_else_and_waits_is_quoted() {
+fn a_timeout_quotes_the_unmatched_reply() {
     let address = serve(|mut stream| {
         let _ = stream.write_all(b"-NOAUTH Authentication required.\r\n");
         std::thread::sleep(std::time::Duration::from_secs(5));

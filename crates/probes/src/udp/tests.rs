@@ -1,4 +1,4 @@
-//! Datagrams that come, are lost, or are refused.
+//! UDP checks with delivered, lost and refused datagrams.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::thread;
@@ -12,7 +12,7 @@ use crate::Probe;
 use crate::dialogue::Step;
 use crate::tests::servers::{ask, assert_failed, assert_passed};
 
-/// Answers each datagram but the first ones.
+/// Echoes datagrams, except for the first `lost`.
 fn echo(lost: usize) -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let address = socket.local_addr().expect("it is bound");
@@ -30,7 +30,7 @@ fn echo(lost: usize) -> SocketAddr {
     address
 }
 
-fn talk(address: SocketAddr, steps: &[Step], timeout: Duration) -> Outcome {
+fn converse(address: SocketAddr, steps: &[Step], timeout: Duration) -> Outcome {
     let udp = Udp {
         address: address.to_string().into(),
         dialogue: steps.into(),
@@ -42,33 +42,33 @@ fn talk(address: SocketAddr, steps: &[Step], timeout: Duration) -> Outcome {
 const LONG: Duration = Duration::from_secs(10);
 
 #[test]
-fn what_is_sent_is_answered() {
+fn a_matching_reply_passes() {
     let steps = [
         Step::Bytes([0xff, 0, b'a'].into()),
         Step::Expect("a$".into()),
         Step::Send("again".into()),
         Step::Expect("^again$".into()),
     ];
-    assert_passed(&talk(echo(0), &steps, LONG));
+    assert_passed(&converse(echo(0), &steps, LONG));
 }
 
 #[test]
 fn a_lost_datagram_is_sent_again() {
     let steps = [Step::Send("ping".into()), Step::Expect("ping".into())];
-    assert_passed(&talk(echo(1), &steps, Duration::from_secs(3)));
+    assert_passed(&converse(echo(1), &steps, Duration::from_secs(3)));
 }
 
 #[test]
-fn silence_another_answer_and_a_refusal_are_told_apart() {
+fn timeout_mismatch_and_refusal_have_different_reasons() {
     let steps = [Step::Send("ping".into()), Step::Expect("pong".into())];
-    let other = talk(echo(0), &steps, Duration::from_millis(600));
+    let other = converse(echo(0), &steps, Duration::from_millis(600));
     assert_failed(&other, Reason::Unexpected, "\"ping\"");
-    let silent = talk(echo(99), &steps, Duration::from_millis(600));
+    let silent = converse(echo(99), &steps, Duration::from_millis(600));
     assert_failed(&silent, Reason::Timeout(Phase::Processing), "");
     let nobody = UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
     let nobody = nobody.expect("a free port");
-    assert_failed(&talk(nobody, &steps, LONG), Reason::Refused, "");
-    let unanswered = talk(nobody, &steps[..1], LONG);
+    assert_failed(&converse(nobody, &steps, LONG), Reason::Refused, "");
+    let unanswered = converse(nobody, &steps[..1], LONG);
     assert_failed(&unanswered, Reason::Refused, "");
-    assert_passed(&talk(echo(99), &steps[..1], LONG));
+    assert_passed(&converse(echo(99), &steps[..1], LONG));
 }

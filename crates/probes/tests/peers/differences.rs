@@ -1,21 +1,17 @@
-//! Where roundsman judges otherwise than others do, and why.
+//! The known differences between roundsman and other clients, with their reasons.
 
-/// Servers whose verdict differs.
+/// A group of servers for which the result differs.
 #[derive(Debug)]
 pub(crate) struct Difference {
-    /// How their names begin.
+    /// The prefix of the servers' names.
     servers: &'static str,
-    /// Who says otherwise.
+    /// The client that disagrees.
     peer: &'static str,
     /// `status`, `body`, or both if empty.
     what: &'static str,
-    /// What roundsman says.
+    /// roundsman's result.
     passed: bool,
-    /// For whoever reads this.
-    #[expect(
-        dead_code,
-        reason = "read by people, and printed with a row that nothing needs"
-    )]
+    #[expect(dead_code, reason = "documentation, printed if the entry is unused")]
     why: &'static str,
 }
 
@@ -47,9 +43,9 @@ const fn row(
     }
 }
 
-const ENOUGH: &str = "only the status was asked for, and it came";
-const ONE_HEADER: &str = "one broken header is left out, as browsers do; the page is there";
-const ADDRESS: &str = "URLs may write an address so; the exporter asks for it as a name";
+const ENOUGH: &str = "only the status is checked, and it was received";
+const ONE_HEADER: &str = "a malformed header is ignored, as in browsers";
+const ADDRESS: &str = "URLs allow this address syntax; the exporter resolves it as a name";
 
 pub(crate) const DIFFERENCES: &[Difference] = &[
     row(
@@ -64,7 +60,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         CURL,
         "",
         true,
-        "a header left empty says nothing",
+        "an empty header is ignored",
     ),
     row(
         "framing empty length, Reset",
@@ -80,14 +76,14 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         EXPORTER,
         "body",
         true,
-        "patterns see the page, not how it was packed",
+        "patterns match the decompressed body",
     ),
     row(
         "framing gzip that is none",
         CURL,
         "",
         true,
-        "what can be read as it is was not packed",
+        "a body without a gzip header is read as it is",
     ),
     row(
         "head space before the first name",
@@ -111,7 +107,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         CURL,
         "",
         false,
-        "HTTP is written in capitals (RFC 9112, section 2.3)",
+        "the protocol name is case-sensitive (RFC 9112, section 2.3)",
     ),
     row(
         "start version 1.2",
@@ -125,7 +121,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         CURL,
         "",
         false,
-        "HTTP/2 does not come in lines",
+        "HTTP/2 has no status line",
     ),
     row(
         "cookie for https",
@@ -146,9 +142,9 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
     ),
 ];
 
-/// Servers of which `/probe` measures something that the exporter measures otherwise.
-pub(crate) const FIGURES: &[(&str, &str)] = &[
-    // The exporter says nothing where it refuses a certificate, and alerts on its end fall silent.
+/// Server name prefixes and metrics for which `/probe` differs from the exporter.
+pub(crate) const METRICS: &[(&str, &str)] = &[
+    // The exporter omits the expiry of a certificate that it rejects.
     ("certificate", "probe_ssl_earliest_cert_expiry"),
     // It is read as HTTP/1.1.
     ("start version 1.2", "probe_http_version"),

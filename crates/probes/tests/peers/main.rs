@@ -1,25 +1,24 @@
-//! A few hundred servers, each odd in its own way, asked by roundsman, by curl and by
-//! Prometheus' blackbox_exporter side by side.
+//! Compares native checks and `/probe` with curl and Prometheus' blackbox_exporter on a few hundred
+//! unusual servers.
 //!
-//! What two others agree on is what users see in their browser and in the tool they come from. Where
-//! roundsman says otherwise, `differences.rs` says why; a difference without a row there is a fault,
-//! and so is a row that nothing needs any more.
+//! Every difference needs an entry with its reason in `differences.rs`. An unused entry also fails
+//! the test.
 
-mod askers;
+mod clients;
 mod differences;
-mod ground;
+mod fixture;
+mod network;
 mod servers;
-mod stand;
 
 use std::collections::BTreeSet;
 use std::thread;
 
-use askers::{blackbox, curl, modules, roundsman, stand_in};
-use differences::{DIFFERENCES, Difference, FIGURES};
-use stand::Stand;
+use clients::{blackbox, curl, modules, probe_endpoint, roundsman};
+use differences::{DIFFERENCES, Difference, METRICS};
+use fixture::Fixture;
 
 #[test]
-fn every_server_is_judged_as_others_judge_it_or_a_row_says_why_not() {
+fn results_match_curl_and_blackbox_exporter() {
     let curl_path = testkit::program("ROUNDSMAN_TEST_CURL", "curl");
     let exporter = testkit::program("ROUNDSMAN_TEST_BLACKBOX", "prometheus-blackbox-exporter");
     let (Some(curl_path), Some(exporter)) = (curl_path, exporter) else {
@@ -28,24 +27,24 @@ fn every_server_is_judged_as_others_judge_it_or_a_row_says_why_not() {
     if !testkit::enter_network() {
         return;
     }
-    ground::prepare();
-    let stand = Stand::open(servers::all());
-    let modules = modules(&stand);
+    network::prepare();
+    let fixture = Fixture::open(servers::all());
+    let modules = modules(&fixture);
     let (ours, peers) = thread::scope(|scope| {
-        let curl = scope.spawn(|| curl(&stand, &curl_path));
-        let exporter = scope.spawn(|| blackbox(&stand, &modules, &exporter));
-        let ours = roundsman(&stand);
-        let curl = curl.join().expect("curl was asked");
-        let exporter = exporter.join().expect("the exporter was asked");
+        let curl = scope.spawn(|| curl(&fixture, &curl_path));
+        let exporter = scope.spawn(|| blackbox(&fixture, &modules, &exporter));
+        let ours = roundsman(&fixture);
+        let curl = curl.join().expect("the curl thread finishes");
+        let exporter = exporter.join().expect("the exporter thread finishes");
         (ours, [("curl", curl), ("blackbox_exporter", exporter)])
     });
-    // Nobody's verdict is compared if nobody was asked.
-    let passed = ours.iter().filter(|asked| asked.status.passed).count();
+    // Guards against a setup in which every probe fails, or every probe passes.
+    let passed = ours.iter().filter(|results| results.status.passed).count();
     let failed = ours.len() - passed;
     assert!(passed > 100 && failed > 100, "{passed} and {failed}");
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let mut used = vec![false; DIFFERENCES.len()];
-    for (at, name) in stand.names.iter().enumerate() {
+    for (at, name) in fixture.names.iter().enumerate() {
         for (peer, theirs) in &peers {
             for (what, our, their) in [
                 ("status", &ours[at].status, &theirs[at].status),
@@ -57,45 +56,45 @@ fn every_server_is_judged_as_others_judge_it_or_a_row_says_why_not() {
                 let fits = |row: &Difference| row.fits(name, peer, what, our.passed);
                 match DIFFERENCES.iter().position(fits) {
                     Some(row) => used[row] = true,
-                    None => faults.push(format!("{name}, {what}: roundsman {our}, {peer} {their}")),
+                    None => errors.push(format!("{name}, {what}: roundsman {our}, {peer} {their}")),
                 }
             }
         }
     }
     let (_, exporter) = &peers[1];
-    for (at, found) in stand_in(&stand, &modules).iter().enumerate() {
+    for (at, found) in probe_endpoint(&fixture, &modules).iter().enumerate() {
         for (what, our, their) in [
             ("status", &found.status, &exporter[at].status),
             ("body", &found.body, &exporter[at].body),
         ] {
-            // What is judged otherwise is measured otherwise; the row above says why.
-            let name = &stand.names[at];
+            // Different results imply different metrics, and that difference is already explained.
+            let name = &fixture.names[at];
             let is_explained = |row: &Difference| row.fits(name, peers[1].0, what, our.passed);
             if our.passed != their.passed && DIFFERENCES.iter().any(is_explained) {
                 continue;
             }
-            let names = our.figures.keys().chain(their.figures.keys());
+            let names = our.metrics.keys().chain(their.metrics.keys());
             let names: BTreeSet<&String> = names.collect();
-            for figure in names {
-                let (ours, theirs) = (our.figures.get(figure), their.figures.get(figure));
+            for metric in names {
+                let (ours, theirs) = (our.metrics.get(metric), their.metrics.get(metric));
                 let is_known = |(servers, known): &(&str, &str)| {
-                    name.starts_with(servers) && figure.starts_with(known)
+                    name.starts_with(servers) && metric.starts_with(known)
                 };
-                if ours != theirs && !FIGURES.iter().any(is_known) {
-                    faults.push(format!(
-                        "{name}, {what}, {figure}: /probe says {ours:?} ({our}), the exporter {theirs:?} ({their})"
+                if ours != theirs && !METRICS.iter().any(is_known) {
+                    errors.push(format!(
+                        "{name}, {what}, {metric}: /probe has {ours:?} ({our}), the exporter {theirs:?} ({their})"
                     ));
                 }
             }
         }
     }
     for (row, _) in DIFFERENCES.iter().zip(used).filter(|(_, used)| !used) {
-        faults.push(format!("nothing needs the row {row:?}"));
+        errors.push(format!("unused entry: {row:?}"));
     }
     assert!(
-        faults.is_empty(),
-        "{} faults\n{}",
-        faults.len(),
-        faults.join("\n")
+        errors.is_empty(),
+        "{} differences\n{}",
+        errors.len(),
+        errors.join("\n")
     );
 }

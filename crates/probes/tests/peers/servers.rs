@@ -1,17 +1,17 @@
-//! The servers: every status in every framing, odd heads, redirects, certificates and names.
+//! The servers: statuses, framings, unusual headers, redirects, certificates and names.
 //!
-//! A good one says `ready` in its body.
+//! A successful response contains `ready`.
 
 use std::io::Write;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::stand::{Answer, End, Server, Shown};
+use crate::fixture::{Certificate, End, Handler, Server};
 
 const BODY: &str = "all is ready";
 
-/// All of them, each with a name of its own.
+/// All servers, with unique names.
 pub(crate) fn all() -> Vec<Server> {
     let mut all = Vec::new();
     all.extend(statuses());
@@ -24,17 +24,17 @@ pub(crate) fn all() -> Vec<Server> {
     all
 }
 
-fn plain(name: String, answer: Vec<u8>) -> Server {
+fn plain(name: String, response: Vec<u8>) -> Server {
     Server {
         name,
         host: "127.0.0.1",
-        shown: Shown::Nothing,
-        answer: Box::new(move |_| answer.clone()),
+        certificate: Certificate::Nothing,
+        response: Box::new(move |_| response.clone()),
         end: End::Close,
     }
 }
 
-/// An answer in one of three framings.
+/// A response in one of three framings.
 fn framed(line: &str, headers: &str, framing: &str) -> Vec<u8> {
     let length = BODY.len();
     let (header, body) = match framing {
@@ -99,8 +99,10 @@ fn statuses() -> Vec<Server> {
 
 fn framings() -> Vec<Server> {
     let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
-    packer.write_all(BODY.as_bytes()).expect("memory takes it");
-    let packed = packer.finish().expect("memory takes it");
+    packer
+        .write_all(BODY.as_bytes())
+        .expect("writing to a Vec succeeds");
+    let packed = packer.finish().expect("writing to a Vec succeeds");
     let gzip = format!(
         "Content-Encoding: gzip\r\nContent-Length: {}\r\n\r\n",
         packed.len()
@@ -163,7 +165,7 @@ fn framings() -> Vec<Server> {
             format!("Content-Length: 12\r\nContent-Length: 13\r\n\r\n{BODY}").into(),
         ),
         (
-            "length in words",
+            "length in detail",
             format!("Content-Length: twelve\r\n\r\n{BODY}").into(),
         ),
         (
@@ -203,14 +205,14 @@ fn framings() -> Vec<Server> {
                 || name.contains("length in")
                 || name.contains("empty length");
             if end == End::Hold && (needs_close || is_short) {
-                // Whoever waits for an end that never comes tells how patient it is.
+                // Such a server would only test each client's timeout.
                 continue;
             }
-            let answer = [b"HTTP/1.1 200 OK\r\n", &rest[..]].concat();
+            let response = [b"HTTP/1.1 200 OK\r\n", &rest[..]].concat();
             let name = format!("framing {name}, {end:?}");
             all.push(Server {
                 end,
-                ..plain(name, answer)
+                ..plain(name, response)
             });
         }
     }
@@ -253,8 +255,8 @@ fn heads() -> Vec<Server> {
     let mut all = Vec::new();
     for (name, headers) in odd {
         for framing in FRAMINGS {
-            let answer = framed("HTTP/1.1 200 OK", headers, framing);
-            all.push(plain(format!("head {name}, {framing}"), answer));
+            let response = framed("HTTP/1.1 200 OK", headers, framing);
+            all.push(plain(format!("head {name}, {framing}"), response));
         }
     }
     for (name, start) in [
@@ -279,8 +281,8 @@ fn heads() -> Vec<Server> {
     all
 }
 
-/// Sends from `/` to `location`; `/ready` and what is below it are good, all else is 404.
-fn sending(line: &str, location: &'static [u8]) -> Answer {
+/// Redirects `/` to `location`. Paths under `/ready` return 200, and all others 404.
+fn redirecting(line: &str, location: &'static [u8]) -> Handler {
     let line = line.to_owned();
     Box::new(move |request| {
         let path = request.split(' ').nth(1).unwrap_or_default();
@@ -329,8 +331,8 @@ fn redirects() -> Vec<Server> {
         ];
         for (name, location) in locations {
             let server = plain(format!("redirect {line} to {name}"), Vec::new());
-            let answer = sending(line, location);
-            all.push(Server { answer, ..server });
+            let response = redirecting(line, location);
+            all.push(Server { response, ..server });
         }
     }
     all
@@ -348,33 +350,33 @@ fn cookies() -> Vec<Server> {
     ];
     let all = all.map(|(name, cookie)| {
         let server = plain(format!("cookie {name}"), Vec::new());
-        let answer: Answer = Box::new(move |request| {
+        let response: Handler = Box::new(move |request| {
             if request.contains("seen=1") {
                 return framed("HTTP/1.1 200 OK", "", "length");
             }
             let headers = format!("Set-Cookie: {cookie}\r\nLocation: /\r\n");
             framed("HTTP/1.1 302 Found", &headers, "length")
         });
-        Server { answer, ..server }
+        Server { response, ..server }
     });
     all.into()
 }
 
 fn certificates() -> Vec<Server> {
     let mut all = Vec::new();
-    for shown in [
-        Shown::Good,
-        Shown::Expired,
-        Shown::NotYetValid,
-        Shown::OtherName,
-        Shown::Stranger,
+    for certificate in [
+        Certificate::Good,
+        Certificate::Expired,
+        Certificate::NotYetValid,
+        Certificate::OtherName,
+        Certificate::Untrusted,
     ] {
         for framing in FRAMINGS {
-            let answer = framed("HTTP/1.1 200 OK", "", framing);
-            let server = plain(format!("certificate {shown:?} {framing}"), answer);
+            let response = framed("HTTP/1.1 200 OK", "", framing);
+            let server = plain(format!("certificate {certificate:?} {framing}"), response);
             let host = "localhost";
             all.push(Server {
-                shown,
+                certificate,
                 host,
                 ..server
             });

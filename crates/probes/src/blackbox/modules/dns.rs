@@ -1,15 +1,15 @@
-//! The `dns` part of a module.
+//! The `dns` section of a module.
 
 use config_reader::decode::{Decoder, Fields};
 use config_reader::error::shown;
 use config_reader::yaml::Node;
 
 use super::http::{ip_protocol, tls};
-use super::other::ignored;
+use super::probers::ignored;
 use super::values::{boolean, list, regexes, text, text_of};
 use super::{DnsModule, RecordRules, Warning, is_bare};
 
-/// Every type of record, by number.
+/// The record types that the exporter accepts, with their numbers.
 const TYPES: &[(&str, u16)] = &[
     ("A", 1),
     ("NS", 2),
@@ -93,23 +93,28 @@ const CLASSES: &[(&str, u16)] = &[
     ("ANY", 255),
 ];
 
-/// The number behind a word in capitals; `missing` without one.
-fn known(
+/// The number of an upper-case name, or `missing` if the key is not set.
+fn number_of(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
     key: &'static str,
-    words: &[(&str, u16)],
+    names: &[(&str, u16)],
     missing: u16,
 ) -> u16 {
     let Some(node) = fields.take(key) else {
         return missing;
     };
-    let word = text_of(decoder, key, &node).unwrap_or_default();
-    if word.is_empty() {
+    let given = text_of(decoder, key, &node).unwrap_or_default();
+    if given.is_empty() {
         return missing;
     }
-    let found = words.iter().find(|(name, _)| *name == word);
-    let message = || format!("'{key}' is no known one in capitals: {}", shown(&word));
+    let found = names.iter().find(|(name, _)| *name == given);
+    let message = || {
+        format!(
+            "unknown '{key}' {}; names must be upper case",
+            shown(&given)
+        )
+    };
     let found = decoder.value(node.at, found.ok_or_else(message));
     found.map_or(missing, |(_, number)| *number)
 }
@@ -136,8 +141,8 @@ pub(crate) fn dns(
         over_tls: boolean(decoder, fields, "dns_over_tls").unwrap_or(false),
         tls: tls(decoder, fields),
         name: text(decoder, fields, "query_name"),
-        kind: known(decoder, fields, "query_type", TYPES, ANY),
-        class: known(decoder, fields, "query_class", CLASSES, 1),
+        kind: number_of(decoder, fields, "query_type", TYPES, ANY),
+        class: number_of(decoder, fields, "query_class", CLASSES, 1),
         is_recursive: boolean(decoder, fields, "recursion_desired").unwrap_or(true),
         codes: (!codes.is_empty()).then_some(codes),
         answer: rules(decoder, fields, "validate_answer_rrs"),

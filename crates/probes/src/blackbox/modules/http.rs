@@ -1,4 +1,4 @@
-//! The `http` part of a module.
+//! The `http` section of a module.
 
 use config_reader::decode::{Decoder, Fields};
 use config_reader::error::Position;
@@ -8,7 +8,7 @@ use net::options::Family;
 
 use super::values::{boolean, integer, list, pairs, regex, regexes, sum, text, text_of};
 use super::{
-    Credentials, HeaderMatch, HttpModule, IpProtocol, SecretText, TlsModule, Warning, away, is_bare,
+    Credentials, HeaderMatch, HttpModule, IpProtocol, SecretText, TlsModule, Warning, auth, is_bare,
 };
 
 pub(crate) fn http(
@@ -43,8 +43,8 @@ pub(crate) fn http(
         credentials: credentials(decoder, fields, at),
         tls: tls(decoder, fields),
         allows_http2: boolean(decoder, fields, "enable_http2").unwrap_or(true),
-        proxy: away::proxy(decoder, fields, warnings),
-        oauth: away::token(decoder, fields, warnings),
+        proxy: auth::proxy(decoder, fields, warnings),
+        oauth: auth::oauth(decoder, fields, warnings),
     };
     if let Some(stays) = boolean(decoder, fields, "no_follow_redirects") {
         module.follows = !stays;
@@ -54,7 +54,7 @@ pub(crate) fn http(
     module
 }
 
-/// Which ip: every word but `ip6` means `ip4`.
+/// Any protocol other than `ip6` means `ip4`.
 pub(crate) fn ip_protocol(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
@@ -69,7 +69,7 @@ pub(crate) fn ip_protocol(
         && !matches!(&*word, "" | "ip4" | "ip6")
     {
         let message =
-            format!("'{word}' means ip4 to blackbox_exporter, as every word but ip6 does");
+            format!("unknown 'preferred_ip_protocol' '{word}' is treated as ip4; use ip4 or ip6");
         warnings.push((node.at, message));
     }
     let falls_back = boolean(decoder, fields, "ip_protocol_fallback").unwrap_or(true);
@@ -92,12 +92,12 @@ fn versions(
             continue;
         };
         if !matches!(&*version, "HTTP/1.0" | "HTTP/1.1" | "HTTP/2.0" | "HTTP/3.0") {
-            let way_out = if version == "HTTP/2" {
-                "; write HTTP/2.0"
+            let hint = if version == "HTTP/2" {
+                "; use HTTP/2.0"
             } else {
                 ""
             };
-            let message = format!("no answer ever has the version '{version}'{way_out}");
+            let message = format!("unknown HTTP version '{version}' never matches{hint}");
             warnings.push((node.at, message));
         }
         versions.push(version);
@@ -113,7 +113,7 @@ fn header_matches(
     let mut matches = Vec::new();
     for node in list(decoder, fields, key) {
         let at = node.at;
-        let Some(mut inner) = decoder.fields("a header's rule", node) else {
+        let Some(mut inner) = decoder.fields("a header rule", node) else {
             continue;
         };
         let name = text(decoder, &mut inner, "header");
@@ -121,12 +121,12 @@ fn header_matches(
         let allow_missing = boolean(decoder, &mut inner, "allow_missing").unwrap_or(false);
         inner.finish(decoder, &[]);
         if name.is_empty() {
-            decoder.error(at, "a header's rule needs a 'header'");
+            decoder.error(at, "a header rule requires 'header'");
         }
         let Some(node) =
             node.filter(|n| text_of(decoder, "regexp", n).is_some_and(|t| !t.is_empty()))
         else {
-            decoder.error(at, "a header's rule needs a 'regexp'");
+            decoder.error(at, "a header rule requires 'regexp'");
             continue;
         };
         matches.extend(regex(decoder, "regexp", &node).map(|regex| HeaderMatch {
@@ -138,11 +138,11 @@ fn header_matches(
     matches
 }
 
-/// A number of bytes with its unit, such as `10MB`; a thousand is 1024 there.
+/// A number of bytes with its unit, such as `10MB`; units are powers of 1024.
 #[expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "a limit beyond all bodies is one"
+    reason = "the cast saturates"
 )]
 fn size(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, key: &'static str) -> u64 {
     const UNITS: [(&str, f64); 7] = [
@@ -179,7 +179,7 @@ fn credentials(
     if usize::from(basic.is_some()) + usize::from(other.is_some()) + usize::from(bearer.is_some())
         > 1
     {
-        let message = "only one of 'basic_auth', 'authorization' and 'bearer_token' can be given";
+        let message = "only one of 'basic_auth', 'authorization' and 'bearer_token' can be set";
         decoder.error(at, message);
     }
     if let Some(node) = basic {
@@ -200,7 +200,7 @@ fn credentials(
         if scheme.trim().eq_ignore_ascii_case("basic") {
             decoder.error(
                 at,
-                "an 'authorization' of type basic is written 'basic_auth'",
+                "'authorization' cannot have the type basic; use 'basic_auth'",
             );
         }
         let scheme = if scheme.trim().is_empty() {
@@ -227,7 +227,7 @@ pub(crate) fn secret(
         (false, false) => {
             decoder.error(
                 at,
-                format!("'{written}' and '{file}' are both given; keep one"),
+                format!("'{written}' and '{file}' are both set; remove one"),
             );
             None
         }
@@ -263,7 +263,7 @@ pub(crate) fn tls(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> TlsModu
     tls
 }
 
-/// Who asks for one compression must not tell the server to use another.
+/// `Accept-Encoding`, if set, must allow the configured compression.
 fn accepts_compression(decoder: &mut Decoder<'_>, module: &HttpModule, at: Position) {
     let mut headers = module.headers.iter();
     let accepted = headers.find(|(name, _)| name.eq_ignore_ascii_case("accept-encoding"));
@@ -281,7 +281,8 @@ fn accepts_compression(decoder: &mut Decoder<'_>, module: &HttpModule, at: Posit
     });
     if !is_accepted {
         let compression = &module.compression;
-        let message = format!("'compression: {compression}' is not in the header Accept-Encoding");
+        let message =
+            format!("'compression: {compression}' is not allowed by the Accept-Encoding header");
         decoder.error(at, message);
     }
 }

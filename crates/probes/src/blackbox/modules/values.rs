@@ -1,6 +1,6 @@
-//! Values as Go's reader of YAML takes them: strictly by type, but for words that mean yes and no.
+//! Reads values as Go's YAML library does: strictly by type, except for `yes` and `no`.
 //!
-//! Every reader gives the value's zero where there is none, or where it was refused.
+//! Each function returns the zero value if the key is missing or invalid.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use regex::bytes::Regex;
 
 use super::is_bare;
 
-/// Text; a number or a boolean is what stands there.
+/// A string. Numbers and booleans are taken as written.
 pub(crate) fn text(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
@@ -37,7 +37,7 @@ pub(crate) fn text_of(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> 
     }
 }
 
-/// `true`, `false`, and `yes`, `no`, `on`, `off` also in quotes; none without a value.
+/// `true` or `false`; `yes`, `no`, `on` and `off` may also be quoted.
 pub(crate) fn boolean(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
@@ -46,11 +46,11 @@ pub(crate) fn boolean(
     let node = fields.take(key).filter(|node| !is_empty(node))?;
     let text = text_of(decoder, key, &node)?;
     let is_plain = matches!(node.kind, Kind::Scalar { plain: true, .. });
-    let word = text.to_ascii_lowercase();
+    let lower = text.to_ascii_lowercase();
     // `True`, but not `tRue`.
     let is_one_case =
-        text == word || text.get(1..) == word.get(1..) || text == text.to_ascii_uppercase();
-    let found = match &*word {
+        text == lower || text.get(1..) == lower.get(1..) || text == text.to_ascii_uppercase();
+    let found = match &*lower {
         _ if !is_one_case => None,
         "true" if is_plain => Some(true),
         "false" if is_plain => Some(false),
@@ -84,7 +84,7 @@ pub(crate) fn integer(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> 
     decoder.value(node.at, found.ok_or_else(message))
 }
 
-/// A duration as Go writes it, and where it stands; none if it is not longer than zero.
+/// A positive duration in Go's syntax, and its position.
 pub(crate) fn duration(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
@@ -100,7 +100,7 @@ pub(crate) fn duration(
     (!span.is_zero()).then_some((span, node.at))
 }
 
-/// What Go's `ParseDuration` reads; what is below zero counts as none.
+/// Parses like Go's `ParseDuration`. A negative duration counts as unset.
 fn go_duration(text: &str) -> Option<Duration> {
     const UNITS: [(&str, f64); 8] = [
         ("ns", 1e-9),
@@ -136,7 +136,7 @@ pub(crate) fn sum(text: &str, units: &[(&str, f64)]) -> Option<f64> {
     Some(sum)
 }
 
-/// The items of a list; none if it is left empty.
+/// The items of a list, which may be null.
 pub(crate) fn list<'a>(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'a>,
@@ -147,7 +147,7 @@ pub(crate) fn list<'a>(
     items.unwrap_or_default()
 }
 
-/// Pairs of text, sorted by key.
+/// A mapping of strings, sorted by key.
 pub(crate) fn pairs(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
@@ -195,7 +195,7 @@ pub(crate) fn regexes(
         .collect()
 }
 
-/// `node` as YAML, with `<secret>` for what is or may be one.
+/// Formats `node` as YAML, with `<secret>` in place of possible secrets.
 pub(crate) fn show(node: &Node<'_>, depth: usize, out: &mut String) {
     let indent = "  ".repeat(depth);
     match &node.kind {

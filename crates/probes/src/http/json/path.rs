@@ -72,11 +72,14 @@ impl Path {
         let guarded = path.scan(text)?;
         // The original is parsed first, so that an error has the position that the user sees.
         let query = JsonPath::parse(text).and_then(|_| JsonPath::parse(&guarded));
-        path.query = query.map_err(|error| format!(
-            "the JSONPath is not valid at its character {}: {}; write one such as $.status or $.items[0].name",
-            error.position(),
-            error.message()
-        ))?;
+        path.query = query.map_err(|error| {
+            format!(
+                "the JSONPath is not valid at character {}: {}; examples: $.status, \
+                 $.items[0].name",
+                error.position(),
+                error.message()
+            )
+        })?;
         Ok(path)
     }
 
@@ -274,8 +277,8 @@ mod tests {
     fn paths_that_multiply_their_work_are_stopped() {
         let deep = format!("{}1{}", "[".repeat(100), "]".repeat(100));
         for segment in ["..*", "[0,0,0]"] {
-            let fault = select(&format!("${}", segment.repeat(30)), &deep, 60_000);
-            assert_eq!(fault.unwrap_err().reason(), Some(Reason::TooLarge));
+            let error = select(&format!("${}", segment.repeat(30)), &deep, 60_000);
+            assert_eq!(error.unwrap_err().reason(), Some(Reason::TooLarge));
         }
         let wide = format!("[{}1]", "1,".repeat(2_000));
         assert_eq!(select("$[?$[?$[?$[?@ == 2]]]]", &wide, 20), Err(overrun()));

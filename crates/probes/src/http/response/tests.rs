@@ -1,10 +1,10 @@
-//! Promises of the answer parser: framing, limits, and that pieces do not matter.
+//! The response parser: framing, limits, and independence from how the input is split.
 
 use proptest::prelude::*;
 
 use super::*;
 
-const WANTED: ReadOptions = ReadOptions {
+const OPTIONS: ReadOptions = ReadOptions {
     bodiless: false,
     head: true,
     redirect: true,
@@ -12,11 +12,11 @@ const WANTED: ReadOptions = ReadOptions {
     max_body: 1_000,
 };
 
-/// What one answer comes to, however it is cut: complete or not, status and body.
+/// Whether a response is complete, its status and its body.
 type Read = Result<(bool, u16, Vec<u8>), Reason>;
 
-fn read(pieces: &[&[u8]], wanted: ReadOptions) -> Read {
-    let mut response = Response::new(wanted);
+fn read(pieces: &[&[u8]], options: ReadOptions) -> Read {
+    let mut response = Response::new(options);
     for piece in pieces {
         response.feed(piece).map_err(|f| f.reason().unwrap())?;
     }
@@ -25,7 +25,7 @@ fn read(pieces: &[&[u8]], wanted: ReadOptions) -> Read {
 }
 
 fn whole(text: &str) -> Read {
-    read(&[text.as_bytes()], WANTED)
+    read(&[text.as_bytes()], OPTIONS)
 }
 
 fn complete(status: u16, body: &str) -> Read {
@@ -33,7 +33,7 @@ fn complete(status: u16, body: &str) -> Read {
 }
 
 #[test]
-fn a_body_ends_where_its_framing_says() {
+fn every_framing_delimits_the_body() {
     let chunks = "HTTP/1.1 200 OK\r\nTransfer-Encoding: gzip, chunked\r\n\r\n4;a=b\r\nrust\r\n1\r\n!\r\n0\r\nX: y\r\n\r\n";
     assert_eq!(whole(chunks), complete(200, "rust!"));
     assert_eq!(
@@ -51,14 +51,14 @@ fn a_body_ends_where_its_framing_says() {
     );
     let head = ReadOptions {
         bodiless: true,
-        ..WANTED
+        ..OPTIONS
     };
-    let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 99999999\r\n\r\n";
-    assert_eq!(read(&[answer], head), complete(200, ""));
+    let response_text = b"HTTP/1.1 200 OK\r\nContent-Length: 99999999\r\n\r\n";
+    assert_eq!(read(&[response_text], head), complete(200, ""));
 }
 
 #[test]
-fn servers_that_save_bytes_are_understood() {
+fn abbreviated_syntax_is_accepted() {
     assert_eq!(
         whole("HTTP/1.1 200\r\nContent-Length: 1\r\n\r\nx"),
         complete(200, "x")
@@ -76,15 +76,15 @@ fn servers_that_save_bytes_are_understood() {
 }
 
 #[test]
-fn a_head_with_odd_bytes_or_a_later_version_is_read_all_the_same() {
+fn control_bytes_and_later_versions_are_accepted() {
     for odd in ["X: a\0b", "X: a\rb", "X: a"] {
-        let answer = format!("HTTP/1.2 200 OK\r\n{odd}\r\nContent-Length: 1\r\n\r\nx");
-        assert_eq!(whole(&answer), complete(200, "x"));
+        let response_text = format!("HTTP/1.2 200 OK\r\n{odd}\r\nContent-Length: 1\r\n\r\nx");
+        assert_eq!(whole(&response_text), complete(200, "x"));
     }
 }
 
 #[test]
-fn what_a_length_says_is_ignored_where_it_decides_nothing() {
+fn an_unused_content_length_is_ignored() {
     for length in ["x", "1\r\nContent-Length: 2", "-1"] {
         let empty = format!("HTTP/1.1 204 No Content\r\nContent-Length: {length}\r\n\r\n");
         assert_eq!(whole(&empty), complete(204, ""));
@@ -96,15 +96,15 @@ fn what_a_length_says_is_ignored_where_it_decides_nothing() {
 }
 
 #[test]
-fn a_folded_header_is_one() {
-    let answer = "HTTP/1.1 200 OK\r\n X-First: a\r\nTransfer-Encoding:\r\n chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
-    assert_eq!(whole(answer), complete(200, "x"));
+fn folded_headers_are_accepted() {
+    let response_text = "HTTP/1.1 200 OK\r\n X-First: a\r\nTransfer-Encoding:\r\n chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
+    assert_eq!(whole(response_text), complete(200, "x"));
 }
 
 #[test]
-fn an_answer_is_enough_when_nobody_looks_at_its_long_or_endless_body() {
+fn an_unneeded_long_body_can_be_skipped() {
     let enough = |body: Body, text: &str| {
-        let mut response = Response::new(ReadOptions { body, ..WANTED });
+        let mut response = Response::new(ReadOptions { body, ..OPTIONS });
         response
             .feed(text.as_bytes())
             .map(|_| response.can_skip_rest())
@@ -131,15 +131,15 @@ fn an_answer_is_enough_when_nobody_looks_at_its_long_or_endless_body() {
 }
 
 #[test]
-fn interim_answers_are_skipped() {
-    let answer = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
-    assert_eq!(whole(answer), complete(200, ""));
+fn interim_responses_are_skipped() {
+    let response_text = "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+    assert_eq!(whole(response_text), complete(200, ""));
     let endless = "HTTP/1.1 100 Continue\r\n\r\n".repeat(12_000);
     assert_eq!(whole(&endless), Err(Reason::TooLarge));
 }
 
 #[test]
-fn what_is_not_http_is_refused_at_its_first_bytes() {
+fn other_protocols_are_rejected_at_their_first_bytes() {
     assert_eq!(whole("SSH-2.0-OpenSSH_9.6\r\n"), Err(Reason::NotHttp));
     assert_eq!(whole("\r\nHTTP/1.1 200 OK\r\n\r\n"), Err(Reason::NotHttp));
     assert_eq!(whole("HTTP/1.1 2x0 OK\r\n\r\n"), Err(Reason::NotHttp));
@@ -161,7 +161,7 @@ fn what_is_not_http_is_refused_at_its_first_bytes() {
 }
 
 #[test]
-fn nothing_is_longer_than_its_limit() {
+fn size_limits_are_enforced() {
     let declared = "HTTP/1.1 200 OK\r\nContent-Length: 1001\r\n\r\n";
     assert_eq!(whole(declared), Err(Reason::TooLarge));
     let until_close = format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(1_001));
@@ -180,9 +180,9 @@ fn nothing_is_longer_than_its_limit() {
 }
 
 #[test]
-fn a_close_before_the_end_is_early_and_after_the_end_is_not() {
+fn only_a_close_before_the_end_is_an_error() {
     let ended = |text: &str| {
-        let mut response = Response::new(WANTED);
+        let mut response = Response::new(OPTIONS);
         response.feed(text.as_bytes()).unwrap();
         response.end().map_err(|f| f.reason().unwrap())
     };
@@ -202,7 +202,7 @@ fn a_close_before_the_end_is_early_and_after_the_end_is_not() {
 #[test]
 fn a_connection_is_reusable_only_after_a_clean_end() {
     let reusable = |text: &str| {
-        let mut response = Response::new(WANTED);
+        let mut response = Response::new(OPTIONS);
         response.feed(text.as_bytes()).unwrap();
         response.is_reusable()
     };
@@ -218,8 +218,8 @@ fn a_connection_is_reusable_only_after_a_clean_end() {
     assert!(!reusable("HTTP/1.1 200 OK\r\n\r\nx"));
 }
 
-/// Answers of every framing, some of them wrong.
-fn answers() -> impl Strategy<Value = Vec<u8>> {
+/// Responses with every framing, some of them invalid.
+fn responses() -> impl Strategy<Value = Vec<u8>> {
     let valid = prop::sample::select(vec![
         "HTTP/1.1 200 OK\r\nContent-Length: 12\r\n\r\nhello, world",
         "HTTP/1.1 100 C\r\n\r\nHTTP/1.1 200\nContent-Length: 3\n\nabc",
@@ -249,8 +249,8 @@ fn answers() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_parser_panic_and_pieces_do_not_matter(
-        bytes in answers(),
+    fn the_parser_never_panics_and_splitting_does_not_matter(
+        bytes in responses(),
         cuts in prop::collection::vec(any::<prop::sample::Index>(), 0..12),
     ) {
         let mut at: Vec<usize> = cuts.iter().map(|cut| cut.index(bytes.len() + 1)).collect();
@@ -263,8 +263,8 @@ proptest! {
         }
         pieces.push(&bytes[from..]);
         let single: Vec<&[u8]> = bytes.chunks(1).collect();
-        let expected = read(&[&bytes], WANTED);
-        prop_assert_eq!(read(&pieces, WANTED), expected.clone());
-        prop_assert_eq!(read(&single, WANTED), expected);
+        let expected = read(&[&bytes], OPTIONS);
+        prop_assert_eq!(read(&pieces, OPTIONS), expected.clone());
+        prop_assert_eq!(read(&single, OPTIONS), expected);
     }
 }

@@ -1,4 +1,4 @@
-//! Kept connections: used again, and replaced without a failure when the server ends them.
+//! Keep-alive connections are reused, and replaced without a failure when the server closes them.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use crate::http::Http;
 use crate::tests::servers::{get, hear, ok, serve};
 use crate::tests::worker::Crew;
 
-/// A server that answers `most` requests per connection and counts connections.
-fn patient(most: usize, extra: &'static str) -> (Http, Arc<AtomicUsize>) {
+/// A server that serves `most` requests per connection and counts connections.
+fn keep_alive_server(most: usize, extra: &'static str) -> (Http, Arc<AtomicUsize>) {
     let connections = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&connections);
     let address = serve(move |mut stream| {
@@ -24,7 +24,7 @@ fn patient(most: usize, extra: &'static str) -> (Http, Arc<AtomicUsize>) {
             let _ = stream.write_all(ok("hi").as_bytes());
             let _ = stream.write_all(extra.as_bytes());
         }
-        // Takes one more request and closes without a word, as a server does that is just going.
+        // Reads one more request and closes, like a server whose idle timeout has just expired.
         hear(&mut stream);
     });
     let mut http = get(address);
@@ -40,9 +40,9 @@ fn rounds(crew: &Crew, http: &Http, count: usize) -> Vec<Finished> {
 }
 
 #[test]
-fn a_kept_connection_serves_check_after_check() {
+fn an_idle_connection_is_reused() {
     let crew = Crew::of(2);
-    let (http, connections) = patient(100, "");
+    let (http, connections) = keep_alive_server(100, "");
     let finished = rounds(&crew, &http, 10);
     assert!(
         finished
@@ -58,9 +58,9 @@ fn a_kept_connection_serves_check_after_check() {
 }
 
 #[test]
-fn a_kept_connection_that_the_server_ends_is_replaced_without_a_failure() {
+fn a_closed_idle_connection_causes_no_failure() {
     let crew = Crew::of(1);
-    let (http, connections) = patient(3, "");
+    let (http, connections) = keep_alive_server(3, "");
     let finished = rounds(&crew, &http, 10);
     assert!(
         finished
@@ -72,7 +72,7 @@ fn a_kept_connection_that_the_server_ends_is_replaced_without_a_failure() {
 }
 
 #[test]
-fn a_kept_connection_that_dies_in_silence_costs_no_failure() {
+fn a_dropped_idle_connection_causes_no_failure() {
     let crew = Crew::of(1);
     let connections = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&connections);
@@ -82,7 +82,7 @@ fn a_kept_connection_that_dies_in_silence_costs_no_failure() {
             hear(&mut stream);
             let _ = stream.write_all(ok("hi").as_bytes());
         }
-        // Neither closed nor answered, as if a firewall had forgotten it.
+        // Stays open without responding, as if a firewall had dropped the connection.
         std::thread::sleep(std::time::Duration::from_secs(60));
     });
     let mut http = get(address);
@@ -96,11 +96,11 @@ fn a_kept_connection_that_dies_in_silence_costs_no_failure() {
 }
 
 #[test]
-fn what_must_not_be_sent_twice_goes_over_fresh_connections() {
+fn non_idempotent_requests_use_new_connections() {
     let crew = Crew::of(1);
     let requests = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&requests);
-    // Every connection takes a second request and closes without a word.
+    // Every connection reads a second request and closes without a response.
     let address = serve(move |mut stream| {
         for answer in [ok("hi"), String::new()] {
             if !hear(&mut stream).is_empty() {
@@ -121,9 +121,9 @@ fn what_must_not_be_sent_twice_goes_over_fresh_connections() {
 }
 
 #[test]
-fn a_connection_that_says_too_much_is_not_used_again() {
+fn a_connection_with_surplus_data_is_not_reused() {
     let crew = Crew::of(1);
-    let (http, connections) = patient(100, "and another thing");
+    let (http, connections) = keep_alive_server(100, "and another thing");
     let finished = rounds(&crew, &http, 3);
     assert!(
         finished
@@ -135,9 +135,9 @@ fn a_connection_that_says_too_much_is_not_used_again() {
 }
 
 #[test]
-fn a_changed_target_and_a_forgotten_slot_begin_anew() {
+fn a_changed_or_removed_target_gets_a_new_connection() {
     let crew = Crew::of(1);
-    let (http, connections) = patient(100, "");
+    let (http, connections) = keep_alive_server(100, "");
     rounds(&crew, &http, 2);
     rounds(&crew, &http, 2);
     assert_eq!(connections.load(Ordering::SeqCst), 2, "prepared anew");

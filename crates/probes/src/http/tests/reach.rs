@@ -1,4 +1,4 @@
-//! Names with several addresses, some of which do not answer.
+//! Names with several addresses, some of which fail.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::http::Http;
 use crate::tests::servers::{ask_http, ask_prepared, assert_failed, hear, ok, prepared, serve};
 use crate::{Probe, Shared};
 
-/// Asks `shop.test` at a port that is served at `served`, and at no other address.
+/// Checks `shop.test` on a port that is open only at `served`.
 fn ask(addresses: &[&str], served: &str) -> health::Outcome {
     let listener = TcpListener::bind(format!("{served}:0")).unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -31,7 +31,7 @@ fn ask(addresses: &[&str], served: &str) -> health::Outcome {
 }
 
 #[test]
-fn the_next_address_is_tried_where_one_refuses_and_the_outcome_names_both() {
+fn the_next_address_is_tried_after_a_refusal() {
     let outcome = ask(&["127.0.0.2", "127.0.0.3"], "127.0.0.3");
     assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
     assert_eq!(outcome.address, "127.0.0.3".parse().ok());
@@ -46,7 +46,7 @@ fn the_other_family_is_tried_too() {
 }
 
 #[test]
-fn where_all_refuse_all_are_named() {
+fn every_refusing_address_is_reported() {
     let outcome = ask(&["127.0.0.2", "127.0.0.3"], "127.0.0.4");
     assert_failed(&outcome, Reason::Refused, "127.0.0.2:");
     assert_failed(&outcome, Reason::Refused, "; refused: 127.0.0.3:");

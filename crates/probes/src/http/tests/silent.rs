@@ -1,4 +1,4 @@
-//! Peers that say nothing, or nothing more: the timeout names the phase.
+//! Servers that stall. The timeout names the phase.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -13,7 +13,7 @@ use crate::Probe;
 use crate::http::Http;
 use crate::tests::servers::{ask, assert_failed, hear, serve};
 
-fn impatient(url: &str) -> health::Outcome {
+fn check_briefly(url: &str) -> health::Outcome {
     let mut http = Http::get(url);
     http.tls = Tls {
         verify: false,
@@ -37,7 +37,7 @@ fn a_full_backlog_times_out_in_connect() {
     let _held: Vec<TcpStream> = (0..4)
         .filter_map(|_| TcpStream::connect_timeout(&address, Duration::from_millis(100)).ok())
         .collect();
-    let outcome = impatient(&format!("http://{address}/"));
+    let outcome = check_briefly(&format!("http://{address}/"));
     assert_failed(
         &outcome,
         Reason::Timeout(Phase::Connect),
@@ -46,16 +46,16 @@ fn a_full_backlog_times_out_in_connect() {
 }
 
 #[test]
-fn a_peer_that_never_shakes_hands_times_out_in_tls() {
+fn a_stalled_handshake_times_out_in_tls() {
     let address = serve(hold);
-    let outcome = impatient(&format!("https://{address}/"));
+    let outcome = check_briefly(&format!("https://{address}/"));
     assert_failed(&outcome, Reason::Timeout(Phase::Tls), "after 300ms");
 }
 
 #[test]
-fn a_peer_that_never_answers_times_out_in_processing() {
+fn a_missing_response_times_out_in_processing() {
     let address = serve(hold);
-    let outcome = impatient(&format!("http://{address}/"));
+    let outcome = check_briefly(&format!("http://{address}/"));
     assert_failed(&outcome, Reason::Timeout(Phase::Processing), "after 300ms");
 }
 
@@ -68,7 +68,7 @@ fn a_body_that_trickles_times_out_in_transfer() {
             thread::sleep(Duration::from_millis(50));
         }
     });
-    let outcome = impatient(&format!("http://{address}/"));
+    let outcome = check_briefly(&format!("http://{address}/"));
     assert_failed(&outcome, Reason::Timeout(Phase::Transfer), "after 300ms");
     assert_eq!(outcome.http_status, Some(200));
 }

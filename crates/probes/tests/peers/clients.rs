@@ -1,4 +1,4 @@
-//! Three ways to ask the same servers the same: is the status good, and does the body say `ready`?
+//! The clients that are compared. Each checks for a 2xx status and for `ready` in the body.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,43 +18,43 @@ use roundsman_probes::http::{BodyRule, Http};
 use roundsman_probes::{Shared, prepare, probe_once};
 use tempfile::NamedTempFile;
 
-use crate::stand::Stand;
+use crate::fixture::Fixture;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What one asker says of one server.
-pub(crate) struct Asked {
-    /// If only the status counts.
+/// The results of one client for one server.
+pub(crate) struct Results {
+    /// The result of checking only the status.
     pub(crate) status: Verdict,
-    /// If the body counts, too.
+    /// The result of also checking the body.
     pub(crate) body: Verdict,
 }
 
 #[derive(Default)]
 pub(crate) struct Verdict {
     pub(crate) passed: bool,
-    words: String,
-    /// What is measured besides, but for times.
-    pub(crate) figures: BTreeMap<String, f64>,
+    detail: String,
+    /// The reported metrics, except for durations.
+    pub(crate) metrics: BTreeMap<String, f64>,
 }
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = if self.passed { "passes" } else { "fails" };
-        write!(f, "{verdict} ({})", self.words)
+        write!(f, "{verdict} ({})", self.detail)
     }
 }
 
-pub(crate) fn roundsman(stand: &Stand) -> Vec<Asked> {
+pub(crate) fn roundsman(fixture: &Fixture) -> Vec<Results> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build().expect("a runtime can be made");
     let shared = Shared::new();
-    let ask = |url: &str, body: &[BodyRule]| {
+    let probe = |url: &str, body: &[BodyRule]| {
         let mut http = Http::get(url);
         http.expect.body = body.into();
         if url.starts_with("https") {
             http.tls = Tls {
-                ca_file: stand.ca.path().to_str().map(Box::from),
+                ca_file: fixture.ca.path().to_str().map(Box::from),
                 ..Tls::default()
             };
         }
@@ -75,57 +75,57 @@ pub(crate) fn roundsman(stand: &Stand) -> Vec<Asked> {
         let outcome = runtime.block_on(probe_once(&prepared, &shared, TIMEOUT));
         Verdict {
             passed: outcome.finding == Finding::Passed,
-            words: format!("{:?} {:?}", outcome.finding, outcome.detail),
+            detail: format!("{:?} {:?}", outcome.finding, outcome.detail),
             ..Verdict::default()
         }
     };
     let ready = [BodyRule::Matches("ready".into())];
-    let asked = stand.urls.iter().map(|url| Asked {
-        status: ask(url, &[]),
-        body: ask(url, &ready),
+    let results = fixture.urls.iter().map(|url| Results {
+        status: probe(url, &[]),
+        body: probe(url, &ready),
     });
-    asked.collect()
+    results.collect()
 }
 
-/// One process for each: curl 7.88 gives up on all URLs that follow some answers.
-pub(crate) fn curl(stand: &Stand, program: &Path) -> Vec<Asked> {
+/// Runs one process per URL, because after some responses curl 7.88 fails all later URLs.
+pub(crate) fn curl(fixture: &Fixture, program: &Path) -> Vec<Results> {
     let folder = tempfile::tempdir().expect("a folder can be made");
     let file = folder.path().join("body");
-    let ask = |url: &String| {
+    let probe = |url: &String| {
         let output = Command::new(program)
-            // Whatever this machine's user likes, and whatever proxy it has.
+            // Ignore the user's curl configuration and proxy settings.
             .args(["--disable", "--noproxy", "*", "--silent", "--compressed"])
             .args(["--location", "--max-redirs", "10", "--max-time", "3"])
             .args(["--cookie", "", "--write-out", "%{exitcode} %{http_code}"])
             .arg("--cacert")
-            .arg(stand.ca.path())
+            .arg(fixture.ca.path())
             .arg("--output")
             .arg(&file)
             .arg(url)
             .output();
-        let words = output.expect("curl runs").stdout;
-        let words = String::from_utf8_lossy(&words).into_owned();
+        let detail = output.expect("curl runs").stdout;
+        let detail = String::from_utf8_lossy(&detail).into_owned();
         let body = fs::read(&file).unwrap_or_default();
         let _ = fs::remove_file(&file);
-        let is_good = words.starts_with("0 2");
-        let says_ready = body.windows(5).any(|part| part == b"ready");
+        let is_good = detail.starts_with("0 2");
+        let has_ready = body.windows(5).any(|part| part == b"ready");
         let verdict = |passed| Verdict {
             passed,
-            words: words.clone(),
+            detail: detail.clone(),
             ..Verdict::default()
         };
-        Asked {
+        Results {
             status: verdict(is_good),
-            body: verdict(is_good && says_ready),
+            body: verdict(is_good && has_ready),
         }
     };
-    stand.urls.iter().map(ask).collect()
+    fixture.urls.iter().map(probe).collect()
 }
 
-/// The exporter under test, ended with it.
-struct Peer(Child);
+/// Kills the exporter when dropped.
+struct ExporterProcess(Child);
 
-impl Drop for Peer {
+impl Drop for ExporterProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -133,9 +133,9 @@ impl Drop for Peer {
 }
 
 /// A module for the status, and one for the body.
-pub(crate) fn modules(stand: &Stand) -> NamedTempFile {
+pub(crate) fn modules(fixture: &Fixture) -> NamedTempFile {
     let mut modules = NamedTempFile::new().expect("a file can be made");
-    let ca = stand.ca.path().display();
+    let ca = fixture.ca.path().display();
     let module = |name: &str, rule: &str| {
         format!(
             "  {name}:\n    prober: http\n    timeout: 3s\n    http:\n      preferred_ip_protocol: ip4\n      tls_config: {{ ca_file: {ca} }}\n{rule}"
@@ -149,30 +149,30 @@ pub(crate) fn modules(stand: &Stand) -> NamedTempFile {
     modules
 }
 
-/// The same modules, asked by roundsman in the exporter's place.
-pub(crate) fn stand_in(stand: &Stand, modules: &NamedTempFile) -> Vec<Asked> {
+/// Runs the same modules through roundsman's `/probe`.
+pub(crate) fn probe_endpoint(fixture: &Fixture, modules: &NamedTempFile) -> Vec<Results> {
     let modules = roundsman_probes::blackbox::modules::read(&modules.path().display().to_string())
         .expect("it is valid");
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build().expect("a runtime can be made");
     let exporter = Exporter::default();
-    let ask = |module: &str, url: &str| {
-        let wish = ProbeRequest::new(&modules, module, url, &[]).expect("the module is there");
-        let found = runtime.block_on(exporter.probe(wish));
-        let found = found.expect("there is room for it");
+    let probe = |module: &str, url: &str| {
+        let request = ProbeRequest::new(&modules, module, url, &[]).expect("the module is there");
+        let found = runtime.block_on(exporter.probe(request));
+        let found = found.expect("the queue is not full");
         Verdict {
-            words: found.log.join("; "),
+            detail: found.log.join("; "),
             ..measured(&found.metrics)
         }
     };
-    let asked = stand.urls.iter().map(|url| Asked {
-        status: ask("status", url),
-        body: ask("body", url),
+    let results = fixture.urls.iter().map(|url| Results {
+        status: probe("status", url),
+        body: probe("body", url),
     });
-    asked.collect()
+    results.collect()
 }
 
-pub(crate) fn blackbox(stand: &Stand, modules: &NamedTempFile, program: &Path) -> Vec<Asked> {
+pub(crate) fn blackbox(fixture: &Fixture, modules: &NamedTempFile, program: &Path) -> Vec<Results> {
     let port = TcpListener::bind("127.0.0.1:0").and_then(|l| l.local_addr());
     let address = format!(
         "127.0.0.1:{}",
@@ -183,7 +183,7 @@ pub(crate) fn blackbox(stand: &Stand, modules: &NamedTempFile, program: &Path) -
         .arg(format!("--web.listen-address={address}"))
         .stderr(Stdio::null())
         .spawn();
-    let _exporter = Peer(child.expect("the exporter runs"));
+    let _exporter = ExporterProcess(child.expect("the exporter runs"));
     let begin = Instant::now();
     while TcpStream::connect(&address).is_err() {
         assert!(
@@ -192,50 +192,54 @@ pub(crate) fn blackbox(stand: &Stand, modules: &NamedTempFile, program: &Path) -
         );
         std::thread::sleep(Duration::from_millis(20));
     }
-    let ask = |module: &str, url: &str| {
-        let answer = get(
+    let probe = |module: &str, url: &str| {
+        let response = get(
             &address,
             &format!("/probe?debug=true&module={module}&target={url}"),
         );
         Verdict {
-            words: said(&answer),
-            ..measured(&answer)
+            detail: logged_errors(&response),
+            ..measured(&response)
         }
     };
-    let asked = stand.urls.iter().map(|url| Asked {
-        status: ask("status", url),
-        body: ask("body", url),
+    let results = fixture.urls.iter().map(|url| Results {
+        status: probe("status", url),
+        body: probe("body", url),
     });
-    asked.collect()
+    results.collect()
 }
 
 fn get(address: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the exporter listens");
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).expect("it hears");
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).expect("it answers");
-    String::from_utf8_lossy(&answer).into_owned()
+    stream
+        .write_all(request.as_bytes())
+        .expect("the request is sent");
+    let mut response = Vec::new();
+    stream
+        .read_to_end(&mut response)
+        .expect("the exporter responds");
+    String::from_utf8_lossy(&response).into_owned()
 }
 
-fn measured(answer: &str) -> Verdict {
-    let lines = answer.lines().filter(|line| line.starts_with("probe_"));
+fn measured(response: &str) -> Verdict {
+    let lines = response.lines().filter(|line| line.starts_with("probe_"));
     let lines = lines.filter(|line| !line.contains("duration_") && !line.contains("lookup_"));
-    let figures = lines.filter_map(|line| {
+    let metrics = lines.filter_map(|line| {
         let (name, value) = line.rsplit_once(' ')?;
         Some((name.to_owned(), value.parse().ok()?))
     });
-    let figures: BTreeMap<String, f64> = figures.collect();
+    let metrics: BTreeMap<String, f64> = metrics.collect();
     Verdict {
-        passed: figures.get("probe_success") == Some(&1.0),
-        words: String::new(),
-        figures,
+        passed: metrics.get("probe_success") == Some(&1.0),
+        detail: String::new(),
+        metrics,
     }
 }
 
-/// The exporter's own words on what went wrong.
-fn said(answer: &str) -> String {
-    let wrong = answer
+/// The errors in the exporter's debug log.
+fn logged_errors(response: &str) -> String {
+    let wrong = response
         .lines()
         .filter(|line| line.contains("level=error") || line.contains("status code"));
     wrong

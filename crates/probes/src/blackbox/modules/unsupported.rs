@@ -1,7 +1,7 @@
-//! Keys that releases of blackbox_exporter after 0.23 know.
+//! Keys that were added to blackbox_exporter after 0.23.
 //!
-//! At rest they change nothing. A module that really uses one would give wrong verdicts here, so
-//! that `/probe` refuses it, and all others of the file go on working.
+//! Their default values change nothing. A module that uses one would give wrong results, so
+//! `/probe` rejects that module. The other modules in the file still work.
 
 use config_reader::error::Position;
 use config_reader::yaml::{Kind, Node};
@@ -34,7 +34,7 @@ const KEYS: [&str; 23] = [
     "credentials_ref",
 ];
 
-/// Takes such keys out of a module; those that are used, with their place.
+/// Removes these keys from a module. Returns those with a non-default value, and their positions.
 pub(crate) fn take(node: &mut Node<'_>) -> Vec<(Position, String)> {
     let mut used = Vec::new();
     let Kind::Map(sections) = &mut node.kind else {
@@ -52,7 +52,7 @@ fn take_in(section: &mut Node<'_>, used: &mut Vec<(Position, String)>) {
     };
     pairs.retain(|(key, value)| {
         let is_newer = KEYS.contains(&&*key.text);
-        if is_newer && !is_at_rest(value) {
+        if is_newer && !is_default(value) {
             used.push((key.at, key.text.to_string()));
         }
         !is_newer
@@ -70,7 +70,7 @@ fn take_in(section: &mut Node<'_>, used: &mut Vec<(Position, String)>) {
     }
 }
 
-fn is_at_rest(value: &Node<'_>) -> bool {
+fn is_default(value: &Node<'_>) -> bool {
     let is_off = matches!(&value.kind, Kind::Scalar { text, .. } if matches!(&**text, "false" | "no" | "off"));
     is_off || is_bare(value)
 }
@@ -80,7 +80,7 @@ mod tests {
     use crate::blackbox::modules::parse;
 
     #[test]
-    fn a_newer_key_costs_only_the_module_that_uses_it() {
+    fn an_unsupported_key_disables_only_its_module() {
         let lacks = |module: &str| {
             let text = format!("modules: {{ one: {module}, two: {{ prober: icmp }} }}");
             let modules = parse("m.yml", text).unwrap_or_else(|errors| panic!("{errors:?}"));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_refused() {
+    fn a_misspelled_key_is_rejected() {
         let text = "modules: { one: { prober: http, http: { enable_htpt3: true } } }";
         assert!(parse("m.yml", text.to_owned()).is_err());
     }

@@ -1,4 +1,4 @@
-//! What stands between this node and a target: a proxy, and whoever gives out tokens.
+//! The proxy and OAuth 2.0 settings of the `http` section.
 
 use config_reader::decode::{Decoder, Fields};
 use config_reader::yaml::Kind;
@@ -27,8 +27,8 @@ pub(crate) fn proxy(
         return None;
     }
     if !url.starts_with("http://") {
-        let message =
-            "a 'proxy_url' must begin with http:// in this version: probes with this module fail";
+        let message = "a 'proxy_url' that does not start with http:// is not in this version; \
+                 probes with this module may fail";
         warnings.push((node.at, message.to_owned()));
     }
     let mut connect_headers = Vec::new();
@@ -52,7 +52,7 @@ pub(crate) fn proxy(
     })
 }
 
-pub(crate) fn token(
+pub(crate) fn oauth(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
     warnings: &mut Vec<Warning>,
@@ -73,15 +73,15 @@ pub(crate) fn token(
     let tls = tls(decoder, &mut inner);
     let proxy = inner.take("proxy_url").filter(|node| !is_bare(node));
     if let Some(proxy) = proxy {
-        let message =
-            "a 'proxy_url' in 'oauth2' is not in this version: the token is asked for without";
+        let message = "'proxy_url' in 'oauth2' is not in this version; the token is requested \
+                 without a proxy";
         warnings.push((proxy.at, message.to_owned()));
     }
     inner.finish(decoder, &[]);
     let Some(secret) = secret.filter(|_| !client.is_empty() && !url.is_empty()) else {
         decoder.error(
             at,
-            "'oauth2' needs a 'client_id', a secret and a 'token_url'",
+            "'oauth2' requires 'client_id', 'token_url' and a client secret",
         );
         return None;
     };

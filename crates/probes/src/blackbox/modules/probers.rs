@@ -1,4 +1,4 @@
-//! The parts of a module beside `http` and `dns`.
+//! The `tcp`, `icmp` and `grpc` sections of a module.
 
 use config_reader::decode::{Decoder, Fields};
 use config_reader::yaml::Node;
@@ -7,7 +7,7 @@ use super::http::{ip_protocol, tls};
 use super::values::{boolean, integer, list, regex, text, text_of};
 use super::{GrpcModule, IcmpModule, QueryResponse, TcpModule, Warning, is_bare};
 
-/// No packet carries more.
+/// The largest payload of an IPv4 echo request.
 const PAYLOAD_MAX: u32 = 65_507;
 
 pub(crate) fn tcp(
@@ -20,7 +20,7 @@ pub(crate) fn tcp(
     };
     let mut dialogue = Vec::new();
     for node in list(decoder, &mut fields, "query_response") {
-        dialogue.extend(exchange(decoder, node, warnings));
+        dialogue.extend(query_response(decoder, node, warnings));
     }
     ignored(&mut fields, &["source_ip_address"], warnings);
     let module = TcpModule {
@@ -33,7 +33,7 @@ pub(crate) fn tcp(
     module
 }
 
-fn exchange(
+fn query_response(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,
     warnings: &mut Vec<Warning>,
@@ -49,25 +49,25 @@ fn exchange(
     if let (Some(node), Some(text)) = (&expected, &written)
         && text.starts_with("^+")
     {
-        let message = "'^+' repeats the beginning of a line and finds no '+'; write '^\\+'";
+        let message = "'^+' repeats the start of the line instead of matching '+'; use '^\\+'";
         warnings.push((node.at, message.to_owned()));
     }
     let is_given = written.is_some_and(|text| !text.is_empty());
     let expect = expected.filter(|_| is_given);
-    let exchange = QueryResponse {
+    let query_response = QueryResponse {
         expect: expect.and_then(|node| regex(decoder, "expect", &node)),
         send: text(decoder, &mut fields, "send"),
         starts_tls: boolean(decoder, &mut fields, "starttls").unwrap_or(false),
     };
     fields.finish(decoder, &[]);
-    Some(exchange)
+    Some(query_response)
 }
 
-/// Warns of keys that this program takes and does not do.
+/// Warns about keys that are accepted but have no effect.
 pub(crate) fn ignored(fields: &mut Fields<'_>, keys: &[&'static str], warnings: &mut Vec<Warning>) {
     for key in keys {
         if let Some(node) = fields.take(key).filter(|node| !is_bare(node)) {
-            let message = format!("'{key}' is not in this version: probes go on without it");
+            let message = format!("'{key}' is not in this version and has no effect");
             warnings.push((node.at, message));
         }
     }

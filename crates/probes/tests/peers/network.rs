@@ -1,4 +1,4 @@
-//! The test's own network: loopback and a name server, and no way out of it.
+//! An isolated network with only loopback and a name server.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
@@ -19,21 +19,21 @@ pub(crate) fn prepare() {
         if !server.is_loopback() {
             ip(&["address", "add", &server.to_string(), "dev", "lo"]);
         }
-        let socket = UdpSocket::bind((server, 53)).expect("nobody else is here");
+        let socket = UdpSocket::bind((server, 53)).expect("the port is free in this namespace");
         thread::spawn(move || serve(&socket));
     }
 }
 
-fn ip(words: &[&str]) {
-    let status = Command::new("ip").args(words).status();
-    assert!(status.expect("ip starts").success(), "ip {words:?}");
+fn ip(args: &[&str]) {
+    let status = Command::new("ip").args(args).status();
+    assert!(status.expect("ip starts").success(), "ip {args:?}");
 }
 
 fn serve(socket: &UdpSocket) {
-    let mut room = [0; 1_500];
-    while let Ok((length, from)) = socket.recv_from(&mut room) {
-        if let Some(answer) = answer(&room[..length]) {
-            let _ = socket.send_to(&answer, from);
+    let mut buffer = [0; 1_500];
+    while let Ok((length, from)) = socket.recv_from(&mut buffer) {
+        if let Some(response) = response(&buffer[..length]) {
+            let _ = socket.send_to(&response, from);
         }
     }
 }
@@ -41,7 +41,7 @@ fn serve(socket: &UdpSocket) {
 const A: u16 = 1;
 const CNAME: u16 = 5;
 
-/// What the name server says: a code, and the addresses.
+/// The response code and the addresses for `name`.
 fn known(name: &str) -> (u8, &'static [[u8; 4]]) {
     match name {
         "good.test" | "under_score.test" | "alias.test" | "a.b.c.d.e.f.test" => {
@@ -56,7 +56,7 @@ fn known(name: &str) -> (u8, &'static [[u8; 4]]) {
     }
 }
 
-fn answer(query: &[u8]) -> Option<Vec<u8>> {
+fn response(query: &[u8]) -> Option<Vec<u8>> {
     let mut name = String::new();
     let mut at = 12;
     while let Some(&length @ 1..) = query.get(at) {
@@ -69,7 +69,7 @@ fn answer(query: &[u8]) -> Option<Vec<u8>> {
     let kind = u16::from_be_bytes([query[at + 1], query[at + 2]]);
     let (code, addresses) = known(name.trim_end_matches('.'));
     let mut records = Vec::new();
-    // Every record is about the name in the question, but for what an alias stands for.
+    // Records belong to the queried name, except those of an alias's target.
     let mut owner = vec![0xc0, 12];
     if name == "alias.test." {
         let target = b"\x04good\x04test\0";
@@ -80,11 +80,11 @@ fn answer(query: &[u8]) -> Option<Vec<u8>> {
         records.extend(addresses.iter().map(|ip| record(&owner, A, ip)));
     }
     let count = u8::try_from(records.len()).ok()?;
-    let mut answer = query[..2].to_vec();
-    answer.extend([0x81, 0x80 | code, 0, 1, 0, count, 0, 0, 0, 0]);
-    answer.extend_from_slice(question);
-    answer.extend(records.concat());
-    Some(answer)
+    let mut response = query[..2].to_vec();
+    response.extend([0x81, 0x80 | code, 0, 1, 0, count, 0, 0, 0, 0]);
+    response.extend_from_slice(question);
+    response.extend(records.concat());
+    Some(response)
 }
 
 fn record(owner: &[u8], kind: u16, data: &[u8]) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! Servers on loopback that answer by the byte.
+//! Loopback servers that send exact bytes.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -14,51 +14,51 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use socket2::SockRef;
 use tempfile::NamedTempFile;
 
-/// What a server says to a request's path and headers.
-pub(crate) type Answer = Box<dyn Fn(&str) -> Vec<u8> + Send + Sync>;
+/// Maps a request head to a response.
+pub(crate) type Handler = Box<dyn Fn(&str) -> Vec<u8> + Send + Sync>;
 
-/// How a server leaves.
+/// How a server ends a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Close,
-    /// By a reset, once everything has arrived.
+    /// With a reset, after the response has been delivered.
     Reset,
-    /// Not before the client does.
+    /// It waits for the client to close.
     Hold,
 }
 
-/// The certificate that a server shows.
+/// The certificate that a server presents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Shown {
+pub(crate) enum Certificate {
     /// None: plain HTTP.
     Nothing,
     Good,
     Expired,
     NotYetValid,
     OtherName,
-    /// Signed by nobody that anybody trusts.
-    Stranger,
+    /// Signed by an untrusted CA.
+    Untrusted,
 }
 
 /// One server.
 pub(crate) struct Server {
     pub(crate) name: String,
-    /// As it stands in the URL.
+    /// The host in the URL.
     pub(crate) host: &'static str,
-    pub(crate) shown: Shown,
-    pub(crate) answer: Answer,
+    pub(crate) certificate: Certificate,
+    pub(crate) response: Handler,
     pub(crate) end: End,
 }
 
 /// All servers, listening until the test ends.
-pub(crate) struct Stand {
+pub(crate) struct Fixture {
     pub(crate) names: Vec<String>,
     pub(crate) urls: Vec<String>,
-    /// The authority that good certificates are from.
+    /// The trusted CA certificate.
     pub(crate) ca: NamedTempFile,
 }
 
-impl Stand {
+impl Fixture {
     pub(crate) fn open(servers: Vec<Server>) -> Self {
         let authority = Authority::new();
         let mut ca = NamedTempFile::new().expect("a file can be made");
@@ -66,7 +66,7 @@ impl Stand {
             .expect("it can be written");
         let (mut names, mut urls) = (Vec::new(), Vec::new());
         for server in servers {
-            let tls = authority.config(server.shown);
+            let tls = authority.config(server.certificate);
             let scheme = if tls.is_some() { "https" } else { "http" };
             let bound = if server.host == "[::1]" {
                 "::1"
@@ -90,44 +90,44 @@ fn listen(listener: &TcpListener, server: &Arc<Server>, tls: Option<&Arc<ServerC
             let _ = stream.set_read_timeout(Some(Duration::from_secs(5)));
             let _ = stream.set_nodelay(true);
             match tls {
-                None => talk(&server, stream),
+                None => respond(&server, stream),
                 Some(tls) => {
                     let session = ServerConnection::new(tls).expect("the settings are good");
-                    talk(&server, StreamOwned::new(session, stream));
+                    respond(&server, StreamOwned::new(session, stream));
                 }
             }
         });
     }
 }
 
-trait Talk: Read + Write {
+trait Stream: Read + Write {
     fn tcp(&self) -> &TcpStream;
 }
 
-impl Talk for TcpStream {
+impl Stream for TcpStream {
     fn tcp(&self) -> &TcpStream {
         self
     }
 }
 
-impl Talk for StreamOwned<ServerConnection, TcpStream> {
+impl Stream for StreamOwned<ServerConnection, TcpStream> {
     fn tcp(&self) -> &TcpStream {
         &self.sock
     }
 }
 
-fn talk(server: &Server, mut stream: impl Talk) {
-    let mut heard = Vec::new();
-    let mut room = [0; 4_096];
-    while !heard.windows(4).any(|w| w == b"\r\n\r\n") {
-        match stream.read(&mut room) {
+fn respond(server: &Server, mut stream: impl Stream) {
+    let mut request = Vec::new();
+    let mut buffer = [0; 4_096];
+    while !request.windows(4).any(|w| w == b"\r\n\r\n") {
+        match stream.read(&mut buffer) {
             Ok(0) | Err(_) => return,
-            Ok(n) => heard.extend_from_slice(&room[..n]),
+            Ok(n) => request.extend_from_slice(&buffer[..n]),
         }
     }
-    let answer = (server.answer)(&String::from_utf8_lossy(&heard));
+    let response = (server.response)(&String::from_utf8_lossy(&request));
     if stream
-        .write_all(&answer)
+        .write_all(&response)
         .and_then(|()| stream.flush())
         .is_err()
     {
@@ -135,7 +135,7 @@ fn talk(server: &Server, mut stream: impl Talk) {
     }
     match server.end {
         End::Close => {}
-        End::Hold => while matches!(stream.read(&mut room), Ok(1..)) {},
+        End::Hold => while matches!(stream.read(&mut buffer), Ok(1..)) {},
         End::Reset => {
             thread::sleep(Duration::from_millis(30));
             let _ = SockRef::from(stream.tcp()).set_linger(Some(Duration::ZERO));
@@ -143,41 +143,41 @@ fn talk(server: &Server, mut stream: impl Talk) {
     }
 }
 
-/// Whom the checkers trust, and whom they do not.
+/// A trusted and an untrusted CA.
 struct Authority {
     trusted: Issuer<'static, KeyPair>,
     pem: String,
-    stranger: Issuer<'static, KeyPair>,
+    untrusted: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
     fn new() -> Self {
-        let (trusted, pem) = issuer("the stand's authority");
-        let (stranger, _) = issuer("a stranger");
+        let (trusted, pem) = issuer("the fixture's authority");
+        let (untrusted, _) = issuer("a untrusted");
         Self {
             trusted,
             pem,
-            stranger,
+            untrusted,
         }
     }
 
-    fn config(&self, shown: Shown) -> Option<Arc<ServerConfig>> {
-        let name = match shown {
-            Shown::Nothing => return None,
-            Shown::OtherName => "other.example",
+    fn config(&self, certificate: Certificate) -> Option<Arc<ServerConfig>> {
+        let name = match certificate {
+            Certificate::Nothing => return None,
+            Certificate::OtherName => "other.example",
             _ => "localhost",
         };
         let mut params = CertificateParams::new([name.to_owned()]).expect("it is a name");
-        let (from, to) = match shown {
-            Shown::Expired => (2001, 2002),
-            Shown::NotYetValid => (4001, 4002),
+        let (from, to) = match certificate {
+            Certificate::Expired => (2001, 2002),
+            Certificate::NotYetValid => (4001, 4002),
             _ => (2001, 4002),
         };
         params.not_before = rcgen::date_time_ymd(from, 1, 1);
         params.not_after = rcgen::date_time_ymd(to, 1, 1);
         let key = KeyPair::generate().expect("ring makes keys");
-        let issuer = match shown {
-            Shown::Stranger => &self.stranger,
+        let issuer = match certificate {
+            Certificate::Untrusted => &self.untrusted,
             _ => &self.trusted,
         };
         let leaf = params.signed_by(&key, issuer).expect("it can sign");
@@ -185,7 +185,7 @@ impl Authority {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .expect("ring speaks both versions")
+            .expect("ring supports both versions")
             .with_no_client_auth()
             .with_single_cert(vec![leaf.der().clone()], key)
             .expect("the key fits");
