@@ -11,6 +11,8 @@ mod http;
 mod icmp;
 pub mod modules;
 mod oauth;
+#[cfg(test)]
+mod parity;
 mod secured;
 mod tcp;
 

@@ -15,26 +15,12 @@ use super::{Failure, Probing, host_name};
 use crate::dns::run::{query, request};
 
 /// Response codes by the names that modules use.
+#[rustfmt::skip]
 const CODES: &[(&str, u16)] = &[
-    ("NOERROR", 0),
-    ("FORMERR", 1),
-    ("SERVFAIL", 2),
-    ("NXDOMAIN", 3),
-    ("NOTIMP", 4),
-    ("REFUSED", 5),
-    ("YXDOMAIN", 6),
-    ("YXRRSET", 7),
-    ("NXRRSET", 8),
-    ("NOTAUTH", 9),
-    ("NOTZONE", 10),
-    ("BADSIG", 16),
-    ("BADVERS", 16),
-    ("BADKEY", 17),
-    ("BADTIME", 18),
-    ("BADMODE", 19),
-    ("BADNAME", 20),
-    ("BADALG", 21),
-    ("BADTRUNC", 22),
+    ("NOERROR", 0), ("FORMERR", 1), ("SERVFAIL", 2), ("NXDOMAIN", 3), ("NOTIMP", 4), ("REFUSED", 5),
+    ("YXDOMAIN", 6), ("YXRRSET", 7), ("NXRRSET", 8), ("NOTAUTH", 9), ("NOTZONE", 10),
+    ("BADSIG", 16), ("BADVERS", 16), ("BADKEY", 17), ("BADTIME", 18), ("BADMODE", 19),
+    ("BADNAME", 20), ("BADALG", 21), ("BADTRUNC", 22),
 ];
 
 const DURATION: &str = "probe_dns_duration_seconds";

@@ -113,10 +113,9 @@ impl Client for Prober<'_> {
     ) -> Result<Response, Failure> {
         let (probing, module, gauges) = (self.probing, self.module, &self.probing.gauges);
         let is_tls = url.scheme() == "https";
-        let alpn = if module.allows_http2 {
-            Alpn::AnyHttp
-        } else {
-            Alpn::Http
+        let alpn = match module.no_http2 {
+            true => Alpn::Http,
+            false => Alpn::AnyHttp,
         };
         let secure = || probing.secure(&module.tls, &server_name(request, url), alpn);
         let mut options = probing.options(endpoint.clone(), is_tls.then(secure).transpose()?);
@@ -173,7 +172,7 @@ impl Client for Prober<'_> {
         self.probing
             .gauges
             .set("probe_http_redirects", f64::from(self.redirects));
-        self.last.is_unfollowed = !self.module.follows || self.redirects > REDIRECTS_MAX;
+        self.last.is_unfollowed = self.module.no_redirects || self.redirects > REDIRECTS_MAX;
         Ok(self.last.is_unfollowed)
     }
 }

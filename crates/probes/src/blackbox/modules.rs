@@ -80,6 +80,7 @@ impl Default for IpProtocol {
 }
 
 /// The `http` section of a module.
+#[derive(Default)]
 pub struct HttpModule {
     pub(crate) ip: IpProtocol,
     pub(crate) statuses: Vec<i64>,
@@ -88,7 +89,7 @@ pub struct HttpModule {
     /// The request headers.
     pub headers: Vec<(String, String)>,
     pub(crate) body: String,
-    pub(crate) follows: bool,
+    pub(crate) no_redirects: bool,
     pub(crate) fail_if_tls: bool,
     pub(crate) fail_if_not_tls: bool,
     pub(crate) body_matches: Vec<Regex>,
@@ -100,7 +101,7 @@ pub struct HttpModule {
     pub(crate) body_limit: u64,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) tls: TlsModule,
-    pub(crate) allows_http2: bool,
+    pub(crate) no_http2: bool,
     pub(crate) proxy: Option<ProxyModule>,
     pub(crate) oauth: Option<OAuth2>,
 }
@@ -108,33 +109,6 @@ pub struct HttpModule {
 impl HttpModule {
     pub(crate) fn has_body_rules(&self) -> bool {
         !self.body_matches.is_empty() || !self.body_not_matches.is_empty()
-    }
-}
-
-impl Default for HttpModule {
-    fn default() -> Self {
-        Self {
-            ip: IpProtocol::default(),
-            statuses: Vec::new(),
-            versions: Vec::new(),
-            method: String::new(),
-            headers: Vec::new(),
-            body: String::new(),
-            follows: true,
-            fail_if_tls: false,
-            fail_if_not_tls: false,
-            body_matches: Vec::new(),
-            body_not_matches: Vec::new(),
-            header_matches: Vec::new(),
-            header_not_matches: Vec::new(),
-            compression: String::new(),
-            body_limit: 0,
-            credentials: None,
-            tls: TlsModule::default(),
-            allows_http2: true,
-            proxy: None,
-            oauth: None,
-        }
     }
 }
 

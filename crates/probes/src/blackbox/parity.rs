@@ -40,7 +40,8 @@ fn agree(native: Probe, module: &str, target: &str, expected: bool) {
 
 #[test]
 fn http_results_agree() {
-    let redirect = |to: &str| format!("HTTP/1.1 302 Found\r\nSet-Cookie: a=1\r\nLocation: {to}\r\n\r\n");
+    let redirect =
+        |to: &str| format!("HTTP/1.1 302 Found\r\nSet-Cookie: a=1\r\nLocation: {to}\r\n\r\n");
     let chain = |length: usize| {
         route(move |request| match request.split(' ').nth(1).unwrap() {
             path if path.len() > length => ok("ready"),
@@ -59,9 +60,18 @@ fn http_results_agree() {
         (head("\r\nstarting"), false),
         (head("Content-Le"), false),
         (head("Content-Length: 9\r\n\r\nready"), false),
-        (head("Content-Length: 5\r\nContent-Length: 6\r\n\r\nready"), false),
-        (head("Transfer-Encoding: chunked\r\n\r\n5\r\nready\r\nzz"), false),
-        (answer(format!("HTTP/1.1 103 Hints\r\n\r\n{}", ok("ready"))), true),
+        (
+            head("Content-Length: 5\r\nContent-Length: 6\r\n\r\nready"),
+            false,
+        ),
+        (
+            head("Transfer-Encoding: chunked\r\n\r\n5\r\nready\r\nzz"),
+            false,
+        ),
+        (
+            answer(format!("HTTP/1.1 103 Hints\r\n\r\n{}", ok("ready"))),
+            true,
+        ),
         (answer("HTTP/1.1 503 Busy\r\n\r\nready"), false),
         (answer("SSH-2.0-ready\r\n"), false),
         (answer(""), false),
@@ -76,7 +86,12 @@ fn http_results_agree() {
         let mut http = get(address);
         http.expect.body = [BodyRule::Matches("ready".into())].into();
         let module = "{ prober: http, http: { fail_if_body_not_matches_regexp: [ready] } }";
-        agree(Probe::Http(http.into()), module, &address.to_string(), expected);
+        agree(
+            Probe::Http(http.into()),
+            module,
+            &address.to_string(),
+            expected,
+        );
     }
 }
 
@@ -110,7 +125,7 @@ fn dns_results_agree() {
         (net.server().to_string(), "gone.test", Transport::Udp, false),
         (garbage, "shop.test", Transport::Tcp, false),
     ] {
-        let mut dns = Dns::ask(name);
+        let mut dns = Dns::query(name);
         (dns.server, dns.transport) = (Some(server.as_str().into()), transport);
         let protocol = format!("{transport:?}").to_lowercase();
         let keys = format!("query_name: {name}, query_type: A, transport_protocol: {protocol}");
@@ -128,7 +143,12 @@ fn grpc_results_agree() {
         (answer(ok("hello")), false),
     ] {
         let target = address.to_string();
-        agree(Probe::Grpc(Grpc::check(&target).into()), "{ prober: grpc }", &target, expected);
+        agree(
+            Probe::Grpc(Grpc::check(&target).into()),
+            "{ prober: grpc }",
+            &target,
+            expected,
+        );
     }
 }
 
@@ -140,7 +160,12 @@ fn icmp_results_agree() {
     // The namespace has no route to the last address.
     for (target, expected) in [("127.0.0.1", true), ("::1", true), ("192.0.2.1", false)] {
         let module = "{ prober: icmp, icmp: { payload_size: 1001, ttl: 9 } }";
-        agree(Probe::Icmp(Icmp::ping(target).into()), module, target, expected);
+        agree(
+            Probe::Icmp(Icmp::ping(target).into()),
+            module,
+            target,
+            expected,
+        );
     }
 }
 
@@ -149,7 +174,10 @@ fn icmp_results_agree() {
 fn only_the_exporter_reads_whole_bodies_and_sends_captured_groups() {
     let large = answer(ok(&"x".repeat(200_000))).to_string();
     let output = exporter("{ prober: http }", &large);
-    assert!(output.contains("\nprobe_http_uncompressed_body_length 200000\n"), "{output}");
+    assert!(
+        output.contains("\nprobe_http_uncompressed_body_length 200000\n"),
+        "{output}"
+    );
     let output = exporter("{ prober: http, http: { body_size_limit: 1KB } }", &large);
     for line in ["probe_success 0", "status_code 200", "body_length 1024"] {
         assert!(output.contains(&format!("{line}\n")), "{output}");

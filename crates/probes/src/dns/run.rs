@@ -8,7 +8,6 @@ use health::{Phase, Reason};
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::RecordType;
 use net::connect::{allowed, connect, io_error};
-use net::endpoint::Host;
 use net::resolver::exchange::{belongs, send};
 use net::trace::ProbeError;
 use tokio::time::timeout;
@@ -16,6 +15,7 @@ use tokio::time::timeout;
 use super::Transport;
 use crate::Run;
 use crate::pattern::Pattern;
+use crate::udp::run::addresses;
 
 /// The number of queries sent to each server within the timeout, because datagrams can be lost.
 const ATTEMPTS: usize = 2;
@@ -65,25 +65,11 @@ pub(crate) async fn query(
     if use_stream {
         return over_stream(run, request).await;
     }
-    query_each(run, &servers(run).await?, request, false, attempts).await
-}
-
-/// The addresses of the configured server.
-async fn servers(run: &Run<'_>) -> Result<Vec<SocketAddr>, ProbeError> {
-    let endpoint = &run.options.endpoint;
-    let mut servers = match &endpoint.host {
-        Host::Ip(ip) => vec![SocketAddr::new(*ip, endpoint.port)],
-        Host::Name(name) => {
-            run.enter(Phase::Resolve);
-            let (names, family) = (run.names(), run.options.family);
-            names.resolve(name, family, run.until).await?.list.to_vec()
-        }
-    };
-    for server in &mut servers {
-        server.set_port(endpoint.port);
-        allowed(run, *server)?;
-    }
-    Ok(servers)
+    let servers = addresses(run).await?;
+    servers
+        .iter()
+        .try_for_each(|server| allowed(run, *server))?;
+    query_each(run, &servers, request, false, attempts).await
 }
 
 /// Tries the servers in turn and returns the first response.

@@ -4,7 +4,7 @@ mod codec;
 mod config;
 pub(crate) mod run;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};

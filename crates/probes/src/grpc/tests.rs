@@ -13,7 +13,7 @@ use crate::Probe;
 use crate::tests::servers::{answer, ask, assert_failed, assert_passed, ok};
 
 /// `handler` maps a service name to a gRPC status and a serving status.
-fn serve(handler: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
+pub(crate) fn serve(handler: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.set_nonblocking(true).expect("a socket");
     let address = listener.local_addr().expect("it is bound");

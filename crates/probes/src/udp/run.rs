@@ -59,21 +59,27 @@ pub(crate) async fn run(run: &Run<'_>, steps: &[PreparedStep]) -> Result<(), Pro
     }
 }
 
-/// The first address of the target.
-pub(crate) async fn address(run: &Run<'_>) -> Result<SocketAddr, ProbeError> {
+/// The addresses of the target, at least one. The caller must check that they are [`allowed`].
+pub(crate) async fn addresses(run: &Run<'_>) -> Result<Vec<SocketAddr>, ProbeError> {
     let endpoint = &run.options.endpoint;
-    let address = match &endpoint.host {
-        Host::Ip(ip) => SocketAddr::new(*ip, endpoint.port),
+    let mut addresses = match &endpoint.host {
+        Host::Ip(ip) => vec![SocketAddr::new(*ip, endpoint.port)],
         Host::Name(name) => {
             run.enter(Phase::Resolve);
             let (names, family) = (run.names(), run.options.family);
-            let mut first = names.resolve(name, family, run.until).await?.list[0];
-            first.set_port(endpoint.port);
-            first
+            names.resolve(name, family, run.until).await?.list.to_vec()
         }
     };
-    allowed(run, address)?;
-    Ok(address)
+    addresses
+        .iter_mut()
+        .for_each(|address| address.set_port(endpoint.port));
+    Ok(addresses)
+}
+
+/// The first address of the target, if it is allowed.
+pub(crate) async fn address(run: &Run<'_>) -> Result<SocketAddr, ProbeError> {
+    let address = addresses(run).await?[0];
+    allowed(run, address).map(|()| address)
 }
 
 async fn open(address: SocketAddr) -> io::Result<UdpSocket> {

@@ -26,9 +26,12 @@ pub(crate) fn proxy(
     if url.is_empty() {
         return None;
     }
-    if !url.starts_with("http://") {
-        let message = "a 'proxy_url' that does not start with http:// is not in this version; \
-                 probes with this module may fail";
+    if !matches!(
+        url.split_once("://"),
+        Some(("http" | "socks5" | "socks5h", _))
+    ) {
+        let message = "a 'proxy_url' other than http:// or socks5:// is not in this version; \
+                 probes with this module fail";
         warnings.push((node.at, message.to_owned()));
     }
     let mut connect_headers = Vec::new();

@@ -31,7 +31,7 @@ pub(crate) fn http(
         method: text(decoder, fields, "method"),
         headers: pairs(decoder, fields, "headers"),
         body: text(decoder, fields, "body"),
-        follows: boolean(decoder, fields, "follow_redirects").unwrap_or(true),
+        no_redirects: boolean(decoder, fields, "follow_redirects") == Some(false),
         fail_if_tls: boolean(decoder, fields, "fail_if_ssl").unwrap_or(false),
         fail_if_not_tls: boolean(decoder, fields, "fail_if_not_ssl").unwrap_or(false),
         body_matches: regexes(decoder, fields, "fail_if_body_matches_regexp"),
@@ -42,12 +42,12 @@ pub(crate) fn http(
         body_limit: size(decoder, fields, "body_size_limit"),
         credentials: credentials(decoder, fields, at),
         tls: tls(decoder, fields),
-        allows_http2: boolean(decoder, fields, "enable_http2").unwrap_or(true),
+        no_http2: boolean(decoder, fields, "enable_http2") == Some(false),
         proxy: auth::proxy(decoder, fields, warnings),
         oauth: auth::oauth(decoder, fields, warnings),
     };
-    if let Some(stays) = boolean(decoder, fields, "no_follow_redirects") {
-        module.follows = !stays;
+    if let Some(value) = boolean(decoder, fields, "no_follow_redirects") {
+        module.no_redirects = value;
     }
     accepts_compression(decoder, &module, at);
     all.finish(decoder, &[]);

@@ -8,29 +8,12 @@ use config_reader::yaml::{Kind, Node};
 
 use super::is_bare;
 
+#[rustfmt::skip]
 const KEYS: [&str; 23] = [
-    "fail_if_body_json_matches_cel",
-    "fail_if_body_json_not_matches_cel",
-    "http_headers",
-    "body_file",
-    "enable_http3",
-    "check_revoked",
-    "expect_bytes",
-    "labels",
-    "metadata",
-    "no_proxy",
-    "proxy_from_environment",
-    "proxy_connect_headers",
-    "accept_any_response",
-    "ca",
-    "ca_ref",
-    "cert",
-    "cert_ref",
-    "key",
-    "key_ref",
-    "username_file",
-    "username_ref",
-    "password_ref",
+    "fail_if_body_json_matches_cel", "fail_if_body_json_not_matches_cel", "http_headers",
+    "body_file", "enable_http3", "check_revoked", "expect_bytes", "labels", "metadata", "no_proxy",
+    "proxy_from_environment", "proxy_connect_headers", "accept_any_response", "ca", "ca_ref",
+    "cert", "cert_ref", "key", "key_ref", "username_file", "username_ref", "password_ref",
     "credentials_ref",
 ];
 
