@@ -1,27 +1,27 @@
-//! Gatus' conditions as expectations of ours.
+//! Converts Gatus conditions to expectations.
 
-use crate::draft::{Keys, Node};
+use crate::builder::{Keys, Node};
 
-/// What all conditions of an endpoint together expect.
+/// The combined conditions of an endpoint.
 #[derive(Debug)]
 pub(crate) struct Expected {
-    /// Which statuses from 100 on are good.
+    /// Whether each status, starting at 100, is accepted.
     statuses: Vec<bool>,
     matches: Vec<String>,
     not_matches: Vec<String>,
     json: Vec<Node>,
     pub(crate) valid_for: Option<String>,
-    /// In milliseconds.
+    /// The response time limit in milliseconds.
     pub(crate) slowest: Option<u64>,
-    /// It is good when it can't be reached.
-    pub(crate) is_upside_down: bool,
-    /// Conditions that ours can't say.
-    pub(crate) left_out: Vec<String>,
-    /// All others, with what they look at.
-    said: Vec<(Part, String)>,
+    /// Whether the connection is expected to fail.
+    pub(crate) is_inverted: bool,
+    /// The conditions that cannot be converted.
+    pub(crate) unsupported: Vec<String>,
+    /// The converted conditions, each with the part that it examines.
+    converted: Vec<(Part, String)>,
 }
 
-/// What a condition looks at.
+/// The part of a result that a condition examines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Status,
@@ -29,14 +29,14 @@ pub(crate) enum Part {
     Body,
     /// A value in a JSON body.
     Value,
-    /// Whether there is an answer, and when.
-    Answer,
+    /// Whether the connection succeeds, and how fast.
+    Connection,
 }
 
 const FIRST: usize = 100;
 const LAST: usize = 599;
 
-/// Gatus' operators, and ours.
+/// Gatus operators and the corresponding roundsman keys.
 const OPERATORS: [(&str, &str); 6] = [
     ("==", "equals"),
     ("!=", "not_equals"),
@@ -47,7 +47,7 @@ const OPERATORS: [(&str, &str); 6] = [
 ];
 
 impl Expected {
-    pub(crate) fn of(conditions: &[String]) -> Self {
+    pub(crate) fn parse(conditions: &[String]) -> Self {
         let mut expected = Self {
             statuses: vec![true; LAST + 1 - FIRST],
             matches: Vec::new(),
@@ -55,30 +55,30 @@ impl Expected {
             json: Vec::new(),
             valid_for: None,
             slowest: None,
-            is_upside_down: false,
-            left_out: Vec::new(),
-            said: Vec::new(),
+            is_inverted: false,
+            unsupported: Vec::new(),
+            converted: Vec::new(),
         };
         for condition in conditions {
             match expected.add(condition) {
-                Some(part) => expected.said.push((part, condition.clone())),
-                None => expected.left_out.push(condition.clone()),
+                Some(part) => expected.converted.push((part, condition.clone())),
+                None => expected.unsupported.push(condition.clone()),
             }
         }
         expected
     }
 
-    /// Only these parts, and whether anything answers, are looked at by the kind of probe.
+    /// Marks the conditions on anything but `parts` and the connection as unsupported.
     pub(crate) fn only(&mut self, parts: &[Part]) {
-        let said = std::mem::take(&mut self.said).into_iter();
-        let (stay, go): (Vec<_>, Vec<_>) =
-            said.partition(|(part, _)| *part == Part::Answer || parts.contains(part));
-        self.said = stay;
-        self.left_out
-            .extend(go.into_iter().map(|(_, condition)| condition));
+        let converted = std::mem::take(&mut self.converted).into_iter();
+        let (kept, removed): (Vec<_>, Vec<_>) =
+            converted.partition(|(part, _)| *part == Part::Connection || parts.contains(part));
+        self.converted = kept;
+        self.unsupported
+            .extend(removed.into_iter().map(|(_, condition)| condition));
     }
 
-    /// None if there is no equal.
+    /// Returns `None` if the condition is not supported.
     fn add(&mut self, condition: &str) -> Option<Part> {
         let (left, operator, right) = split(condition)?;
         let right = right.trim_matches('"');
@@ -87,19 +87,21 @@ impl Expected {
         }
         match left {
             "[CONNECTED]" => {
-                self.is_upside_down |= (operator == "equals") != (right == "true");
-                Some(Part::Answer)
+                self.is_inverted |= (operator == "equals") != (right == "true");
+                Some(Part::Connection)
             }
             "[STATUS]" => self.status(operator, right).map(|()| Part::Status),
             "[RESPONSE_TIME]" => {
                 let limit: u64 = right.parse().ok()?;
                 let is_limit = matches!(operator, "less" | "at_most") && limit > 0;
-                self.slowest = Some(limit.min(self.slowest.unwrap_or(u64::MAX)));
-                is_limit.then_some(Part::Answer)
+                is_limit.then(|| {
+                    self.slowest = Some(limit.min(self.slowest.unwrap_or(u64::MAX)));
+                    Part::Connection
+                })
             }
             "[CERTIFICATE_EXPIRATION]" => {
                 let is_limit = matches!(operator, "greater" | "at_least");
-                // There a number alone is one of nanoseconds, and no limit that anybody meant.
+                // Gatus reads a bare number as nanoseconds, which is never the intended limit.
                 config_reader::quantity::millis(right).filter(|_| is_limit)?;
                 self.valid_for = Some(right.to_owned());
                 Some(Part::Certificate)
@@ -117,10 +119,10 @@ impl Expected {
 
     fn status(&mut self, operator: &str, right: &str) -> Option<()> {
         if let Some(pattern) = right.strip_prefix("pat(").and_then(|t| t.strip_suffix(')')) {
-            let is_meant = operator == "equals";
-            let pattern = regex::Regex::new(&format!("^{}$", wild(pattern))).ok()?;
-            for (at, good) in self.statuses.iter_mut().enumerate() {
-                *good &= pattern.is_match(&(FIRST + at).to_string()) == is_meant;
+            let is_match = operator == "equals";
+            let pattern = regex::Regex::new(&format!("^{}$", glob_to_regex(pattern))).ok()?;
+            for (at, accepted) in self.statuses.iter_mut().enumerate() {
+                *accepted &= pattern.is_match(&(FIRST + at).to_string()) == is_match;
             }
             return matches!(operator, "equals" | "not_equals").then_some(());
         }
@@ -135,13 +137,13 @@ impl Expected {
             "greater" => numbers.iter().all(|&n| status > n),
             _ => numbers.iter().all(|&n| status >= n),
         };
-        for (at, good) in self.statuses.iter_mut().enumerate() {
-            *good &= holds(FIRST + at);
+        for (at, accepted) in self.statuses.iter_mut().enumerate() {
+            *accepted &= holds(FIRST + at);
         }
         Some(())
     }
 
-    /// A rule for the whole body, without the space around it.
+    /// Adds a rule for the whole body, ignoring surrounding whitespace.
     fn body(&mut self, operator: &str, right: &str) -> Option<()> {
         let pattern = pattern(right, "\\s*");
         match operator {
@@ -152,20 +154,17 @@ impl Expected {
         Some(())
     }
 
-    /// A rule for a value in a JSON body.
+    /// Adds a rule for a value in a JSON body.
     fn value(&mut self, left: &str, operator: &str, right: &str) -> Option<()> {
         let inner = |name: &str| left.strip_prefix(name)?.strip_suffix(')');
         let mut rule = Keys::default();
-        if let Some(place) = inner("has(") {
-            let is_there = (operator == "equals") == (right == "true");
-            rule.put("path", Node::text(path(place)?));
-            rule.put(
-                if is_there { "exists" } else { "absent" },
-                Node::plain(true),
-            );
-        } else if let Some(place) = inner("len(") {
+        if let Some(expression) = inner("has(") {
+            let exists = (operator == "equals") == (right == "true");
+            rule.put("path", Node::text(path(expression)?));
+            rule.put(if exists { "exists" } else { "absent" }, Node::plain(true));
+        } else if let Some(expression) = inner("len(") {
             let is_any = matches!((operator, right), ("greater", "0") | ("at_least", "1"));
-            rule.put("path", Node::text(format!("{}[0]", path(place)?)));
+            rule.put("path", Node::text(format!("{}[0]", path(expression)?)));
             rule.put("exists", Node::plain(true));
             return is_any.then(|| self.json.push(rule.map()));
         } else {
@@ -188,20 +187,21 @@ impl Expected {
         Some(())
     }
 
-    /// Whether `condition` is among those that were left out; it no longer is.
+    /// Removes `condition` from the unsupported conditions, and returns whether it was there.
     pub(crate) fn take(&mut self, condition: &str) -> bool {
         self.take_value(condition).is_some()
     }
 
-    /// What follows `start` in a condition that was left out, and no longer is.
+    /// Removes the first unsupported condition that begins with `start`, and returns the rest of
+    /// it.
     pub(crate) fn take_value(&mut self, start: &str) -> Option<String> {
-        let mut all = self.left_out.iter();
+        let mut all = self.unsupported.iter();
         let at = all.position(|condition| condition.starts_with(start))?;
-        let condition = self.left_out.remove(at);
+        let condition = self.unsupported.remove(at);
         Some(condition[start.len()..].trim().to_owned())
     }
 
-    /// What the whole answer must match, and must not.
+    /// Takes the patterns that the body must match and must not match.
     pub(crate) fn patterns(&mut self) -> [Vec<String>; 2] {
         [&mut self.matches, &mut self.not_matches].map(std::mem::take)
     }
@@ -240,7 +240,7 @@ fn choices(text: &str) -> Option<Vec<&str>> {
     Some(inner.split(',').map(str::trim).collect())
 }
 
-/// The whole of a text with `space` around it, one of `any(…)`, or what `pat(…)` leaves open.
+/// Converts a literal, `any(…)` or `pat(…)` to a regular expression that allows `space` around it.
 fn pattern(text: &str, space: &str) -> String {
     let whole = |inner: &str| match inner {
         "" => "^$".to_owned(),
@@ -262,12 +262,12 @@ fn pattern(text: &str, space: &str) -> String {
     } else {
         ""
     };
-    let inner = wild(inner);
+    let inner = glob_to_regex(inner);
     format!("{any}{start}{inner}{end}")
 }
 
-/// `*`, `?` and `[a-z]` as a regex has them.
-fn wild(text: &str) -> String {
+/// Converts a glob with `*`, `?` and `[a-z]` to a regular expression.
+fn glob_to_regex(text: &str) -> String {
     let mut out = String::new();
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
@@ -293,7 +293,7 @@ fn wild(text: &str) -> String {
     out
 }
 
-/// Whether it stands for something of the answer, such as `[BODY].name`.
+/// Whether `text` refers to the response, as `[BODY].name` does.
 fn is_placeholder(text: &str) -> bool {
     let inner = text.strip_prefix("len(").unwrap_or(text);
     let word = inner
@@ -305,11 +305,10 @@ fn is_placeholder(text: &str) -> bool {
 }
 
 /// `[BODY].a.b[0]` as a JSONPath.
-fn path(place: &str) -> Option<String> {
-    let rest = place.strip_prefix("[BODY]")?;
+fn path(expression: &str) -> Option<String> {
+    let rest = expression.strip_prefix("[BODY]")?;
     let mut path = "$".to_owned();
-    for part in rest.split('.').enumerate() {
-        let (at, part) = part;
+    for (at, part) in rest.split('.').enumerate() {
         let (name, index) = part.split_at(part.find('[').unwrap_or(part.len()));
         let is_word = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
         match name {
@@ -325,12 +324,12 @@ fn path(place: &str) -> Option<String> {
     Some(path)
 }
 
-/// Runs of good statuses: `200`, `"200-299"`.
+/// The ranges of accepted statuses, such as `200` or `"200-299"`.
 fn ranges(statuses: &[bool]) -> Vec<Node> {
     let mut ranges = Vec::new();
     let mut start = None;
-    for (at, is_good) in statuses.iter().copied().chain([false]).enumerate() {
-        match (start, is_good) {
+    for (at, is_accepted) in statuses.iter().copied().chain([false]).enumerate() {
+        match (start, is_accepted) {
             (None, true) => start = Some(at),
             (Some(first), false) => {
                 let (first, last) = (FIRST + first, FIRST + at - 1);

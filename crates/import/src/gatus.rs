@@ -1,4 +1,4 @@
-//! Gatus: endpoints and their conditions.
+//! Imports Gatus endpoints, alerting providers and maintenance windows.
 
 use std::path::Path;
 
@@ -6,12 +6,12 @@ use config_reader::error::ConfigError;
 use config_reader::quantity;
 use serde_json::Value;
 
+use crate::builder::{Builder, Entry, Keys, Node};
 use crate::conditions::{Expected, Part};
-use crate::draft::{Draft, Keys, Node, Target};
-use crate::{fault, is_set, items, others, pairs, sinks, text};
+use crate::{file_error, is_set, items, pairs, sinks, text, unknown_keys};
 
-pub(crate) fn draft(files: &[(&Path, Value)]) -> Result<Draft, Vec<ConfigError>> {
-    let mut draft = Draft::with_variables();
+pub(crate) fn convert(files: &[(&Path, Value)]) -> Result<Builder, Vec<ConfigError>> {
+    let mut builder = Builder::with_variables();
     let (mut fall, mut rise) = (None, None);
     for (_, tree) in files {
         let providers = tree.get("alerting").and_then(Value::as_object);
@@ -29,49 +29,47 @@ pub(crate) fn draft(files: &[(&Path, Value)]) -> Result<Draft, Vec<ConfigError>>
     defaults.put("timeout", Node::plain("10s"));
     defaults.put_plain("fall", fall.filter(|fall| fall != "3"));
     defaults.put_plain("rise", rise.filter(|rise| rise != "2"));
-    draft.section("defaults", defaults.map());
+    builder.section("defaults", defaults.map());
     for (path, tree) in files {
         let Some(sections) = tree.as_object() else {
-            return Err(vec![fault(
+            return Err(vec![file_error(
                 path,
-                "this is no config of Gatus: it is no mapping",
+                "not a Gatus config: expected a mapping",
             )]);
         };
         if !sections.contains_key("endpoints") && !sections.contains_key("external-endpoints") {
-            return Err(vec![fault(
+            return Err(vec![file_error(
                 path,
-                "this is no config of Gatus: it has no 'endpoints'",
+                "not a Gatus config: 'endpoints' is missing",
             )]);
         }
         for endpoint in items(tree, "endpoints") {
-            draft.target(target(endpoint));
+            builder.targets.push(target(endpoint));
         }
         for endpoint in items(tree, "external-endpoints") {
-            draft.target(reporting(endpoint));
+            builder.targets.push(external_endpoint(endpoint));
         }
         for name in sections.keys() {
             match &**name {
                 "endpoints" | "external-endpoints" => {}
-                // Only anchors stand there.
+                // These keys only hold YAML anchors.
                 _ if name.starts_with("x-") => {}
                 "alerting" => {
                     let providers = tree["alerting"].as_object().into_iter().flatten();
-                    providers.for_each(|(kind, own)| draft.sink(sinks::of_gatus(kind, own)));
+                    builder
+                        .sinks
+                        .extend(providers.map(|(kind, own)| sinks::from_gatus(kind, own)));
                 }
-                "maintenance" => {
-                    if let Some(window) = window(&tree["maintenance"]) {
-                        draft.window(window);
-                    }
-                }
-                _ => draft.leave_out(format!("'{name}'")),
+                "maintenance" => builder.windows.extend(window(&tree["maintenance"])),
+                _ => builder.skip(format!("'{name}'")),
             }
         }
     }
-    Ok(draft)
+    Ok(builder)
 }
 
-/// When nobody is told: from a moment of some days, or of each.
-fn window(maintenance: &Value) -> Option<Target> {
+/// Converts the maintenance window, which starts at a fixed time daily or on some weekdays.
+fn window(maintenance: &Value) -> Option<Entry> {
     const DAYS: [&str; 7] = [
         "sunday",
         "monday",
@@ -95,10 +93,7 @@ fn window(maintenance: &Value) -> Option<Target> {
     } else {
         days.join(",")
     };
-    let mut window = Target {
-        name: "maintenance".to_owned(),
-        ..Target::default()
-    };
+    let mut window = Entry::named("maintenance");
     window
         .keys
         .put("cron", Node::text(format!("{minute} {hour} * * {days}")));
@@ -107,102 +102,106 @@ fn window(maintenance: &Value) -> Option<Target> {
     Some(window)
 }
 
-/// Whom an endpoint tells of its trouble.
-fn tells(endpoint: &Value) -> Vec<String> {
+/// The providers that an endpoint notifies.
+fn providers(endpoint: &Value) -> Vec<String> {
     let alerts = items(endpoint, "alerts").iter();
     let alerts = alerts.filter(|alert| text(alert, "enabled").as_deref() != Some("false"));
     alerts.filter_map(|alert| text(alert, "type")).collect()
 }
 
-/// An endpoint that reports by itself.
-fn reporting(endpoint: &Value) -> Target {
+/// Converts an external endpoint to a push target.
+fn external_endpoint(endpoint: &Value) -> Entry {
     let name = text(endpoint, "name").unwrap_or_default();
-    let heartbeat = endpoint.get("heartbeat").unwrap_or(&Value::Null);
-    let interval = text(heartbeat, "interval");
-    let mut target = Target {
+    let interval = text(&endpoint["heartbeat"], "interval");
+    let mut target = Entry {
         group: text(endpoint, "group"),
-        remarks: vec![format!(
-            "{name} reports by itself: to /v1/push/{name} from now on, with ?status=down for a failure"
+        warnings: vec![format!(
+            "{name} is a push target: send its heartbeats to /v1/push/{name}, with \
+                 ?status=down for a failure"
         )],
         name,
-        tells: tells(endpoint),
-        ..Target::default()
+        sinks: providers(endpoint),
+        ..Entry::default()
     };
     let mut push = Keys::default();
-    // Without a heartbeat it is up for as long as it says nothing else.
+    // Without a heartbeat interval, Gatus keeps the last reported state indefinitely.
     push.put("every", Node::plain(interval.as_deref().unwrap_or("400d")));
     push.put_text("token", text(endpoint, "token"));
     target.keys.put("push", push.short("every"));
     target
 }
 
-fn target(endpoint: &Value) -> Target {
+fn target(endpoint: &Value) -> Entry {
     let name = text(endpoint, "name").unwrap_or_default();
     let url = text(endpoint, "url").unwrap_or_default();
     let conditions = items(endpoint, "conditions").iter();
     let conditions = conditions.filter_map(|c| c.as_str().map(str::to_owned));
-    let mut expected = Expected::of(&conditions.collect::<Vec<_>>());
-    let mut target = Target {
+    let mut expected = Expected::parse(&conditions.collect::<Vec<_>>());
+    let mut target = Entry {
         name,
         group: text(endpoint, "group"),
-        tells: tells(endpoint),
-        ..Target::default()
+        sinks: providers(endpoint),
+        ..Entry::default()
     };
-    let (slowest, is_upside_down) = (expected.slowest, expected.is_upside_down);
-    let client = endpoint.get("client").unwrap_or(&Value::Null);
-    let (scheme, place) = url.split_once("://").unwrap_or(("", &url));
-    // A variable may hold all of a URL, and mostly of a page.
+    let (slowest, is_inverted) = (expected.slowest, expected.is_inverted);
+    let client = &endpoint["client"];
+    let (scheme, address) = url.split_once("://").unwrap_or(("", &url));
+    // A variable may hold the entire URL, which is usually HTTP.
     let scheme = if scheme.is_empty() && url.starts_with('$') {
         "http"
     } else {
         scheme
     };
-    let is_dns = endpoint.get("dns").is_some();
     let mut probe = Keys::default();
     match scheme {
-        "http" | "https" if !is_dns => {
-            target.remarks.extend(left_out(&mut expected));
-            http(&mut probe, endpoint, client, &url, &mut target.remarks);
+        _ if endpoint.get("dns").is_some() => {
+            let dns = dns(endpoint, address, &mut expected);
+            target.warnings.extend(condition_warnings(&mut expected));
+            target.keys.put("dns", dns);
+        }
+        "http" | "https" => {
+            target.warnings.extend(condition_warnings(&mut expected));
+            http(&mut probe, endpoint, client, &url, &mut target.warnings);
             probe.put("expect", expected.keys().map());
             target.keys.put("http", probe.short("url"));
         }
-        "tcp" | "udp" if !is_dns => {
+        "tcp" | "udp" => {
             let dialogue = dialogue(endpoint, &mut expected);
-            target.remarks.extend(left_out(&mut expected));
-            probe.put("address", Node::text(place));
+            target.warnings.extend(condition_warnings(&mut expected));
+            probe.put("address", Node::text(address));
             probe.put("dialogue", dialogue);
             target.keys.put(scheme, probe.short("address"));
         }
-        "ssh" if !is_dns => {
+        "ssh" => {
             expected.only(&[]);
-            target.remarks.extend(left_out(&mut expected));
+            target.warnings.extend(condition_warnings(&mut expected));
             if endpoint.get("ssh").is_some_and(has_login) {
-                let remark = "its login is left out: a greeting by SSH is all that is expected";
-                target.remarks.push(remark.to_owned());
+                target
+                    .warn("the SSH login is not supported; only the server's greeting is checked");
             }
-            let greeting = vec![("expect".to_owned(), Node::text("^SSH-"))];
-            probe.put("address", Node::text(place));
-            probe.put("dialogue", Node::List(vec![Node::Map(greeting)]));
+            let greeting = Node::single("expect", Node::text("^SSH-"));
+            probe.put("address", Node::text(address));
+            probe.put("dialogue", Node::List(vec![greeting]));
             target.keys.put("tcp", probe.map());
         }
-        "tls" | "starttls" if !is_dns => {
+        "tls" | "starttls" => {
             expected.only(&[Part::Certificate]);
-            target.remarks.extend(left_out(&mut expected));
-            probe.put("address", Node::text(place));
+            target.warnings.extend(condition_warnings(&mut expected));
+            probe.put("address", Node::text(address));
             if scheme == "starttls" {
                 probe.put("starttls", Node::text("smtp"));
             }
-            secured(&mut probe, client);
+            tls_settings(&mut probe, client);
             probe.put_plain("cert_valid_for", expected.valid_for.take());
             target.keys.put("tls", probe.short("address"));
         }
-        "grpc" | "grpcs" if !is_dns => {
+        "grpc" | "grpcs" => {
             expected.only(&[]);
-            target.remarks.extend(left_out(&mut expected));
-            probe.put("address", Node::text(place));
+            target.warnings.extend(condition_warnings(&mut expected));
+            probe.put("address", Node::text(address));
             if scheme == "grpcs" {
                 let mut tls = Keys::default();
-                secured(&mut tls, client);
+                tls_settings(&mut tls, client);
                 let tls = if tls.is_empty() {
                     Node::plain(true)
                 } else {
@@ -212,10 +211,10 @@ fn target(endpoint: &Value) -> Target {
             }
             target.keys.put("grpc", probe.short("address"));
         }
-        "icmp" if !is_dns => {
+        "icmp" => {
             expected.only(&[]);
-            target.remarks.extend(left_out(&mut expected));
-            probe.put("address", Node::text(place));
+            target.warnings.extend(condition_warnings(&mut expected));
+            probe.put("address", Node::text(address));
             match text(client, "network").as_deref() {
                 Some("ip4") => probe.put("ip", Node::plain("ipv4")),
                 Some("ip6") => probe.put("ip", Node::plain("ipv6")),
@@ -223,51 +222,47 @@ fn target(endpoint: &Value) -> Target {
             }
             target.keys.put("icmp", probe.short("address"));
         }
-        _ if is_dns => {
-            let asked = dns(endpoint, place, &mut expected);
-            target.remarks.extend(left_out(&mut expected));
-            target.keys.put("dns", asked);
-        }
         _ => {
             let name = &target.name;
-            let what = format!("{name} ({scheme}: {url}) has no equal in this version");
-            target.remarks.push(what);
+            target.warn(format!(
+                "{name} ({scheme}: {url}) is skipped because its type is not supported"
+            ));
             return target;
         }
     }
-    beat(&mut target, endpoint, client, slowest);
+    schedule(&mut target, endpoint, client, slowest);
     let is_set = |key: &str| client.get(key).is_some_and(|value| !value.is_null());
-    let whys = [
-        (is_set("oauth2"), "logs in by OAuth2"),
-        (is_set("identity-aware-proxy"), "logs in to a proxy"),
-        (is_set("tunnel") || is_set("ssh-tunnel"), "goes through SSH"),
-        (is_upside_down, "is good when nothing answers"),
+    let unsupported = [
+        (is_set("oauth2"), "OAuth2 authentication"),
+        (is_set("an identity-aware proxy"), "logs in to a proxy"),
+        (is_set("tunnel") || is_set("ssh-tunnel"), "an SSH tunnel"),
+        (is_inverted, "expecting the connection to fail"),
     ];
-    let why = whys.iter().find(|(is_so, _)| *is_so);
-    if let Some((_, what)) = why {
+    let reason = unsupported.iter().find(|(applies, _)| *applies);
+    if let Some((_, feature)) = reason {
         let name = &target.name;
-        let remark = format!("{name} {what}, which has no equal in this version; so it is paused");
-        target.remarks.push(remark);
+        target.warn(format!(
+            "{name} is paused because {feature} is not supported"
+        ));
     }
-    if why.is_some() || text(endpoint, "enabled").as_deref() == Some("false") {
+    if reason.is_some() || text(endpoint, "enabled").as_deref() == Some("false") {
         target.keys.put("paused", Node::plain(true));
     }
     let labels = pairs(endpoint.get("extra-labels"));
     target.keys.put("labels", Node::pairs(labels));
-    target.remarks.extend(unread(endpoint, client));
+    target.warnings.extend(ignored_keys(endpoint, client));
     target
 }
 
-/// Whether somebody is to log in.
 fn has_login(ssh: &Value) -> bool {
     ["username", "password", "private-key"]
         .iter()
         .any(|key| text(ssh, key).is_some())
 }
 
-/// What is said of an endpoint beyond what is read here.
-fn unread(endpoint: &Value, client: &Value) -> Vec<String> {
-    const OF_ENDPOINT: [&str; 18] = [
+/// Warns about the keys of an endpoint that the import does not read.
+fn ignored_keys(endpoint: &Value, client: &Value) -> Vec<String> {
+    const ENDPOINT_KEYS: [&str; 18] = [
         "enabled",
         "name",
         "group",
@@ -283,12 +278,12 @@ fn unread(endpoint: &Value, client: &Value) -> Vec<String> {
         "client",
         "alerts",
         "extra-labels",
-        // Only how Gatus shows it, and its own saving.
+        // These only affect Gatus' own UI and storage.
         "ui",
         "store",
         "always-run",
     ];
-    const OF_CLIENT: [&str; 11] = [
+    const CLIENT_KEYS: [&str; 11] = [
         "insecure",
         "ignore-redirect",
         "timeout",
@@ -301,20 +296,22 @@ fn unread(endpoint: &Value, client: &Value) -> Vec<String> {
         "ssh-tunnel",
         "network",
     ];
-    let mut unread = others(endpoint, &OF_ENDPOINT);
-    unread.extend(
-        others(client, &OF_CLIENT)
+    let mut ignored_keys = unknown_keys(endpoint, &ENDPOINT_KEYS);
+    ignored_keys.extend(
+        unknown_keys(client, &CLIENT_KEYS)
             .iter()
             .map(|key| format!("client.{key}")),
     );
-    let unread = unread.into_iter();
-    unread.map(|key| format!("'{key}' is left out")).collect()
+    let ignored_keys = ignored_keys.into_iter();
+    ignored_keys
+        .map(|key| format!("'{key}' is ignored"))
+        .collect()
 }
 
-/// What is sent to a port, and what must come back.
+/// The steps of a TCP or UDP dialogue.
 fn dialogue(endpoint: &Value, expected: &mut Expected) -> Node {
-    let step = |key: &str, text: String| Node::Map(vec![(key.to_owned(), Node::Text(text))]);
-    // Without a body nothing is read.
+    let step = |key: &str, text: String| Node::single(key, Node::Text(text));
+    // Gatus reads a response only if it sends a body.
     let Some(body) = text(endpoint, "body") else {
         expected.only(&[]);
         return Node::List(Vec::new());
@@ -324,19 +321,16 @@ fn dialogue(endpoint: &Value, expected: &mut Expected) -> Node {
     if !not_matches.is_empty() {
         expected.only(&[]);
     }
-    let answers = matches.into_iter().map(|pattern| step("expect", pattern));
-    Node::List([step("send", body)].into_iter().chain(answers).collect())
+    let expects = matches.into_iter().map(|pattern| step("expect", pattern));
+    Node::List([step("send", body)].into_iter().chain(expects).collect())
 }
 
-/// A question to the name server at `server`. Whether anything answers is expected anyway.
+/// Converts a DNS endpoint that queries `server`.
 fn dns(endpoint: &Value, server: &str, expected: &mut Expected) -> Node {
-    let question = endpoint.get("dns").unwrap_or(&Value::Null);
+    let query = &endpoint["dns"];
     let mut probe = Keys::default();
-    probe.put_text("name", text(question, "query-name"));
-    probe.put_text(
-        "type",
-        text(question, "query-type").filter(|kind| kind != "A"),
-    );
+    probe.put_text("name", text(query, "query-name"));
+    probe.put_text("type", text(query, "query-type").filter(|kind| kind != "A"));
     probe.put("server", Node::text(server));
     let mut expect = Keys::default();
     let is_absent = expected.take("len([BODY]) == 0");
@@ -346,9 +340,9 @@ fn dns(endpoint: &Value, server: &str, expected: &mut Expected) -> Node {
         if let Some(code) = expected.take_value("[DNS_RCODE] == ") {
             expect.put("code", Node::text(code));
         }
-        let is_mx = text(question, "query-type").as_deref() == Some("MX");
+        let is_mx = text(query, "query-type").as_deref() == Some("MX");
         let [matches, not_matches] = expected.patterns().map(|patterns| {
-            // There a mail server's record is its name alone.
+            // Gatus omits the preference from an MX record.
             let preferred = |pattern: String| match pattern.strip_prefix('^') {
                 Some(rest) if is_mx => format!("^\\d+ {}", rest.trim_start_matches("\\s*")),
                 _ => pattern,
@@ -363,34 +357,34 @@ fn dns(endpoint: &Value, server: &str, expected: &mut Expected) -> Node {
     probe.map()
 }
 
-fn left_out(expected: &mut Expected) -> impl Iterator<Item = String> {
-    let left_out = std::mem::take(&mut expected.left_out).into_iter();
-    left_out.map(|condition| format!("the condition {condition} has no equal in this version"))
+fn condition_warnings(expected: &mut Expected) -> impl Iterator<Item = String> {
+    let condition_warnings = std::mem::take(&mut expected.unsupported).into_iter();
+    condition_warnings
+        .map(|condition| format!("the condition {condition} is not supported and is ignored"))
 }
 
-fn http(probe: &mut Keys, endpoint: &Value, client: &Value, url: &str, remarks: &mut Vec<String>) {
+fn http(probe: &mut Keys, endpoint: &Value, client: &Value, url: &str, warnings: &mut Vec<String>) {
     probe.put("url", Node::text(url));
     let method = text(endpoint, "method").map(|method| method.to_uppercase());
     probe.put_text("method", method.filter(|method| method != "GET"));
     let mut headers = pairs(endpoint.get("headers"));
-    let is_typed = headers
-        .iter()
-        .any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
-    if is_set(endpoint, "graphql") && !is_typed {
+    if is_set(endpoint, "graphql") && !crate::has_header(&headers, "content-type") {
         headers.push(("Content-Type".to_owned(), "application/json".to_owned()));
     }
     probe.put("headers", Node::pairs(headers));
     let body = text(endpoint, "body").map(|mut body| {
-        for (place, key) in [
+        for (placeholder, key) in [
             ("[ENDPOINT_NAME]", "name"),
             ("[ENDPOINT_GROUP]", "group"),
             ("[ENDPOINT_URL]", "url"),
         ] {
-            body = body.replace(place, &text(endpoint, key).unwrap_or_default());
+            body = body.replace(placeholder, &text(endpoint, key).unwrap_or_default());
         }
-        for place in ["[LOCAL_ADDRESS]", "[RANDOM_STRING_"] {
-            if body.contains(place) {
-                remarks.push(format!("{place} in the body has no equal in this version"));
+        for placeholder in ["[LOCAL_ADDRESS]", "[RANDOM_STRING_"] {
+            if body.contains(placeholder) {
+                warnings.push(format!(
+                    "the placeholder {placeholder} is not supported and is sent literally"
+                ));
             }
         }
         body
@@ -406,23 +400,23 @@ fn http(probe: &mut Keys, endpoint: &Value, client: &Value, url: &str, remarks: 
         probe.put("follow_redirects", Node::plain(false));
     }
     let mut tls = Keys::default();
-    secured(&mut tls, client);
+    tls_settings(&mut tls, client);
     probe.put("tls", tls.map());
     probe.put_text("proxy", text(client, "proxy-url"));
     probe.put_text("resolver", text(client, "dns-resolver"));
 }
 
-/// How TLS is spoken: whether certificates are looked at, and which is shown.
-fn secured(tls: &mut Keys, client: &Value) {
+/// Adds the TLS settings: certificate verification and the client certificate.
+fn tls_settings(tls: &mut Keys, client: &Value) {
     if is_set(client, "insecure") {
         tls.put("verify", Node::plain(false));
     }
-    let own = client.get("tls").unwrap_or(&Value::Null);
+    let own = &client["tls"];
     tls.put_text("cert_file", text(own, "certificate-file"));
     tls.put_text("key_file", text(own, "private-key-file"));
 }
 
-fn beat(target: &mut Target, endpoint: &Value, client: &Value, slowest: Option<u64>) {
+fn schedule(target: &mut Entry, endpoint: &Value, client: &Value, slowest: Option<u64>) {
     let interval = text(endpoint, "interval");
     let timeout = text(client, "timeout");
     let interval_ms = interval
@@ -436,7 +430,7 @@ fn beat(target: &mut Target, endpoint: &Value, client: &Value, slowest: Option<u
     target
         .keys
         .put_plain("interval", interval.filter(|_| interval_ms != 60_000));
-    // Who must answer within a time has so much time.
+    // A limit on the response time becomes the timeout.
     let limit = slowest.map_or(timeout_ms, |slowest| timeout_ms.min(slowest));
     let limit = limit.min(interval_ms);
     if limit != 10_000 {

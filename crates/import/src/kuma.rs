@@ -1,4 +1,4 @@
-//! Uptime Kuma: a backup of 1.x, monitors kept as a file, or its table `monitor` as JSON.
+//! Imports Uptime Kuma: a 1.x backup, a list of monitors, or the `monitor` table as JSON.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -9,26 +9,27 @@ use config_reader::text::encode_segment;
 use serde_json::Value;
 use url::Url;
 
-use crate::draft::{Draft, Keys, Node, Target};
-use crate::{fault, is_set, items, pairs, sinks, text};
+use crate::builder::{Builder, Entry, Keys, Node};
+use crate::{file_error, is_set, items, pairs, sinks, text};
 
-pub(crate) fn draft(files: &[(&Path, Value)]) -> Result<Draft, Vec<ConfigError>> {
-    let mut draft = Draft::default();
+pub(crate) fn convert(files: &[(&Path, Value)]) -> Result<Builder, Vec<ConfigError>> {
+    let mut builder = Builder::default();
     let mut defaults = Keys::default();
     defaults.put("interval", Node::plain("60s"));
     defaults.put("timeout", Node::plain("48s"));
-    // One failure after the retries, one good answer.
+    // Kuma changes state after one result, unless the monitor has retries.
     defaults.put("fall", Node::plain(1));
     defaults.put("rise", Node::plain(1));
-    draft.section("defaults", defaults.map());
+    builder.section("defaults", defaults.map());
     for (path, tree) in files {
         let lists = ["monitorList", "monitors"].map(|key| tree.get(key));
         let list = tree
             .as_array()
             .or_else(|| lists.into_iter().flatten().find_map(Value::as_array));
         let Some(monitors) = list else {
-            let message = "this is neither a backup of Uptime Kuma nor what `sqlite3 -json kuma.db 'select * from monitor'` prints";
-            return Err(vec![fault(path, message)]);
+            let message = "expected an Uptime Kuma backup or the output of `sqlite3 -json kuma.db \
+                 'select * from monitor'`";
+            return Err(vec![file_error(path, message)]);
         };
         let names = monitors
             .iter()
@@ -39,52 +40,52 @@ pub(crate) fn draft(files: &[(&Path, Value)]) -> Result<Draft, Vec<ConfigError>>
         for monitor in monitors {
             if text(monitor, "type").as_deref() != Some("group") {
                 let mut target = target(monitor, &names, proxies);
-                let told = monitor.get("notificationIDList").and_then(Value::as_object);
-                let told = told
+                let notified = monitor.get("notificationIDList").and_then(Value::as_object);
+                let notified = notified
                     .into_iter()
                     .flatten()
                     .filter(|(_, is_on)| **is_on == Value::Bool(true));
-                target.tells = told
+                target.sinks = notified
                     .filter_map(|(id, _)| sinks.get(id))
                     .map(|sink| sink.name.clone())
                     .collect();
-                draft.target(target);
+                builder.targets.push(target);
             }
         }
-        sinks.into_values().for_each(|sink| draft.sink(sink));
+        builder.sinks.extend(sinks.into_values());
     }
-    Ok(draft)
+    Ok(builder)
 }
 
-/// The notifications of a backup, by their ids. Their settings are JSON in a text.
-fn sinks(backup: &Value) -> BTreeMap<String, Target> {
+/// The notifications of a backup, by ID. Their settings are JSON inside a string.
+fn sinks(backup: &Value) -> BTreeMap<String, Entry> {
     let notifications = items(backup, "notificationList").iter();
     let notifications = notifications.filter_map(|notification| {
         let settings = text(notification, "config")?;
         let settings: Value = serde_json::from_str(&settings).ok()?;
         let name = text(notification, "name").unwrap_or_default();
-        Some((text(notification, "id")?, sinks::of_kuma(&name, &settings)))
+        Some((
+            text(notification, "id")?,
+            sinks::from_kuma(&name, &settings),
+        ))
     });
     notifications.collect()
 }
 
-/// A backup and the database name the same things otherwise.
+/// Reads a field that has different names in a backup and in the database.
 fn either(monitor: &Value, names: [&str; 2]) -> Option<String> {
     names.into_iter().find_map(|name| text(monitor, name))
 }
 
-/// Whether a switch is on.
 fn is_on(monitor: &Value, names: [&str; 2]) -> bool {
     either(monitor, names).is_some_and(|value| value == "1" || value == "true")
 }
 
-fn target(monitor: &Value, names: &HashMap<String, String>, proxies: &[Value]) -> Target {
+fn target(monitor: &Value, names: &HashMap<String, String>, proxies: &[Value]) -> Entry {
     let name = text(monitor, "name").unwrap_or_default();
     let parent = text(monitor, "parent").and_then(|id| names.get(&id).cloned());
-    let mut target = Target {
-        group: parent,
-        ..Target::default()
-    };
+    let mut target = Entry::named(&name);
+    target.group = parent;
     let kind = text(monitor, "type").unwrap_or_else(|| "http".to_owned());
     match &*kind {
         "http" | "keyword" | "json-query" => http(&mut target, monitor, &name, &kind, proxies),
@@ -103,25 +104,23 @@ fn target(monitor: &Value, names: &HashMap<String, String>, proxies: &[Value]) -
             let seconds = text(monitor, "interval").unwrap_or_else(|| "60".to_owned());
             let mut push = Keys::default();
             push.put("every", Node::plain(format!("{seconds}s")));
-            push.put_text("token", either(monitor, ["pushToken", "push_token"]));
-            target.keys.put("push", push.short("every"));
             let token = either(monitor, ["pushToken", "push_token"]);
+            push.put_text("token", token.clone());
+            target.keys.put("push", push.short("every"));
             let token = token.map_or_else(String::new, |token| format!("token={token}&"));
-            target.remarks.push(format!(
-                "{name} reports by itself: to /v1/push/{}?{token}status=up from now on",
+            target.warn(format!(
+                "{name} is a push target: send its heartbeats to /v1/push/{}?{token}status=up",
                 encode_segment(&name)
             ));
-            target.name = name;
             return target;
         }
         "dns" => dns(&mut target, monitor),
         other => {
             let host = text(monitor, "hostname").map(|host| format!(": {host}"));
             let host = host.unwrap_or_default();
-            target.remarks.push(format!(
-                "{name} ({other}{host}) has no equal in this version"
+            target.warn(format!(
+                "{name} ({other}{host}) is skipped because its type is not supported"
             ));
-            target.name = name;
             return target;
         }
     }
@@ -133,7 +132,7 @@ fn target(monitor: &Value, names: &HashMap<String, String>, proxies: &[Value]) -
             .keys
             .put("interval", Node::plain(format!("{seconds}s")));
     }
-    // Its own limit is four fifths of the interval unless the monitor has one.
+    // Kuma's default timeout is 80% of the interval.
     let limit = text(monitor, "timeout")
         .and_then(|s| s.parse::<f64>().ok())
         .filter(|&s| s > 0.0);
@@ -150,23 +149,23 @@ fn target(monitor: &Value, names: &HashMap<String, String>, proxies: &[Value]) -
     let mut is_paused = matches!(text(monitor, "active").as_deref(), Some("0" | "false"));
     let login = either(monitor, ["authMethod", "auth_method"]).unwrap_or_default();
     let is_http = target.keys.has("http");
-    for (is_so, what) in [
+    for (applies, feature) in [
         (
             is_on(monitor, ["upsideDown", "upside_down"]),
-            "is good when it does not answer",
+            "upside-down mode",
         ),
         (
             is_http && proxy(monitor, proxies).is_err(),
-            "goes through a proxy",
+            "its proxy configuration",
         ),
         (
             is_http && !matches!(&*login, "" | "basic" | "null"),
-            "logs in otherwise than by name and password",
+            "authentication other than basic",
         ),
     ] {
-        if is_so {
-            target.remarks.push(format!(
-                "{name} {what}, which has no equal in this version; so it is paused"
+        if applies {
+            target.warn(format!(
+                "{name} is paused because {feature} is not supported"
             ));
             is_paused = true;
         }
@@ -180,11 +179,10 @@ fn target(monitor: &Value, names: &HashMap<String, String>, proxies: &[Value]) -
         Some((text(tag, "name")?, value))
     });
     target.keys.put("labels", Node::pairs(tags.collect()));
-    target.name = name;
     target
 }
 
-/// The proxy that a monitor goes through, if any; an error if ours can't.
+/// The URL of the monitor's proxy, if any. Fails if the proxy is unknown or unsupported.
 fn proxy(monitor: &Value, proxies: &[Value]) -> Result<Option<String>, ()> {
     let Some(id) = either(monitor, ["proxyId", "proxy_id"]) else {
         return Ok(None);
@@ -210,12 +208,12 @@ fn proxy(monitor: &Value, proxies: &[Value]) -> Result<Option<String>, ()> {
     Ok(Some(url.as_str().trim_end_matches('/').to_owned()))
 }
 
-fn dns(target: &mut Target, monitor: &Value) {
+fn dns(target: &mut Entry, monitor: &Value) {
     let mut probe = Keys::default();
     let kind = text(monitor, "dns_resolve_type").unwrap_or_else(|| "A".to_owned());
     let name = text(monitor, "hostname").unwrap_or_default();
     let name = match (&*kind, name.parse::<IpAddr>()) {
-        ("PTR", Ok(ip)) => reversed(ip),
+        ("PTR", Ok(ip)) => reverse_name(ip),
         _ => name,
     };
     probe.put("name", Node::text(name));
@@ -230,9 +228,7 @@ fn dns(target: &mut Target, monitor: &Value) {
     });
     probe.put_text("server", server);
     if servers.next().is_some() {
-        target
-            .remarks
-            .push("only the first of its name servers is asked".to_owned());
+        target.warn("only the first name server is queried");
     }
     let conditions = text(monitor, "conditions").unwrap_or_default();
     let conditions: Value = serde_json::from_str(&conditions).unwrap_or_default();
@@ -242,19 +238,15 @@ fn dns(target: &mut Target, monitor: &Value) {
         [] => {}
         [one] => match record(one) {
             Some(pattern) => expect.put("matches", Node::Text(pattern)),
-            None => target
-                .remarks
-                .push("its condition has no equal in this version".to_owned()),
+            None => target.warn("the condition is not supported and is ignored"),
         },
-        _ => target
-            .remarks
-            .push("its conditions have no equal in this version".to_owned()),
+        _ => target.warn("multiple conditions are not supported and are ignored"),
     }
     probe.put("expect", expect.map());
     target.keys.put("dns", probe.short("name"));
 }
 
-/// What a record must match.
+/// Converts a condition on DNS records to a regular expression.
 fn record(condition: &Value) -> Option<String> {
     let value = regex::escape(&text(condition, "value")?);
     let is_record = text(condition, "variable")? == "record";
@@ -268,8 +260,8 @@ fn record(condition: &Value) -> Option<String> {
     is_record.then_some(pattern)
 }
 
-/// The name under which an address' own name stands.
-fn reversed(ip: IpAddr) -> String {
+/// The name for a reverse DNS lookup.
+fn reverse_name(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => {
             let [a, b, c, d] = ip.octets();
@@ -283,7 +275,7 @@ fn reversed(ip: IpAddr) -> String {
     }
 }
 
-fn http(target: &mut Target, monitor: &Value, name: &str, kind: &str, proxies: &[Value]) {
+fn http(target: &mut Entry, monitor: &Value, name: &str, kind: &str, proxies: &[Value]) {
     let mut probe = Keys::default();
     probe.put_text("url", text(monitor, "url"));
     let method = text(monitor, "method").map(|method| method.to_uppercase());
@@ -295,10 +287,7 @@ fn http(target: &mut Target, monitor: &Value, name: &str, kind: &str, proxies: &
     };
     let mut headers = pairs(Some(&headers));
     let body = text(monitor, "body");
-    let is_typed = headers
-        .iter()
-        .any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
-    if body.is_some() && !is_typed {
+    if body.is_some() && !crate::has_header(&headers, "content-type") {
         let encoding = either(monitor, ["httpBodyEncoding", "http_body_encoding"]);
         let kind = match encoding.as_deref() {
             Some("form") => "application/x-www-form-urlencoded",
@@ -312,7 +301,7 @@ fn http(target: &mut Target, monitor: &Value, name: &str, kind: &str, proxies: &
     match text(monitor, "maxredirects").as_deref() {
         Some("0") => probe.put("follow_redirects", Node::plain(false)),
         Some("10") | None => {}
-        Some(most) => probe.put("max_redirects", Node::plain(most)),
+        Some(limit) => probe.put("max_redirects", Node::plain(limit)),
     }
     let mut expect = Keys::default();
     expect.put("status", statuses(monitor));
@@ -320,46 +309,38 @@ fn http(target: &mut Target, monitor: &Value, name: &str, kind: &str, proxies: &
     let keyword = text(monitor, "keyword").map(|word| regex::escape(&word));
     let is_inverted = is_on(monitor, ["invertKeyword", "invert_keyword"]);
     if kind == "keyword" {
-        body.put_text(
-            if is_inverted {
-                "not_matches"
-            } else {
-                "matches"
-            },
-            keyword,
-        );
+        let key = if is_inverted {
+            "not_matches"
+        } else {
+            "matches"
+        };
+        body.put_text(key, keyword);
     }
     if kind == "json-query" {
         match json(monitor) {
             Some(rule) => body.put("json", rule),
-            None => {
-                let remark =
-                    format!("the JSON query of {name} has no equal; only the status is looked at");
-                target.remarks.push(remark);
-            }
+            None => target.warn(format!(
+                "the JSON query of {name} is not supported; only the status is checked"
+            )),
         }
     }
     expect.put("body", body.map());
     probe.put("expect", expect.map());
     probe.put_text("proxy", proxy(monitor, proxies).ok().flatten());
     if is_on(monitor, ["ignoreTls", "ignore_tls"]) {
-        let mut tls = Keys::default();
-        tls.put("verify", Node::plain(false));
-        probe.put("tls", tls.map());
+        probe.put("tls", Node::single("verify", Node::plain(false)));
     }
     if let Some(user) = text(monitor, "basic_auth_user") {
         let mut basic = Keys::default();
         basic.put("username", Node::text(user));
         let password = text(monitor, "basic_auth_pass").unwrap_or_default();
         basic.put("password", Node::text(password));
-        let mut auth = Keys::default();
-        auth.put("basic", basic.map());
-        probe.put("auth", auth.map());
+        probe.put("auth", Node::single("basic", basic.map()));
     }
     target.keys.put("http", probe.short("url"));
 }
 
-/// `["200-299", "401"]`, as a list or as text that holds one; nothing for what is ours anyway.
+/// Reads `["200-299", "401"]`, as a list or as JSON in a string. The default yields an empty list.
 fn statuses(monitor: &Value) -> Node {
     let list = match monitor
         .get("accepted_statuscodes_json")
@@ -388,10 +369,10 @@ fn statuses(monitor: &Value) -> Node {
     Node::List(codes)
 }
 
-/// A query that only names a place is a JSONPath; others are a language of their own.
+/// Converts a JSONata query if it is a plain path, which is also valid JSONPath.
 fn json(monitor: &Value) -> Option<Node> {
     let path = either(monitor, ["jsonPath", "json_path"])?;
-    let is_place = path
+    let is_path = path
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "$_.[]".contains(c));
     let operator = either(monitor, ["jsonPathOperator", "json_path_operator"]);
@@ -430,5 +411,5 @@ fn json(monitor: &Value) -> Option<Node> {
             Node::text(expected)
         },
     );
-    is_place.then(|| rule.map())
+    is_path.then(|| rule.map())
 }

@@ -1,14 +1,13 @@
-//! Configs of other checkers, written as one of ours.
+//! Converts the configs of other monitoring tools to a roundsman config.
 //!
-//! What has no equal here stays as a comment at its place, and is listed. Every target is read back
-//! before it is written: one that our config refuses becomes a comment, too.
-//! Start reading at [`import`], then `draft.rs`. Does not know what is checked, nor how.
+//! Unsupported settings become comments in the output and are also returned as warnings. Each
+//! generated entry is validated; an invalid one is commented out. [`import`] is the entry point.
 
+mod builder;
 mod conditions;
-mod draft;
+mod discover;
 mod gatus;
 mod kuma;
-mod lists;
 mod modules;
 mod prometheus;
 mod sinks;
@@ -22,46 +21,46 @@ use config_reader::error::ConfigError;
 use config_reader::source;
 use serde_json::Value;
 
-use draft::{Draft, Node};
+use builder::{Builder, Node};
 
-/// Whose config it is.
+/// The format to import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Gatus' YAML.
+    /// A Gatus config.
     Gatus,
-    /// Uptime Kuma's backup, or its table of monitors as JSON.
+    /// An Uptime Kuma backup, or its `monitor` table as JSON.
     Kuma,
-    /// A module file of blackbox_exporter.
+    /// A blackbox_exporter module file.
     Blackbox,
-    /// Prometheus' scrape configs, and module files of blackbox_exporter beside them.
+    /// Prometheus scrape configs, optionally with blackbox_exporter module files.
     Prometheus,
 }
 
-/// A config for us.
+/// The result of an import.
 #[derive(Debug)]
 pub struct Imported {
-    /// As it is to be saved.
+    /// The generated YAML.
     pub config: String,
-    /// What it does not say any more, one thing a line.
+    /// One line for each setting that was not imported or needs attention.
     pub left_out: Vec<String>,
 }
 
-/// Reads `files` as what `source` writes.
+/// Converts `files`, which may include directories, from the format `source`.
 pub fn import(source: Source, files: &[PathBuf]) -> Result<Imported, Vec<ConfigError>> {
-    let files = &whole(files)?;
+    let files = &expand_directories(files)?;
     let trees = files.iter().map(|path| Ok((&**path, source::tree(path)?)));
     let trees: Vec<(&Path, Value)> = trees.collect::<Result<_, Vec<ConfigError>>>()?;
-    let draft = match source {
-        Source::Gatus => gatus::draft(&trees),
-        Source::Kuma => kuma::draft(&trees),
-        Source::Prometheus => prometheus::draft(&trees),
+    let builder = match source {
+        Source::Gatus => gatus::convert(&trees),
+        Source::Kuma => kuma::convert(&trees),
+        Source::Prometheus => prometheus::convert(&trees),
         Source::Blackbox => blackbox(files),
     };
-    Ok(draft?.finish())
+    Ok(builder?.finish())
 }
 
-/// A folder stands for the files of configs in it, in the order of their names.
-fn whole(files: &[PathBuf]) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
+/// Replaces each directory with the config files in it, sorted by name.
+fn expand_directories(files: &[PathBuf]) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
     let mut found = Vec::new();
     for path in files {
         if !path.is_dir() {
@@ -69,16 +68,19 @@ fn whole(files: &[PathBuf]) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
             continue;
         }
         let entries = std::fs::read_dir(path);
-        let entries = entries.map_err(|error| vec![fault(path, &error.to_string())])?;
+        let entries = entries.map_err(|error| vec![file_error(path, &error.to_string())])?;
         let entries = entries.flatten().map(|entry| entry.path());
         let is_config = |path: &PathBuf| {
-            let end = path.extension().unwrap_or_default();
-            !path.is_dir() && ["yaml", "yml", "json"].iter().any(|known| end == *known)
+            let extension = path.extension().unwrap_or_default();
+            !path.is_dir()
+                && ["yaml", "yml", "json"]
+                    .iter()
+                    .any(|known| extension == *known)
         };
         let mut inside: Vec<PathBuf> = entries.filter(is_config).collect();
         if inside.is_empty() {
-            let message = "no file in this folder ends in .yaml, .yml or .json";
-            return Err(vec![fault(path, message)]);
+            let message = "this directory contains no .yaml, .yml or .json file";
+            return Err(vec![file_error(path, message)]);
         }
         inside.sort();
         found.append(&mut inside);
@@ -86,33 +88,28 @@ fn whole(files: &[PathBuf]) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
     Ok(found)
 }
 
-/// A module file works as it is.
-fn blackbox(files: &[PathBuf]) -> Result<Draft, Vec<ConfigError>> {
+/// Module files need no conversion, so the config only refers to the file.
+fn blackbox(files: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
     let [file] = files else {
-        return Err(vec![fault(
-            &files[1],
-            "only one module file can be used; join them",
-        )]);
+        let message = "only one module file is supported; merge the files";
+        return Err(vec![file_error(&files[1], message)]);
     };
     let path = std::path::absolute(file).unwrap_or_else(|_| file.clone());
     let path = path.display().to_string();
     let modules = probes::blackbox::modules::read(&path)?;
-    let mut draft = Draft::default();
-    draft.comment(
-        "Every node answers on /probe as blackbox_exporter does, with these modules as they are.",
-    );
-    draft.comment(
-        "In Prometheus, put a node's address in place of the exporter's. To have the targets",
-    );
-    draft.comment("checked here instead: roundsman import prometheus prometheus.yml blackbox.yml");
-    draft.section("probe_modules", Node::text(path));
+    let mut builder = Builder::default();
+    builder.comment("Every node serves blackbox_exporter's /probe endpoint with these modules.");
+    builder.comment("In Prometheus, replace the exporter's address with the address of a node.");
+    builder.comment("To let roundsman schedule the checks instead, run:");
+    builder.comment("  roundsman import prometheus prometheus.yml blackbox.yml");
+    builder.section("probe_modules", Node::text(path));
     for warning in &modules.warnings {
-        draft.leave_out(warning.to_string());
+        builder.skip(warning.to_string());
     }
-    Ok(draft)
+    Ok(builder)
 }
 
-fn fault(file: &Path, message: &str) -> ConfigError {
+fn file_error(file: &Path, message: &str) -> ConfigError {
     ConfigError {
         file: file.display().to_string().into(),
         line: 1,
@@ -121,23 +118,23 @@ fn fault(file: &Path, message: &str) -> ConfigError {
     }
 }
 
-/// What stands at `key`, as text; none if nothing does.
+/// The scalar at `key` as a string, unless it is missing or empty.
 fn text(value: &Value, key: &str) -> Option<String> {
     match value.get(key)? {
         Value::String(text) if !text.is_empty() => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),
-        Value::Bool(is_so) => Some(is_so.to_string()),
+        Value::Bool(value) => Some(value.to_string()),
         _ => None,
     }
 }
 
-/// Whether `key` is true, or 1, as databases write it.
+/// Whether `key` is `true`, or `1` as in a database dump.
 fn is_set(value: &Value, key: &str) -> bool {
     matches!(text(value, key).as_deref(), Some("true" | "1"))
 }
 
-/// What is set in `value` under none of the `known` keys: ours would do without it.
-fn others(value: &Value, known: &[&str]) -> Vec<String> {
+/// The keys of `value` that are not `known` and have a non-empty value.
+fn unknown_keys(value: &Value, known: &[&str]) -> Vec<String> {
     let is_set = |value: &Value| match value {
         Value::Null | Value::Bool(false) => false,
         Value::String(text) => !text.is_empty(),
@@ -151,6 +148,13 @@ fn others(value: &Value, known: &[&str]) -> Vec<String> {
     rest.map(|(key, _)| key.clone()).collect()
 }
 
+/// Whether `headers` contains `name`, ignoring case.
+fn has_header<T>(headers: &[(String, T)], name: &str) -> bool {
+    headers
+        .iter()
+        .any(|(key, _)| key.eq_ignore_ascii_case(name))
+}
+
 fn items<'v>(value: &'v Value, key: &str) -> &'v [Value] {
     value
         .get(key)
@@ -158,7 +162,7 @@ fn items<'v>(value: &'v Value, key: &str) -> &'v [Value] {
         .map_or(&[], Vec::as_slice)
 }
 
-/// The pairs of a mapping as text.
+/// The entries of a mapping as strings.
 fn pairs(value: Option<&Value>) -> Vec<(String, String)> {
     let pairs = value.and_then(Value::as_object).into_iter().flatten();
     let pairs = pairs.map(|(name, value)| {

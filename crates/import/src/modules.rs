@@ -1,28 +1,28 @@
-//! What a module of blackbox_exporter asks, as a probe of ours.
+//! Converts blackbox_exporter modules to probes.
 
 use std::collections::HashMap;
 
 use config_reader::pattern;
 use serde_json::Value;
 
-use crate::draft::{Keys, Node};
+use crate::builder::{Keys, Node};
 use crate::{is_set, items, pairs, text};
 
-/// The modules that were given, by name.
+/// The modules of all input files, by name.
 pub(crate) type Modules<'v> = HashMap<&'v str, &'v Value>;
 
-/// A probe, and what must be said of it; or why there is none.
-pub(crate) type Made = Result<(&'static str, Node, Vec<String>), String>;
+/// A probe's kind, settings and warnings, or the reason why it cannot be converted.
+pub(crate) type Converted = Result<(&'static str, Node, Vec<String>), String>;
 
-/// The probe of `target` by `module`, which is called `name`; none if its file was not given.
-/// `hostname` is asked for in place of the target's own, if there is one.
-pub(crate) fn probe(name: &str, module: Option<&Value>, target: &str, hostname: &str) -> Made {
+/// Converts the module `name` for `target`. `module` is `None` if no input file defines it. A
+/// non-empty `hostname` overrides the target's host name in requests.
+pub(crate) fn probe(name: &str, module: Option<&Value>, target: &str, hostname: &str) -> Converted {
     let Some(module) = module else {
         return guessed(name, target);
     };
     let prober = text(module, "prober").unwrap_or_default();
-    let own = module.get(&prober).unwrap_or(&Value::Null);
-    let (kind, probe, left_out) = match &*prober {
+    let own = &module[&prober];
+    let (kind, probe, ignored) = match &*prober {
         "http" => http(own, target, hostname),
         "tcp" => tcp(own, target)?,
         "icmp" => icmp(own, target),
@@ -30,28 +30,28 @@ pub(crate) fn probe(name: &str, module: Option<&Value>, target: &str, hostname: 
         "dns" => dns(own, target),
         other => {
             return Err(format!(
-                "the prober '{other}' of the module '{name}' has no equal in this version"
+                "the prober '{other}' of module '{name}' is not supported"
             ));
         }
     };
-    let left_out = left_out.into_iter();
-    let remarks = left_out.map(|key| format!("'{key}' of the module '{name}' is left out"));
-    Ok((kind, probe, remarks.collect()))
+    let ignored = ignored.into_iter();
+    let warnings = ignored.map(|key| format!("'{key}' of module '{name}' is ignored"));
+    Ok((kind, probe, warnings.collect()))
 }
 
-/// A probe, and the module's keys that it does without.
+/// A probe's kind and settings, and the module's keys that were ignored.
 type Part = (&'static str, Node, Vec<String>);
 
-/// What every prober takes.
-const OF_ALL: [&str; 3] = [
+/// The keys that all probers accept.
+const COMMON_KEYS: [&str; 3] = [
     "preferred_ip_protocol",
     "ip_protocol_fallback",
     "tls_config",
 ];
 
-fn others(module: &Value, known: &[&str]) -> Vec<String> {
-    let mut left_out = crate::others(module, &[known, &OF_ALL].concat());
-    let tls = module.get("tls_config").unwrap_or(&Value::Null);
+fn unknown_keys(module: &Value, known: &[&str]) -> Vec<String> {
+    let mut ignored = crate::unknown_keys(module, &[known, &COMMON_KEYS].concat());
+    let tls = &module["tls_config"];
     let known = [
         "ca_file",
         "cert_file",
@@ -60,23 +60,25 @@ fn others(module: &Value, known: &[&str]) -> Vec<String> {
         "insecure_skip_verify",
         "min_version",
     ];
-    left_out.extend(crate::others(tls, &known));
-    left_out
+    ignored.extend(crate::unknown_keys(tls, &known));
+    ignored
 }
 
-/// Without its file only the name tells what a module does.
-fn guessed(name: &str, target: &str) -> Made {
-    let remark = vec![format!(
-        "the module '{name}' was not given: this is what its name says"
+/// Infers the probe from the name of an undefined module.
+fn guessed(name: &str, target: &str) -> Converted {
+    let warning = vec![format!(
+        "module '{name}' is not in the input files, so the probe was inferred from its name"
     )];
     if name.starts_with("http") || target.starts_with("http") {
-        Ok(("http", Node::text(with_scheme(target)), remark))
+        Ok(("http", Node::text(with_scheme(target)), warning))
     } else if name.starts_with("tcp") {
-        Ok(("tcp", Node::text(target), remark))
+        Ok(("tcp", Node::text(target), warning))
     } else if name.contains("icmp") || name.contains("ping") {
-        Ok(("icmp", Node::text(target), remark))
+        Ok(("icmp", Node::text(target), warning))
     } else {
-        Err(format!("the module '{name}' was not given"))
+        Err(format!(
+            "module '{name}' is not in the input files; add the module file to the command"
+        ))
     }
 }
 
@@ -92,12 +94,12 @@ fn icmp(module: &Value, target: &str) -> Part {
     let mut probe = Keys::default();
     probe.put("address", Node::text(target));
     probe.put("ip", family(module));
-    ("icmp", probe.short("address"), others(module, &[]))
+    ("icmp", probe.short("address"), unknown_keys(module, &[]))
 }
 
-/// A URL as a job of Prometheus asks for it: how it logs in, whom it trusts, through which proxy.
+/// An HTTP probe of `url` with the authentication, TLS and proxy settings of a scrape job.
 pub(crate) fn scraped(url: &str, job: &Value) -> Part {
-    const OF_JOBS: [&str; 9] = [
+    const JOB_KEYS: [&str; 9] = [
         "authorization",
         "basic_auth",
         "bearer_token",
@@ -108,13 +110,13 @@ pub(crate) fn scraped(url: &str, job: &Value) -> Part {
         "proxy_url",
         "tls_config",
     ];
-    let own = OF_JOBS.iter();
+    let own = JOB_KEYS.iter();
     let own = own.filter_map(|key| Some(((*key).to_owned(), job.get(key)?.clone())));
     http(&Value::Object(own.collect()), url, "")
 }
 
 fn http(module: &Value, target: &str, hostname: &str) -> Part {
-    let mut left_out = others(
+    let mut ignored = unknown_keys(
         module,
         &[
             "method",
@@ -143,7 +145,7 @@ fn http(module: &Value, target: &str, hostname: &str) -> Part {
         "method",
         text(module, "method").filter(|method| method != "GET"),
     );
-    let headers = sent(module, hostname, &mut left_out);
+    let headers = request_headers(module, hostname, &mut ignored);
     probe.put("headers", Node::Map(headers));
     probe.put_text("body", text(module, "body"));
     let follows = text(module, "follow_redirects").as_deref() != Some("false");
@@ -163,10 +165,10 @@ fn http(module: &Value, target: &str, hostname: &str) -> Part {
     let statuses = items(module, "valid_status_codes").iter().map(Node::plain);
     expect.put("status", Node::List(statuses.collect()));
     expect.put("body", body.map());
-    expect.put("headers", answered(module, &mut left_out));
+    expect.put("headers", response_headers(module, &mut ignored));
     probe.put("expect", expect.map());
     let is_secure = target.starts_with("https://");
-    common(&mut probe, module, if is_secure { hostname } else { "" });
+    tls_and_family(&mut probe, module, if is_secure { hostname } else { "" });
     probe.put_text("proxy", text(module, "proxy_url"));
     if let Some(bearer) = bearer(module) {
         probe.put("auth", bearer);
@@ -176,31 +178,29 @@ fn http(module: &Value, target: &str, hostname: &str) -> Part {
         for key in ["username", "password", "password_file"] {
             keys.put_text(key, text(basic, key));
         }
-        let mut auth = Keys::default();
-        auth.put("basic", keys.map());
-        probe.put("auth", auth.map());
+        probe.put("auth", Node::single("basic", keys.map()));
     }
-    ("http", probe.short("url"), left_out)
+    ("http", probe.short("url"), ignored)
 }
 
-/// The headers of the request: texts, and files that hold them.
-fn sent(module: &Value, hostname: &str, left_out: &mut Vec<String>) -> Vec<(String, Node)> {
+/// The request headers, as strings or file references.
+fn request_headers(
+    module: &Value,
+    hostname: &str,
+    ignored: &mut Vec<String>,
+) -> Vec<(String, Node)> {
     let mut headers = pairs(module.get("headers"));
-    let other = module.get("authorization").unwrap_or(&Value::Null);
+    let other = &module["authorization"];
     let scheme = text(other, "type").filter(|scheme| !scheme.eq_ignore_ascii_case("bearer"));
     if let Some(scheme) = scheme {
         match text(other, "credentials") {
             Some(secret) => {
                 headers.push(("Authorization".to_owned(), format!("{scheme} {secret}")))
             }
-            None => left_out.push("authorization".to_owned()),
+            None => ignored.push("authorization".to_owned()),
         }
     }
-    if !hostname.is_empty()
-        && !headers
-            .iter()
-            .any(|(name, _)| name.eq_ignore_ascii_case("host"))
-    {
+    if !hostname.is_empty() && !crate::has_header(&headers, "host") {
         headers.push(("Host".to_owned(), hostname.to_owned()));
     }
     let headers = headers.into_iter();
@@ -214,20 +214,20 @@ fn sent(module: &Value, hostname: &str, left_out: &mut Vec<String>) -> Vec<(Stri
             .flat_map(|key| items(sources, key));
         let texts = texts.filter_map(Value::as_str).map(Node::text);
         let files = items(sources, "files").iter().filter_map(Value::as_str);
-        let files = files.map(|path| Node::Map(vec![("file".to_owned(), Node::text(path))]));
+        let files = files.map(|path| Node::single("file", Node::text(path)));
         let mut values = texts.chain(files);
         headers.extend(values.next().map(|value| (name.clone(), value)));
         if values.next().is_some() {
-            left_out.push(format!("http_headers.{name}, all but its first value,"));
+            ignored.push(format!("http_headers.{name}[1:]"));
         }
     }
     headers
 }
 
-/// What the headers of the answer must be.
-fn answered(module: &Value, left_out: &mut Vec<String>) -> Node {
+/// The expectations for response headers.
+fn response_headers(module: &Value, ignored: &mut Vec<String>) -> Node {
     let mut rules: Vec<(String, Node)> = Vec::new();
-    for (key, ours) in [
+    for (key, operator) in [
         ("fail_if_header_not_matches", "matches"),
         ("fail_if_header_matches", "not_matches"),
     ] {
@@ -235,16 +235,13 @@ fn answered(module: &Value, left_out: &mut Vec<String>) -> Node {
             let (Some(name), Some(regex)) = (text(rule, "header"), text(rule, "regexp")) else {
                 continue;
             };
-            let is_taken = rules
-                .iter()
-                .any(|(known, _)| known.eq_ignore_ascii_case(&name));
-            if is_taken || is_set(rule, "allow_missing") {
-                left_out.push(format!("{key}, for {name},"));
+            if crate::has_header(&rules, &name) || is_set(rule, "allow_missing") {
+                ignored.push(format!("{key}[{name}]"));
                 continue;
             }
             let mut expected = Keys::default();
-            expected.put(ours, Node::text(self::ours(&regex)));
-            if ours == "not_matches" {
+            expected.put(operator, Node::text(to_regex(&regex)));
+            if operator == "not_matches" {
                 expected.put("present", Node::plain(true));
             }
             rules.push((name, expected.map()));
@@ -253,9 +250,9 @@ fn answered(module: &Value, left_out: &mut Vec<String>) -> Node {
     Node::Map(rules)
 }
 
-/// A token in `Authorization`, as both ways to write it have it.
+/// The bearer token, from either `bearer_token` or `authorization`.
 fn bearer(module: &Value) -> Option<Node> {
-    let other = module.get("authorization").unwrap_or(&Value::Null);
+    let other = &module["authorization"];
     let scheme = text(other, "type").unwrap_or_else(|| "Bearer".to_owned());
     let mut keys = Keys::default();
     keys.put_text("token", text(module, "bearer_token"));
@@ -264,9 +261,7 @@ fn bearer(module: &Value) -> Option<Node> {
         keys.put_text("token", text(other, "credentials"));
         keys.put_text("token_file", text(other, "credentials_file"));
     }
-    let mut auth = Keys::default();
-    auth.put("bearer", keys.map());
-    (!auth.is_empty()).then(|| auth.map())
+    (!keys.is_empty()).then(|| Node::single("bearer", keys.map()))
 }
 
 fn grpc(module: &Value, target: &str) -> Part {
@@ -277,32 +272,32 @@ fn grpc(module: &Value, target: &str) -> Part {
         text(module, "service").filter(|service| !service.is_empty()),
     );
     let has_tls = is_set(module, "tls");
-    common(&mut probe, if has_tls { module } else { &Value::Null }, "");
+    tls_and_family(&mut probe, if has_tls { module } else { &Value::Null }, "");
     if has_tls && !probe.has("tls") {
         probe.put("tls", Node::plain(true));
     }
-    let left_out = others(module, &["service", "tls"]);
-    ("grpc", probe.short("address"), left_out)
+    let ignored = unknown_keys(module, &["service", "tls"]);
+    ("grpc", probe.short("address"), ignored)
 }
 
-/// The protocol in whose words these exchanges ask for TLS.
-fn started(exchanges: &[Value]) -> Option<&'static str> {
-    let said = exchanges
+/// Detects the STARTTLS protocol from the commands that are sent.
+fn starttls_protocol(exchanges: &[Value]) -> Option<&'static str> {
+    let commands = exchanges
         .iter()
         .filter_map(|exchange| text(exchange, "send"));
-    let said: Vec<String> = said.map(|said| said.to_uppercase()).collect();
-    let says = |word: &str| said.iter().any(|said| said.contains(word));
+    let commands: Vec<String> = commands.map(|commands| commands.to_uppercase()).collect();
+    let sends = |word: &str| commands.iter().any(|commands| commands.contains(word));
     match () {
-        () if says("EHLO") || says("HELO") => Some("smtp"),
-        () if says("STLS") => Some("pop3"),
-        () if says("AUTH TLS") => Some("ftp"),
-        () if says("STARTTLS") => Some("imap"),
+        () if sends("EHLO") || sends("HELO") => Some("smtp"),
+        () if sends("STLS") => Some("pop3"),
+        () if sends("AUTH TLS") => Some("ftp"),
+        () if sends("STARTTLS") => Some("imap"),
         () => None,
     }
 }
 
 fn tcp(module: &Value, target: &str) -> Result<Part, String> {
-    let mut left_out = others(module, &["query_response", "tls"]);
+    let mut ignored = unknown_keys(module, &["query_response", "tls"]);
     let mut dialogue = Vec::new();
     let exchanges = items(module, "query_response");
     let start = exchanges
@@ -310,34 +305,31 @@ fn tcp(module: &Value, target: &str) -> Result<Part, String> {
         .position(|exchange| is_set(exchange, "starttls"));
     let protocol = match start {
         Some(at) => {
-            let protocol = started(&exchanges[..=at]);
-            Some(protocol.ok_or("this way to ask for TLS has no equal in this version")?)
+            let protocol = starttls_protocol(&exchanges[..=at]);
+            Some(protocol.ok_or("this STARTTLS dialogue is not supported")?)
         }
         None => None,
     };
-    // What is said until TLS begins is the protocol's own.
+    // The probe performs the steps up to STARTTLS itself.
     for exchange in &exchanges[start.map_or(0, |at| at + 1)..] {
         let send = text(exchange, "send");
         if send.as_ref().is_some_and(|send| send.contains("${")) {
-            return Err(
-                "a dialogue that repeats what it heard has no equal in this version".to_owned(),
-            );
+            return Err("a dialogue that sends captured groups is not supported".to_owned());
         }
         let mut step = |key: &str, value: Option<String>| {
-            if let Some(value) = value {
-                let mut keys = Keys::default();
-                keys.put(key, Node::text(value));
-                dialogue.push(keys.map());
-            }
+            dialogue.extend(value.map(|value| Node::single(key, Node::text(value))));
         };
-        step("expect", text(exchange, "expect").map(|regex| ours(&regex)));
+        step(
+            "expect",
+            text(exchange, "expect").map(|regex| to_regex(&regex)),
+        );
         let bytes = text(exchange, "expect_bytes");
         step("expect", bytes.map(|bytes| regex::escape(&bytes)));
-        left_out.extend(crate::others(
+        ignored.extend(crate::unknown_keys(
             exchange,
             &["expect", "expect_bytes", "send", "starttls"],
         ));
-        // The exporter ends what it sends with a line.
+        // The exporter appends a newline to everything that it sends.
         step("send", send.map(|send| format!("{send}\n")));
     }
     let mut probe = Keys::default();
@@ -345,18 +337,18 @@ fn tcp(module: &Value, target: &str) -> Result<Part, String> {
     probe.put_text("starttls", protocol.map(str::to_owned));
     probe.put("dialogue", Node::List(dialogue));
     let has_tls = is_set(module, "tls") || protocol.is_some();
-    common(&mut probe, if has_tls { module } else { &Value::Null }, "");
+    tls_and_family(&mut probe, if has_tls { module } else { &Value::Null }, "");
     if has_tls && protocol.is_none() && !probe.has("tls") {
         probe.put("tls", Node::plain(true));
     }
     if !has_tls {
         probe.put("ip", family(module));
     }
-    Ok(("tcp", probe.short("address"), left_out))
+    Ok(("tcp", probe.short("address"), ignored))
 }
 
 fn dns(module: &Value, server: &str) -> Part {
-    let mut left_out = others(
+    let mut ignored = unknown_keys(
         module,
         &[
             "query_name",
@@ -367,7 +359,7 @@ fn dns(module: &Value, server: &str) -> Part {
             "recursion_desired",
         ],
     );
-    left_out.retain(|key| key != "query_class" || text(module, key).as_deref() != Some("IN"));
+    ignored.retain(|key| key != "query_class" || text(module, key).as_deref() != Some("IN"));
     let mut probe = Keys::default();
     probe.put_text("name", text(module, "query_name"));
     let kind = text(module, "query_type").unwrap_or_else(|| "ANY".to_owned());
@@ -375,7 +367,7 @@ fn dns(module: &Value, server: &str) -> Part {
     probe.put("server", Node::text(server));
     if is_set(module, "dns_over_tls") {
         probe.put("transport", Node::text("tls"));
-        common(&mut probe, module, "");
+        tls_and_family(&mut probe, module, "");
     } else {
         let transport = text(module, "transport_protocol");
         probe.put_text("transport", transport.filter(|t| t != "udp"));
@@ -383,19 +375,15 @@ fn dns(module: &Value, server: &str) -> Part {
     }
     match items(module, "valid_rcodes") {
         [] => {}
-        [Value::String(code)] => {
-            let mut expect = Keys::default();
-            expect.put("code", Node::text(&**code));
-            probe.put("expect", expect.map());
-        }
-        _ => left_out.push("valid_rcodes".to_owned()),
+        [Value::String(code)] => probe.put("expect", Node::single("code", Node::text(code))),
+        _ => ignored.push("valid_rcodes".to_owned()),
     }
-    ("dns", probe.map(), left_out)
+    ("dns", probe.map(), ignored)
 }
 
-/// What all kinds of modules say alike.
-fn common(probe: &mut Keys, module: &Value, hostname: &str) {
-    let config = module.get("tls_config").unwrap_or(&Value::Null);
+/// Adds the TLS and IP family settings, which all probers share.
+fn tls_and_family(probe: &mut Keys, module: &Value, hostname: &str) {
+    let config = &module["tls_config"];
     let mut tls = Keys::default();
     tls.put_text("ca_file", text(config, "ca_file"));
     let name = text(config, "server_name");
@@ -415,7 +403,7 @@ fn common(probe: &mut Keys, module: &Value, hostname: &str) {
     probe.put("ip", family(module));
 }
 
-/// Nothing where any address will do: ours tries IPv4 first, and nobody asks for that by name.
+/// The value of `ip`. It is empty, and so omitted, where the default (IPv4 first) is suitable.
 fn family(module: &Value) -> Node {
     let is_fixed = text(module, "ip_protocol_fallback").as_deref() == Some("false");
     match text(module, "preferred_ip_protocol").as_deref() {
@@ -430,14 +418,14 @@ fn patterns(module: &Value, key: &str) -> Node {
     let patterns = items(module, key)
         .iter()
         .filter_map(Value::as_str)
-        .map(ours);
+        .map(to_regex);
     Node::texts(patterns.collect())
 }
 
-/// A pattern as it is if our engine takes it, or else what it means.
-fn ours(pattern: &str) -> String {
+/// Keeps a pattern that the regex crate accepts, and translates any other from Go's syntax.
+fn to_regex(pattern: &str) -> String {
     match pattern::from_go(pattern) {
-        Ok(ours) if regex::Regex::new(pattern).is_err() => ours,
+        Ok(translated) if regex::Regex::new(pattern).is_err() => translated,
         _ => pattern.to_owned(),
     }
 }

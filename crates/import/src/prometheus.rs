@@ -1,4 +1,4 @@
-//! Prometheus' scrape configs: what blackbox_exporter asks for it, and what it scrapes itself.
+//! Imports Prometheus scrape configs, both blackbox_exporter jobs and direct scrapes.
 
 use std::path::Path;
 
@@ -7,11 +7,11 @@ use config_reader::quantity;
 use discovery::relabel::{Labels, is_for_blackbox, relabel};
 use serde_json::Value;
 
-use crate::draft::{Draft, Keys, Node, Target};
+use crate::builder::{Builder, Entry, Keys, Node};
 use crate::modules::{self, Modules};
-use crate::{fault, items, lists, pairs, text};
+use crate::{discover, file_error, items, pairs, text};
 
-pub(crate) fn draft(files: &[(&Path, Value)]) -> Result<Draft, Vec<ConfigError>> {
+pub(crate) fn convert(files: &[(&Path, Value)]) -> Result<Builder, Vec<ConfigError>> {
     let maps = files
         .iter()
         .filter_map(|(_, tree)| tree.get("modules")?.as_object());
@@ -19,68 +19,70 @@ pub(crate) fn draft(files: &[(&Path, Value)]) -> Result<Draft, Vec<ConfigError>>
         .flatten()
         .map(|(name, module)| (&**name, module))
         .collect();
-    let mut draft = Draft::default();
+    let mut builder = Builder::default();
     let scrapes = files
         .iter()
         .filter(|(_, tree)| tree.get("modules").is_none());
     let mut interval = None;
     for (path, tree) in scrapes {
         let Some(jobs) = tree.get("scrape_configs").and_then(Value::as_array) else {
-            let message = "this is neither a config of Prometheus, with 'scrape_configs', nor a module file, with 'modules'";
-            return Err(vec![fault(path, message)]);
+            let message = "expected a Prometheus config with 'scrape_configs' or a module file with \
+                 'modules'";
+            return Err(vec![file_error(path, message)]);
         };
-        let global = tree.get("global").unwrap_or(&Value::Null);
-        let common = text(global, "scrape_interval").unwrap_or_else(|| "1m".to_owned());
-        let common = interval.get_or_insert(common).clone();
-        let patience = text(global, "scrape_timeout");
+        let global = &tree["global"];
+        let default_interval = text(global, "scrape_interval").unwrap_or_else(|| "1m".to_owned());
+        let default_interval = interval.get_or_insert(default_interval).clone();
+        let timeout = text(global, "scrape_timeout");
         for job in jobs {
             let folder = path.parent().unwrap_or(Path::new(""));
-            let patience = text(job, "scrape_timeout").or_else(|| patience.clone());
-            let pace = Pace {
-                common: &common,
-                patience: patience.as_deref().unwrap_or(USUAL),
+            let timeout = text(job, "scrape_timeout").or_else(|| timeout.clone());
+            let schedule = Schedule {
+                default_interval: &default_interval,
+                timeout: timeout.as_deref().unwrap_or(DEFAULT_TIMEOUT),
             };
-            self::job(&mut draft, job, folder, &modules, &pace);
+            self::job(&mut builder, job, folder, &modules, &schedule);
         }
         let sections = tree.as_object().into_iter().flatten();
         for (name, _) in
             sections.filter(|(name, _)| !matches!(&***name, "global" | "scrape_configs"))
         {
-            draft.leave_out(format!("'{name}'"));
+            builder.skip(format!("'{name}'"));
         }
     }
     let mut defaults = Keys::default();
     defaults.put_plain("interval", interval);
-    defaults.put("timeout", Node::plain(USUAL));
-    draft.section("defaults", defaults.map());
-    Ok(draft)
+    defaults.put("timeout", Node::plain(DEFAULT_TIMEOUT));
+    builder.section("defaults", defaults.map());
+    Ok(builder)
 }
 
-/// How long Prometheus waits for an answer unless it is told otherwise.
-const USUAL: &str = "10s";
+/// Prometheus' default `scrape_timeout`.
+const DEFAULT_TIMEOUT: &str = "10s";
 
-/// How often a job asks if it does not say, and how long it waits.
-struct Pace<'p> {
-    common: &'p str,
-    patience: &'p str,
+/// The default interval, and a job's timeout.
+struct Schedule<'p> {
+    default_interval: &'p str,
+    timeout: &'p str,
 }
 
-impl Pace<'_> {
-    fn set(&self, target: &mut Target, job: &Value, labels: &Labels, modules: &Modules<'_>) {
-        let own = text(job, "scrape_interval").filter(|own| own != self.common);
+impl Schedule<'_> {
+    fn set(&self, target: &mut Entry, job: &Value, labels: &Labels, modules: &Modules<'_>) {
+        let own = text(job, "scrape_interval").filter(|own| own != self.default_interval);
         target.keys.put_plain("interval", own.as_deref());
         let module = label(labels, "__param_module").or(label(labels, "module"));
         let module = module.filter(|_| is_for_blackbox(labels));
         let module = module.and_then(|name| text(modules.get(name)?, "timeout"));
-        let interval = own.as_deref().unwrap_or(self.common);
-        let all = [Some(self.patience), module.as_deref(), Some(interval)];
-        let spans = all.into_iter().flatten();
-        let spans =
-            spans.filter_map(|span| Some((quantity::millis(span).filter(|ms| *ms > 0)?, span)));
-        if let Some((ms, least)) = spans.min_by_key(|(ms, _)| *ms)
-            && Some(ms) != quantity::millis(USUAL)
+        let interval = own.as_deref().unwrap_or(self.default_interval);
+        let all = [Some(self.timeout), module.as_deref(), Some(interval)];
+        let durations = all.into_iter().flatten();
+        let durations = durations.filter_map(|duration| {
+            Some((quantity::millis(duration).filter(|ms| *ms > 0)?, duration))
+        });
+        if let Some((ms, shortest)) = durations.min_by_key(|(ms, _)| *ms)
+            && Some(ms) != quantity::millis(DEFAULT_TIMEOUT)
         {
-            target.keys.put("timeout", Node::plain(least));
+            target.keys.put("timeout", Node::plain(shortest));
         }
     }
 }
@@ -89,25 +91,30 @@ fn label<'l>(labels: &'l Labels, name: &str) -> Option<&'l str> {
     labels.get(name).map(String::as_str)
 }
 
-fn job(draft: &mut Draft, job: &Value, folder: &Path, modules: &Modules<'_>, pace: &Pace<'_>) {
+fn job(
+    builder: &mut Builder,
+    job: &Value,
+    folder: &Path,
+    modules: &Modules<'_>,
+    schedule: &Schedule<'_>,
+) {
     let name = text(job, "job_name").unwrap_or_default();
     let keys = job.as_object().into_iter().flatten().map(|(key, _)| key);
     let known = ["file_sd_configs", "http_sd_configs", "dns_sd_configs"];
     let others = keys.filter(|key| key.ends_with("_sd_configs") && !known.contains(&&***key));
-    let remarks: Vec<String> = others
-        .map(|key| format!("job '{name}': '{key}' has no equal in this version"))
+    let warnings: Vec<String> = others
+        .map(|key| format!("job '{name}': '{key}' is not supported"))
         .collect();
-    if !remarks.is_empty() {
-        draft.target(Target {
-            name: name.clone(),
-            remarks,
-            ..Target::default()
+    if !warnings.is_empty() {
+        builder.targets.push(Entry {
+            warnings,
+            ..Entry::named(&name)
         });
     }
     let sample = sample(job);
-    for mut list in lists::discovered(job, folder, &sample, modules) {
-        pace.set(&mut list, job, &sample, modules);
-        draft.list(list);
+    for mut list in discover::discovered(job, folder, &sample, modules) {
+        schedule.set(&mut list, job, &sample, modules);
+        builder.discover.push(list);
     }
     for group in items(job, "static_configs") {
         for address in items(group, "targets").iter().filter_map(Value::as_str) {
@@ -116,7 +123,7 @@ fn job(draft: &mut Draft, job: &Value, folder: &Path, modules: &Modules<'_>, pac
             };
             let mut target = target(job, &labels, modules);
             if !target.keys.is_empty() {
-                pace.set(&mut target, job, &labels, modules);
+                schedule.set(&mut target, job, &labels, modules);
                 let shown = labels.iter().filter(|(name, _)| {
                     !name.starts_with("__") && !matches!(&***name, "job" | "instance" | "module")
                 });
@@ -124,17 +131,17 @@ fn job(draft: &mut Draft, job: &Value, folder: &Path, modules: &Modules<'_>, pac
                 target.keys.put("labels", Node::pairs(shown.collect()));
             }
             target.group = Some(name.clone());
-            draft.target(target);
+            builder.targets.push(target);
         }
     }
 }
 
-/// The labels of a target that no rule drops.
+/// The labels of a sample target after relabeling, ignoring the rules that drop targets.
 fn sample(job: &Value) -> Labels {
     let rules = items(job, "relabel_configs").iter().cloned();
     let rules = rules.filter(|rule| text(rule, "action").is_none_or(|action| action == "replace"));
     let rules: Vec<Value> = rules.collect();
-    // Rules may look for a port or a URL.
+    // Rules may match only addresses with a port or a scheme.
     let samples = [
         "target.example",
         "target.example:9100",
@@ -151,12 +158,12 @@ fn sample(job: &Value) -> Labels {
         .unwrap_or(first)
 }
 
-/// All labels of one target, once the job's rules are through with them.
+/// The labels of a target after relabeling, or `None` if it is dropped.
 fn labelled(job: &Value, group: &Value, address: &str) -> Option<Labels> {
     relabel(initial(job, group, address), items(job, "relabel_configs"))
 }
 
-/// All labels of one target before.
+/// The labels of a target before relabeling.
 fn initial(job: &Value, group: &Value, address: &str) -> Labels {
     let mut labels: Labels = pairs(group.get("labels")).into_iter().collect();
     let mut add = |name: &str, value: String| {
@@ -185,22 +192,19 @@ fn initial(job: &Value, group: &Value, address: &str) -> Labels {
     labels
 }
 
-fn target(job: &Value, labels: &Labels, modules: &Modules<'_>) -> Target {
+fn target(job: &Value, labels: &Labels, modules: &Modules<'_>) -> Entry {
     let label = |name: &str| label(labels, name);
     let address = label("__address__").unwrap_or_default();
-    let asked = label("__param_target").unwrap_or(address);
-    let mut target = Target {
-        name: label("instance").unwrap_or(asked).to_owned(),
-        ..Target::default()
-    };
-    let made = if is_for_blackbox(labels) {
+    let probed = label("__param_target").unwrap_or(address);
+    let mut target = Entry::named(label("instance").unwrap_or(probed));
+    let converted = if is_for_blackbox(labels) {
         let module = label("__param_module")
             .or(label("module"))
             .unwrap_or("http_2xx");
         let hostname = label("__param_hostname").unwrap_or_default();
-        modules::probe(module, modules.get(module).copied(), asked, hostname)
+        modules::probe(module, modules.get(module).copied(), probed, hostname)
     } else {
-        // Prometheus calls a target up if it can be scraped.
+        // Prometheus considers a target up if it can be scraped.
         let scheme = label("__scheme__").unwrap_or("http");
         let path = label("__metrics_path__").unwrap_or_default();
         let parameters = labels
@@ -211,17 +215,17 @@ fn target(job: &Value, labels: &Labels, modules: &Modules<'_>) -> Target {
             .finish();
         let mark = if query.is_empty() { "" } else { "?" };
         let url = format!("{scheme}://{address}{path}{mark}{query}");
-        let (kind, probe, left_out) = modules::scraped(&url, job);
-        let left_out = left_out.into_iter();
-        let remarks = left_out.map(|key| format!("'{key}' of the job is left out"));
-        Ok((kind, probe, remarks.collect()))
+        let (kind, probe, ignored) = modules::scraped(&url, job);
+        let ignored = ignored.into_iter();
+        let warnings = ignored.map(|key| format!("'{key}' of the job is ignored"));
+        Ok((kind, probe, warnings.collect()))
     };
-    match made {
-        Ok((kind, probe, remarks)) => {
+    match converted {
+        Ok((kind, probe, warnings)) => {
             target.keys.put(kind, probe);
-            target.remarks = remarks;
+            target.warnings = warnings;
         }
-        Err(reason) => target.remarks = vec![format!("{}: {reason}", target.name)],
+        Err(reason) => target.warnings = vec![format!("{}: {reason}", target.name)],
     }
     target
 }

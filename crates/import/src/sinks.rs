@@ -1,21 +1,19 @@
-//! Where other checkers send their messages, as sinks of ours.
-//!
-//! Both name their services and settings otherwise; what each setting means is in the tables here.
-//! Does not know who is told of which target (`Draft`).
+//! Converts the notification settings of Gatus and Uptime Kuma to sinks.
 
 use serde_json::Value;
 
-use crate::draft::{Keys, Node, Target};
+use crate::builder::{Entry, Keys, Node};
 use crate::{is_set, text};
 
-/// A service by their name and ours, and the settings: ours, theirs.
+/// A service's name in the source format, its roundsman name, and pairs of roundsman and source
+/// keys.
 type Service = (
     &'static str,
     &'static str,
     &'static [(&'static str, &'static str)],
 );
 
-const OF_GATUS: [Service; 12] = [
+const GATUS_SERVICES: [Service; 12] = [
     ("slack", "slack", &[("url", "webhook-url")]),
     ("mattermost", "slack", &[("url", "webhook-url")]),
     ("discord", "discord", &[("url", "webhook-url")]),
@@ -57,7 +55,7 @@ const OF_GATUS: [Service; 12] = [
     ("custom", "webhook", &[("url", "url")]),
 ];
 
-const OF_KUMA: [Service; 11] = [
+const KUMA_SERVICES: [Service; 11] = [
     ("slack", "slack", &[("url", "slackwebhookURL")]),
     ("mattermost", "slack", &[("url", "mattermostWebhookUrl")]),
     ("discord", "discord", &[("url", "discordWebhookUrl")]),
@@ -112,62 +110,58 @@ const OF_KUMA: [Service; 11] = [
     ("webhook", "webhook", &[("url", "webhookURL")]),
 ];
 
-/// A provider of Gatus. Its default alert says whether the end is told, and how often it reminds.
-pub(crate) fn of_gatus(kind: &str, settings: &Value) -> Target {
-    let mut sink = sink(&OF_GATUS, kind, kind, settings);
-    let usual = settings.get("default-alert").unwrap_or(&Value::Null);
-    if text(usual, "send-on-resolved").as_deref() == Some("false") {
+/// Converts a Gatus provider. Its default alert controls recoveries and reminders.
+pub(crate) fn from_gatus(kind: &str, settings: &Value) -> Entry {
+    let mut sink = sink(&GATUS_SERVICES, kind, kind, settings);
+    let default = &settings["default-alert"];
+    if text(default, "send-on-resolved").as_deref() == Some("false") {
         let states = ["down", "unknown", "warning"].map(Node::plain);
         sink.keys.put("states", Node::List(states.into()));
     }
     sink.keys
-        .put_plain("remind", text(usual, "minimum-reminder-interval"));
-    let client = settings.get("client").unwrap_or(&Value::Null);
+        .put_plain("remind", text(default, "minimum-reminder-interval"));
+    let client = &settings["client"];
     if is_set(client, "insecure") {
-        distrust(&mut sink);
+        skip_verification(&mut sink);
     }
     for key in ["overrides", "body"] {
-        let is_there = settings.get(key).is_some_and(|value| {
+        let is_present = settings.get(key).is_some_and(|value| {
             value.as_array().is_some_and(|all| !all.is_empty()) || value.is_string()
         });
-        if is_there {
-            let remark = format!("'{key}' of '{kind}' is left out");
-            sink.remarks.push(remark);
+        if is_present {
+            sink.warn(format!("'{key}' of '{kind}' is ignored"));
         }
     }
     sink
 }
 
-/// A notification of Uptime Kuma.
-pub(crate) fn of_kuma(name: &str, settings: &Value) -> Target {
+/// Converts an Uptime Kuma notification.
+pub(crate) fn from_kuma(name: &str, settings: &Value) -> Entry {
     let kind = text(settings, "type").unwrap_or_default();
-    let mut sink = sink(&OF_KUMA, name, &kind, settings);
+    let mut sink = sink(&KUMA_SERVICES, name, &kind, settings);
     if is_set(settings, "smtpIgnoreTLSError") {
-        distrust(&mut sink);
+        skip_verification(&mut sink);
     }
     sink
 }
 
-fn distrust(sink: &mut Target) {
-    let takes_any = vec![("verify".to_owned(), Node::plain(false))];
-    sink.keys.put("tls", Node::Map(takes_any));
+fn skip_verification(sink: &mut Entry) {
+    let tls = Node::single("verify", Node::plain(false));
+    sink.keys.put("tls", tls);
 }
 
-fn sink(services: &[Service], name: &str, kind: &str, settings: &Value) -> Target {
-    let mut sink = Target {
-        name: name.to_owned(),
-        ..Target::default()
-    };
-    let known = services.iter().find(|(theirs, ..)| *theirs == kind);
-    let Some((_, ours, keys)) = known else {
-        let remark =
-            format!("'{name}' ({kind}) has no equal in this version; a 'webhook' may reach it");
-        sink.remarks.push(remark);
+fn sink(services: &[Service], name: &str, kind: &str, settings: &Value) -> Entry {
+    let mut sink = Entry::named(name);
+    let known = services.iter().find(|(source, ..)| *source == kind);
+    let Some((_, sink_kind, keys)) = known else {
+        sink.warn(format!(
+            "'{name}' ({kind}) is not supported; consider a 'webhook' sink instead"
+        ));
         return sink;
     };
     let value = |wanted: &str| {
-        let (_, theirs) = keys.iter().find(|(ours, _)| *ours == wanted)?;
-        text(settings, theirs)
+        let (_, source) = keys.iter().find(|(key, _)| *key == wanted)?;
+        text(settings, source)
     };
     let mut channel = Keys::default();
     for (key, _) in *keys {
@@ -177,14 +171,14 @@ fn sink(services: &[Service], name: &str, kind: &str, settings: &Value) -> Targe
                 Some(port) => format!("{host}:{port}"),
                 None => host,
             }),
-            // Who has no password does not log in; who has one and no name is the sender.
-            "user" if *ours == "mail" => {
+            // A login requires a password. The user defaults to the sender's address.
+            "user" if *sink_kind == "mail" => {
                 value("password").and(value(key).or_else(|| value("from")))
             }
             key => value(key),
         };
         channel.put_text(key, value);
     }
-    sink.keys.put(ours, channel.map());
+    sink.keys.put(sink_kind, channel.map());
     sink
 }

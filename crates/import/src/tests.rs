@@ -2,7 +2,7 @@ use std::fs;
 
 use crate::*;
 
-/// What `text`, saved as `name`, becomes; it must be a good config.
+/// Imports `files`, given as names and contents, and checks that the result is a valid config.
 fn imported(source: Source, files: &[(&str, &str)]) -> Imported {
     let folder = tempfile::tempdir().unwrap();
     let paths = files.iter().map(|(name, text)| {
@@ -15,7 +15,7 @@ fn imported(source: Source, files: &[(&str, &str)]) -> Imported {
     let given: Vec<PathBuf> = given.cloned().collect();
     let imported = import(source, &given).unwrap();
     let read = config::parse("config", &imported.config, &|_| None);
-    read.unwrap_or_else(|faults| panic!("{faults:#?}\n{}", imported.config));
+    read.unwrap_or_else(|errors| panic!("{errors:#?}\n{}", imported.config));
     imported
 }
 
@@ -52,14 +52,14 @@ endpoints:
 external-endpoints:
   - { name: backup, token: "${NO_TOKEN}", heartbeat: { interval: 1d } }
 "#;
-    let expected = r#"# Left out: 'common'
+    let expected = r#"# Not imported: 'common'
 
 defaults: { interval: 60s, timeout: 10s, fall: 5 }
 
-  # 'ntfy' is left out: nothing was to be told there
+  # 'ntfy' is skipped because no imported target uses it
 
 targets:
-  # the condition [IP] == 127.0.0.1 has no equal in this version
+  # the condition [IP] == 127.0.0.1 is not supported and is ignored
   - name: shop
     group: web
     http:
@@ -103,7 +103,7 @@ targets:
         - expect: "^SSH-"
   - name: smtp
     tls: { address: mail.example:587, starttls: smtp, cert_valid_for: 48h }
-  # backup reports by itself: to /v1/push/backup from now on, with ?status=down for a failure
+  # backup is a push target: send its heartbeats to /v1/push/backup, with ?status=down for a failure
   - name: backup
     push:
       every: 1d
@@ -145,10 +145,10 @@ targets:
     paused: true
   - name: Router
     icmp: "192.0.2.1"
-  # Job reports by itself: to /v1/push/Job?token=abc&status=up from now on
+  # Job is a push target: send its heartbeats to /v1/push/Job?token=abc&status=up
   - name: Job
     push: { every: 3600s, token: abc }
-  # Box (docker) has no equal in this version
+  # Box (docker) is skipped because its type is not supported
 "#;
     let found = imported(Source::Kuma, &[("backup.json", backup)]);
     let expected = expected.replace("[200-299, 401]", "[\"200-299\", 401]");
@@ -189,7 +189,7 @@ modules:
     tcp: { query_response: [ { expect: "^220", send: QUIT } ] }
   ping: { prober: icmp }
 "#;
-    let expected = r#"# Left out: 'rule_files'
+    let expected = r#"# Not imported: 'rule_files'
 
 defaults: { interval: 15s, timeout: 10s }
 
@@ -224,7 +224,7 @@ targets:
 }
 
 #[test]
-fn a_module_file_stays_as_it_is() {
+fn a_module_file_is_referenced_unchanged() {
     let found = imported(
         Source::Blackbox,
         &[("blackbox.yml", "modules: { web: { prober: http } }")],
@@ -237,7 +237,7 @@ fn a_module_file_stays_as_it_is() {
 }
 
 #[test]
-fn what_is_something_else_is_refused_with_its_name() {
+fn an_error_names_the_file_with_the_wrong_format() {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), "a: 1").unwrap();
     for source in [
@@ -246,15 +246,14 @@ fn what_is_something_else_is_refused_with_its_name() {
         Source::Blackbox,
         Source::Prometheus,
     ] {
-        let faults = import(source, &[file.path().to_owned()]).unwrap_err();
+        let errors = import(source, &[file.path().to_owned()]).unwrap_err();
         let name = file.path().display().to_string();
-        assert_eq!(&*faults[0].file, name, "{source:?}: {faults:?}");
+        assert_eq!(&*errors[0].file, name, "{source:?}: {errors:?}");
     }
 }
 
-/// Texts of other people's configs must never become more than texts.
 #[test]
-fn odd_names_and_values_stay_what_they_are() {
+fn yaml_syntax_in_names_and_values_stays_text() {
     let name = "a: b # c\n- x: \"y\" 'z' {{ no }}";
     let monitor = serde_json::json!([{ "name": name, "type": "http", "url": "http://a.example/?q=#x",
         "headers": { "X-Odd": "yes", "X-Other": "1: 2" } }]);
@@ -263,7 +262,7 @@ fn odd_names_and_values_stay_what_they_are() {
     assert_eq!(*config.targets[0].name, *name.replace('\n', " "));
 }
 
-/// What a monitor or endpoint alone becomes, without the defaults above it.
+/// The YAML generated for a single monitor or endpoint.
 fn target_of(source: Source, text: &str) -> String {
     let text = match source {
         Source::Gatus => format!("endpoints: [{text}]"),
@@ -275,10 +274,10 @@ fn target_of(source: Source, text: &str) -> String {
 }
 
 #[test]
-fn gatus_conditions_mean_what_they_mean_there() {
+fn gatus_conditions_keep_their_meaning() {
     let one = |rest: &str| target_of(Source::Gatus, &format!("{{name: a, {rest}}}"));
     for (rest, part) in [
-        // It looks at the body without the space around it.
+        // Gatus ignores whitespace around the body.
         (
             r#"url: "http://a/", conditions: ["[BODY] == healthy"]"#,
             r#""^\\s*healthy\\s*$""#,
@@ -293,7 +292,11 @@ fn gatus_conditions_mean_what_they_mean_there() {
         ),
         (
             r#"url: "http://a/", conditions: ["[BODY].n == [BODY].s"]"#,
-            "# the condition [BODY].n == [BODY].s has no equal",
+            "# the condition [BODY].n == [BODY].s is not supported",
+        ),
+        (
+            r#"url: "http://a/", conditions: ["[RESPONSE_TIME] > 5"], alerts: [{ failure-threshold: 7 }]"#,
+            "is ignored\n  - name: a\n    http:\n      url: http://a/\n      expect: { status: \"100-599\" }\n    fall: 7",
         ),
         (
             r#"url: "http://a/", conditions: ["[CONNECTED] == false"]"#,
@@ -313,7 +316,7 @@ fn gatus_conditions_mean_what_they_mean_there() {
         ),
         (
             r#"url: "http://a/", maintenance-windows: [{ start: "01:00" }]"#,
-            "# 'maintenance-windows' is left out",
+            "# 'maintenance-windows' is ignored",
         ),
         (
             r#"url: "http://a/", extra-labels: { team: web }"#,
@@ -325,7 +328,7 @@ fn gatus_conditions_mean_what_they_mean_there() {
         ),
         (
             r#"url: "tcp://a:1", conditions: ["[BODY] == x"]"#,
-            "# the condition [BODY] == x has no equal",
+            "# the condition [BODY] == x is not supported",
         ),
         (r#"url: "icmp://a", client: { network: ip4 }"#, "ip: ipv4"),
         (
@@ -333,13 +336,13 @@ fn gatus_conditions_mean_what_they_mean_there() {
             r#"matches: "^\\d+ m\\.b\\.example\\.\\s*$""#,
         ),
     ] {
-        let made = one(rest);
-        assert!(made.contains(part), "{rest}\n{made}");
+        let yaml = one(rest);
+        assert!(yaml.contains(part), "{rest}\n{yaml}");
     }
 }
 
 #[test]
-fn kuma_monitors_keep_how_they_ask() {
+fn kuma_monitors_keep_their_request_settings() {
     let one = |rest: &str| target_of(Source::Kuma, &format!(r#"{{"name": "my job", {rest}}}"#));
     for (rest, part) in [
         (
@@ -359,7 +362,7 @@ fn kuma_monitors_keep_how_they_ask() {
             r#""type": "http", "url": "http://a/", "method": "POST", "body": "a=b", "httpBodyEncoding": "form""#,
             "Content-Type: application/x-www-form-urlencoded",
         ),
-        // No variable, and no way to write a dollar twice.
+        // Kuma has no variables, so every `$` is literal.
         (
             r#""type": "http", "url": "http://a/", "basic_auth_user": "u", "basic_auth_pass": "a$$b${HOME}""#,
             "password: \"a$$$$b$${HOME}\"",
@@ -373,8 +376,8 @@ fn kuma_monitors_keep_how_they_ask() {
             "matches: \"o\\\\.k\"",
         ),
     ] {
-        let made = one(rest);
-        assert!(made.contains(part), "{rest}\n{made}");
+        let yaml = one(rest);
+        assert!(yaml.contains(part), "{rest}\n{yaml}");
     }
     let backup = r#"{"proxyList": [{"id": 1, "protocol": "http", "host": "p.example", "port": 3128}],
         "monitorList": [{"name": "a", "type": "http", "url": "http://a/", "proxyId": 1}]}"#;
@@ -383,7 +386,7 @@ fn kuma_monitors_keep_how_they_ask() {
 }
 
 #[test]
-fn a_job_for_the_exporter_stays_one_whatever_its_rules_look_for() {
+fn a_blackbox_job_is_recognized_even_if_its_rules_require_a_port() {
     let scrapes = r#"
 scrape_configs:
   - job_name: ping
@@ -404,15 +407,12 @@ scrape_configs:
         "{}",
         found.config
     );
-    // Of the modules only the one that is used is spoken of.
-    assert_eq!(
-        found.left_out,
-        ["ping: 'ttl' of the module 'icmp' is left out"]
-    );
+    // Only the module in use produces warnings.
+    assert_eq!(found.left_out, ["ping: 'ttl' of module 'icmp' is ignored"]);
 }
 
 #[test]
-fn a_module_says_every_key_that_is_left_out() {
+fn every_ignored_module_key_is_reported() {
     let scrapes = r#"
 scrape_configs:
   - job_name: web
@@ -447,7 +447,7 @@ modules:
 }
 
 #[test]
-fn a_folder_stands_for_the_configs_in_it() {
+fn a_directory_imports_its_config_files() {
     let folder = tempfile::tempdir().unwrap();
     for name in ["b.yaml", "a.yml"] {
         let endpoint = format!("endpoints: [{{ name: {name}, url: \"tcp://a:1\" }}]");
@@ -461,7 +461,7 @@ fn a_folder_stands_for_the_configs_in_it() {
 }
 
 #[test]
-fn a_job_that_asks_an_exporter_of_another_kind_goes_on_asking_it() {
+fn a_job_for_another_exporter_still_scrapes_that_exporter() {
     let scrapes = r#"
 global: { scrape_timeout: 30s }
 scrape_configs:
@@ -488,7 +488,7 @@ scrape_configs:
 }
 
 #[test]
-fn a_job_keeps_how_it_logs_in_and_whom_it_trusts() {
+fn a_job_keeps_its_authentication_and_tls_settings() {
     let scrapes = r#"
 scrape_configs:
   - job_name: nodes
@@ -512,21 +512,21 @@ scrape_configs:
 }
 
 #[test]
-fn gatus_greets_by_ssh_and_drops_a_condition_alone() {
+fn gatus_ssh_checks_the_greeting_and_one_bad_condition_does_not_drop_the_others() {
     let ssh = r#"{"name": "a", "url": "ssh://a.example:22", "ssh": {"username": "", "password": ""}, "conditions": ["[CONNECTED] == true"]}"#;
     assert!(target_of(Source::Gatus, ssh).contains("expect: \"^SSH-\""));
     let days = r#"{"name": "a", "url": "https://a.example", "conditions": ["[STATUS] == 200", "[CERTIFICATE_EXPIRATION] > 14"]}"#;
-    let made = target_of(Source::Gatus, days);
+    let yaml = target_of(Source::Gatus, days);
     assert!(
-        made.contains("status: 200") && made.contains("EXPIRATION"),
-        "{made}"
+        yaml.contains("status: 200") && yaml.contains("EXPIRATION"),
+        "{yaml}"
     );
     let whole = r#"{"name": "a", "url": "${NO_API}/login", "conditions": ["[STATUS] == 200"]}"#;
     assert!(target_of(Source::Gatus, whole).contains("http://no-api.invalid}/login"));
 }
 
 #[test]
-fn who_was_told_there_is_told_here() {
+fn notification_routing_is_preserved() {
     let gatus = r#"
 alerting:
   slack: { webhook-url: "https://hooks.slack.example/x", default-alert: { minimum-reminder-interval: 1h } }
@@ -540,7 +540,7 @@ endpoints:
 "#;
     let found = imported(Source::Gatus, &[("config.yaml", gatus)]);
     let expected = r#"alerts:
-  # 'discord' is left out: nothing was to be told there
+  # 'discord' is skipped because no imported target uses it
   - name: email
     mail:
       server: mail.example:465
@@ -549,7 +549,7 @@ endpoints:
       user: a
       password: secret
     match: { target: a }
-  # 'matrix' (matrix) has no equal in this version; a 'webhook' may reach it
+  # 'matrix' (matrix) is not supported; consider a 'webhook' sink instead
   - name: slack
     slack: { url: https://hooks.slack.example/x }
     remind: 1h

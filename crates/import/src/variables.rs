@@ -1,33 +1,14 @@
-//! `${NAME}` in what is imported: it stays, and has a default where this process has no value.
+//! Adds a default to each imported `${NAME}` that is unset in this process.
 //!
-//! Other programs take a variable that is not set for empty; ours refuses the config. A host that is
-//! not set becomes one that can't exist, so that nothing else is checked in its place.
+//! Gatus treats an unset variable as empty, whereas roundsman rejects the config. An unset host
+//! defaults to a `.invalid` name, so that no other host is checked by accident.
 
-use crate::draft::Node;
-
-pub(crate) fn of_this_process(name: &str) -> Option<String> {
+pub(crate) fn from_env(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-/// `value`, such that every variable in it has a value or a default. `key` names its place.
-pub(crate) fn settle(value: &Node, key: &str) -> Node {
-    match value {
-        Node::Text(text) => Node::Text(settled("", text, key)),
-        Node::Plain(text) => Node::Plain(text.clone()),
-        Node::List(items) => Node::List(items.iter().map(|item| settle(item, key)).collect()),
-        Node::Map(pairs) => {
-            let pairs = pairs.iter();
-            Node::Map(
-                pairs
-                    .map(|(key, v)| (key.clone(), settle(v, key)))
-                    .collect(),
-            )
-        }
-    }
-}
-
-/// `text`, which stands after `context`.
-fn settled(context: &str, text: &str, key: &str) -> String {
+/// Adds defaults to the variables in `text`, which follows `context` in the value of `key`.
+pub(crate) fn add_defaults(context: &str, text: &str, key: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find('$') {
@@ -44,19 +25,19 @@ fn settled(context: &str, text: &str, key: &str) -> String {
             continue;
         };
         rest = after;
-        if of_this_process(name).is_some_and(|value| !value.is_empty()) {
+        if from_env(name).is_some_and(|value| !value.is_empty()) {
             out.push_str(&format!("${{{name}}}"));
             continue;
         }
         match default {
-            // Ours are not nested: what is not set now gives way to what stands for it.
+            // Defaults cannot be nested, so an unset variable is replaced by its default.
             Some(default) if default.contains('$') => {
-                let inner = settled(&format!("{context}{out}"), default, key);
+                let inner = add_defaults(&format!("{context}{out}"), default, key);
                 out.push_str(&inner);
             }
             Some(default) => out.push_str(&format!("${{{name}:-{default}}}")),
             None => {
-                let default = stand_in(name, key, &format!("{context}{out}"), rest);
+                let default = placeholder(name, key, &format!("{context}{out}"), rest);
                 out.push_str(&format!("${{{name}:-{default}}}"));
             }
         }
@@ -64,19 +45,20 @@ fn settled(context: &str, text: &str, key: &str) -> String {
     out + rest
 }
 
-/// The name and the default of the variable at the start of `text`, and what follows it.
+/// Parses the variable at the start of `text` into its name, its default and the remaining text.
 fn variable(text: &str) -> Option<(&str, Option<&str>, &str)> {
     let is_name = |name: &str| {
-        let is_good = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') && name.chars().all(is_good)
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || c == '_';
+        name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
+            && name.chars().all(is_valid)
     };
     let Some(inner) = text.strip_prefix("${") else {
         let name = &text[1..];
         let end = name.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let (name, rest) = name.split_at(end.unwrap_or(name.len()));
-        // Without braces only capitals are meant: `$.path` and `ok$` are none.
-        let is_meant = is_name(name) && !name.contains(|c: char| c.is_ascii_lowercase());
-        return is_meant.then_some((name, None, rest));
+        // Without braces, only upper-case names are variables; `$.path` and `ok$` are not.
+        let is_variable = is_name(name) && !name.contains(|c: char| c.is_ascii_lowercase());
+        return is_variable.then_some((name, None, rest));
     };
     let mut depth = 1;
     let end = inner.char_indices().find(|&(_, c)| {
@@ -95,7 +77,7 @@ fn variable(text: &str) -> Option<(&str, Option<&str>, &str)> {
     is_name(name).then_some((name, default, &rest[1..]))
 }
 
-fn stand_in(name: &str, key: &str, before: &str, after: &str) -> String {
+fn placeholder(name: &str, key: &str, before: &str, after: &str) -> String {
     let word = name.to_lowercase().replace('_', "-");
     let has_scheme = before.contains("://");
     let path = before
@@ -148,7 +130,7 @@ mod tests {
             ("$.a ok$ $$5 ${1}", "matches", "$.a ok$ $$5 ${1}"),
             ("${PATH}", "body", "${PATH}"),
         ] {
-            assert_eq!(settled("", text, key), expected);
+            assert_eq!(add_defaults("", text, key), expected);
         }
     }
 }

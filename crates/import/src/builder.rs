@@ -1,6 +1,4 @@
-//! A config on its way to paper: sections, targets and remarks, in the order in which people write.
-//!
-//! Does not know where any of it comes from.
+//! Collects the sections, entries and warnings of a generated config, and writes them as YAML.
 
 use std::collections::HashSet;
 
@@ -8,10 +6,10 @@ use config_reader::expand::escape;
 
 use crate::{Imported, variables};
 
-/// A value as it will be written.
+/// A YAML value.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Node {
-    /// Quoted where it must be.
+    /// A string, quoted if necessary.
     Text(String),
     /// A number, a duration or a boolean.
     Plain(String),
@@ -28,7 +26,7 @@ impl Node {
         Self::Plain(value.to_string())
     }
 
-    /// One text as itself, several as a list.
+    /// A single string as a scalar, and any other number of them as a list.
     pub(crate) fn texts(mut texts: Vec<String>) -> Self {
         if texts.len() == 1 {
             return Self::Text(texts.remove(0));
@@ -36,34 +34,29 @@ impl Node {
         Self::List(texts.into_iter().map(Self::Text).collect())
     }
 
-    /// The same text where dollars mean variables.
-    fn escaped(&self) -> Self {
-        match self {
-            Self::Text(text) => Self::Text(escape(text).into_owned()),
-            Self::Plain(text) => Self::Plain(text.clone()),
-            Self::List(items) => Self::List(items.iter().map(Self::escaped).collect()),
-            Self::Map(pairs) => {
-                let pairs = pairs.iter();
-                Self::Map(
-                    pairs
-                        .map(|(key, value)| (key.clone(), value.escaped()))
-                        .collect(),
-                )
-            }
-        }
+    /// A mapping with one entry.
+    pub(crate) fn single(key: &str, value: Self) -> Self {
+        Self::Map(vec![(key.to_owned(), value)])
     }
 
     pub(crate) fn pairs(pairs: Vec<(String, String)>) -> Self {
         let pairs = pairs.into_iter();
-        Self::Map(
-            pairs
-                .map(|(name, value)| (name, Self::Text(value)))
-                .collect(),
-        )
+        Self::Map(pairs.map(|(k, v)| (k, Self::Text(v))).collect())
+    }
+
+    /// Applies `convert` to each string and its nearest key. `key` is the key of `self`.
+    fn map_text(&self, key: &str, convert: fn(&str, &str) -> String) -> Self {
+        let entry = |(k, v): &(String, Self)| (k.clone(), v.map_text(k, convert));
+        match self {
+            Self::Text(text) => Self::Text(convert(text, key)),
+            Self::Plain(_) => self.clone(),
+            Self::List(all) => Self::List(all.iter().map(|v| v.map_text(key, convert)).collect()),
+            Self::Map(pairs) => Self::Map(pairs.iter().map(entry).collect()),
+        }
     }
 }
 
-/// Keys with their values, without the empty ones.
+/// An ordered mapping that omits empty lists and mappings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Keys(Vec<(String, Node)>);
 
@@ -103,7 +96,7 @@ impl Keys {
         Node::Map(self.0)
     }
 
-    /// The value of `main` alone, if there is nothing else.
+    /// The short form: the value of `main` if that is the only key, otherwise the mapping.
     pub(crate) fn short(mut self, main: &str) -> Node {
         match &self.0[..] {
             [(key, _)] if key == main => self.0.remove(0).1,
@@ -112,39 +105,49 @@ impl Keys {
     }
 }
 
-/// One target.
+/// An entry of `targets`, `discover`, `alerts` or `maintenance`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Target {
+pub(crate) struct Entry {
     pub(crate) name: String,
     pub(crate) group: Option<String>,
-    /// The probe and all else; without any it is a remark.
+    /// The other keys. If there are none, only the warnings are written.
     pub(crate) keys: Keys,
-    /// What people must know of it.
-    pub(crate) remarks: Vec<String>,
-    /// The sinks that are told of it.
-    pub(crate) tells: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+    /// The names of the sinks that are notified about this target.
+    pub(crate) sinks: Vec<String>,
 }
 
-/// What was written, by name, with the sinks that hear of it.
-type Told = Vec<(String, Vec<String>)>;
+impl Entry {
+    pub(crate) fn named(name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn warn(&mut self, warning: impl Into<String>) {
+        self.warnings.push(warning.into());
+    }
+}
+
+/// The name of each valid entry, with the names of its sinks.
+type Written = Vec<(String, Vec<String>)>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Draft {
-    head: Vec<String>,
-    /// `${NAME}` means a variable where it comes from. Elsewhere a dollar is a dollar.
+pub(crate) struct Builder {
+    header: Vec<String>,
+    /// Whether `${NAME}` is a variable in the source format. Otherwise `$` is escaped.
     has_variables: bool,
     sections: Keys,
-    /// Items of `alerts` and `maintenance`.
-    sinks: Vec<Target>,
-    windows: Vec<Target>,
-    /// Items of `discover`.
-    lists: Vec<Target>,
-    targets: Vec<Target>,
+    pub(crate) sinks: Vec<Entry>,
+    pub(crate) windows: Vec<Entry>,
+    pub(crate) discover: Vec<Entry>,
+    pub(crate) targets: Vec<Entry>,
     left_out: Vec<String>,
 }
 
-impl Draft {
-    /// Of a config in which `${NAME}` is a variable.
+impl Builder {
+    /// A builder for a source format in which `${NAME}` is a variable.
     pub(crate) fn with_variables() -> Self {
         Self {
             has_variables: true,
@@ -152,47 +155,28 @@ impl Draft {
         }
     }
 
-    /// A line above everything.
+    /// Adds a comment line at the top of the file.
     pub(crate) fn comment(&mut self, line: impl Into<String>) {
-        self.head.push(line.into());
+        self.header.push(line.into());
     }
 
     pub(crate) fn section(&mut self, name: &str, value: Node) {
         self.sections.put(name, value);
     }
 
-    pub(crate) fn target(&mut self, target: Target) {
-        self.targets.push(target);
-    }
-
-    /// Somewhere that messages go.
-    pub(crate) fn sink(&mut self, sink: Target) {
-        self.sinks.push(sink);
-    }
-
-    /// When nobody is told.
-    pub(crate) fn window(&mut self, window: Target) {
-        self.windows.push(window);
-    }
-
-    /// A list of targets that others keep.
-    pub(crate) fn list(&mut self, list: Target) {
-        self.lists.push(list);
-    }
-
-    /// Something of the whole that has no equal.
-    pub(crate) fn leave_out(&mut self, what: impl Into<String>) {
+    /// Records a top-level setting that is not imported.
+    pub(crate) fn skip(&mut self, what: impl Into<String>) {
         self.left_out.push(what.into());
     }
 
     pub(crate) fn finish(mut self) -> Imported {
         let mut config = String::new();
-        for line in &self.head {
+        for line in &self.header {
             comment(&mut config, 0, line);
         }
         if !self.left_out.is_empty() {
             let all = self.left_out.join(", ");
-            comment(&mut config, 0, &format!("Left out: {all}"));
+            comment(&mut config, 0, &format!("Not imported: {all}"));
         }
         if !config.is_empty() {
             config.push('\n');
@@ -200,46 +184,39 @@ impl Draft {
         for (name, value) in &self.sections.0 {
             pair(&mut config, 0, name, value);
         }
-        let has_items = !self.targets.is_empty() || !self.lists.is_empty();
+        let has_items = !self.targets.is_empty() || !self.discover.is_empty();
         if has_items && !self.sections.0.is_empty() {
             config.push('\n');
         }
         let targets = std::mem::take(&mut self.targets);
-        let has_some = !targets.is_empty();
-        let (targets, names) = self.written("targets", targets);
+        let has_entries = !targets.is_empty();
+        let (targets, names) = self.write_section("targets", targets);
         let has_targets = !names.is_empty();
-        let sinks = self.told(&names);
+        let sinks = self.route_sinks(&names);
         let windows = std::mem::take(&mut self.windows);
         for (section, items) in [("alerts", sinks), ("maintenance", windows)] {
-            let (written, names) = self.written(section, items);
+            let (yaml, names) = self.write_section(section, items);
             if !names.is_empty() {
                 config.push_str(&format!("{section}:\n"));
             }
-            config.push_str(&written);
-            if !written.is_empty() {
+            config.push_str(&yaml);
+            if !yaml.is_empty() {
                 config.push('\n');
             }
         }
-        let lists = std::mem::take(&mut self.lists);
-        let (written, names) = self.written("discover", lists);
+        let lists = std::mem::take(&mut self.discover);
+        let (yaml, names) = self.write_section("discover", lists);
         let has_lists = !names.is_empty();
         if has_lists {
             config.push_str("discover:\n");
         }
-        config.push_str(&written);
-        if has_lists && has_some {
+        config.push_str(&yaml);
+        if has_lists && has_entries {
             config.push('\n');
         }
         if has_targets {
             config.push_str("targets:\n");
-        } else if has_lists {
-            // Whoever lists no targets says nothing of them.
-        } else if self
-            .sections
-            .0
-            .iter()
-            .all(|(name, _)| name != "probe_modules")
-        {
+        } else if !has_lists && !self.sections.has("probe_modules") {
             config.push_str("targets: []\n");
         }
         config.push_str(&targets);
@@ -249,83 +226,90 @@ impl Draft {
         }
     }
 
-    /// The sinks, each for the targets that tell it; those that nobody tells are only spoken of.
-    fn told(&mut self, targets: &Told) -> Vec<Target> {
+    /// Restricts each sink to the targets that use it. An unused sink becomes a warning.
+    fn route_sinks(&mut self, targets: &Written) -> Vec<Entry> {
         let mut sinks = std::mem::take(&mut self.sinks);
         for sink in sinks.iter_mut().filter(|sink| !sink.keys.is_empty()) {
-            let tells = |(_, sinks): &&(String, Vec<String>)| sinks.contains(&sink.name);
-            let names = targets.iter().filter(tells).map(|(name, _)| name.clone());
+            let uses = |(_, sinks): &&(String, Vec<String>)| sinks.contains(&sink.name);
+            let names = targets.iter().filter(uses).map(|(name, _)| name.clone());
             let names: Vec<String> = names.collect();
             if names.is_empty() {
-                let remark = format!("'{}' is left out: nothing was to be told there", sink.name);
-                (sink.keys, sink.remarks) = (Keys::default(), vec![remark]);
+                let warning = format!(
+                    "'{}' is skipped because no imported target uses it",
+                    sink.name
+                );
+                (sink.keys, sink.warnings) = (Keys::default(), vec![warning]);
             } else if names.len() < targets.len() {
-                let of = vec![("target".to_owned(), Node::texts(names))];
-                sink.keys.put("match", Node::Map(of));
+                sink.keys
+                    .put("match", Node::single("target", Node::texts(names)));
             }
         }
         sinks
     }
 
-    /// The items of a section as text, and those of which there is more than remarks.
-    fn written(&mut self, section: &str, items: Vec<Target>) -> (String, Told) {
-        let (mut written, mut there) = (String::new(), Vec::new());
+    /// Returns the YAML of a section's entries, and the entries that are valid.
+    fn write_section(&mut self, section: &str, items: Vec<Entry>) -> (String, Written) {
+        let (mut yaml, mut valid) = (String::new(), Vec::new());
         let mut names = HashSet::new();
         for mut item in items {
-            item.name = unique(&mut names, &item);
-            let (text, is_there) = self.write(section, &item);
-            written.push_str(&text);
-            if is_there {
-                there.push((item.name, item.tells));
+            item.name = unique_name(&mut names, &item);
+            let (text, is_valid) = self.write(section, &item);
+            yaml.push_str(&text);
+            if is_valid {
+                valid.push((item.name, item.sinks));
             }
         }
-        (written, there)
+        (yaml, valid)
     }
 
-    /// An item as text, and whether it is more than a remark.
-    fn write(&mut self, section: &str, target: &Target) -> (String, bool) {
+    /// Returns the YAML of an entry, and whether it is valid rather than only comments.
+    fn write(&mut self, section: &str, target: &Entry) -> (String, bool) {
         let mut text = String::new();
         let name = &target.name;
-        let settle = match self.has_variables {
-            true => variables::settle,
-            false => |value: &Node, _: &str| value.escaped(),
+        let convert: fn(&str, &str) -> String = match self.has_variables {
+            true => |text, key| variables::add_defaults("", text, key),
+            false => |text, _| escape(text).into_owned(),
         };
-        for remark in &target.remarks {
-            comment(&mut text, 2, remark);
-            self.left_out.push(if remark.starts_with(name) {
-                remark.clone()
+        let prepare = |value: &Node, key: &str| value.map_text(key, convert);
+        for warning in &target.warnings {
+            comment(&mut text, 2, warning);
+            self.left_out.push(if warning.starts_with(name) {
+                warning.clone()
             } else {
-                format!("{name}: {remark}")
+                format!("{name}: {warning}")
             });
         }
         if target.keys.is_empty() {
             return (text, false);
         }
         let mut item = String::new();
-        pair(&mut item, 4, "name", &settle(&Node::text(&**name), ""));
+        pair(&mut item, 4, "name", &prepare(&Node::text(&**name), ""));
         if let Some(group) = &target.group {
-            pair(&mut item, 4, "group", &settle(&Node::text(&**group), ""));
+            pair(&mut item, 4, "group", &prepare(&Node::text(&**group), ""));
         }
         for (key, value) in &target.keys.0 {
-            // A rule's `${1}` is a group of its pattern.
+            // In a relabeling rule, `${1}` is a capture group and not a variable.
             let value = match &**key {
                 "relabel_configs" => value.clone(),
-                key => settle(value, key),
+                key => prepare(value, key),
             };
             pair(&mut item, 4, key, &value);
         }
         item.replace_range(2..3, "-");
-        let mut whole = String::new();
+        let mut document = String::new();
         let defaults = self.sections.0.iter().find(|(name, _)| name == "defaults");
         if let Some((name, value)) = defaults {
-            pair(&mut whole, 0, name, value);
+            pair(&mut document, 0, name, value);
         }
-        whole.push_str(&format!("{section}:\n{item}"));
-        let Err(faults) = config::parse("", &whole, &variables::of_this_process) else {
+        document.push_str(&format!("{section}:\n{item}"));
+        let Err(errors) = config::parse("", &document, &variables::from_env) else {
             return (text + &item, true);
         };
-        let reasons: Vec<&str> = faults.iter().map(|fault| &*fault.message).collect();
-        let reason = format!("not taken: {}", reasons.join("; "));
+        let reasons: Vec<&str> = errors.iter().map(|error| &*error.message).collect();
+        let reason = format!(
+            "skipped because the result is invalid: {}",
+            reasons.join("; ")
+        );
         comment(&mut text, 2, &reason);
         self.left_out.push(format!("{name}: {reason}"));
         for line in item.lines() {
@@ -335,8 +319,8 @@ impl Draft {
     }
 }
 
-/// A name that no other target has.
-fn unique(names: &mut HashSet<String>, target: &Target) -> String {
+/// Derives a name that is not yet in `names`, and adds it.
+fn unique_name(names: &mut HashSet<String>, target: &Entry) -> String {
     let clean = |text: &str| -> String {
         let text = text.trim().chars().take(150);
         text.map(|c| if c.is_control() { ' ' } else { c }).collect()
@@ -362,22 +346,11 @@ fn comment(out: &mut String, indent: usize, line: &str) {
     out.push_str(&format!("{:indent$}# {}\n", "", line.trim_end()));
 }
 
-/// `key: value`, as a block unless it fits on the line.
+/// Writes `key: value`, in block style unless the value fits on one line.
 fn pair(out: &mut String, indent: usize, key: &str, value: &Node) {
     let key = scalar(key);
     match value {
-        Node::Map(pairs) if value_fits(value) => {
-            let pairs = pairs
-                .iter()
-                .map(|(k, v)| format!("{}: {}", scalar(k), inline(v)));
-            let pairs: Vec<String> = pairs.collect();
-            out.push_str(&format!(
-                "{:indent$}{key}: {{ {} }}\n",
-                "",
-                pairs.join(", ")
-            ));
-        }
-        Node::Map(pairs) => {
+        Node::Map(pairs) if !value_fits(value) => {
             out.push_str(&format!("{:indent$}{key}:\n", ""));
             for (key, value) in pairs {
                 pair(out, indent + 2, key, value);
@@ -402,7 +375,7 @@ fn pair(out: &mut String, indent: usize, key: &str, value: &Node) {
     }
 }
 
-/// Whether people would write it on one line: a few numbers and words.
+/// Whether a value is short and flat enough for flow style.
 fn value_fits(value: &Node) -> bool {
     match value {
         Node::Plain(_) => true,
@@ -437,16 +410,16 @@ fn inline(value: &Node) -> String {
     }
 }
 
-/// Text as YAML reads it back: in quotes unless it is plainly text.
+/// Quotes `text` unless YAML would read it back as the same string.
 fn scalar(text: &str) -> String {
-    const WORDS: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"];
+    const KEYWORDS: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"];
     let is_plain = text.starts_with(char::is_alphabetic)
         && text
             .chars()
             .all(|c| c.is_alphanumeric() || " _-./:@%+=?&()".contains(c))
         && !text.contains(": ")
         && !text.ends_with([' ', ':'])
-        && !WORDS.contains(&&*text.to_lowercase());
+        && !KEYWORDS.contains(&&*text.to_lowercase());
     if is_plain {
         return text.to_owned();
     }

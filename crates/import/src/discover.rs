@@ -1,6 +1,4 @@
-//! A scrape job's lists of targets, as `discover` follows them.
-//!
-//! Does not know what stands in the lists.
+//! Converts a scrape job's service discovery configs to entries of `discover`.
 
 use std::path::{Path, PathBuf, absolute};
 
@@ -8,17 +6,17 @@ use config_reader::files::is_like;
 use discovery::relabel::{Labels, is_for_blackbox};
 use serde_json::Value;
 
-use crate::draft::{Keys, Node, Target};
+use crate::builder::{Entry, Keys, Node};
 use crate::modules::{self, Modules};
-use crate::{items, others, text};
+use crate::{items, text, unknown_keys};
 
-/// An item of `discover` for each list of the job; `sample` has the labels of some target of it.
+/// Returns one entry per discovery config of `job`. `sample` holds the labels of a typical target.
 pub(crate) fn discovered(
     job: &Value,
     folder: &Path,
     sample: &Labels,
     modules: &Modules<'_>,
-) -> Vec<Target> {
+) -> Vec<Entry> {
     let name = text(job, "job_name").unwrap_or_default();
     let lists = [
         ("file_sd", "file_sd_configs"),
@@ -28,32 +26,32 @@ pub(crate) fn discovered(
     let lists = lists
         .iter()
         .flat_map(|(kind, key)| items(job, key).iter().map(move |list| (*kind, list)));
-    let mut made = Vec::new();
+    let mut entries = Vec::new();
     for (kind, list) in lists {
         let mut keys = match kind {
             "file_sd" => files(list, folder),
-            "http_sd" => service(list),
-            _ => records(list),
+            "http_sd" => http_sd(list),
+            _ => dns_sd(list),
         };
         keys.put_plain("refresh", text(list, "refresh_interval"));
-        let mut target = Target {
+        let mut target = Entry {
             name: name.clone(),
-            remarks: unread(kind, list),
-            ..Target::default()
+            warnings: ignored_keys(kind, list),
+            ..Entry::default()
         };
         target.keys.put(kind, keys.map());
-        asked(&mut target, job, sample, modules);
+        add_probes(&mut target, job, sample, modules);
         target.keys.put("relabel_configs", rules(job, sample));
         if names_instances(job) {
             target.keys.put("name_from", Node::text("instance"));
         }
-        made.push(target);
+        entries.push(target);
     }
-    made
+    entries
 }
 
-/// How a list is asked for beyond what is followed here.
-fn unread(kind: &str, list: &Value) -> Vec<String> {
+/// Warns about the keys of a discovery config that are not imported.
+fn ignored_keys(kind: &str, list: &Value) -> Vec<String> {
     let known: &[&str] = match kind {
         "file_sd" => &["files", "refresh_interval"],
         "http_sd" => &[
@@ -71,49 +69,49 @@ fn unread(kind: &str, list: &Value) -> Vec<String> {
         ],
         _ => &["names", "type", "port", "refresh_interval"],
     };
-    let mut unread = others(list, known);
+    let mut ignored_keys = unknown_keys(list, known);
     if kind == "http_sd" {
-        unread.extend(modules::scraped("", list).2);
+        ignored_keys.extend(modules::scraped("", list).2);
     }
-    let unread = unread.into_iter();
-    unread
-        .map(|key| format!("'{key}' of its {kind} is left out"))
+    let ignored_keys = ignored_keys.into_iter();
+    ignored_keys
+        .map(|key| format!("'{key}' of {kind} is ignored"))
         .collect()
 }
 
 fn files(list: &Value, folder: &Path) -> Keys {
     let patterns = items(list, "files").iter().filter_map(Value::as_str);
-    let places = patterns.map(|pattern| Node::text(place(folder, pattern).display().to_string()));
+    let places = patterns.map(|pattern| Node::text(locate(folder, pattern).display().to_string()));
     let mut keys = Keys::default();
     keys.put("files", Node::List(places.collect()));
     keys
 }
 
-/// Where the files are that `pattern` names: there, or beside the config, where people put what they
-/// copied.
-fn place(folder: &Path, pattern: &str) -> PathBuf {
+/// Resolves `pattern`. Falls back to a file of that name next to the config, where users put the
+/// files that they copied from the Prometheus server.
+fn locate(folder: &Path, pattern: &str) -> PathBuf {
     let folder = absolute(folder).unwrap_or_else(|_| folder.to_owned());
-    let there = folder.join(pattern);
-    let name = there
+    let configured = folder.join(pattern);
+    let name = configured
         .file_name()
         .unwrap_or_default()
         .to_string_lossy()
         .into_owned();
-    let has_one = |place: &Path| {
-        let entries = std::fs::read_dir(place).into_iter().flatten().flatten();
+    let has_one = |locate: &Path| {
+        let entries = std::fs::read_dir(locate).into_iter().flatten().flatten();
         let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
         names.any(|file| is_like(&file, &name))
     };
     let beside = folder.join(&name);
-    // What has a star in it would take the config beside it for a list.
+    // A wildcard could match the config file itself.
     let is_one_file = !name.contains('*');
-    match !is_one_file || there.parent().is_some_and(has_one) || !has_one(&folder) {
-        true => there,
+    match !is_one_file || configured.parent().is_some_and(has_one) || !has_one(&folder) {
+        true => configured,
         false => beside,
     }
 }
 
-fn service(list: &Value) -> Keys {
+fn http_sd(list: &Value) -> Keys {
     let url = text(list, "url").unwrap_or_default();
     let mut keys = Keys::default();
     match modules::scraped(&url, list).1 {
@@ -128,7 +126,7 @@ fn service(list: &Value) -> Keys {
     keys
 }
 
-fn records(list: &Value) -> Keys {
+fn dns_sd(list: &Value) -> Keys {
     let names = items(list, "names").iter().filter_map(Value::as_str);
     let mut keys = Keys::default();
     keys.put("names", Node::List(names.map(Node::text).collect()));
@@ -137,54 +135,52 @@ fn records(list: &Value) -> Keys {
     keys
 }
 
-/// How what is found is asked: by blackbox_exporter's modules, or scraped.
-fn asked(target: &mut Target, job: &Value, sample: &Labels, modules: &Modules<'_>) {
+/// Adds the probes for discovered targets: blackbox_exporter modules, or a scrape.
+fn add_probes(target: &mut Entry, job: &Value, sample: &Labels, modules: &Modules<'_>) {
     let label = |name: &str| sample.get(name).map(String::as_str);
     let path = label("__metrics_path__").unwrap_or_default();
     if !is_for_blackbox(sample) {
-        // Prometheus calls a target up if it can be scraped.
+        // Prometheus considers a target up if it can be scraped.
         let mut http = Keys::default();
         http.put_text(
             "scheme",
             text(job, "scheme").filter(|scheme| scheme != "http"),
         );
         http.put("path", Node::text(path));
-        let (_, settings, left_out) = modules::scraped("", job);
+        let (_, settings, ignored) = modules::scraped("", job);
         if let Node::Map(settings) = settings {
             let settings = settings.into_iter().filter(|(key, _)| key != "url");
             settings.for_each(|(key, value)| http.put(&key, value));
         }
-        let left_out = left_out.into_iter();
-        let remarks = left_out.map(|key| format!("'{key}' of the job is left out"));
-        target.remarks.extend(remarks);
-        let mut probe = Keys::default();
-        probe.put("http", http.map());
-        target.keys.put("probe", probe.map());
+        let ignored = ignored.into_iter();
+        let warnings = ignored.map(|key| format!("'{key}' of the job is ignored"));
+        target.warnings.extend(warnings);
+        target.keys.put("probe", Node::single("http", http.map()));
         return;
     }
-    let usual = label("__param_module").unwrap_or("http_2xx");
+    let default = label("__param_module").unwrap_or("http_2xx");
     let hostname = label("__param_hostname").unwrap_or_default();
-    let mut of = |name: &str, module| match modules::probe(name, module, "", hostname) {
-        Ok((kind, probe, remarks)) => {
-            target.remarks.extend(remarks);
-            Some(aimless(kind, probe))
+    let mut convert = |name: &str, module| match modules::probe(name, module, "", hostname) {
+        Ok((kind, probe, warnings)) => {
+            target.warnings.extend(warnings);
+            Some(without_address(kind, probe))
         }
         Err(reason) => {
-            target.remarks.push(reason);
+            target.warnings.push(reason);
             None
         }
     };
-    let probe = of(usual, modules.get(usual).copied());
-    // Which of the others a target's label chooses only the list knows.
-    let is_chosen = leads_to(job, "__param_module");
+    let probe = convert(default, modules.get(default).copied());
+    // If a label selects the module, any of the other modules may be needed.
+    let is_chosen = writes_label(job, "__param_module");
     let others = modules
         .iter()
-        .filter(|(name, _)| is_chosen && **name != usual);
+        .filter(|(name, _)| is_chosen && **name != default);
     let mut others: Vec<_> = others.collect();
     others.sort_by_key(|(name, _)| **name);
     let mut probes = Keys::default();
     for (name, module) in others {
-        if let Some(probe) = of(name, Some(*module)) {
+        if let Some(probe) = convert(name, Some(*module)) {
             probes.put(name, probe);
         }
     }
@@ -194,14 +190,14 @@ fn asked(target: &mut Target, job: &Value, sample: &Labels, modules: &Modules<'_
     target.keys.put("probes", probes.map());
 }
 
-/// Whether a rule of the job writes this label.
-fn leads_to(job: &Value, label: &str) -> bool {
+/// Whether a relabeling rule of the job writes `label`.
+fn writes_label(job: &Value, label: &str) -> bool {
     let mut rules = items(job, "relabel_configs").iter();
     rules.any(|rule| text(rule, "target_label").as_deref() == Some(label))
 }
 
-/// A probe without whom it asks: the list says that.
-fn aimless(kind: &str, probe: Node) -> Node {
+/// Removes the address from a probe, because discovery supplies it.
+fn without_address(kind: &str, probe: Node) -> Node {
     let settings = match probe {
         Node::Map(settings) => settings,
         _ => Vec::new(),
@@ -211,11 +207,11 @@ fn aimless(kind: &str, probe: Node) -> Node {
     let rest: Vec<_> = rest.collect();
     match rest.is_empty() {
         true => Node::text(kind),
-        false => Node::Map(vec![(kind.to_owned(), Node::Map(rest))]),
+        false => Node::single(kind, Node::Map(rest)),
     }
 }
 
-/// Whether a rule gives targets names of their own.
+/// Whether a rule sets `instance` to something other than the address.
 fn names_instances(job: &Value) -> bool {
     let names = |rule: &Value| {
         let from = items(rule, "source_labels").first().and_then(Value::as_str);
@@ -225,12 +221,12 @@ fn names_instances(job: &Value) -> bool {
     items(job, "relabel_configs").iter().any(names)
 }
 
-/// The job's rules, unless they only lead Prometheus to blackbox_exporter. What leads it to another
-/// exporter is needed whole, with the path and the parameters that the job says beside them.
+/// The job's relabeling rules, unless they only redirect the scrape to blackbox_exporter. For any
+/// other exporter, all rules are kept, and the job's path and parameters are added as rules.
 fn rules(job: &Value, sample: &Labels) -> Node {
     let rules = items(job, "relabel_configs");
-    let is_elsewhere = !is_for_blackbox(sample);
-    if is_elsewhere && (leads_to(job, "__param_target") || job.get("params").is_some()) {
+    let is_other_exporter = !is_for_blackbox(sample);
+    if is_other_exporter && (writes_label(job, "__param_target") || job.get("params").is_some()) {
         let set = |label: &str, value: &str| {
             let (label, value) = (Node::text(label), Node::text(value));
             let rule = [("target_label", label), ("replacement", value)];
@@ -244,10 +240,10 @@ fn rules(job: &Value, sample: &Labels) -> Node {
                 all.push(set(&format!("__param_{name}"), value));
             }
         }
-        all.extend(rules.iter().map(written));
+        all.extend(rules.iter().map(to_node));
         return Node::List(all);
     }
-    let is_usual = |rule: &Value| {
+    let is_boilerplate = |rule: &Value| {
         let from = items(rule, "source_labels");
         let from = from.first().and_then(Value::as_str).unwrap_or_default();
         let to = text(rule, "target_label").unwrap_or_default();
@@ -266,24 +262,24 @@ fn rules(job: &Value, sample: &Labels) -> Node {
             _ => false,
         }
     };
-    match rules.iter().all(is_usual) {
+    match rules.iter().all(is_boilerplate) {
         true => Node::List(Vec::new()),
-        false => Node::List(rules.iter().map(written).collect()),
+        false => Node::List(rules.iter().map(to_node).collect()),
     }
 }
 
-/// A value of the user's own as it is.
-fn written(value: &Value) -> Node {
+/// Converts a JSON value unchanged.
+fn to_node(value: &Value) -> Node {
     match value {
         Value::Object(object) => {
             let pairs = object.iter();
             Node::Map(
                 pairs
-                    .map(|(key, value)| (key.clone(), written(value)))
+                    .map(|(key, value)| (key.clone(), to_node(value)))
                     .collect(),
             )
         }
-        Value::Array(items) => Node::List(items.iter().map(written).collect()),
+        Value::Array(items) => Node::List(items.iter().map(to_node).collect()),
         Value::String(text) => Node::text(&**text),
         other => Node::plain(other),
     }
