@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Origin, Time, Wall, Way};
 use health::ProbeSpec;
 use health::{Config, Definition, Finding, Input, Key, Node, Output, Probed, Reason, Rule, Write};
-use transport::{Body, Frame, Front, Keyring, Packet, Seal};
+use transport::{Body, Frame, Header, Keyring, Packet, Seal};
 
 /// One valid encoding.
 pub type Piece = Vec<u8>;
@@ -225,7 +225,7 @@ pub(crate) fn membership_packets() -> Vec<Piece> {
 
 /// Every kind of datagram and frame, opened.
 pub(crate) fn cluster_contents() -> Vec<Piece> {
-    let front = Front {
+    let header = Header {
         session: 0x0123_4567_89ab_cdef,
         number: 77,
         to: 3,
@@ -233,7 +233,7 @@ pub(crate) fn cluster_contents() -> Vec<Piece> {
     let message = b"a message of the node";
     let packet = |body| {
         let mut out = Vec::new();
-        Packet { front, body }.encode(&mut out);
+        Packet { header, body }.encode(&mut out);
         out
     };
     let frame = |frame: Frame<'_>| {
@@ -243,7 +243,7 @@ pub(crate) fn cluster_contents() -> Vec<Piece> {
     };
     vec![
         packet(Body::Message(message)),
-        packet(Body::Again(76)),
+        packet(Body::Resend(76)),
         frame(Frame::Hello(address(1))),
         frame(Frame::Hello(SocketAddr::from(([0; 16], 7718)))),
         frame(Frame::Message(message)),

@@ -1,4 +1,4 @@
-//! Where other nodes may be found: `HOST:PORT`, looked up anew each time.
+//! The addresses of other nodes, as `HOST:PORT`, resolved again on each use.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -6,10 +6,10 @@ use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Addresses that one look-up gives at most.
+/// The most addresses that one lookup returns.
 pub const FOUND_MAX: usize = 256;
 
-/// A host, by name or address, and a port.
+/// A host name or IP address, and a port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Address {
     host: Box<str>,
@@ -17,7 +17,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// Where it is, if it needs no look-up.
+    /// The socket address, if the host is an IP address.
     #[must_use]
     pub fn literal(&self) -> Option<SocketAddr> {
         let ip = self.host.parse().ok()?;
@@ -34,14 +34,14 @@ impl Address {
 impl FromStr for Address {
     type Err = String;
 
-    /// Reads `HOST:PORT`; an IPv6 address stands in brackets.
+    /// Parses `HOST:PORT`. An IPv6 address must be in brackets.
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
         config_reader::host::check_address(text)?;
-        let (host, port) = text.rsplit_once(':').expect("it was checked");
+        let (host, port) = text.rsplit_once(':').expect("the address was validated");
         Ok(Self {
             host: host.trim_matches(['[', ']']).into(),
-            port: port.parse().expect("it was checked"),
+            port: port.parse().expect("the address was validated"),
         })
     }
 }
@@ -83,11 +83,10 @@ fn is_idle_interface(address: SocketAddr) -> bool {
             .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
-/// Every socket address that `addresses` stand for now, each once, in their order; what can't be
-/// found is left out and logged.
+/// Resolves `addresses` to at most [`FOUND_MAX`] distinct socket addresses, in order. Failures are
+/// logged and skipped.
 ///
-/// Asks the machine's own resolver and waits for it: call it where waiting hurts nobody, anew
-/// before each try, because a name may lead elsewhere by then. At most [`FOUND_MAX`].
+/// Blocks on the system resolver. Call it before each attempt, because DNS records change.
 #[must_use]
 pub fn resolve(addresses: &[Address]) -> Vec<SocketAddr> {
     let mut found = Vec::new();
@@ -100,7 +99,9 @@ pub fn resolve(addresses: &[Address]) -> Vec<SocketAddr> {
                     }
                 }
             }
-            Err(error) => tracing::info!(%address, %error, "a node's address can't be found"),
+            Err(error) => {
+                tracing::info!(event = "peer_lookup_failed", %address, %error, "cannot resolve a node's address")
+            }
         }
     }
     found
@@ -139,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_found_is_listed_once_and_what_is_not_is_left_out() {
+    fn results_are_deduplicated_and_failures_are_skipped() {
         let mut addresses = read(&[
             "127.0.0.1:7718",
             "[::1]:7718",
             "127.0.0.1:7718",
             "127.0.0.2:7718",
         ]);
-        // No name at all, so that no name server is asked.
+        // An invalid name fails without a DNS query.
         let (host, port) = ("a..b".into(), 7718);
         addresses.insert(1, Address { host, port });
         let expected: Vec<SocketAddr> = ["127.0.0.1:7718", "[::1]:7718", "127.0.0.2:7718"]

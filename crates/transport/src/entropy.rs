@@ -1,21 +1,17 @@
-//! Random bytes straight from the kernel, for keys, nonces and sessions.
+//! Random bytes from the kernel, for keys, nonces and session IDs.
 
-/// Fills `bytes` with random ones.
-///
-/// # Panics
-/// When the kernel has none: a node that would seal with bytes that somebody may guess must not run.
+/// Panics if the kernel provides no randomness: a node must not run with predictable nonces.
 pub(crate) fn fill(bytes: &mut [u8]) {
-    getrandom::fill(bytes).expect("the kernel has random bytes");
+    getrandom::fill(bytes).expect("the kernel provides random bytes");
 }
 
-/// A random number that is not zero.
-pub(crate) fn word() -> u64 {
+pub(crate) fn nonzero_u64() -> u64 {
     loop {
         let mut bytes = [0; 8];
         fill(&mut bytes);
-        let word = u64::from_le_bytes(bytes);
-        if word != 0 {
-            return word;
+        let nonzero_u64 = u64::from_le_bytes(bytes);
+        if nonzero_u64 != 0 {
+            return nonzero_u64;
         }
     }
 }
@@ -25,8 +21,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_words_are_alike() {
-        assert_ne!(word(), word());
+    fn values_are_random() {
+        assert_ne!(nonzero_u64(), nonzero_u64());
         let mut bytes = [0; 24];
         fill(&mut bytes);
         assert_ne!(bytes, [0; 24]);

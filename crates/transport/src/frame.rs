@@ -1,12 +1,11 @@
-//! What is said on a stream: the greeting, and frames, each with its length in front.
+//! The stream format: a greeting, then length-prefixed frames.
 //!
 //! ```text
 //! listener → client   version 1 | random 16
 //! client → listener   length 4 | sealed hello      then, as often as needed:   length 4 | sealed message
 //! ```
-//! A frame is sealed for the listener's random bytes and its own place on the connection, so that no
-//! frame can be used a second time, left out, or moved to another connection. The listener says
-//! nothing after its greeting. Does not know sockets or what a message says.
+//! Each frame is bound to the listener's random bytes and to its position on the connection, so it
+//! cannot be replayed, omitted or moved. The listener sends nothing after its greeting.
 
 use std::net::SocketAddr;
 
@@ -16,15 +15,15 @@ use crate::entropy;
 use crate::seal::{SEAL, VERSION};
 use crate::traffic::reason::Reason;
 
-/// Bytes of one message at most.
+/// The largest stream message in bytes.
 pub const MESSAGE_MAX: usize = 1 << 20;
-/// What a message on a stream adds to its content: length, kind and seal; TCP's own bytes are not counted.
+/// The overhead of a stream message in bytes (length, kind and seal), excluding TCP's.
 pub const MESSAGE_EXTRA: usize = 4 + 1 + SEAL;
-/// Bytes of a sealed message at most.
+/// The largest sealed message in bytes.
 pub(crate) const FRAME_MAX: usize = MESSAGE_MAX + 1 + SEAL;
 /// The largest sealed hello, which is all that is read before authentication.
 pub(crate) const HELLO_MAX: usize = 256;
-/// Bytes of a greeting.
+/// The greeting length in bytes.
 pub(crate) const GREETING: usize = 17;
 
 const HELLO: u8 = 1;
@@ -32,15 +31,15 @@ const MESSAGE: u8 = 2;
 /// The field of a hello that holds the client's cluster address.
 const ADDRESS: u64 = 1;
 
-/// The place of the next frame: which connection, and how many came before.
+/// The position of the next frame: its connection and its sequence number.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct Position {
     random: [u8; 16],
     nth: u64,
 }
 
-impl Place {
-    /// The first place on a new connection, by fresh random bytes.
+impl Position {
+    /// The start of a new connection, identified by random bytes.
     #[must_use]
     pub fn fresh() -> Self {
         let mut random = [0; 16];
@@ -48,7 +47,7 @@ impl Place {
         Self { random, nth: 0 }
     }
 
-    /// What the listener says first.
+    /// The bytes that the listener sends first.
     #[must_use]
     pub fn greeting(&self) -> [u8; 17] {
         let mut greeting = [VERSION; GREETING];
@@ -56,17 +55,17 @@ impl Place {
         greeting
     }
 
-    /// The first place on the connection that was greeted so.
+    /// The start of the connection on which `greeting` was received.
     pub fn greeted(greeting: &[u8; 17]) -> Result<Self, Reason> {
-        let (&version, random) = greeting.split_first().expect("it is not empty");
+        let (&version, random) = greeting.split_first().expect("the greeting is not empty");
         if version != VERSION {
             return Err(Reason::Version);
         }
-        let random = random.try_into().expect("sixteen follow");
+        let random = random.try_into().expect("16 bytes follow the version");
         Ok(Self { random, nth: 0 })
     }
 
-    /// What the next frame's seal is bound to; it is behind us then.
+    /// Returns the context for sealing the next frame, and advances.
     #[must_use]
     pub fn step(&mut self) -> [u8; 25] {
         let mut context = [b's'; 25];
@@ -77,17 +76,17 @@ impl Place {
     }
 }
 
-/// An opened frame.
+/// A decrypted frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Frame<'a> {
-    /// The client's cluster address; the first frame and no other.
+    /// The client's cluster address. Required as the first frame, and invalid after that.
     Hello(SocketAddr),
-    /// A message of the node.
+    /// A message for the node.
     Message(&'a [u8]),
 }
 
 impl<'a> Frame<'a> {
-    /// Appends its bytes.
+    /// Appends the encoded frame to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::Hello(address) => {
@@ -103,10 +102,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// The frame that `content` holds. Unknown fields of a hello are skipped.
-    ///
-    /// # Errors
-    /// [`Reason::Malformed`] when it holds none.
+    /// Decodes a frame, skipping unknown fields of a hello. Fails with [`Reason::Malformed`].
     pub fn decode(content: &'a [u8]) -> Result<Self, Reason> {
         match content.split_first().ok_or(Reason::Malformed)? {
             (&HELLO, fields) => Ok(Self::Hello(hello(fields).ok_or(Reason::Malformed)?)),
@@ -127,12 +123,9 @@ fn hello(fields: &[u8]) -> Option<SocketAddr> {
     address.filter(|address: &SocketAddr| address.port() != 0)
 }
 
-/// The length of a frame, if it is within `limit`; nothing is allocated before this is known.
-///
-/// # Errors
-/// [`Reason::Oversized`] when it is not.
-pub fn length(front: [u8; 4], limit: usize) -> Result<usize, Reason> {
-    let len = u32::from_be_bytes(front);
+/// Decodes a length prefix. Fails with [`Reason::Oversized`] if it exceeds `limit`.
+pub fn length(prefix: [u8; 4], limit: usize) -> Result<usize, Reason> {
+    let len = u32::from_be_bytes(prefix);
     let len = usize::try_from(len).map_err(|_| Reason::Oversized)?;
     if len > limit {
         return Err(Reason::Oversized);
@@ -145,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_come_back_as_they_were() {
+    fn frames_round_trip() {
         for frame in [
             Frame::Hello("10.0.0.1:7718".parse().unwrap()),
             Frame::Hello("[fd00::1]:7718".parse().unwrap()),
@@ -159,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_with_news_from_a_later_version_is_understood() {
+    fn unknown_fields_of_a_hello_are_skipped() {
         let mut fields = Writer::new();
         fields.field_bytes(99, b"from the future");
         fields.field_bytes(ADDRESS, b"127.0.0.1:1");
@@ -171,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_address_is_no_hello() {
+    fn a_hello_without_a_valid_address_is_malformed() {
         for text in ["", "localhost:1", "127.0.0.1", "127.0.0.1:0"] {
             let mut fields = Writer::new();
             fields.field_bytes(ADDRESS, text.as_bytes());
@@ -184,8 +177,8 @@ mod tests {
     }
 
     #[test]
-    fn every_place_is_its_own() {
-        let (mut one, mut two) = (Place::fresh(), Place::fresh());
+    fn every_position_has_a_distinct_context() {
+        let (mut one, mut two) = (Position::fresh(), Position::fresh());
         let mut seen: Vec<[u8; 25]> = (0..5).map(|_| one.step()).collect();
         seen.extend((0..5).map(|_| two.step()));
         seen.sort_unstable();
@@ -194,13 +187,13 @@ mod tests {
     }
 
     #[test]
-    fn the_greeting_carries_the_place_and_the_version() {
-        let mut here = Place::fresh();
+    fn the_greeting_carries_the_position_and_the_version() {
+        let mut here = Position::fresh();
         let mut greeting = here.greeting();
-        let mut there = Place::greeted(&greeting).unwrap();
+        let mut there = Position::greeted(&greeting).unwrap();
         assert_eq!(there.step(), here.step());
         greeting[0] = VERSION + 1;
-        assert_eq!(Place::greeted(&greeting), Err(Reason::Version));
+        assert_eq!(Position::greeted(&greeting), Err(Reason::Version));
     }
 
     #[test]

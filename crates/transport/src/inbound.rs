@@ -1,10 +1,8 @@
-//! Inbound connections: each is greeted, must authenticate with a sealed hello, and is then read in
-//! order.
+//! Inbound connections: each receives a greeting, authenticates with a hello, and is read in order.
 //!
 //! An unauthenticated connection costs one descriptor and [`HELLO_MAX`] bytes for at most
-//! [`HELLO`]. At the limit the newest evicts the oldest, so a flood of idle connections cannot keep
-//! peers out. Authenticated connections share [`FRAMES_MAX`] bytes of buffers, and get
-//! back-pressure when those or the node's queue are full. Does not know what is in a message.
+//! [`HELLO_TIMEOUT`]. At the limit the newest evicts the oldest, so idle connections cannot lock
+//! peers out. Authenticated connections share [`FRAMES_MAX`] bytes of buffers, with back-pressure.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -18,107 +16,104 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Arrival;
-use crate::frame::{FRAME_MAX, Frame, HELLO_MAX, Place, length};
+use crate::frame::{FRAME_MAX, Frame, HELLO_MAX, Position, length};
 use crate::port::{Port, canonical};
 use crate::traffic::reason::Reason;
 
 /// The most inbound connections that have not authenticated yet.
 pub const UNAUTHENTICATED_MAX: usize = 64;
-/// Of these, from one address.
+/// The most unauthenticated connections from one IP address.
 pub const UNAUTHENTICATED_PER_IP: usize = 16;
 /// The most authenticated inbound connections.
 pub const AUTHENTICATED_MAX: usize = 256;
-/// Of these, those that say the same cluster address.
+/// The most authenticated connections that claim the same cluster address.
 const AUTHENTICATED_PER_PEER: usize = 4;
-/// Bytes of frames that are being read or wait for the node, at most.
+/// The most bytes of frames that are being read or awaiting delivery.
 pub const FRAMES_MAX: usize = 32 << 20;
-/// How long a connection has to authenticate.
-const HELLO: Duration = Duration::from_secs(2);
-/// How long a frame may take, once it has begun.
-const FRAME: Duration = Duration::from_secs(10);
-/// An idle connection is closed after this long; the connecting side closes it sooner.
-const IDLE: Duration = Duration::from_secs(30);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+/// Counts from the first byte of a frame.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than the idle timeout of the connecting side.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the node's queue may stay full before the connection is closed.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How often it is looked at meanwhile.
-const AGAIN: Duration = Duration::from_millis(5);
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
+const DELIVERY_RETRY: Duration = Duration::from_millis(5);
 
-/// All inbound connections.
 #[derive(Debug)]
 struct Inbound {
     unauthenticated: Mutex<VecDeque<Unauthenticated>>,
     authenticated: Mutex<HashMap<SocketAddr, usize>>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
 struct Unauthenticated {
-    nth: u64,
+    id: u64,
     ip: IpAddr,
     task: AbortHandle,
 }
 
-/// Accepts connections for ever.
-///
-/// `room` has [`FRAMES_MAX`] permits, one for each byte of a frame that is held.
+/// Accepts connections forever. `capacity` has one permit per buffered byte, [`FRAMES_MAX`] in all.
 pub(crate) async fn accept_connections(
     port: Arc<Port>,
     listener: TcpListener,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 ) {
     let inbound = Arc::new(Inbound {
         unauthenticated: Mutex::default(),
         authenticated: Mutex::default(),
-        room,
+        capacity,
     });
-    let mut nth = 0;
+    let mut id = 0;
     loop {
         let Ok((stream, peer)) = listener.accept().await else {
-            // Most likely out of descriptors: some may be free soon.
+            // The process is probably out of file descriptors, which may be temporary.
             sleep(Duration::from_millis(100)).await;
             continue;
         };
         let peer = canonical(peer);
-        nth += 1;
-        if let Some(oldest) = inbound.make_place(peer.ip()) {
+        id += 1;
+        if let Some(oldest) = inbound.evict_for(peer.ip()) {
             port.dropped(Way::Stream, Reason::Crowded, oldest);
         }
-        let heard = hear(Arc::clone(&port), Arc::clone(&inbound), stream, peer, nth);
-        let task = tokio::spawn(heard).abort_handle();
+        let served = serve(Arc::clone(&port), Arc::clone(&inbound), stream, peer, id);
+        let task = tokio::spawn(served).abort_handle();
         let ip = peer.ip();
-        let connection = Unauthenticated { nth, ip, task };
+        let connection = Unauthenticated { id, ip, task };
         inbound.unauthenticated().push_back(connection);
     }
 }
 
 impl Inbound {
     fn unauthenticated(&self) -> std::sync::MutexGuard<'_, VecDeque<Unauthenticated>> {
-        self.unauthenticated.lock().expect("nobody panics here")
+        self.unauthenticated
+            .lock()
+            .expect("the lock is not poisoned")
     }
 
     /// Evicts an unauthenticated connection if one more from `ip` would exceed a limit, and returns
     /// its address.
-    fn make_place(&self, ip: IpAddr) -> Option<SocketAddr> {
+    fn evict_for(&self, ip: IpAddr) -> Option<SocketAddr> {
         let mut unauthenticated = self.unauthenticated();
-        let of_same = unauthenticated.iter().filter(|s| s.ip == ip).count();
-        let leaves = if of_same >= UNAUTHENTICATED_PER_IP {
+        let from_ip = unauthenticated.iter().filter(|s| s.ip == ip).count();
+        let index = if from_ip >= UNAUTHENTICATED_PER_IP {
             unauthenticated.iter().position(|s| s.ip == ip)
         } else {
             (unauthenticated.len() >= UNAUTHENTICATED_MAX).then_some(0)
         };
-        let oldest = unauthenticated.remove(leaves?)?;
+        let oldest = unauthenticated.remove(index?)?;
         oldest.task.abort();
         Some(SocketAddr::new(oldest.ip, 0))
     }
 
     /// Stops counting a connection as unauthenticated, whether its handshake succeeded or not.
-    fn end_handshake(&self, nth: u64) {
-        self.unauthenticated().retain(|s| s.nth != nth);
+    fn end_handshake(&self, id: u64) {
+        self.unauthenticated().retain(|s| s.id != id);
     }
 
     /// Admits an authenticated connection if the limits allow it.
     fn admit(self: &Arc<Self>, from: SocketAddr) -> Result<Admission, Reason> {
-        let mut authenticated = self.authenticated.lock().expect("nobody panics here");
+        let mut authenticated = self.authenticated.lock().expect("the lock is not poisoned");
         let own = authenticated.get(&from).copied().unwrap_or(0);
         if own >= AUTHENTICATED_PER_PEER
             || authenticated.values().sum::<usize>() >= AUTHENTICATED_MAX
@@ -146,7 +141,7 @@ impl Drop for Admission {
             .inbound
             .authenticated
             .lock()
-            .expect("nobody panics here");
+            .expect("the lock is not poisoned");
         if let Some(own) = authenticated.get_mut(&self.from) {
             *own -= 1;
             if *own == 0 {
@@ -157,17 +152,19 @@ impl Drop for Admission {
 }
 
 /// Serves one connection until it closes or sends something invalid.
-async fn hear(
+async fn serve(
     port: Arc<Port>,
     inbound: Arc<Inbound>,
     mut stream: TcpStream,
     peer: SocketAddr,
-    nth: u64,
+    id: u64,
 ) {
-    let met = timeout(HELLO, meet(&port, &mut stream, peer)).await;
-    inbound.end_handshake(nth);
-    let end = match met {
-        Ok(Ok((from, place))) => messages(&port, &inbound, &mut stream, from, place).await,
+    let hello = timeout(HELLO_TIMEOUT, handshake(&port, &mut stream, peer)).await;
+    inbound.end_handshake(id);
+    let end = match hello {
+        Ok(Ok((from, position))) => {
+            read_messages(&port, &inbound, &mut stream, from, position).await
+        }
         Ok(Err(reason)) => Err(reason),
         Err(_) => Err(Reason::Slow),
     };
@@ -177,19 +174,19 @@ async fn hear(
 }
 
 /// Sends the greeting and reads the hello, which holds the peer's cluster address.
-async fn meet(
+async fn handshake(
     port: &Port,
     stream: &mut TcpStream,
     peer: SocketAddr,
-) -> Result<(SocketAddr, Place), Reason> {
-    let mut place = Place::fresh();
+) -> Result<(SocketAddr, Position), Reason> {
+    let mut position = Position::fresh();
     stream
-        .write_all(&place.greeting())
+        .write_all(&position.greeting())
         .await
         .map_err(|_| Reason::Truncated)?;
     let frame = read_frame(port, stream, HELLO_MAX, None).await?;
     let (mut sealed, _) = frame.ok_or(Reason::Truncated)?;
-    let content = port.seal.open(&place.step(), &mut sealed)?;
+    let content = port.seal.open(&position.step(), &mut sealed)?;
     let Frame::Hello(from) = Frame::decode(content)? else {
         return Err(Reason::Malformed);
     };
@@ -198,21 +195,21 @@ async fn meet(
         // The peer listens on all its addresses, so the source address is one of them.
         from.set_ip(peer.ip());
     }
-    Ok((from, place))
+    Ok((from, position))
 }
 
-/// Hands up what `from` says, in order.
-async fn messages(
+/// Delivers the messages of `from` in order.
+async fn read_messages(
     port: &Port,
     inbound: &Arc<Inbound>,
     stream: &mut TcpStream,
     from: SocketAddr,
-    mut place: Place,
+    mut position: Position,
 ) -> Result<(), Reason> {
     let _admission = inbound.admit(from)?;
-    let room = Some(&inbound.room);
-    while let Some((mut sealed, _room)) = read_frame(port, stream, FRAME_MAX, room).await? {
-        let content = port.seal.open(&place.step(), &mut sealed)?;
+    let capacity = Some(&inbound.capacity);
+    while let Some((mut sealed, _permit)) = read_frame(port, stream, FRAME_MAX, capacity).await? {
+        let content = port.seal.open(&position.step(), &mut sealed)?;
         let Frame::Message(bytes) = Frame::decode(content)? else {
             return Err(Reason::Malformed);
         };
@@ -222,55 +219,59 @@ async fn messages(
             bytes: bytes.to_vec(),
         };
         drop(sealed);
-        hand_up(port, arrival).await?;
+        deliver(port, arrival).await?;
         port.traffic.of(Way::Stream).messages_in.add(1);
     }
     Ok(())
 }
 
-/// One sealed frame and the share of `room` that it takes; `None` if the connection is closed or
-/// idle.
+/// Reads a sealed frame and reserves `capacity` for it. `None` if the connection is closed or idle.
 async fn read_frame(
     port: &Port,
     stream: &mut TcpStream,
     limit: usize,
-    room: Option<&Arc<Semaphore>>,
+    capacity: Option<&Arc<Semaphore>>,
 ) -> Result<Option<(Vec<u8>, Option<OwnedSemaphorePermit>)>, Reason> {
-    let mut front = [0; 4];
+    let mut prefix = [0; 4];
     // The first byte is read alone: waiting for a frame and reading it have different timeouts.
-    match timeout(IDLE, stream.read(&mut front[..1])).await {
+    match timeout(IDLE_TIMEOUT, stream.read(&mut prefix[..1])).await {
         Ok(Ok(1)) => {}
         Ok(Ok(_) | Err(_)) | Err(_) => return Ok(None),
     }
     let read = async {
-        let cut = |_| Reason::Truncated;
-        stream.read_exact(&mut front[1..]).await.map_err(cut)?;
-        let len = length(front, limit)?;
+        let truncated = |_| Reason::Truncated;
+        stream
+            .read_exact(&mut prefix[1..])
+            .await
+            .map_err(truncated)?;
+        let len = length(prefix, limit)?;
         let mut taken = None;
-        if let Some(room) = room {
-            let need = u32::try_from(len).expect("a MiB and a seal at most");
-            let share = Arc::clone(room).acquire_many_owned(need).await;
-            taken = Some(share.expect("it is never closed"));
+        if let Some(capacity) = capacity {
+            let need = u32::try_from(len).expect("the frame length is bounded");
+            let share = Arc::clone(capacity).acquire_many_owned(need).await;
+            taken = Some(share.expect("the semaphore is never closed"));
         }
         let mut sealed = vec![0; len];
-        stream.read_exact(&mut sealed).await.map_err(cut)?;
+        stream.read_exact(&mut sealed).await.map_err(truncated)?;
         Ok((sealed, taken))
     };
-    let frame = timeout(FRAME, read).await.map_err(|_| Reason::Slow)??;
+    let frame = timeout(FRAME_TIMEOUT, read)
+        .await
+        .map_err(|_| Reason::Slow)??;
     let bytes = frame.0.len() as u64 + 4;
     port.traffic.of(Way::Stream).bytes_in.add(bytes);
     Ok(Some(frame))
 }
 
-/// Hands one message to the node, as soon as it has room.
-async fn hand_up(port: &Port, mut arrival: Arrival) -> Result<(), Reason> {
-    let end = Instant::now() + PATIENCE;
+/// Delivers a message to the node, waiting while its queue is full.
+async fn deliver(port: &Port, mut arrival: Arrival) -> Result<(), Reason> {
+    let end = Instant::now() + DELIVERY_TIMEOUT;
     while let Err(back) = (port.sink)(arrival) {
         if Instant::now() >= end {
             return Err(Reason::Queue);
         }
         arrival = back;
-        sleep(AGAIN).await;
+        sleep(DELIVERY_RETRY).await;
     }
     Ok(())
 }
@@ -283,7 +284,7 @@ mod tests {
         Arc::new(Inbound {
             unauthenticated: Mutex::default(),
             authenticated: Mutex::default(),
-            room: Arc::new(Semaphore::new(FRAMES_MAX)),
+            capacity: Arc::new(Semaphore::new(FRAMES_MAX)),
         })
     }
 
@@ -292,11 +293,11 @@ mod tests {
     }
 
     /// An unauthenticated connection whose task never ends by itself.
-    fn arrives(inbound: &Inbound, nth: u64, host: u8) -> Option<SocketAddr> {
-        let out = inbound.make_place(ip(host));
+    fn arrives(inbound: &Inbound, id: u64, host: u8) -> Option<SocketAddr> {
+        let out = inbound.evict_for(ip(host));
         let task = tokio::spawn(std::future::pending::<()>()).abort_handle();
         inbound.unauthenticated().push_back(Unauthenticated {
-            nth,
+            id,
             ip: ip(host),
             task,
         });
@@ -304,13 +305,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_flood_of_one_address_pushes_out_its_own_calls_and_no_others() {
+    async fn a_flood_from_one_address_evicts_only_its_own_connections() {
         let inbound = inbound();
         assert_eq!(arrives(&inbound, 0, 1), None);
-        for nth in 1..200 {
-            let out = arrives(&inbound, nth, 2);
-            let expected = (nth > UNAUTHENTICATED_PER_IP as u64).then(|| SocketAddr::new(ip(2), 0));
-            assert_eq!(out, expected, "{nth}");
+        for id in 1..200 {
+            let out = arrives(&inbound, id, 2);
+            let expected = (id > UNAUTHENTICATED_PER_IP as u64).then(|| SocketAddr::new(ip(2), 0));
+            assert_eq!(out, expected, "{id}");
         }
         let unauthenticated = inbound.unauthenticated();
         assert_eq!(unauthenticated.len(), UNAUTHENTICATED_PER_IP + 1);
@@ -318,35 +319,35 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_flood_of_many_addresses_pushes_out_the_oldest() {
+    async fn a_flood_from_many_addresses_evicts_the_oldest() {
         let inbound = inbound();
-        for nth in 0..200 {
-            let host = u8::try_from(nth).unwrap();
-            arrives(&inbound, nth, host);
+        for id in 0..200 {
+            let host = u8::try_from(id).unwrap();
+            arrives(&inbound, id, host);
             assert!(inbound.unauthenticated().len() <= UNAUTHENTICATED_MAX);
         }
-        assert_eq!(inbound.unauthenticated()[0].nth, 136);
+        assert_eq!(inbound.unauthenticated()[0].id, 136);
         inbound.end_handshake(136);
         assert_eq!(inbound.unauthenticated().len(), UNAUTHENTICATED_MAX - 1);
     }
 
     #[test]
-    fn seats_are_bounded_for_each_and_in_all_and_become_free_again() {
+    fn admissions_are_bounded_per_peer_and_in_total_and_are_released() {
         let inbound = inbound();
         let from = |n: usize| {
             let port = u16::try_from(n + 1).unwrap();
             SocketAddr::new(ip(1), port)
         };
-        let mut seats = Vec::new();
-        for nth in 0..AUTHENTICATED_PER_PEER {
-            seats.push(inbound.admit(from(0)).unwrap_or_else(|_| panic!("{nth}")));
+        let mut admissions = Vec::new();
+        for id in 0..AUTHENTICATED_PER_PEER {
+            admissions.push(inbound.admit(from(0)).unwrap_or_else(|_| panic!("{id}")));
         }
         assert_eq!(inbound.admit(from(0)).unwrap_err(), Reason::Crowded);
-        for nth in 1..=AUTHENTICATED_MAX - AUTHENTICATED_PER_PEER {
-            seats.push(inbound.admit(from(nth)).unwrap());
+        for id in 1..=AUTHENTICATED_MAX - AUTHENTICATED_PER_PEER {
+            admissions.push(inbound.admit(from(id)).unwrap());
         }
         assert_eq!(inbound.admit(from(9_999)).unwrap_err(), Reason::Crowded);
-        drop(seats);
+        drop(admissions);
         assert!(inbound.admit(from(0)).is_ok());
         assert!(inbound.authenticated.lock().unwrap().is_empty());
     }

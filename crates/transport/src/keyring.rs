@@ -1,10 +1,9 @@
-//! The cluster's keys: the first seals, all open.
+//! The cluster keys. The first key encrypts, and all keys decrypt.
 //!
-//! A key file holds one key a line, 32 bytes as base64 or hex; `#` begins a comment. Rotation without
-//! a pause: put the new key second on every node, then first on every node, then take the old one
-//! away. A packet says in one byte which key it wants, so that not every one is tried.
-//! No key and no ring can print itself, and no raw bytes of a key are kept: the cipher has them and
-//! wipes them. Does not know what is sealed.
+//! A key file has one 32-byte key per line, as base64 or hex; `#` starts a comment. To rotate
+//! without downtime, add the new key second on every node, move it first on every node, then remove
+//! the old key. A one-byte hint in each packet selects the key. Keys are never printed, and only
+//! the cipher holds their bytes, which it zeroizes.
 
 use std::fmt;
 
@@ -17,98 +16,98 @@ use thiserror::Error;
 
 use crate::entropy;
 
-/// The most keys of one ring: rotation needs two.
+/// The most keys in a keyring. Rotation needs two.
 pub const KEYS_MAX: usize = 16;
-/// Bytes of a key.
+/// The key length in bytes.
 const KEY: usize = 32;
-/// Bytes of a nonce; long enough to be random for ever.
+/// The nonce length in bytes, long enough for random nonces never to collide.
 pub(crate) const NONCE: usize = 24;
-/// Bytes of a seal's proof.
+/// The length of the authentication tag in bytes.
 pub(crate) const TAG: usize = 16;
-/// The hint of what is not sealed at all.
+/// The key hint of unencrypted packets.
 pub(crate) const PLAIN: u8 = 0;
 
-/// A key file that can't be used. Nothing of its content is in the message.
+/// An invalid key file. The message never includes its content.
 #[derive(Debug, Error)]
 pub enum KeyringError {
-    /// The file can't be read.
+    /// The file cannot be read.
     #[error(transparent)]
     Unreadable(#[from] SecretError),
-    /// A line is something else.
+    /// A line is neither a key nor a comment.
     #[error(
-        "line {0}: not a key; a key is 32 bytes as base64 (44 characters) or hex (64), as `roundsman keygen` prints it"
+        "line {0}: not a key; expected 32 bytes as base64 (44 characters) or hex (64), as \
+             printed by `roundsman keygen`"
     )]
     NotAKey(usize),
-    /// A key that somebody made up.
-    #[error("line {0}: all bytes of this key are the same; make one with `roundsman keygen`")]
+    /// A key is clearly not random.
+    #[error("line {0}: all bytes of this key are the same; generate a key with `roundsman keygen`")]
     NotRandom(usize),
-    /// One key on two lines.
-    #[error("line {line}: the same key as on line {first}; remove one of them")]
-    Twice {
-        /// Where it stands again.
+    /// A key appears twice.
+    #[error("line {line}: duplicate of the key on line {first}; remove one of them")]
+    Duplicate {
+        /// The line of the duplicate.
         line: usize,
-        /// Where it stood first.
+        /// The line of the first occurrence.
         first: usize,
     },
     /// More keys than [`KEYS_MAX`].
-    #[error("line {0}: more than 16 keys; take away those that no node seals with any more")]
+    #[error("line {0}: more than 16 keys; remove the keys that are no longer in use")]
     TooMany(usize),
-    /// Comments at most.
-    #[error("no key is in it; make one with `roundsman keygen`")]
+    /// The file contains no key.
+    #[error("the file contains no key; generate one with `roundsman keygen`")]
     Empty,
 }
 
-/// One key, ready for use.
 #[derive(Clone)]
 struct Key {
     cipher: XChaCha20Poly1305,
-    /// Follows from the key and tells nothing about it; two keys are the same when these are.
+    /// Identifies the key without revealing it.
     fingerprint: [u8; TAG],
 }
 
 impl Key {
     fn new(bytes: &[u8; KEY]) -> Self {
         let cipher = XChaCha20Poly1305::new(bytes.into());
-        // A nonce that no packet has: those are random.
+        // Packets use random nonces, so none has this one.
         let nonce = XNonce::from([0xff; NONCE]);
         let fingerprint = cipher
             .encrypt_inout_detached(&nonce, b"roundsman key mark", (&mut [][..]).into())
-            .expect("nothing is short enough to seal");
+            .expect("an empty message can be encrypted");
         Self {
             cipher,
             fingerprint: fingerprint.into(),
         }
     }
 
-    /// One byte that says which key is meant; never [`PLAIN`].
+    /// The byte that identifies this key in packets; never [`PLAIN`].
     fn hint(&self) -> u8 {
         self.fingerprint[0].max(PLAIN + 1)
     }
 }
 
-/// The keys of a cluster; without any, nothing is sealed and only loopback is served.
+/// The keys of a cluster. Without a key, traffic is unencrypted and restricted to loopback.
 #[derive(Clone, Default)]
 pub struct Keyring(Vec<Key>);
 
 impl Keyring {
-    /// A ring without keys: packets have a checksum and no seal.
+    /// An empty keyring. Packets have a checksum instead of encryption.
     #[must_use]
     pub const fn plain() -> Self {
         Self(Vec::new())
     }
 
-    /// The ring in the key file at `path`.
+    /// Reads the key file at `path`.
     ///
     /// # Errors
-    /// When it can't be read, or holds anything but keys and comments, or none.
+    /// If the file cannot be read or [`Self::parse`] fails.
     pub fn load(path: &str) -> Result<Self, KeyringError> {
         Self::parse(read_file(path)?.expose())
     }
 
-    /// The ring that `text` describes, one key a line.
+    /// Parses one key per line.
     ///
     /// # Errors
-    /// At the first line that is no key.
+    /// If a line is invalid or there is no key.
     pub fn parse(text: &str) -> Result<Self, KeyringError> {
         let mut ring = Self::plain();
         let mut lines: Vec<usize> = Vec::new();
@@ -129,7 +128,7 @@ impl Keyring {
                 .position(|known| known.fingerprint == key.fingerprint)
             {
                 let first = lines[at];
-                return Err(KeyringError::Twice {
+                return Err(KeyringError::Duplicate {
                     line: line_number,
                     first,
                 });
@@ -152,30 +151,33 @@ impl Keyring {
         self.0.is_empty()
     }
 
-    /// The hint of the key that seals.
+    /// The hint of the encryption key.
     pub(crate) fn hint(&self) -> u8 {
         self.0.first().map_or(PLAIN, Key::hint)
     }
 
-    /// Seals `content` in place with the first key; its proof.
-    ///
-    /// # Panics
-    /// When there is no key.
-    pub(crate) fn seal(&self, nonce: &[u8; NONCE], bound: &[u8], content: &mut [u8]) -> [u8; TAG] {
-        let key = self.0.first().expect("a plain ring seals nothing");
+    /// Encrypts `content` in place with the first key and returns the tag. Panics if there is no
+    /// key.
+    pub(crate) fn seal(
+        &self,
+        nonce: &[u8; NONCE],
+        associated: &[u8],
+        content: &mut [u8],
+    ) -> [u8; TAG] {
+        let key = self.0.first().expect("the keyring has a key");
         key.cipher
-            .encrypt_inout_detached(&XNonce::from(*nonce), bound, content.into())
+            .encrypt_inout_detached(&XNonce::from(*nonce), associated, content.into())
             .expect("content is far below 256 GiB")
             .into()
     }
 
-    /// Opens `content` in place with the keys that `hint` may mean. `None` when there is no such
-    /// key, `Some(false)` when none of them opens it; `content` is unchanged then.
+    /// Decrypts `content` in place with the keys that match `hint`. Returns `None` if no key
+    /// matches, and `Some(false)`, leaving `content` unchanged, if authentication fails.
     pub(crate) fn open(
         &self,
         hint: u8,
         nonce: &[u8; NONCE],
-        bound: &[u8],
+        associated: &[u8],
         content: &mut [u8],
         tag: &[u8; TAG],
     ) -> Option<bool> {
@@ -184,7 +186,7 @@ impl Keyring {
         keys.peek()?;
         let mut opens = |key: &Key| {
             key.cipher
-                .decrypt_inout_detached(&nonce, bound, (&mut *content).into(), &tag)
+                .decrypt_inout_detached(&nonce, associated, (&mut *content).into(), &tag)
                 .is_ok()
         };
         Some(keys.any(&mut opens))
@@ -210,7 +212,7 @@ impl fmt::Debug for Keyring {
     }
 }
 
-/// A fresh key as a line for a key file.
+/// Generates a random key, formatted for a key file.
 #[must_use]
 pub fn fresh_key() -> Secret {
     let mut bytes = [0; KEY];
@@ -218,7 +220,7 @@ pub fn fresh_key() -> Secret {
     Secret::new(&STANDARD.encode(bytes))
 }
 
-/// The bytes of a key as base64 or hex.
+/// Decodes a key from base64 or hex.
 fn decoded(text: &str) -> Option<[u8; KEY]> {
     if text.len() == 2 * KEY {
         let mut bytes = [0; KEY];
@@ -245,13 +247,13 @@ mod tests {
     }
 
     #[test]
-    fn a_fresh_key_is_44_characters_and_never_the_same() {
+    fn generated_keys_have_44_characters_and_differ() {
         assert_eq!(line().len(), 44);
         assert_ne!(line(), line());
     }
 
     #[test]
-    fn base64_and_hex_are_the_same_key_and_comments_are_none() {
+    fn base64_and_hex_are_equivalent_and_comments_are_ignored() {
         let (one, two) = (line(), line());
         let text = format!("# new\n{one}  # since May\r\n\n   {two}\n");
         let ring = Keyring::parse(&text).unwrap();
@@ -262,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_named_by_its_line_and_never_shown() {
+    fn errors_name_the_line_but_not_its_content() {
         let good = line();
         let secret = "hunter2hunter2hunter2hunter2hunter2hunter2hu";
         let message = |text: &str| Keyring::parse(text).unwrap_err().to_string();
@@ -273,17 +275,17 @@ mod tests {
             &hex(&good)[..63],
             "k3y",
         ] {
-            let said = message(&format!("{good}\n# one\n{wrong}"));
-            assert!(said.starts_with("line 3: not a key"), "{said}");
-            assert!(!said.contains(wrong), "{said}");
+            let error = message(&format!("{good}\n# one\n{wrong}"));
+            assert!(error.starts_with("line 3: not a key"), "{error}");
+            assert!(!error.contains(wrong), "{error}");
         }
         let twice = message(&format!("{good}\n{}", hex(&good)));
         assert!(
-            twice.starts_with("line 2: the same key as on line 1"),
+            twice.starts_with("line 2: duplicate of the key on line 1"),
             "{twice}"
         );
-        assert!(message("").contains("no key is in it"));
-        assert!(message("# nothing\n").contains("no key is in it"));
+        assert!(message("").contains("contains no key"));
+        assert!(message("# nothing\n").contains("contains no key"));
         let zeros = "00".repeat(32);
         assert!(message(&zeros).starts_with("line 1: all bytes"));
         let many: Vec<String> = (0..=KEYS_MAX).map(|_| line()).collect();
@@ -291,13 +293,13 @@ mod tests {
         assert!(Keyring::parse(&many[1..].join("\n")).is_ok());
         let nowhere = Keyring::load("/no/such/keys").unwrap_err().to_string();
         assert!(
-            nowhere.contains("'/no/such/keys' is not readable"),
+            nowhere.contains("cannot read file '/no/such/keys'"),
             "{nowhere}"
         );
     }
 
     #[test]
-    fn a_ring_does_not_print_itself() {
+    fn debug_output_hides_the_keys() {
         let one = line();
         let ring = Keyring::parse(&one).unwrap();
         assert_eq!(
@@ -307,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_key_seals_and_every_key_opens() {
+    fn the_first_key_encrypts_and_every_key_decrypts() {
         let (old, new) = (line(), line());
         let ring = |lines: &[&str]| Keyring::parse(&lines.join("\n")).unwrap();
         let sealing = ring(&[&old, &new]);
@@ -315,9 +317,9 @@ mod tests {
         let mut content = *b"who is there";
         let tag = sealing.seal(&nonce, b"bound", &mut content);
         assert_ne!(&content, b"who is there");
-        let open = |ring: &Keyring, bound: &[u8]| {
+        let open = |ring: &Keyring, associated: &[u8]| {
             let mut copy = content;
-            let opened = ring.open(sealing.hint(), &nonce, bound, &mut copy, &tag);
+            let opened = ring.open(sealing.hint(), &nonce, associated, &mut copy, &tag);
             (opened, &copy == b"who is there", copy == content)
         };
         for opening in [ring(&[&new, &old]), ring(&[&old])] {

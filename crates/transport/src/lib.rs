@@ -1,25 +1,23 @@
-//! Messages between nodes: sealed datagrams and streams on one cluster address.
+//! Encrypted messages between nodes, as datagrams or streams on one cluster address.
 //!
-//! Start reading at [`Transport`]: it opens the sockets on a thread of its own, hands every message
-//! that comes to a sink, and gives out [`Sender`]s that never wait. A datagram passes
-//! `cluster/port.rs` (its seal in `seal.rs` and `keyring.rs`, then `packet.rs`, then `gate.rs`, which
-//! lets each in at most once); a stream is `outbound.rs` towards others and `inbound.rs` from them.
-//! Every queue, table, length and number of connections has a bound; what goes beyond is dropped,
-//! counted by [`Reason`] and said once an hour. `docs/internals/wire.md` has the bytes and what is promised.
-//! Does not know what a message says.
+//! [`Transport`] runs the sockets on its own thread, passes received messages to a callback, and
+//! provides non-blocking [`Sender`]s. `port.rs` handles datagrams, with replay protection in
+//! `sessions.rs`; `outbound.rs` and `inbound.rs` handle streams. Traffic that exceeds a limit is
+//! dropped, counted by [`Reason`] and logged at most once an hour per reason.
+//! `docs/internals/wire.md` specifies the format and the guarantees.
 
 mod address;
 mod entropy;
 mod frame;
-mod gate;
 mod inbound;
 mod keyring;
 mod outbound;
 mod packet;
 mod port;
+mod replay_window;
 mod seal;
+mod sessions;
 pub mod traffic;
-mod window;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -36,97 +34,98 @@ use port::Port;
 use traffic::Traffic;
 
 pub use address::{Address, FOUND_MAX, peers_among, resolve};
-pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Place, length};
+pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Position, length};
 pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_MAX, UNAUTHENTICATED_PER_IP};
 pub use keyring::{KEYS_MAX, Keyring, KeyringError, fresh_key};
-pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Front, PACKET_MAX, Packet};
+pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Header, PACKET_MAX, Packet};
 pub use seal::{Seal, VERSION};
 pub use traffic::reason::Reason;
 
-/// What the kernel is asked to keep of datagrams that came and are not read yet, in bytes.
+/// The requested size of the kernel's UDP receive buffer, in bytes.
 const RECEIVE_BUFFER: usize = 1 << 20;
-/// How often another free port is tried when any will do.
+/// How many ephemeral ports to try when the configured port is 0.
 const PORTS_TRIED: usize = 16;
 
-/// What a transport is opened with.
+/// The settings of a [`Transport`].
 #[derive(Debug)]
 pub struct Settings {
-    /// The cluster address, for UDP and TCP alike; port 0 takes a free one.
+    /// The cluster address for both UDP and TCP. Port 0 selects a free port.
     pub listen: SocketAddr,
-    /// The cluster's label; nodes with another are not heard.
+    /// The cluster label. Messages with a different label are dropped.
     pub label: Box<str>,
-    /// The cluster's keys; without any only a loopback address is served.
+    /// The cluster keys. Without a key, `listen` must be a loopback address.
     pub keyring: Keyring,
-    /// What goes over the port is counted here.
+    /// The counters to update.
     pub traffic: Arc<Traffic>,
 }
 
-/// A message that came.
+/// A received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Arrival {
     /// The sender: a datagram's source, or the cluster address in a stream's hello.
     pub from: SocketAddr,
-    /// How it came.
+    /// Whether it arrived as a datagram or on a stream.
     pub way: Way,
-    /// The message.
+    /// The payload.
     pub bytes: Vec<u8>,
 }
 
-/// Why a transport can't be opened or take other keys. Nothing has changed.
+/// An error from opening a transport or replacing its keys. No state has changed.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// Without a key only loopback is served.
+    /// A non-loopback address requires a key.
     #[error(
-        "{0} can be reached from outside, but there is no cluster key; make one with `roundsman keygen` for cluster.key_file, or use a loopback address"
+        "{0} is not a loopback address, but there is no cluster key; generate one with \
+             `roundsman keygen` and set cluster.key_file, or use a loopback address"
     )]
-    Open(SocketAddr),
-    /// The address can't be bound.
-    #[error("can't listen on {address} for the cluster: {source}")]
+    KeyRequired(SocketAddr),
+    /// The address cannot be bound.
+    #[error("cannot listen on cluster address {address}: {source}")]
     Bind {
-        /// Which.
+        /// The cluster address.
         address: SocketAddr,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// The machine gives no thread or no timer.
-    #[error("can't start the cluster's thread: {0}")]
+    /// The thread or its runtime cannot be created.
+    #[error("cannot start the cluster thread: {0}")]
     Thread(io::Error),
 }
 
-/// Bytes that streams hold.
+/// The bytes buffered for streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backlog {
-    /// Of frames that are being read or wait for the node; at most [`FRAMES_MAX`].
+    /// Bytes of frames that are being read or awaiting delivery; at most [`FRAMES_MAX`].
     pub incoming: usize,
-    /// Of messages that wait to be sent.
+    /// Bytes of messages queued for sending.
     pub outgoing: usize,
 }
 
-/// One cluster address with its sockets. Nothing comes in any more once this is dropped; the address
-/// is free once its [`Sender`]s are, too.
+/// The sockets of one cluster address. Dropping it stops receiving. The address is released once
+/// all [`Sender`]s are dropped too.
 #[derive(Debug)]
 pub struct Transport {
     sender: Sender,
     frames: Arc<Semaphore>,
-    /// Dropping it ends the thread.
+    /// Dropping this stops the thread.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Transport {
-    /// Binds the address and begins to listen, on a thread of its own.
+    /// Binds the address and starts listening on a new thread.
     ///
-    /// `sink` gets every message that comes. It is called on that thread and must not wait; what it
-    /// has no room for it gives back: a datagram is dropped then, a stream waits.
+    /// `sink` is called on that thread for each message and must not block. If it returns the
+    /// message as an error, a datagram is dropped and a stream retries.
     ///
     /// # Errors
-    /// When the address can't be bound, or may not be without a key.
+    /// If the address cannot be bound or requires a key.
     pub fn open(
         settings: Settings,
         sink: impl Fn(Arrival) -> Result<(), Arrival> + Send + Sync + 'static,
     ) -> Result<Self, OpenError> {
         let address = settings.listen;
-        check(address, &settings.keyring)?;
+        require_key(address, &settings.keyring)?;
         let bound = bind(address).map_err(|source| OpenError::Bind { address, source })?;
         let runtime = Builder::new_current_thread()
             .enable_io()
@@ -161,19 +160,19 @@ impl Transport {
         })
     }
 
-    /// Where it listens.
+    /// The bound address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.sender.port.address
     }
 
-    /// One that sends; it may be cloned and used anywhere.
+    /// Returns a handle for sending from any thread.
     #[must_use]
     pub fn sender(&self) -> Sender {
         self.sender.clone()
     }
 
-    /// What streams hold now.
+    /// The bytes currently buffered for streams.
     #[must_use]
     pub fn backlog(&self) -> Backlog {
         Backlog {
@@ -182,19 +181,20 @@ impl Transport {
         }
     }
 
-    /// Takes other keys, for everything that goes and comes from now on.
+    /// Replaces the keys for all further traffic.
     ///
     /// # Errors
-    /// [`OpenError::Open`] when there is none among them and the address is no loopback address.
+    /// [`OpenError::KeyRequired`] if the keyring is empty and the address is not a loopback
+    /// address.
     pub fn rekey(&self, keyring: Keyring) -> Result<(), OpenError> {
-        check(self.address(), &keyring)?;
+        require_key(self.address(), &keyring)?;
         self.sender.port.seal.rekey(keyring);
         Ok(())
     }
 
-    /// Closes it once what waits for streams is on its way, or after `patience`.
-    pub fn close(self, patience: Duration) {
-        let end = std::time::Instant::now() + patience;
+    /// Closes the transport once queued stream messages are sent, or after `timeout`.
+    pub fn close(self, timeout: Duration) {
+        let end = std::time::Instant::now() + timeout;
         while self.backlog().outgoing > 0 && std::time::Instant::now() < end {
             std::thread::sleep(Duration::from_millis(2));
         }
@@ -205,13 +205,13 @@ impl Drop for Transport {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
-            // It ends within one turn of its loop; if it has panicked, that was said already.
+            // A panic in the thread has already been reported.
             let _ = thread.join();
         }
     }
 }
 
-/// Sends messages from a [`Transport`]'s address; cheap to clone, and never waits.
+/// Sends messages from a [`Transport`]'s address. It is cheap to clone and never blocks.
 #[derive(Clone, Debug)]
 pub struct Sender {
     port: Arc<Port>,
@@ -219,8 +219,8 @@ pub struct Sender {
 }
 
 impl Sender {
-    /// Sends one message of at most [`DATAGRAM_MAX`] or [`MESSAGE_MAX`] bytes; what can't be sent
-    /// or queued at once is dropped and counted.
+    /// Sends a message of at most [`DATAGRAM_MAX`] or [`MESSAGE_MAX`] bytes. A message that cannot
+    /// be sent or queued immediately is dropped and counted.
     pub fn send(&self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
         match way {
             Way::Datagram => self.port.send(to, bytes),
@@ -229,15 +229,14 @@ impl Sender {
     }
 }
 
-/// Without a key only loopback is served.
-fn check(address: SocketAddr, keyring: &Keyring) -> Result<(), OpenError> {
+fn require_key(address: SocketAddr, keyring: &Keyring) -> Result<(), OpenError> {
     if keyring.is_plain() && !address.ip().to_canonical().is_loopback() {
-        return Err(OpenError::Open(address));
+        return Err(OpenError::KeyRequired(address));
     }
     Ok(())
 }
 
-/// What listens.
+/// The receiving side of a transport.
 struct Sockets {
     port: Arc<Port>,
     datagrams: UdpSocket,
@@ -246,16 +245,16 @@ struct Sockets {
 }
 
 impl Sockets {
-    /// Listens until `stopped`; connections end with `runtime`.
+    /// Listens until `stopped` resolves. Open connections close when `runtime` is dropped.
     fn listen(self, runtime: &Runtime, stopped: oneshot::Receiver<()>) {
         runtime.block_on(async {
             let datagrams = tokio::net::UdpSocket::from_std(self.datagrams);
             let listener = tokio::net::TcpListener::from_std(self.listener);
             let (Ok(datagrams), Ok(listener)) = (datagrams, listener) else {
-                unreachable!("both were set not to block, on a runtime with sockets");
+                unreachable!("both sockets are non-blocking, and the runtime has I/O enabled");
             };
             tokio::select! {
-                () = take_datagrams(&self.port, datagrams) => {}
+                () = receive_datagrams(&self.port, datagrams) => {}
                 () = inbound::accept_connections(Arc::clone(&self.port), listener, self.frames) => {}
                 _ = stopped => {}
             }
@@ -263,21 +262,21 @@ impl Sockets {
     }
 }
 
-async fn take_datagrams(port: &Port, socket: tokio::net::UdpSocket) {
-    // One byte more than there may be shows that there was more.
+async fn receive_datagrams(port: &Port, socket: tokio::net::UdpSocket) {
+    // The extra byte detects oversized datagrams.
     let mut buffer = vec![0; PACKET_MAX + 1];
     loop {
         match socket.recv_from(&mut buffer).await {
             Ok((len, from)) => port.receive(from, &mut buffer[..len]),
             Err(error) => {
-                tracing::debug!(%error, "the cluster's datagrams");
+                tracing::debug!(event = "datagram_receive_failed", %error, "cannot receive a cluster datagram");
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
     }
 }
 
-/// The sockets of one address; none of them blocks.
+/// The non-blocking sockets of one address.
 struct Bound {
     address: SocketAddr,
     datagrams: UdpSocket,
@@ -290,7 +289,7 @@ fn bind(address: SocketAddr) -> io::Result<Bound> {
     let mut tried = 1;
     loop {
         match bind_both(address) {
-            // The free port that UDP was given may be taken for TCP.
+            // The port chosen for UDP may be in use for TCP.
             Err(_) if address.port() == 0 && tried < PORTS_TRIED => tried += 1,
             end => return end,
         }
@@ -300,7 +299,7 @@ fn bind(address: SocketAddr) -> io::Result<Bound> {
 fn bind_both(address: SocketAddr) -> io::Result<Bound> {
     use socket2::{Domain, Socket, Type};
     let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
-    // As much as the machine allows; less loses datagrams in a burst and nothing else.
+    // A smaller buffer only loses datagrams in bursts, so failure is harmless.
     let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

@@ -1,8 +1,7 @@
-//! Outbound connections: one per peer with something to send, kept open for a while.
+//! Outbound connections: one per peer, opened on demand and closed when idle.
 //!
-//! [`Outbound::queue`] never waits. Queues are bounded per peer ([`WAITING_MAX`] messages,
-//! [`PEER_BYTES`]) and in total ([`BYTES`]). The excess, and everything queued for an unreachable
-//! peer, is dropped and counted; the protocols retry. Does not know what is in a message.
+//! [`Outbound::queue`] never blocks. Messages that exceed a queue limit, or are queued for an
+//! unreachable peer, are dropped and counted; the protocols above retry.
 
 use std::collections::HashMap;
 use std::io;
@@ -17,43 +16,41 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
-use crate::frame::{Frame, GREETING, MESSAGE_MAX, Place};
+use crate::frame::{Frame, GREETING, MESSAGE_MAX, Position};
 use crate::port::Port;
 use crate::traffic::reason::Reason;
 
 /// The most outbound connections.
 const CONNECTIONS_MAX: usize = 256;
-/// Messages that wait for one peer at most.
-const WAITING_MAX: usize = 64;
-/// Bytes that wait for one peer at most.
+/// The most messages queued for one peer.
+const QUEUED_MAX: usize = 64;
+/// The most bytes queued for one peer.
 const PEER_BYTES: usize = 4 << 20;
-/// Bytes that wait for all peers at most.
+/// The most bytes queued for all peers.
 const BYTES: usize = 32 << 20;
-/// How long a connection may take to be made, its greeting included.
-const CONNECT: Duration = Duration::from_secs(2);
-/// How long a peer may take to accept one frame.
-const FRAME: Duration = Duration::from_secs(10);
-/// How long a connection is kept for the next message.
-const IDLE: Duration = Duration::from_secs(10);
+/// Includes the greeting.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A message that waits, and the room that it takes.
+/// A queued message and its share of the byte limits.
 #[derive(Debug)]
-struct Waiting {
+struct Queued {
     bytes: Vec<u8>,
-    _room: [OwnedSemaphorePermit; 2],
+    _permits: [OwnedSemaphorePermit; 2],
 }
 
 #[derive(Debug)]
 struct OutboundConnection {
-    waiting: mpsc::Sender<Waiting>,
-    room: Arc<Semaphore>,
+    waiting: mpsc::Sender<Queued>,
+    capacity: Arc<Semaphore>,
 }
 
 /// All outbound connections.
 #[derive(Debug)]
 pub(crate) struct Outbound {
     connections: Mutex<HashMap<SocketAddr, OutboundConnection>>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     runtime: Handle,
 }
 
@@ -62,17 +59,17 @@ impl Outbound {
     pub(crate) fn new(runtime: Handle) -> Self {
         Self {
             connections: Mutex::new(HashMap::new()),
-            room: Arc::new(Semaphore::new(BYTES)),
+            capacity: Arc::new(Semaphore::new(BYTES)),
             runtime,
         }
     }
 
-    /// Bytes that have not been given to the kernel yet, nor dropped.
+    /// The bytes queued and not yet written or dropped.
     pub(crate) fn waiting(&self) -> usize {
-        BYTES - self.room.available_permits()
+        BYTES - self.capacity.available_permits()
     }
 
-    /// Queues one message for `to`; drops and counts it where there is no room.
+    /// Queues a message for `to`, or drops and counts it if a limit is reached.
     pub(crate) fn queue(&self, port: &Arc<Port>, to: SocketAddr, bytes: Vec<u8>) {
         let queued = if bytes.len() > MESSAGE_MAX {
             Err(Reason::Oversized)
@@ -90,17 +87,17 @@ impl Outbound {
         to: SocketAddr,
         mut bytes: Vec<u8>,
     ) -> Result<(), Reason> {
-        let need = u32::try_from(bytes.len()).expect("at most a MiB");
-        let take = |room: &Arc<Semaphore>| Arc::clone(room).try_acquire_many_owned(need);
-        let mut connections = self.connections.lock().expect("nobody panics here");
+        let need = u32::try_from(bytes.len()).expect("the message length is bounded");
+        let take = |capacity: &Arc<Semaphore>| Arc::clone(capacity).try_acquire_many_owned(need);
+        let mut connections = self.connections.lock().expect("the lock is not poisoned");
         // The connection may close between lookup and send; the retry opens a new one.
         for _ in 0..2 {
             let connection = self.connection(&mut connections, port, to)?;
-            let own = take(&connection.room).map_err(|_| Reason::Queue)?;
-            let shared = take(&self.room).map_err(|_| Reason::Queue)?;
-            let message = Waiting {
+            let own = take(&connection.capacity).map_err(|_| Reason::Queue)?;
+            let shared = take(&self.capacity).map_err(|_| Reason::Queue)?;
+            let message = Queued {
                 bytes,
-                _room: [own, shared],
+                _permits: [own, shared],
             };
             match connection.waiting.try_send(message) {
                 Ok(()) => return Ok(()),
@@ -126,19 +123,20 @@ impl Outbound {
             if connections.len() >= CONNECTIONS_MAX {
                 return Err(Reason::Crowded);
             }
-            let (waiting, receiver) = mpsc::channel(WAITING_MAX);
-            let room = Arc::new(Semaphore::new(PEER_BYTES));
-            connections.insert(to, OutboundConnection { waiting, room });
-            self.runtime.spawn(keep(Arc::clone(port), to, receiver));
+            let (waiting, receiver) = mpsc::channel(QUEUED_MAX);
+            let capacity = Arc::new(Semaphore::new(PEER_BYTES));
+            connections.insert(to, OutboundConnection { waiting, capacity });
+            self.runtime
+                .spawn(run_connection(Arc::clone(port), to, receiver));
         }
         Ok(&connections[&to])
     }
 }
 
-/// Carries messages to one peer until nothing waits for long, or the connection fails.
-async fn keep(port: Arc<Port>, to: SocketAddr, mut waiting: mpsc::Receiver<Waiting>) {
-    let end = match timeout(CONNECT, handshake(&port, to)).await {
-        Ok(Ok((stream, place))) => carry(&port, stream, place, &mut waiting).await,
+/// Sends queued messages to one peer until the connection is idle or fails.
+async fn run_connection(port: Arc<Port>, to: SocketAddr, mut waiting: mpsc::Receiver<Queued>) {
+    let end = match timeout(CONNECT_TIMEOUT, handshake(&port, to)).await {
+        Ok(Ok((stream, position))) => write_messages(&port, stream, position, &mut waiting).await,
         Ok(Err(reason)) => Err(reason),
         Err(_) => Err(Reason::Unreachable),
     };
@@ -150,7 +148,7 @@ async fn keep(port: Arc<Port>, to: SocketAddr, mut waiting: mpsc::Receiver<Waiti
 }
 
 /// Connects and authenticates.
-async fn handshake(port: &Port, to: SocketAddr) -> Result<(TcpStream, Place), Reason> {
+async fn handshake(port: &Port, to: SocketAddr) -> Result<(TcpStream, Position), Reason> {
     let unreachable = |_: io::Error| Reason::Unreachable;
     let mut stream = connect(port, to).await.map_err(unreachable)?;
     let mut greeting = [0; GREETING];
@@ -158,56 +156,56 @@ async fn handshake(port: &Port, to: SocketAddr) -> Result<(TcpStream, Place), Re
         .read_exact(&mut greeting)
         .await
         .map_err(unreachable)?;
-    let mut place = Place::greeted(&greeting)?;
-    let hello = closed(port, &mut place, &Frame::Hello(port.address));
+    let mut position = Position::greeted(&greeting)?;
+    let hello = seal_frame(port, &mut position, &Frame::Hello(port.address));
     stream.write_all(&hello).await.map_err(unreachable)?;
-    count(port, hello.len());
-    Ok((stream, place))
+    count_sent(port, hello.len());
+    Ok((stream, position))
 }
 
-/// Connects from the port's own address, where it has one of its own.
+/// Connects from the cluster address's IP, if it is a specific one.
 async fn connect(port: &Port, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() {
         TcpSocket::new_v4()
     } else {
         TcpSocket::new_v6()
     }?;
-    let me = port.address.ip();
-    if me.is_ipv4() == to.is_ipv4() && !me.is_unspecified() {
-        socket.bind(SocketAddr::new(me, 0))?;
+    let local = port.address.ip();
+    if local.is_ipv4() == to.is_ipv4() && !local.is_unspecified() {
+        socket.bind(SocketAddr::new(local, 0))?;
     }
     let stream = socket.connect(to).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
 
-async fn carry(
+async fn write_messages(
     port: &Port,
     stream: TcpStream,
-    mut place: Place,
-    waiting: &mut mpsc::Receiver<Waiting>,
+    mut position: Position,
+    waiting: &mut mpsc::Receiver<Queued>,
 ) -> Result<(), Reason> {
     let to = stream.peer_addr().map_err(|_| Reason::Unreachable)?;
     let (mut reading, mut writing) = stream.into_split();
     loop {
         let next = tokio::select! {
-            next = timeout(IDLE, waiting.recv()) => next,
-            // The peer says nothing after its greeting: whatever is read is its end.
+            next = timeout(IDLE_TIMEOUT, waiting.recv()) => next,
+            // The peer sends nothing after its greeting, so a completed read means a disconnect.
             _ = reading.read_u8() => return Err(Reason::Unreachable),
         };
         let message = match next {
             Ok(Some(message)) => message,
             Ok(None) => return Ok(()),
             Err(_) => {
-                // What was queued in this moment still goes.
+                // Send any message that was queued just now before closing.
                 waiting.close();
                 continue;
             }
         };
-        let Waiting { bytes, _room } = message;
-        let frame = closed(port, &mut place, &Frame::Message(&bytes));
+        let Queued { bytes, _permits } = message;
+        let frame = seal_frame(port, &mut position, &Frame::Message(&bytes));
         drop(bytes);
-        let failed = match timeout(FRAME, writing.write_all(&frame)).await {
+        let failed = match timeout(FRAME_TIMEOUT, writing.write_all(&frame)).await {
             Ok(Ok(())) => None,
             Ok(Err(_)) => Some(Reason::Unreachable),
             Err(_) => Some(Reason::Slow),
@@ -216,21 +214,21 @@ async fn carry(
             port.dropped(Way::Stream, reason, to);
             return Err(reason);
         }
-        count(port, frame.len());
+        count_sent(port, frame.len());
         port.traffic.of(Way::Stream).messages_out.add(1);
     }
 }
 
-/// A sealed frame with its length in front; written at once, so that a short one is one packet.
-fn closed(port: &Port, place: &mut Place, frame: &Frame<'_>) -> Vec<u8> {
+/// A sealed frame with its length prefix, in one buffer so that a short frame is one packet.
+fn seal_frame(port: &Port, position: &mut Position, frame: &Frame<'_>) -> Vec<u8> {
     let mut out = vec![0; 4];
     port.seal
-        .close(&place.step(), &mut out, |out| frame.encode(out));
-    let len = u32::try_from(out.len() - 4).expect("at most a MiB and a seal");
+        .close(&position.step(), &mut out, |out| frame.encode(out));
+    let len = u32::try_from(out.len() - 4).expect("the frame length is bounded");
     out[..4].copy_from_slice(&len.to_be_bytes());
     out
 }
 
-fn count(port: &Port, bytes: usize) {
+fn count_sent(port: &Port, bytes: usize) {
     port.traffic.of(Way::Stream).bytes_out.add(bytes as u64);
 }

@@ -1,77 +1,75 @@
-//! An opened datagram: who says it in which life, to which life of whom, and what.
+//! The content of a decrypted datagram.
 //!
 //! ```text
-//! kind 1 | session 8 | number 8 | to 8 | a message's bytes, or the number of the packet refused 8
+//! kind 1 | session 8 | number 8 | to 8 | message bytes, or the number of the rejected packet 8
 //! ```
-//! All numbers big-endian. Does not know seals, addresses, or what a message says.
+//! All numbers are big-endian.
 
 use crate::seal::SEAL;
 use crate::traffic::reason::Reason;
 
-/// Bytes of a datagram on the wire at most: fits every link that carries 1,448 or more with IPv6.
+/// The largest datagram in bytes. With IPv6 headers it fits an MTU of 1,448.
 pub const PACKET_MAX: usize = 1_400;
-/// Bytes in front of a message.
-const FRONT: usize = 25;
-/// What the network carries of a datagram beside its content: the front and the seal, UDP's header and IPv4's.
-pub const DATAGRAM_EXTRA: usize = SEAL + FRONT + 28;
-/// Bytes of one message that go into a datagram at most.
-pub const DATAGRAM_MAX: usize = PACKET_MAX - SEAL - FRONT;
-/// What a seal is bound to, so that no frame of a stream opens as a datagram.
+/// The header length in bytes.
+const HEADER: usize = 25;
+/// The overhead of a datagram in bytes: header, seal, and the UDP and IPv4 headers.
+pub const DATAGRAM_EXTRA: usize = SEAL + HEADER + 28;
+/// The largest message that fits in a datagram, in bytes.
+pub const DATAGRAM_MAX: usize = PACKET_MAX - SEAL - HEADER;
+/// The seal context of datagrams, so that a stream frame is not valid as a datagram.
 pub(crate) const CONTEXT: &[u8] = b"d";
 
 const MESSAGE: u8 = 1;
-const AGAIN: u8 = 2;
+const RESEND: u8 = 2;
 
-/// Who says it and who is meant. A session is one life of a process, by a random number.
+/// The sender and receiver of a packet. A session is one process run, with a random ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Front {
+pub struct Header {
     /// The sender's session.
     pub session: u64,
-    /// The packet's number in that session; none comes twice.
+    /// The packet's unique number within that session.
     pub number: u64,
-    /// The receiver's session, as far as the sender knows it; 0 if not at all.
+    /// The receiver's session, or 0 if the sender does not know it.
     pub to: u64,
 }
 
-/// What is said.
+/// The payload of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Body<'a> {
-    /// A message of the node.
+    /// A message for the node.
     Message(&'a [u8]),
-    /// The packet with this number was not meant for my session; send it again.
-    Again(u64),
+    /// A request to resend the packet with this number, which named the wrong session.
+    Resend(u64),
 }
 
-/// An opened datagram.
+/// A decrypted datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packet<'a> {
-    /// Who says it and who is meant.
-    pub front: Front,
-    /// What is said.
+    /// The sender and receiver.
+    pub header: Header,
+    /// The payload.
     pub body: Body<'a>,
 }
 
 impl<'a> Packet<'a> {
-    /// Appends its bytes.
+    /// Appends the encoded packet to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let kind = match self.body {
             Body::Message(_) => MESSAGE,
-            Body::Again(_) => AGAIN,
+            Body::Resend(_) => RESEND,
         };
         out.push(kind);
-        for number in [self.front.session, self.front.number, self.front.to] {
+        for number in [self.header.session, self.header.number, self.header.to] {
             out.extend_from_slice(&number.to_be_bytes());
         }
         match self.body {
             Body::Message(bytes) => out.extend_from_slice(bytes),
-            Body::Again(number) => out.extend_from_slice(&number.to_be_bytes()),
+            Body::Resend(number) => out.extend_from_slice(&number.to_be_bytes()),
         }
     }
 
-    /// The packet that `content` holds. What a later version appends to [`Body::Again`] is skipped.
-    ///
-    /// # Errors
-    /// [`Reason::Malformed`] when it holds none.
+    /// Decodes a packet, skipping extra bytes after [`Body::Resend`]. Fails with
+    /// [`Reason::Malformed`].
     pub fn decode(content: &'a [u8]) -> Result<Self, Reason> {
         let (&kind, rest) = content.split_first().ok_or(Reason::Malformed)?;
         let (session, rest) = number(rest)?;
@@ -79,18 +77,18 @@ impl<'a> Packet<'a> {
         let (to, rest) = number(rest)?;
         let body = match kind {
             MESSAGE => Body::Message(rest),
-            AGAIN => Body::Again(number(rest)?.0),
+            RESEND => Body::Resend(number(rest)?.0),
             _ => return Err(Reason::Malformed),
         };
         if session == 0 {
             return Err(Reason::Malformed);
         }
-        let front = Front {
+        let header = Header {
             session,
             number: nth,
             to,
         };
-        Ok(Self { front, body })
+        Ok(Self { header, body })
     }
 }
 
@@ -103,17 +101,17 @@ fn number(bytes: &[u8]) -> Result<(u64, &[u8]), Reason> {
 mod tests {
     use super::*;
 
-    const FRONT_OF: Front = Front {
+    const SAMPLE_HEADER: Header = Header {
         session: u64::MAX,
         number: 7,
         to: 0,
     };
 
     #[test]
-    fn a_packet_comes_back_as_it_was_and_no_part_of_it_does() {
-        for body in [Body::Message(b""), Body::Message(b"hello"), Body::Again(9)] {
+    fn packets_round_trip_and_truncated_ones_do_not() {
+        for body in [Body::Message(b""), Body::Message(b"hello"), Body::Resend(9)] {
             let packet = Packet {
-                front: FRONT_OF,
+                header: SAMPLE_HEADER,
                 body,
             };
             let mut bytes = Vec::new();
@@ -127,14 +125,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_kind_and_nobody_as_a_sender_make_no_sense() {
+    fn an_unknown_kind_or_a_zero_session_is_malformed() {
         let mut bytes = Vec::new();
         let body = Body::Message(b"hello");
-        let front = Front {
+        let header = Header {
             session: 0,
-            ..FRONT_OF
+            ..SAMPLE_HEADER
         };
-        Packet { front, body }.encode(&mut bytes);
+        Packet { header, body }.encode(&mut bytes);
         assert_eq!(Packet::decode(&bytes), Err(Reason::Malformed));
         bytes[1] = 1;
         assert!(Packet::decode(&bytes).is_ok());

@@ -1,7 +1,6 @@
-//! What both ways share, and the datagrams' way: seal and gate between the node and the socket.
+//! The state that datagrams and streams share, and the sending and receiving of datagrams.
 //!
-//! Sending never waits: what the kernel does not take at once is dropped and counted. Does not know
-//! threads or connections.
+//! Sending never blocks: a datagram that the kernel does not accept immediately is dropped.
 
 use std::fmt;
 use std::io::ErrorKind;
@@ -14,34 +13,33 @@ use base::{Duration, Way};
 use net::clock::Clock;
 
 use crate::Arrival;
-use crate::gate::{Entry, Gate};
-use crate::packet::{Body, CONTEXT, DATAGRAM_MAX, Front, PACKET_MAX, Packet};
+use crate::packet::{Body, CONTEXT, DATAGRAM_MAX, Header, PACKET_MAX, Packet};
 use crate::seal::Seal;
+use crate::sessions::{Action, Sessions};
 use crate::traffic::Traffic;
 use crate::traffic::reason::Reason;
 
-/// How long nothing more is said about a reason after it was said.
-const SILENCE: Duration = Duration::from_secs(3_600);
+/// The minimum interval between log messages for one drop reason.
+const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// Where arrivals go; gives back what it has no room for.
+/// Receives messages, and returns those for which it has no capacity.
 pub(crate) type Sink = Box<dyn Fn(Arrival) -> Result<(), Arrival> + Send + Sync>;
 
 /// One cluster address.
 pub(crate) struct Port {
-    /// Where it is bound.
     pub(crate) address: SocketAddr,
     pub(crate) seal: Seal,
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) sink: Sink,
     socket: UdpSocket,
-    gate: Mutex<Gate>,
+    sessions: Mutex<Sessions>,
     clock: Clock,
-    /// By way and reason: the second after which it may be said again.
-    silent_until: [[AtomicU64; Reason::ALL.len()]; 2],
+    /// The second until which logging is suppressed, for datagrams and streams and per reason.
+    suppressed_until: [[AtomicU64; Reason::ALL.len()]; 2],
 }
 
 impl Port {
-    /// A port on `socket`, which must not block.
+    /// `socket` must be non-blocking.
     pub(crate) fn new(
         address: SocketAddr,
         socket: UdpSocket,
@@ -55,52 +53,54 @@ impl Port {
             traffic,
             sink,
             socket,
-            gate: Mutex::new(Gate::new()),
+            sessions: Mutex::new(Sessions::new()),
             clock: Clock::start(),
-            silent_until: Default::default(),
+            suppressed_until: Default::default(),
         }
     }
 
-    /// Counts what was dropped and says so, for each reason once an hour, without its content.
+    /// Counts a drop and logs it, without its content, at most once an hour per reason.
     pub(crate) fn dropped(&self, way: Way, reason: Reason, peer: SocketAddr) {
         self.traffic.of(way).dropped(reason).add(1);
         let now = self.clock.now().0 / 1_000_000 + 1;
-        let silent_until = &self.silent_until[usize::from(way == Way::Stream)][reason.index()];
-        let before = silent_until.load(Relaxed);
-        let until = now + SILENCE.as_secs();
-        let is_mine = || silent_until.compare_exchange(before, until, Relaxed, Relaxed);
-        if now < before || is_mine().is_err() {
+        let suppressed_until =
+            &self.suppressed_until[usize::from(way == Way::Stream)][reason.index()];
+        let before = suppressed_until.load(Relaxed);
+        let until = now + LOG_INTERVAL.as_secs();
+        let claim = || suppressed_until.compare_exchange(before, until, Relaxed, Relaxed);
+        if now < before || claim().is_err() {
             return;
         }
         let what = match way {
             Way::Datagram => "a datagram",
-            Way::Stream => "a stream or a message on it",
+            Way::Stream => "a stream or stream message",
         };
-        let (reason, words) = (reason.name(), reason.words());
-        if reason == Reason::Session.name() {
-            tracing::debug!(%peer, reason, "{what} was dropped: {words}; counted, and not said again for an hour");
-        } else {
-            tracing::warn!(%peer, reason, "{what} was dropped: {words}; counted, and not said again for an hour");
+        let (is_expected, cause) = (reason == Reason::Session, reason.description());
+        let reason = reason.name();
+        let text = format!("{what} was dropped: {cause} (logged at most once an hour)");
+        match is_expected {
+            true => tracing::debug!(event = "cluster_traffic_dropped", %peer, reason, "{text}"),
+            false => tracing::warn!(event = "cluster_traffic_dropped", %peer, reason, "{text}"),
         }
     }
 
-    /// Sends one message as a datagram; what is too long or can't go at once is dropped.
+    /// Sends a message as a datagram. It is dropped if it is too long or would block.
     pub(crate) fn send(&self, to: SocketAddr, bytes: Vec<u8>) {
         if bytes.len() > DATAGRAM_MAX {
             return self.dropped(Way::Datagram, Reason::Oversized, to);
         }
         let mut sealed = Vec::with_capacity(PACKET_MAX);
         {
-            let mut gate = self.gate.lock().expect("nobody panics at the gate");
-            let (front, bytes) = gate.goes(to, bytes);
-            self.close(front, Body::Message(bytes), &mut sealed);
+            let mut sessions = self.sessions.lock().expect("the lock is not poisoned");
+            let (header, bytes) = sessions.outgoing(to, bytes);
+            self.close(header, Body::Message(bytes), &mut sealed);
         }
         if self.emit(to, &sealed) {
             self.traffic.of(Way::Datagram).messages_out.add(1);
         }
     }
 
-    /// Takes one datagram as it came.
+    /// Handles a received datagram.
     pub(crate) fn receive(&self, from: SocketAddr, sealed: &mut [u8]) {
         let from = canonical(from);
         self.traffic
@@ -119,30 +119,30 @@ impl Port {
         let content = self.seal.open(CONTEXT, sealed)?;
         let packet = Packet::decode(content)?;
         let now = self.clock.now();
-        let entry = {
-            let mut gate = self.gate.lock().expect("nobody panics at the gate");
-            gate.comes(now, from, &packet)
+        let action = {
+            let mut sessions = self.sessions.lock().expect("the lock is not poisoned");
+            sessions.incoming(now, from, &packet)
         };
-        match entry {
-            Entry::Open => {
+        match action {
+            Action::Accept => {
                 if let Body::Message(bytes) = packet.body {
-                    self.hand_up(from, bytes.to_vec())?;
+                    self.deliver(from, bytes.to_vec())?;
                 }
             }
-            Entry::Tell(front, number) => {
+            Action::RequestResend(header, number) => {
                 let mut sealed = Vec::with_capacity(PACKET_MAX);
-                self.close(front, Body::Again(number), &mut sealed);
+                self.close(header, Body::Resend(number), &mut sealed);
                 self.emit(from, &sealed);
                 return Err(Reason::Session);
             }
-            Entry::Resend(to, bytes) => self.send(to, bytes),
-            Entry::Drop(reason) => return Err(reason),
-            Entry::Done => {}
+            Action::Resend(to, bytes) => self.send(to, bytes),
+            Action::Drop(reason) => return Err(reason),
+            Action::Ignore => {}
         }
         Ok(())
     }
 
-    fn hand_up(&self, from: SocketAddr, bytes: Vec<u8>) -> Result<(), Reason> {
+    fn deliver(&self, from: SocketAddr, bytes: Vec<u8>) -> Result<(), Reason> {
         let way = Way::Datagram;
         let arrival = Arrival { from, way, bytes };
         (self.sink)(arrival).map_err(|_| Reason::Queue)?;
@@ -150,14 +150,14 @@ impl Port {
         Ok(())
     }
 
-    fn close(&self, front: Front, body: Body<'_>, sealed: &mut Vec<u8>) {
-        let packet = Packet { front, body };
+    fn close(&self, header: Header, body: Body<'_>, sealed: &mut Vec<u8>) {
+        let packet = Packet { header, body };
         self.seal.close(CONTEXT, sealed, |out| packet.encode(out));
     }
 
-    /// Gives a packet to the kernel; `false` when it does not take it at once.
+    /// Writes a packet to the socket, and returns whether the kernel accepted it.
     fn emit(&self, to: SocketAddr, sealed: &[u8]) -> bool {
-        match self.socket.send_to(sealed, self.reachable(to)) {
+        match self.socket.send_to(sealed, self.in_socket_family(to)) {
             Ok(_) => {
                 let lane = self.traffic.of(Way::Datagram);
                 lane.bytes_out.add(sealed.len() as u64);
@@ -171,8 +171,8 @@ impl Port {
         false
     }
 
-    /// `to` as this port's family of addresses writes it.
-    fn reachable(&self, to: SocketAddr) -> SocketAddr {
+    /// Converts `to` to the socket's address family.
+    fn in_socket_family(&self, to: SocketAddr) -> SocketAddr {
         match to.ip() {
             IpAddr::V4(ip) if self.address.is_ipv6() => {
                 SocketAddr::new(ip.to_ipv6_mapped().into(), to.port())
@@ -182,7 +182,7 @@ impl Port {
     }
 }
 
-/// An address as everybody writes it, whatever family the socket has.
+/// Converts an IPv4-mapped IPv6 address to IPv4.
 pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }

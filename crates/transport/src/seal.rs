@@ -1,15 +1,14 @@
-//! What stands around everything between nodes: version, key hint, label, nonce, proof.
+//! The envelope of all cluster traffic: version, key hint, label, nonce and authentication tag.
 //!
-//! XChaCha20-Poly1305 with random nonces (draft-irtf-cfrg-xchacha-03). The head, the cluster's label
-//! and the context (datagram, or which frame of which connection) are bound to the content without
-//! being in it, so that nothing sealed can be used anywhere else. Without a key there is a checksum
-//! in place of nonce and proof: it detects corruption, not forgery, so only loopback is served.
+//! The cipher is XChaCha20-Poly1305 with random nonces (draft-irtf-cfrg-xchacha-03). The header,
+//! the cluster label and the context (a datagram, or a frame's position) are associated data, so
+//! sealed bytes are invalid anywhere else. Without a key, a checksum replaces the nonce and tag. It
+//! detects corruption but not forgery, so only loopback is allowed.
 //!
 //! ```text
-//! version 1 | key hint 1 | label 4 | nonce 24 | content, sealed | proof 16
+//! version 1 | key hint 1 | label 4 | nonce 24 | encrypted content | tag 16
 //! version 1 | 0          | label 4 | sum 8    | content
 //! ```
-//! Does not know what the content is.
 
 use std::sync::Arc;
 
@@ -20,16 +19,16 @@ use crate::entropy;
 use crate::keyring::{Keyring, NONCE, PLAIN, TAG};
 use crate::traffic::reason::Reason;
 
-/// The version of everything on the wire, and the newest that this node reads.
+/// The wire version that this node writes, and the newest that it reads.
 pub const VERSION: u8 = 1;
-/// Bytes in front: version, hint, label.
-const HEAD: usize = 6;
-/// Bytes of a checksum.
-const SUM: usize = 8;
-/// What a seal adds to the content's length; a checksum adds less.
-pub(crate) const SEAL: usize = HEAD + NONCE + TAG;
+/// The header length in bytes: version, key hint and label.
+const HEADER: usize = 6;
+/// The checksum length in bytes.
+const CHECKSUM: usize = 8;
+/// The overhead of encryption in bytes. A checksum adds less.
+pub(crate) const SEAL: usize = HEADER + NONCE + TAG;
 
-/// Closes and opens for one cluster.
+/// Encrypts and decrypts the traffic of one cluster.
 #[derive(Debug)]
 pub struct Seal {
     label: Box<str>,
@@ -38,7 +37,7 @@ pub struct Seal {
 }
 
 impl Seal {
-    /// The seal of the cluster called `label` with the keys of `ring`.
+    /// Creates the seal for the cluster `label` with the keys in `ring`.
     #[must_use]
     pub fn new(label: &str, ring: Keyring) -> Self {
         let hash = hash64(label.as_bytes()).to_be_bytes();
@@ -49,23 +48,22 @@ impl Seal {
         }
     }
 
-    /// Replaces the keys; what comes from now on is opened with the new ones.
     pub(crate) fn rekey(&self, ring: Keyring) {
         self.ring.store(Arc::new(ring));
     }
 
-    /// Appends to `out` what `fill` writes, sealed for `context`.
+    /// Appends the bytes that `fill` writes to `out`, sealed for `context`.
     pub fn close(&self, context: &[u8], out: &mut Vec<u8>, fill: impl FnOnce(&mut Vec<u8>)) {
         let ring = self.ring.load();
-        let head = self.head(ring.hint());
-        let bound = self.bound(&head, context);
-        out.extend_from_slice(&head);
+        let header = self.header(ring.hint());
+        let associated = self.associated(&header, context);
+        out.extend_from_slice(&header);
         if ring.is_plain() {
             let at = out.len();
-            out.extend_from_slice(&[0; SUM]);
+            out.extend_from_slice(&[0; CHECKSUM]);
             fill(out);
-            let sum = sum(&bound, &out[at + SUM..]);
-            out[at..at + SUM].copy_from_slice(&sum);
+            let sum = sum(&associated, &out[at + CHECKSUM..]);
+            out[at..at + CHECKSUM].copy_from_slice(&sum);
             return;
         }
         let mut nonce = [0; NONCE];
@@ -73,36 +71,35 @@ impl Seal {
         out.extend_from_slice(&nonce);
         let at = out.len();
         fill(out);
-        let tag = ring.seal(&nonce, &bound, &mut out[at..]);
+        let tag = ring.seal(&nonce, &associated, &mut out[at..]);
         out.extend_from_slice(&tag);
     }
 
     /// Verifies and decrypts `sealed` in place for `context`, and returns its content.
     ///
     /// # Errors
-    ///
-    /// What is wrong with it, as far as unauthenticated bytes can tell.
+    /// The likely reason, judged from the unauthenticated header.
     pub fn open<'a>(&self, context: &[u8], sealed: &'a mut [u8]) -> Result<&'a mut [u8], Reason> {
         if sealed.first().is_some_and(|&version| version != VERSION) {
             return Err(Reason::Version);
         }
-        let (head, rest) = sealed
-            .split_first_chunk_mut::<HEAD>()
+        let (header, rest) = sealed
+            .split_first_chunk_mut::<HEADER>()
             .ok_or(Reason::Truncated)?;
-        if head[2..] != self.label_fingerprint {
+        if header[2..] != self.label_fingerprint {
             return Err(Reason::Label);
         }
-        let hint = head[1];
-        let bound = self.bound(head, context);
+        let hint = header[1];
+        let associated = self.associated(header, context);
         let ring = self.ring.load();
         if ring.is_plain() != (hint == PLAIN) {
             return Err(Reason::Key);
         }
         if hint == PLAIN {
             let (given, content) = rest
-                .split_first_chunk_mut::<SUM>()
+                .split_first_chunk_mut::<CHECKSUM>()
                 .ok_or(Reason::Truncated)?;
-            let fits = *given == sum(&bound, content);
+            let fits = *given == sum(&associated, content);
             return if fits { Ok(content) } else { Err(Reason::Seal) };
         }
         let (nonce, rest) = rest
@@ -111,28 +108,28 @@ impl Seal {
         let (content, tag) = rest
             .split_last_chunk_mut::<TAG>()
             .ok_or(Reason::Truncated)?;
-        match ring.open(hint, nonce, &bound, content, tag) {
+        match ring.open(hint, nonce, &associated, content, tag) {
             None => Err(Reason::Key),
             Some(false) => Err(Reason::Seal),
             Some(true) => Ok(content),
         }
     }
 
-    fn head(&self, hint: u8) -> [u8; HEAD] {
+    fn header(&self, hint: u8) -> [u8; HEADER] {
         let [a, b, c, d] = self.label_fingerprint;
         [VERSION, hint, a, b, c, d]
     }
 
-    /// What is bound to the content: only the last part has a length that varies.
-    fn bound(&self, head: &[u8; HEAD], context: &[u8]) -> Vec<u8> {
+    /// The associated data. It is unambiguous because only its last part varies in length.
+    fn associated(&self, header: &[u8; HEADER], context: &[u8]) -> Vec<u8> {
         let kind = u8::try_from(context.len()).expect("a context is a few bytes");
-        [head, &[kind][..], context, self.label.as_bytes()].concat()
+        [header, &[kind][..], context, self.label.as_bytes()].concat()
     }
 }
 
 /// Detects corruption, not forgery.
-fn sum(bound: &[u8], content: &[u8]) -> [u8; SUM] {
-    (hash64(content) ^ hash64(bound).rotate_left(1)).to_be_bytes()
+fn sum(associated: &[u8], content: &[u8]) -> [u8; CHECKSUM] {
+    (hash64(content) ^ hash64(associated).rotate_left(1)).to_be_bytes()
 }
 
 #[cfg(test)]
@@ -157,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_closed_opens_in_the_same_cluster_and_context_only() {
+    fn sealed_bytes_open_only_in_the_same_cluster_and_context() {
         let keys = ring();
         for keys in [keys, Keyring::plain()] {
             let ours = Seal::new("prod", keys.clone());
@@ -170,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_is_bound_whole_and_not_only_by_its_fingerprint() {
+    fn the_full_label_is_authenticated() {
         let keys = ring();
         let ours = Seal::new("prod", keys.clone());
         let mut forged = Seal::new("other", keys);
@@ -182,12 +179,12 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_and_no_key_are_told_from_a_broken_seal() {
+    fn an_unknown_or_missing_key_is_distinguished_from_corruption() {
         let ours = Seal::new("", ring());
         let plain = Seal::new("", Keyring::plain());
         assert_eq!(opened(&ours, b"d", &closed(&plain, b"d")), Err(Reason::Key));
         assert_eq!(opened(&plain, b"d", &closed(&ours, b"d")), Err(Reason::Key));
-        // One key in 255 has the same hint; its packets do not open either.
+        // One key in 255 has the same hint, and fails authentication instead.
         let reasons: Vec<Reason> = (0..20)
             .map(|_| opened(&ours, b"d", &closed(&Seal::new("", ring()), b"d")).unwrap_err())
             .collect();
@@ -200,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn no_bit_can_be_changed_and_no_byte_be_missing() {
+    fn flipped_bits_and_truncation_are_detected() {
         for keys in [ring(), Keyring::plain()] {
             let seal = Seal::new("prod", keys);
             let sealed = closed(&seal, b"d");
@@ -224,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_packets_are_alike_although_they_say_the_same() {
+    fn equal_content_is_sealed_differently() {
         let seal = Seal::new("", ring());
         assert_ne!(closed(&seal, b"d"), closed(&seal, b"d"));
     }

@@ -9,7 +9,7 @@ use base::Way;
 
 use reason::Reason;
 
-/// A number that many may read while one writes.
+/// An atomic counter or gauge.
 #[derive(Debug, Default)]
 pub struct Meter(AtomicU64);
 
@@ -19,42 +19,42 @@ impl Meter {
         self.0.fetch_add(n, Relaxed);
     }
 
-    /// Replaces the number.
+    /// Replaces the value.
     pub fn set(&self, n: u64) {
         self.0.store(n, Relaxed);
     }
 
-    /// The number now.
+    /// The current value.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Relaxed)
     }
 }
 
-/// What goes over the cluster port, by way.
+/// The counters for datagrams and for streams.
 #[derive(Debug, Default)]
 pub struct Traffic {
     datagrams: Lane,
     streams: Lane,
 }
 
-/// One way's share of [`Traffic`].
+/// The counters for either datagrams or streams.
 #[derive(Debug, Default)]
 pub struct Lane {
-    /// Bytes that came, as they were on the wire.
+    /// Bytes received, as on the wire.
     pub bytes_in: Meter,
-    /// Bytes that went out.
+    /// Bytes sent.
     pub bytes_out: Meter,
-    /// Messages that were handed to the node.
+    /// Messages delivered to the node.
     pub messages_in: Meter,
-    /// Messages that went out.
+    /// Messages sent.
     pub messages_out: Meter,
-    /// What was dropped, in the order of [`Reason::ALL`].
+    /// Drops, in the order of [`Reason::ALL`].
     dropped: [Meter; Reason::ALL.len()],
 }
 
 impl Traffic {
-    /// The share of `way`.
+    /// The counters for `way`.
     #[must_use]
     pub const fn of(&self, way: Way) -> &Lane {
         match way {
@@ -65,7 +65,7 @@ impl Traffic {
 }
 
 impl Lane {
-    /// The counter of what was dropped for `reason`.
+    /// The counter of drops for `reason`.
     #[must_use]
     pub fn dropped(&self, reason: Reason) -> &Meter {
         &self.dropped[reason.index()]

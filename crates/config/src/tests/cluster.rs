@@ -131,6 +131,8 @@ fn invalid_key_file_is_reported_without_its_content() {
     let text = format!("cluster: {{ key_file: {path} }}");
     check(
         &text,
-        &[&format!("1:22: key file '{path}': no key is in it")],
+        &[&format!(
+            "1:22: key file '{path}': the file contains no key"
+        )],
     );
 }

@@ -1,38 +1,38 @@
-//! Why something that came, or should have gone, over the cluster port was dropped.
+//! The reasons for dropping cluster traffic.
 
-/// Why it was dropped.
+/// Why a datagram, a stream or a message on a stream was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
-    /// Shorter than anything that we say.
+    /// Shorter than any valid message.
     Truncated,
-    /// Longer than anything that we say.
+    /// Longer than the size limit.
     Oversized,
-    /// Of a wire version that this node does not know, or of another protocol.
+    /// An unknown wire version, or another protocol.
     Version,
-    /// Of another cluster.
+    /// From a cluster with a different label.
     Label,
-    /// Sealed with a key that this node does not have; or not sealed at all, where it should be.
+    /// Encrypted with an unknown key, or unencrypted although this node has a key.
     Key,
-    /// Does not open: changed on its way, cut short, or made with another key.
+    /// Failed authentication: modified, truncated or encrypted with a different key.
     Seal,
-    /// Sealed as it should be, but without sense.
+    /// Authenticated, but cannot be decoded.
     Malformed,
-    /// Meant for an earlier life of this node, or for nobody that it knows; its sender is told.
+    /// Addressed to a previous or unknown session. The sender is asked to resend.
     Session,
-    /// Came before, or so late that nobody can tell.
+    /// A duplicate, or too old to check for duplicates.
     Replay,
-    /// The queue behind it was full.
+    /// A queue was full.
     Queue,
-    /// Too many connections at once.
+    /// A connection limit was reached.
     Crowded,
-    /// The other side was too slow.
+    /// The peer timed out.
     Slow,
-    /// Nobody took it.
+    /// The peer could not be reached.
     Unreachable,
 }
 
 impl Reason {
-    /// All of them.
+    /// All reasons.
     pub const ALL: [Self; 13] = [
         Self::Truncated,
         Self::Oversized,
@@ -48,36 +48,24 @@ impl Reason {
         Self::Slow,
         Self::Unreachable,
     ];
-    /// Those that a datagram can have.
-    pub const OF_DATAGRAMS: [Self; 11] = [
-        Self::Truncated,
-        Self::Oversized,
-        Self::Version,
-        Self::Label,
-        Self::Key,
-        Self::Seal,
-        Self::Malformed,
-        Self::Session,
-        Self::Replay,
-        Self::Queue,
-        Self::Unreachable,
-    ];
-    /// Those that a stream, or a message on it, can have.
-    pub const OF_STREAMS: [Self; 11] = [
-        Self::Truncated,
-        Self::Oversized,
-        Self::Version,
-        Self::Label,
-        Self::Key,
-        Self::Seal,
-        Self::Malformed,
-        Self::Queue,
-        Self::Crowded,
-        Self::Slow,
-        Self::Unreachable,
-    ];
+    /// The reasons that apply to datagrams.
+    pub const OF_DATAGRAMS: [Self; 11] = Self::except(Self::Crowded, Self::Slow);
+    /// The reasons that apply to streams and their messages.
+    pub const OF_STREAMS: [Self; 11] = Self::except(Self::Session, Self::Replay);
 
-    /// As metrics and logs call it.
+    const fn except(a: Self, b: Self) -> [Self; 11] {
+        let (mut rest, mut from, mut to) = ([a; 11], 0, 0);
+        while from < Self::ALL.len() {
+            if from != a.index() && from != b.index() {
+                rest[to] = Self::ALL[from];
+                to += 1;
+            }
+            from += 1;
+        }
+        rest
+    }
+
+    /// The name in metrics and logs.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -97,34 +85,37 @@ impl Reason {
         }
     }
 
-    /// What it most likely means.
-    #[must_use]
-    pub const fn words(self) -> &'static str {
+    /// The likely cause, for logs.
+    pub(crate) const fn description(self) -> &'static str {
         match self {
-            Self::Truncated => "it is cut short",
-            Self::Oversized => "it is longer than anything between nodes",
+            Self::Truncated => "it is truncated",
+            Self::Oversized => "it exceeds the size limit",
             Self::Version => {
-                "its wire version is unknown here; if a node sent it, upgrade this one"
+                "its wire version is unknown; if a newer node sent it, upgrade this node"
             }
-            Self::Label => "it belongs to a cluster with another label (cluster.label)",
+            Self::Label => "it is from a cluster with a different cluster.label",
             Self::Key => {
-                "it is not sealed with a key of this node; the key files (cluster.key_file) differ"
+                "it is not encrypted with any of this node's keys; compare \
+                     cluster.key_file on both nodes"
             }
             Self::Seal => {
-                "it does not open: changed on its way, cut short, or made with another key"
+                "it failed authentication because it was modified, truncated or encrypted \
+                     with a different key"
             }
-            Self::Malformed => "it is sealed as it should be, but makes no sense",
-            Self::Session => "it was meant for an earlier life of a node; normal after a restart",
-            Self::Replay => "it came before, or very late",
-            Self::Queue => "too much waits already",
-            Self::Crowded => "too many connections at once",
-            Self::Slow => "the other side was too slow",
-            Self::Unreachable => "nobody took it",
+            Self::Malformed => "it is authenticated but malformed",
+            Self::Session => {
+                "it is addressed to a previous session, which is normal after a restart"
+            }
+            Self::Replay => "it is a duplicate or arrived too late",
+            Self::Queue => "the queue is full",
+            Self::Crowded => "there are too many connections",
+            Self::Slow => "the peer timed out",
+            Self::Unreachable => "the peer is unreachable",
         }
     }
 
-    /// Its place in [`Self::ALL`].
-    pub(crate) fn index(self) -> usize {
+    /// The index in [`Self::ALL`].
+    pub(crate) const fn index(self) -> usize {
         self as usize
     }
 }
@@ -134,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_stands_at_its_place_and_belongs_to_a_way() {
+    fn every_reason_is_at_its_index_and_applies_to_datagrams_or_streams() {
         for (nth, reason) in Reason::ALL.into_iter().enumerate() {
             assert_eq!(reason.index(), nth);
             assert!(

@@ -1,11 +1,11 @@
-//! More clients than there is room for: what is kept of them stays within its bound.
+//! Resource use stays bounded with more clients than the limits allow.
 
 use base::Way;
 use roundsman_transport::{
     AUTHENTICATED_MAX, FRAMES_MAX, Frame, MESSAGE_MAX, Reason, Seal, UNAUTHENTICATED_PER_IP,
 };
 
-use crate::stage::{Client, Peer, key, ring, wait};
+use crate::fixtures::{Client, Peer, key, ring, wait};
 
 fn node() -> (Peer, Peer, Seal) {
     let key = key();
@@ -17,26 +17,26 @@ fn node() -> (Peer, Peer, Seal) {
 }
 
 #[test]
-fn clients_that_say_nothing_push_out_each_other_and_not_the_peers() {
+fn silent_clients_evict_each_other_but_not_peers() {
     let (node, friend, _) = node();
     let mut silent = Vec::new();
     for nth in 0..300_u64 {
-        silent.push(Client::call(node.address()));
-        // All but the last few have been hung up on: no more than that is kept.
+        silent.push(Client::connect(node.address()));
+        // All but the newest connections have been closed.
         let over = (nth + 1).saturating_sub(UNAUTHENTICATED_PER_IP as u64);
-        wait("the oldest go", || {
+        wait("the oldest are evicted", || {
             let gone = node.dropped(Way::Stream, Reason::Crowded)
                 + node.dropped(Way::Stream, Reason::Slow);
             gone >= over
         });
         if nth % 50 == 0 {
             friend.send(node.address(), Way::Stream, "through");
-            wait("a peer is heard", || {
+            wait("a peer's message arrives", || {
                 node.inbox().len() as u64 == nth / 50 + 1
             });
         }
     }
-    wait("the last are too slow", || {
+    wait("the rest time out", || {
         let drops = node.drops(Way::Stream);
         drops.iter().map(|d| d.1).sum::<u64>() == 300
             && drops
@@ -49,18 +49,18 @@ fn clients_that_say_nothing_push_out_each_other_and_not_the_peers() {
 fn a_huge_length_costs_nothing_before_and_after_a_hello() {
     let (node, friend, seal) = node();
     for nth in 1..=200 {
-        let mut client = Client::call(node.address());
-        let mut said = Vec::new();
+        let mut client = Client::connect(node.address());
+        let mut bytes = Vec::new();
         let len = if nth % 2 == 0 {
             let hello = Frame::Hello(format!("127.0.0.1:{nth}").parse().expect("an address"));
-            said = client.frame(&seal, &hello);
+            bytes = client.frame(&seal, &hello);
             u32::try_from(MESSAGE_MAX).expect("a MiB") + 1_000
         } else {
             1_000
         };
-        said.extend(len.to_be_bytes());
-        said.extend([1; 100]);
-        client.say_last(&said);
+        bytes.extend(len.to_be_bytes());
+        bytes.extend([1; 100]);
+        client.send_last(&bytes);
         wait("refused at once", || {
             node.dropped(Way::Stream, Reason::Oversized) == nth
         });
@@ -71,66 +71,66 @@ fn a_huge_length_costs_nothing_before_and_after_a_hello() {
 }
 
 #[test]
-fn peers_that_stall_in_long_frames_share_a_bounded_room_and_are_cut_off() {
+fn peers_that_stall_in_long_frames_share_a_bounded_buffer_and_are_disconnected() {
     let (node, friend, seal) = node();
     let frame = u32::try_from(MESSAGE_MAX).expect("a MiB").to_be_bytes();
     let mut hellos = 0;
     let stalled: Vec<Client> = (1..=60)
         .map(|nth| {
-            let mut client = Client::call(node.address());
+            let mut client = Client::connect(node.address());
             let hello = Frame::Hello(format!("127.0.0.1:{nth}").parse().expect("an address"));
-            let said = client.frame(&seal, &hello);
-            client.say(&said);
-            hellos += said.len() as u64;
+            let bytes = client.frame(&seal, &hello);
+            client.send(&bytes);
+            hellos += bytes.len() as u64;
             wait("the connection is authenticated", || {
                 node.traffic.of(Way::Stream).bytes_in.get() == hellos
             });
-            client.say(&frame);
+            client.send(&frame);
             client
         })
         .collect();
-    // 32 have room for their MiB, the others wait for it; datagrams are not held up.
-    wait("the room is full", || {
+    // 32 connections get their MiB and the others wait. Datagrams are not delayed.
+    wait("the buffer is full", || {
         node.transport.backlog().incoming == FRAMES_MAX
     });
     friend.send(node.address(), Way::Datagram, "datagram");
     node.wait_for(&["datagram"]);
-    wait("all are cut off", || {
+    wait("all are disconnected", || {
         node.dropped(Way::Stream, Reason::Slow) == 60
     });
     friend.send(node.address(), Way::Stream, "stream");
     node.wait_for(&["datagram", "stream"]);
-    wait("the room is free", || {
+    wait("the buffer is free", || {
         node.transport.backlog().incoming == 0
     });
     drop(stalled);
 }
 
 #[test]
-fn connections_with_a_seal_are_bounded_too() {
+fn authenticated_connections_are_bounded() {
     let (node, _, seal) = node();
     let mut inbound = Vec::new();
     let over = 20;
     for nth in 1..=AUTHENTICATED_MAX + over {
-        let mut client = Client::call(node.address());
+        let mut client = Client::connect(node.address());
         let hello = Frame::Hello(format!("127.0.0.1:{nth}").parse().expect("an address"));
-        let mut said = client.frame(&seal, &hello);
-        said.extend(client.frame(&seal, &Frame::Message(b"in")));
-        client.say(&said);
+        let mut bytes = client.frame(&seal, &hello);
+        bytes.extend(client.frame(&seal, &Frame::Message(b"in")));
+        client.send(&bytes);
         let expected = nth.min(AUTHENTICATED_MAX);
-        wait("taken or turned away", || {
+        wait("accepted or rejected", || {
             let out = node.dropped(Way::Stream, Reason::Crowded);
             node.inbox().len() == expected && out as usize == nth - expected
         });
         inbound.push(client);
     }
     drop(inbound);
-    wait("there is room again", || {
-        let mut client = Client::call(node.address());
+    wait("connections are accepted again", || {
+        let mut client = Client::connect(node.address());
         let hello = Frame::Hello("127.0.0.1:1".parse().expect("an address"));
-        let mut said = client.frame(&seal, &hello);
-        said.extend(client.frame(&seal, &Frame::Message(b"in")));
-        client.say_last(&said);
+        let mut bytes = client.frame(&seal, &hello);
+        bytes.extend(client.frame(&seal, &Frame::Message(b"in")));
+        client.send_last(&bytes);
         node.inbox().len() > AUTHENTICATED_MAX
     });
 }

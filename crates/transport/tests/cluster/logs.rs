@@ -1,4 +1,4 @@
-//! Everything that any transport here logs, and what must never be in it.
+//! Logs name each drop reason once, and never contain keys or payloads.
 
 use std::io::{self, Write};
 use std::net::UdpSocket;
@@ -7,15 +7,15 @@ use std::sync::{Mutex, OnceLock};
 use base::Way;
 use roundsman_transport::Reason;
 
-use crate::stage::{Client, Peer, key, ring, wait};
+use crate::fixtures::{Client, Peer, key, ring, wait};
 
 static LINES: Mutex<Vec<u8>> = Mutex::new(Vec::new());
 
-struct Outbound;
+struct Capture;
 
-impl Write for Outbound {
+impl Write for Capture {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        LINES.lock().expect("whole").extend_from_slice(bytes);
+        LINES.lock().expect("not poisoned").extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
@@ -24,20 +24,20 @@ impl Write for Outbound {
     }
 }
 
-/// From now on every line of every level is kept.
+/// Captures all further log lines at every level.
 pub(crate) fn capture() {
     static ONCE: OnceLock<()> = OnceLock::new();
     ONCE.get_or_init(|| {
         tracing_subscriber::fmt()
             .with_max_level(tracing_subscriber::filter::LevelFilter::TRACE)
             .with_ansi(false)
-            .with_writer(|| Outbound)
+            .with_writer(|| Capture)
             .init();
     });
 }
 
 fn lines() -> String {
-    String::from_utf8(LINES.lock().expect("whole").clone()).expect("text")
+    String::from_utf8(LINES.lock().expect("not poisoned").clone()).expect("text")
 }
 
 fn hex(key: &str) -> String {
@@ -48,7 +48,7 @@ fn hex(key: &str) -> String {
 }
 
 #[test]
-fn a_reason_is_said_once_with_its_sender_and_no_secret_or_content_is_said_ever() {
+fn a_drop_is_logged_once_with_its_sender_and_without_keys_or_content() {
     let (ours, theirs) = (key(), key());
     let content = "content-of-a-message";
     let node = Peer::open("", ring(&[&ours]));
@@ -64,8 +64,8 @@ fn a_reason_is_said_once_with_its_sender_and_no_secret_or_content_is_said_ever()
     let raw = UdpSocket::bind("127.0.0.1:0").expect("a port");
     raw.send_to(content.as_bytes(), node.address())
         .expect("sent");
-    Client::call(node.address()).say_last(content.as_bytes());
-    wait("all is said", || {
+    Client::connect(node.address()).send_last(content.as_bytes());
+    wait("all drops are logged", || {
         node.inbox().len() >= 40
             && node.dropped(Way::Datagram, Reason::Label) == 20
             && node.dropped(Way::Stream, Reason::Label) > 0

@@ -1,11 +1,11 @@
-//! Transports over real sockets on loopback: what peers say to each other, and what outsiders try.
+//! Transports over loopback sockets, with valid peers and with invalid clients.
 
+mod delivery;
+mod fixtures;
 mod floods;
 mod logs;
 mod relay;
 mod replays;
 mod rotation;
-mod stage;
 mod streams;
-mod talk;
 mod unauthenticated;

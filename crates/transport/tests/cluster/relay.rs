@@ -1,9 +1,9 @@
-//! Somebody on the way between two nodes, who may record, hold back and change what passes.
+//! A relay between two nodes that can record, delay and modify datagrams.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-/// Stands between two nodes that take it for each other.
+/// Each node addresses the relay as if it were the other node.
 pub(crate) struct Relay {
     socket: UdpSocket,
     ends: [SocketAddr; 2],
@@ -12,8 +12,8 @@ pub(crate) struct Relay {
 impl Relay {
     pub(crate) fn between(one: SocketAddr, other: SocketAddr) -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-        let patience = Some(Duration::from_secs(30));
-        socket.set_read_timeout(patience).expect("a timeout");
+        let timeout = Some(Duration::from_secs(30));
+        socket.set_read_timeout(timeout).expect("a timeout");
         Self {
             socket,
             ends: [one, other],
@@ -24,14 +24,14 @@ impl Relay {
         self.socket.local_addr().expect("it is bound")
     }
 
-    /// Takes the next datagram; it goes no further.
+    /// Receives the next datagram without forwarding it.
     pub(crate) fn hold(&self) -> (SocketAddr, Vec<u8>) {
         let mut buffer = [0; 2_048];
         let (len, from) = self.socket.recv_from(&mut buffer).expect("a datagram");
         (from, buffer[..len].to_vec())
     }
 
-    /// Passes the next datagram on; what it was.
+    /// Forwards the next datagram and returns it.
     pub(crate) fn pass(&self) -> Vec<u8> {
         let (from, bytes) = self.hold();
         let [one, other] = self.ends;

@@ -1,18 +1,18 @@
-//! What passes between two nodes, recorded and used again.
+//! Recorded traffic cannot be replayed.
 
 use base::Way;
 use roundsman_transport::Reason;
 
+use crate::fixtures::{Client, Peer, key, ring, wait};
 use crate::relay::Relay;
-use crate::stage::{Client, Peer, key, ring, wait};
 
-/// Alice and Bob, who have met through a relay; Alice says everything to the relay.
+/// Alice and Bob after their first exchange through a relay.
 fn met() -> (Peer, Peer, Relay, String) {
     let key = key();
     let (alice, bob) = (Peer::open("", ring(&[&key])), Peer::open("", ring(&[&key])));
     let relay = Relay::between(alice.address(), bob.address());
     alice.send(relay.address(), Way::Datagram, "met");
-    for _ in ["she says it", "he did not know her", "she says it again"] {
+    for _ in ["message", "resend request", "resent message"] {
         relay.pass();
     }
     bob.wait_for(&["met"]);
@@ -20,7 +20,7 @@ fn met() -> (Peer, Peer, Relay, String) {
 }
 
 #[test]
-fn a_datagram_that_comes_again_is_dropped_whoever_sends_it() {
+fn a_replayed_datagram_is_dropped_regardless_of_its_source() {
     let (alice, bob, relay, _) = met();
     let recorded: Vec<Vec<u8>> = (0..50)
         .map(|nth| {
@@ -28,7 +28,7 @@ fn a_datagram_that_comes_again_is_dropped_whoever_sends_it() {
             relay.pass()
         })
         .collect();
-    wait("all came", || bob.inbox().len() == 51);
+    wait("all arrived", || bob.inbox().len() == 51);
     let elsewhere = Relay::between(alice.address(), bob.address());
     for bytes in &recorded {
         relay.give(bob.address(), bytes);
@@ -45,7 +45,7 @@ fn a_datagram_that_comes_again_is_dropped_whoever_sends_it() {
 }
 
 #[test]
-fn a_recording_is_worth_nothing_after_the_receiver_restarts_nor_to_anybody_else() {
+fn a_recording_is_rejected_after_a_restart_and_by_other_nodes() {
     let (alice, bob, relay, key) = met();
     let recorded: Vec<Vec<u8>> = (0..20)
         .map(|nth| {
@@ -53,7 +53,7 @@ fn a_recording_is_worth_nothing_after_the_receiver_restarts_nor_to_anybody_else(
             relay.pass()
         })
         .collect();
-    wait("all came", || bob.inbox().len() == 21);
+    wait("all arrived", || bob.inbox().len() == 21);
     let address = bob.address();
     drop(bob);
     let bob = Peer::at(&address.to_string(), "", ring(&[&key]));
@@ -67,19 +67,19 @@ fn a_recording_is_worth_nothing_after_the_receiver_restarts_nor_to_anybody_else(
         });
         assert_eq!(node.inbox().len(), 0);
     }
-    // Every one of these words to Alice is lost on the way; she is heard all the same.
+    // Alice's new messages arrive even though all these resend requests are lost.
     for _ in 0..40 {
         relay.hold();
     }
     alice.send(relay.address(), Way::Datagram, "now");
-    for _ in ["she says it", "he did not know her", "she says it again"] {
+    for _ in ["message", "resend request", "resent message"] {
         relay.pass();
     }
     bob.wait_for(&["now"]);
 }
 
 #[test]
-fn what_was_held_back_counts_once_and_what_comes_far_too_late_not_at_all() {
+fn a_delayed_datagram_is_accepted_once_unless_it_is_outside_the_window() {
     let (alice, bob, relay, _) = met();
     alice.send(relay.address(), Way::Datagram, "soon");
     let (_, soon) = relay.hold();
@@ -111,8 +111,8 @@ fn a_recorded_stream_opens_on_no_other_connection() {
     let (alice, bob) = (Peer::open("", ring(&[&key])), Peer::open("", ring(&[&key])));
     let between = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     alice.send(between.local_addr().expect("bound"), Way::Stream, "hello");
-    // One in the middle: Bob's greeting to Alice, her words to him, and a copy for later.
-    let (mut to_alice, _) = between.accept().expect("she calls");
+    // Relay Bob's greeting to Alice and her frames to him, and record the frames.
+    let (mut to_alice, _) = between.accept().expect("Alice connects");
     let mut to_bob = std::net::TcpStream::connect(bob.address()).expect("he listens");
     let mut greeting = [0; 17];
     to_bob.read_exact(&mut greeting).expect("a greeting");
@@ -120,7 +120,7 @@ fn a_recorded_stream_opens_on_no_other_connection() {
     let mut recorded = Vec::new();
     while bob.inbox().is_empty() {
         let mut buffer = [0; 2_000];
-        let len = to_alice.read(&mut buffer).expect("her words");
+        let len = to_alice.read(&mut buffer).expect("Alice sends");
         recorded.extend_from_slice(&buffer[..len]);
         to_bob.write_all(&buffer[..len]).expect("he listens");
         std::thread::sleep(std::time::Duration::from_millis(20));
@@ -131,7 +131,7 @@ fn a_recorded_stream_opens_on_no_other_connection() {
     to_bob.write_all(&recorded[hello..]).expect("he listens");
     wait("refused", || bob.dropped(Way::Stream, Reason::Seal) == 1);
     for nth in 1..=10 {
-        Client::call(bob.address()).say_last(&recorded);
+        Client::connect(bob.address()).send_last(&recorded);
         wait("refused", || {
             bob.dropped(Way::Stream, Reason::Seal) == 1 + nth
         });

@@ -1,11 +1,11 @@
-//! Streams: peers, and clients that have no key, no sense or no end.
+//! Streams from valid peers, and from clients with wrong keys or malformed frames.
 
 use std::net::{Shutdown, TcpListener};
 
 use base::{Rng, Way};
 use roundsman_transport::{Frame, Keyring, MESSAGE_MAX, Reason, Seal};
 
-use crate::stage::{Client, Peer, key, ring, wait};
+use crate::fixtures::{Client, Peer, key, ring, wait};
 
 #[test]
 fn long_messages_arrive_whole_and_in_order_on_one_connection() {
@@ -15,7 +15,7 @@ fn long_messages_arrive_whole_and_in_order_on_one_connection() {
         alice.send(bob.address(), Way::Stream, &letter.repeat(MESSAGE_MAX));
         alice.send(bob.address(), Way::Stream, letter);
     }
-    wait("all came", || bob.inbox().len() == 6);
+    wait("all arrived", || bob.inbox().len() == 6);
     for (pair, letter) in bob.texts().chunks(2).zip(["a", "b", "c"]) {
         assert!(pair[0].len() == MESSAGE_MAX && pair[0].starts_with(letter));
         assert_eq!(pair[1], letter);
@@ -26,19 +26,19 @@ fn long_messages_arrive_whole_and_in_order_on_one_connection() {
 }
 
 #[test]
-fn a_peer_that_is_away_is_called_again_when_there_is_something_to_say() {
+fn the_next_message_reconnects_to_a_restarted_peer() {
     let keys = ring(&[&key()]);
     let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys.clone()));
     let address = bob.address();
     alice.send(address, Way::Stream, "1");
     bob.wait_for(&["1"]);
     drop(bob);
-    wait("nobody takes it", || {
+    wait("the peer is unreachable", || {
         alice.send(address, Way::Stream, "2");
         alice.dropped(Way::Stream, Reason::Unreachable) > 0
     });
     let bob = Peer::at(&address.to_string(), "", keys);
-    wait("heard again", || {
+    wait("messages arrive again", || {
         alice.send(address, Way::Stream, "3");
         std::thread::sleep(std::time::Duration::from_millis(10));
         bob.texts().contains(&"3".to_owned())
@@ -46,7 +46,7 @@ fn a_peer_that_is_away_is_called_again_when_there_is_something_to_say() {
 }
 
 #[test]
-fn a_sender_that_outlives_its_transport_drops_what_it_is_given() {
+fn a_sender_that_outlives_its_transport_drops_messages() {
     let keys = ring(&[&key()]);
     let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys));
     let sender = alice.transport.sender();
@@ -58,9 +58,9 @@ fn a_sender_that_outlives_its_transport_drops_what_it_is_given() {
 }
 
 #[test]
-fn what_waits_for_a_peer_is_bounded() {
+fn the_queue_for_a_peer_is_bounded() {
     let alice = Peer::open("", ring(&[&key()]));
-    // Somebody who takes calls and never says a word.
+    // This listener accepts connections but never sends a greeting.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let to = silent.local_addr().expect("bound");
     for _ in 0..10 {
@@ -92,7 +92,7 @@ fn what_waits_for_a_peer_is_bounded() {
 }
 
 #[test]
-fn another_key_no_key_and_another_label_are_told_apart_on_streams_too() {
+fn wrong_keys_missing_keys_and_wrong_labels_are_distinguished_on_streams() {
     let ours = key();
     let node = Peer::open("prod", ring(&[&ours]));
     for (label, keyring, reason) in [
@@ -111,13 +111,13 @@ fn another_key_no_key_and_another_label_are_told_apart_on_streams_too() {
     assert_eq!(node.inbox().len(), 0);
 }
 
-/// A listener, and a hello and message that it would take on the connection of the client.
-struct Stage {
+/// A node, and the seal for building frames that it accepts.
+struct Fixture {
     node: Peer,
     seal: Seal,
 }
 
-impl Stage {
+impl Fixture {
     fn new() -> Self {
         let key = key();
         Self {
@@ -126,51 +126,56 @@ impl Stage {
         }
     }
 
-    fn call(&self) -> (Client, Vec<u8>) {
-        let mut client = Client::call(self.node.address());
+    fn connect(&self) -> (Client, Vec<u8>) {
+        let mut client = Client::connect(self.node.address());
         let hello = Frame::Hello("127.0.0.1:9".parse().expect("an address"));
-        let mut said = client.frame(&self.seal, &hello);
-        said.extend(client.frame(&self.seal, &Frame::Message(b"hello")));
-        (client, said)
+        let mut bytes = client.frame(&self.seal, &hello);
+        bytes.extend(client.frame(&self.seal, &Frame::Message(b"hello")));
+        (client, bytes)
     }
 }
 
 #[test]
-fn a_stream_cut_at_any_length_is_dropped_and_the_whole_one_is_taken() {
-    let stage = Stage::new();
-    let (client, said) = stage.call();
-    client.say_last(&said);
-    stage.node.wait_for(&["hello"]);
-    assert_eq!(stage.node.drops(Way::Stream), []);
-    let hello = 4 + usize::from(said[3]);
-    for len in 0..said.len() {
-        let before = stage.node.dropped(Way::Stream, Reason::Truncated);
-        let (client, said) = stage.call();
-        client.say_last(&said[..len]);
-        // After a whole hello a client may hang up.
+fn a_truncated_stream_is_dropped_and_a_complete_one_is_accepted() {
+    let fixture = Fixture::new();
+    let (client, bytes) = fixture.connect();
+    client.send_last(&bytes);
+    fixture.node.wait_for(&["hello"]);
+    assert_eq!(fixture.node.drops(Way::Stream), []);
+    let hello = 4 + usize::from(bytes[3]);
+    for len in 0..bytes.len() {
+        let before = fixture.node.dropped(Way::Stream, Reason::Truncated);
+        let (client, bytes) = fixture.connect();
+        client.send_last(&bytes[..len]);
+        // Closing after a complete hello is not an error.
         let expected = before + u64::from(len != hello);
         wait(&format!("{len} bytes"), || {
-            stage.node.dropped(Way::Stream, Reason::Truncated) == expected
+            fixture.node.dropped(Way::Stream, Reason::Truncated) == expected
         });
     }
-    assert_eq!(stage.node.texts(), ["hello"]);
+    assert_eq!(fixture.node.texts(), ["hello"]);
 }
 
 #[test]
-fn a_stream_with_any_byte_changed_is_cut_off_and_counted_once() {
-    let stage = Stage::new();
-    let (_, said) = stage.call();
-    let total = || stage.node.dropped_in_all(Way::Stream);
+fn a_stream_with_any_byte_changed_is_closed_and_counted_once() {
+    let fixture = Fixture::new();
+    let (_, bytes) = fixture.connect();
+    let total = || fixture.node.dropped_in_all(Way::Stream);
     wait("the first has hung up", || total() == 1);
-    for at in 0..said.len() {
+    for at in 0..bytes.len() {
         let before = total();
-        let (client, mut said) = stage.call();
-        said[at] ^= 1 << (at % 8);
-        client.say_last(&said);
+        let (client, mut bytes) = fixture.connect();
+        bytes[at] ^= 1 << (at % 8);
+        client.send_last(&bytes);
         wait(&format!("byte {at}"), || total() == before + 1);
     }
-    assert_eq!(stage.node.inbox().len(), 0);
-    let reasons: Vec<Reason> = stage.node.drops(Way::Stream).iter().map(|d| d.0).collect();
+    assert_eq!(fixture.node.inbox().len(), 0);
+    let reasons: Vec<Reason> = fixture
+        .node
+        .drops(Way::Stream)
+        .iter()
+        .map(|d| d.0)
+        .collect();
     for reason in [
         Reason::Version,
         Reason::Label,
@@ -183,47 +188,47 @@ fn a_stream_with_any_byte_changed_is_cut_off_and_counted_once() {
 }
 
 #[test]
-fn frames_out_of_turn_and_without_sense_end_the_stream() {
-    let stage = Stage::new();
+fn out_of_order_and_malformed_frames_end_the_stream() {
+    let fixture = Fixture::new();
     let address = "127.0.0.1:9".parse().expect("an address");
-    let count = |reason| stage.node.dropped(Way::Stream, reason);
+    let count = |reason| fixture.node.dropped(Way::Stream, reason);
     // A message in place of the hello; a second hello; a frame left out.
-    let mut client = Client::call(stage.node.address());
-    let message = client.frame(&stage.seal, &Frame::Message(b"hello"));
-    client.say_last(&message);
+    let mut client = Client::connect(fixture.node.address());
+    let message = client.frame(&fixture.seal, &Frame::Message(b"hello"));
+    client.send_last(&message);
     wait("no hello", || count(Reason::Malformed) == 1);
-    let mut client = Client::call(stage.node.address());
-    let mut said = client.frame(&stage.seal, &Frame::Hello(address));
-    said.extend(client.frame(&stage.seal, &Frame::Hello(address)));
-    client.say_last(&said);
+    let mut client = Client::connect(fixture.node.address());
+    let mut bytes = client.frame(&fixture.seal, &Frame::Hello(address));
+    bytes.extend(client.frame(&fixture.seal, &Frame::Hello(address)));
+    client.send_last(&bytes);
     wait("two hellos", || count(Reason::Malformed) == 2);
-    let mut client = Client::call(stage.node.address());
-    let mut said = client.frame(&stage.seal, &Frame::Hello(address));
-    let _left_out = client.place.step();
-    said.extend(client.frame(&stage.seal, &Frame::Message(b"third")));
-    client.say_last(&said);
+    let mut client = Client::connect(fixture.node.address());
+    let mut bytes = client.frame(&fixture.seal, &Frame::Hello(address));
+    let _left_out = client.position.step();
+    bytes.extend(client.frame(&fixture.seal, &Frame::Message(b"third")));
+    client.send_last(&bytes);
     wait("one left out", || count(Reason::Seal) == 1);
-    assert_eq!(stage.node.inbox().len(), 0);
+    assert_eq!(fixture.node.inbox().len(), 0);
 }
 
 #[test]
-fn random_clients_are_turned_away() {
-    let stage = Stage::new();
+fn random_bytes_are_rejected() {
+    let fixture = Fixture::new();
     let mut rng = Rng::new(3);
     for nth in 0..300 {
         let len = rng.below(400);
         let bytes: Vec<u8> = (0..len)
             .map(|_| u8::try_from(rng.below(256)).expect("a byte"))
             .collect();
-        Client::call(stage.node.address()).say_last(&bytes);
+        Client::connect(fixture.node.address()).send_last(&bytes);
         wait("counted", || {
-            stage.node.dropped_in_all(Way::Stream) == nth + 1
+            fixture.node.dropped_in_all(Way::Stream) == nth + 1
         });
     }
-    assert_eq!(stage.node.inbox().len(), 0);
-    // One that speaks another protocol hears seventeen bytes and the end.
-    let mut http = Client::call(stage.node.address());
-    http.say(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+    assert_eq!(fixture.node.inbox().len(), 0);
+    // A client of another protocol receives only the 17-byte greeting.
+    let mut http = Client::connect(fixture.node.address());
+    http.send(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n");
     let mut answer = Vec::new();
     let _ = std::io::Read::read_to_end(&mut http.stream, &mut answer);
     assert!(answer.is_empty());

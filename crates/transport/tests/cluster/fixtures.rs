@@ -1,4 +1,4 @@
-//! A transport with an inbox, a client by hand, and waiting.
+//! Test fixtures: a transport with an inbox, and a raw stream client.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -9,30 +9,28 @@ use std::time::{Duration, Instant};
 use base::Way;
 use roundsman_transport::traffic::Traffic;
 use roundsman_transport::{
-    Arrival, Frame, Keyring, Place, Reason, Seal, Settings, Transport, fresh_key,
+    Arrival, Frame, Keyring, Position, Reason, Seal, Settings, Transport, fresh_key,
 };
 
-/// A fresh key as text.
 pub(crate) fn key() -> String {
     fresh_key().expose().to_owned()
 }
 
-/// The ring of these keys.
 pub(crate) fn ring(keys: &[&str]) -> Keyring {
     Keyring::parse(&keys.join("\n")).expect("keys")
 }
 
-/// A transport and all that came to it.
+/// A transport and the messages that it received.
 pub(crate) struct Peer {
     pub(crate) transport: Transport,
     pub(crate) traffic: Arc<Traffic>,
     inbox: Arc<Mutex<Vec<Arrival>>>,
-    /// Whether the inbox has no room.
+    /// Simulates a full inbox.
     pub(crate) is_full: Arc<AtomicBool>,
 }
 
 impl Peer {
-    /// On a free port of loopback.
+    /// Listens on a free loopback port.
     pub(crate) fn open(label: &str, ring: Keyring) -> Self {
         Self::at("127.0.0.1:0", label, ring)
     }
@@ -48,12 +46,12 @@ impl Peer {
             keyring,
             traffic: Arc::clone(&traffic),
         };
-        let (room, letters) = (Arc::clone(&is_full), Arc::clone(&inbox));
+        let (full, received) = (Arc::clone(&is_full), Arc::clone(&inbox));
         let transport = Transport::open(settings, move |arrival| {
-            if room.load(Relaxed) {
+            if full.load(Relaxed) {
                 return Err(arrival);
             }
-            letters.lock().expect("whole").push(arrival);
+            received.lock().expect("not poisoned").push(arrival);
             Ok(())
         });
         Self {
@@ -72,12 +70,11 @@ impl Peer {
         self.transport.sender().send(to, way, text.into());
     }
 
-    /// Everything that came so far.
     pub(crate) fn inbox(&self) -> Vec<Arrival> {
-        self.inbox.lock().expect("whole").clone()
+        self.inbox.lock().expect("not poisoned").clone()
     }
 
-    /// The texts that came so far.
+    /// The messages received so far, as text.
     pub(crate) fn texts(&self) -> Vec<String> {
         let text = |a: Arrival| String::from_utf8(a.bytes).expect("text");
         self.inbox().into_iter().map(text).collect()
@@ -91,7 +88,7 @@ impl Peer {
         self.traffic.of(way).dropped(reason).get()
     }
 
-    /// All that was dropped of `way`, by reason, where there is any.
+    /// The non-zero drop counts for `way`.
     pub(crate) fn drops(&self, way: Way) -> Vec<(Reason, u64)> {
         Reason::ALL
             .into_iter()
@@ -109,44 +106,44 @@ impl Peer {
 pub(crate) fn wait(what: &str, holds: impl Fn() -> bool) {
     let end = Instant::now() + Duration::from_secs(60);
     while !holds() {
-        assert!(Instant::now() < end, "waited in vain: {what}");
+        assert!(Instant::now() < end, "timed out waiting for: {what}");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
-/// Somebody on a connection who has a key, or had one, and does what they like.
+/// A raw stream client that can send arbitrary bytes.
 pub(crate) struct Client {
     pub(crate) stream: TcpStream,
-    pub(crate) place: Place,
+    pub(crate) position: Position,
 }
 
 impl Client {
-    /// Calls and hears the greeting.
-    pub(crate) fn call(to: SocketAddr) -> Self {
+    /// Connects and reads the greeting.
+    pub(crate) fn connect(to: SocketAddr) -> Self {
         let mut stream = TcpStream::connect(to).expect("it listens");
         let mut greeting = [0; 17];
         stream.read_exact(&mut greeting).expect("a greeting");
-        let place = Place::greeted(&greeting).expect("of our version");
-        Self { stream, place }
+        let position = Position::greeted(&greeting).expect("of our version");
+        Self { stream, position }
     }
 
     /// The bytes of the next frame on this connection.
     pub(crate) fn frame(&mut self, seal: &Seal, frame: &Frame<'_>) -> Vec<u8> {
         let mut out = vec![0; 4];
-        seal.close(&self.place.step(), &mut out, |out| frame.encode(out));
+        seal.close(&self.position.step(), &mut out, |out| frame.encode(out));
         let len = u32::try_from(out.len() - 4).expect("short");
         out[..4].copy_from_slice(&len.to_be_bytes());
         out
     }
 
-    pub(crate) fn say(&mut self, bytes: &[u8]) {
-        // The other side may have hung up by now.
+    pub(crate) fn send(&mut self, bytes: &[u8]) {
+        // The server may have closed the connection already.
         let _ = self.stream.write_all(bytes);
     }
 
-    /// Says these bytes and nothing more, and waits until the other side hangs up.
-    pub(crate) fn say_last(mut self, bytes: &[u8]) {
-        self.say(bytes);
+    /// Sends `bytes`, closes the write side, and waits for the server to close.
+    pub(crate) fn send_last(mut self, bytes: &[u8]) {
+        self.send(bytes);
         let _ = self.stream.shutdown(std::net::Shutdown::Write);
         let _ = self.stream.read_to_end(&mut Vec::new());
     }

@@ -9,17 +9,17 @@ use roundsman_transport::{
     DATAGRAM_MAX, Keyring, OpenError, PACKET_MAX, Reason, Settings, Transport,
 };
 
-use crate::stage::{Peer, key, ring, wait};
+use crate::fixtures::{Peer, key, ring, wait};
 
 #[test]
-fn two_nodes_talk_both_ways_with_a_key_and_without() {
+fn two_nodes_exchange_messages_with_and_without_a_key() {
     let keys = ring(&[&key()]);
     for ring in [keys, Keyring::plain()] {
         let (alice, bob) = (Peer::open("prod", ring.clone()), Peer::open("prod", ring));
         for way in [Way::Datagram, Way::Stream] {
             for (one, other) in [(&alice, &bob), (&bob, &alice)] {
                 one.send(other.address(), way, "hello");
-                wait("it comes", || {
+                wait("it arrives", || {
                     other
                         .inbox()
                         .iter()
@@ -54,10 +54,10 @@ fn the_first_datagrams_to_a_new_peer_and_after_a_restart_arrive_once() {
     let mut texts = bob.texts();
     texts.sort();
     assert_eq!(texts, ["3", "4"]);
-    // The second may have gone out when the first had come back already.
+    // The second datagram may have been sent after the resend request for the first.
     let drops = bob.drops(Way::Datagram);
     assert!(matches!(drops[..], [(Reason::Session, 1 | 2)]), "{drops:?}");
-    // From now on nothing is said twice.
+    // Further datagrams need no resend.
     alice.send(address, Way::Datagram, "5");
     bob.send(alice.address(), Way::Datagram, "6");
     wait("no detour", || {
@@ -77,11 +77,11 @@ fn a_node_may_send_to_itself() {
 }
 
 #[test]
-fn the_longest_datagram_fits_and_one_byte_more_is_dropped_where_it_is_sent() {
+fn the_longest_datagram_fits_and_a_longer_one_is_dropped_by_the_sender() {
     let keys = ring(&[&key()]);
     let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys));
     alice.send(bob.address(), Way::Datagram, &"x".repeat(DATAGRAM_MAX));
-    wait("it comes", || bob.inbox().len() == 1);
+    wait("it arrives", || bob.inbox().len() == 1);
     assert_eq!(bob.inbox()[0].bytes.len(), DATAGRAM_MAX);
     alice.send(bob.address(), Way::Datagram, &"x".repeat(DATAGRAM_MAX + 1));
     assert_eq!(alice.drops(Way::Datagram), [(Reason::Oversized, 1)]);
@@ -91,7 +91,7 @@ fn the_longest_datagram_fits_and_one_byte_more_is_dropped_where_it_is_sent() {
         Way::Datagram,
         &"x".repeat(DATAGRAM_MAX),
     );
-    let len = raw.recv(&mut [0; 2_000]).expect("it comes");
+    let len = raw.recv(&mut [0; 2_000]).expect("it arrives");
     assert_eq!(len, PACKET_MAX);
 }
 
@@ -116,11 +116,11 @@ fn a_full_queue_drops_datagrams_and_makes_streams_wait() {
 }
 
 #[test]
-fn nodes_that_listen_everywhere_are_known_by_the_address_they_are_met_at() {
+fn a_node_on_a_wildcard_address_is_identified_by_its_source_address() {
     let keys = ring(&[&key()]);
     let bob = Peer::open("", keys.clone());
     for everywhere in ["0.0.0.0:0", "[::]:0"] {
-        // Only with a key, and only where the machine speaks IPv6.
+        // A wildcard address requires a key, and the machine may lack IPv6.
         if everywhere.starts_with('[') && UdpSocket::bind("[::1]:0").is_err() {
             continue;
         }
@@ -145,7 +145,7 @@ fn nodes_that_listen_everywhere_are_known_by_the_address_they_are_met_at() {
 }
 
 #[test]
-fn without_a_key_only_loopback_is_served_and_never_opened_by_taking_keys_away() {
+fn a_non_loopback_address_requires_a_key_at_startup_and_on_rekey() {
     let settings = |listen: &str, keyring: Keyring| Settings {
         listen: listen.parse().expect("an address"),
         label: "".into(),
@@ -154,17 +154,17 @@ fn without_a_key_only_loopback_is_served_and_never_opened_by_taking_keys_away() 
     };
     for open in ["0.0.0.0:0", "[::]:0", "192.0.2.1:0"] {
         let refused = Transport::open(settings(open, Keyring::plain()), Err);
-        let said = refused.expect_err("it is open").to_string();
-        assert!(said.contains(open) && said.contains("keygen"), "{said}");
+        let error = refused.expect_err("it is open").to_string();
+        assert!(error.contains(open) && error.contains("keygen"), "{error}");
     }
     let transport = Transport::open(settings("0.0.0.0:0", ring(&[&key()])), Err);
     let transport = transport.expect("it has a key");
     let refused = transport.rekey(Keyring::plain());
-    assert!(matches!(refused, Err(OpenError::Open(_))));
+    assert!(matches!(refused, Err(OpenError::KeyRequired(_))));
 }
 
 #[test]
-fn an_address_that_is_taken_is_named() {
+fn a_bind_error_names_the_address() {
     let alice = Peer::open("", ring(&[&key()]));
     let settings = Settings {
         listen: alice.address(),
@@ -172,19 +172,19 @@ fn an_address_that_is_taken_is_named() {
         keyring: Keyring::plain(),
         traffic: Arc::default(),
     };
-    let said = Transport::open(settings, Err)
+    let error = Transport::open(settings, Err)
         .expect_err("taken")
         .to_string();
-    assert!(said.contains(&alice.address().to_string()), "{said}");
+    assert!(error.contains(&alice.address().to_string()), "{error}");
 }
 
 #[test]
-fn closing_lets_streams_that_are_under_way_arrive() {
+fn closing_flushes_queued_stream_messages() {
     let keys = ring(&[&key()]);
     let (alice, bob) = (Peer::open("", keys.clone()), Peer::open("", keys));
     for _ in 0..3 {
         alice.send(bob.address(), Way::Stream, &"farewell ".repeat(50_000));
     }
     alice.transport.close(std::time::Duration::from_secs(20));
-    wait("all came", || bob.inbox().len() == 3);
+    wait("all arrived", || bob.inbox().len() == 3);
 }
