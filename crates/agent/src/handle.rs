@@ -457,7 +457,7 @@ impl NodeHandle {
             return false;
         }
         let subject = Subject::of_row(&row.open(), now, probes::PROBE_KINDS);
-        let patterns = Patterns(notify::fits);
+        let patterns = Patterns(notify::pattern_matches);
         open.any(|window| window.covers(&subject, Kind::Outage, now, patterns))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use health::Definition;
 use health::alerting::{Graph, Kind, Matcher, Patterns};
-use notify::{Alerting, Way, fits};
+use notify::{Alerting, SinkConfig, pattern_matches};
 
 /// The maximum number of items that a warning lists.
 const LISTED_MAX: usize = 10;
@@ -19,7 +19,7 @@ pub(crate) fn warnings(
 ) -> Vec<String> {
     let mut warnings = cycles(targets);
     let sinks = alerting.sinks.iter().filter(|way| way.sink.hears.down);
-    let sinks: Vec<&Way> = sinks.collect();
+    let sinks: Vec<&SinkConfig> = sinks.collect();
     if !alerting.sinks.is_empty() {
         let is_routed = |target: &Arc<Definition>| {
             sinks
@@ -41,7 +41,10 @@ pub(crate) fn warnings(
     }
     for window in &alerting.windows {
         let next = window.next(now, 3);
-        let opens: Vec<String> = next.iter().map(|(open, _)| window.say(*open)).collect();
+        let opens: Vec<String> = next
+            .iter()
+            .map(|(open, _)| window.format_time(*open))
+            .collect();
         warnings.push(match opens.is_empty() {
             true => format!("window '{}' never opens", window.name),
             false => format!("window '{}' opens {}", window.name, opens.join(", ")),
@@ -131,7 +134,7 @@ fn abbreviate(names: &[&str]) -> String {
 }
 
 fn covers(matcher: &Matcher, target: &Definition) -> bool {
-    let selects = |kind| matcher.selects(target, kind, Patterns(fits));
+    let selects = |kind| matcher.selects(target, kind, Patterns(pattern_matches));
     match &*matcher.name {
         "alertname" => Kind::ALL.into_iter().any(selects),
         _ => selects(Kind::Outage),

@@ -18,7 +18,7 @@ use config_reader::expand::{Piece, Pieces, escape, expand};
 use config_reader::yaml::{Key, Kind, Node};
 use discovery::config::Discovery;
 use health::section::{BYTES_MAX, Item, MAINTENANCE};
-use notify::{Way, Window};
+use notify::{MaintenanceWindow, SinkConfig};
 use probes::target::defaults::{self, Defaults};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -48,9 +48,9 @@ impl fmt::Debug for SharedSections {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolved {
     /// An item of `alerts`.
-    Sink(Box<Way>),
+    Sink(Box<SinkConfig>),
     /// An item of `maintenance`.
-    Window(Box<Window>),
+    Window(Box<MaintenanceWindow>),
     /// An item of `discover`.
     List(Box<Discovery>),
 }

@@ -5,7 +5,7 @@
 use base::Wall;
 use health::alerting::{Item, Subject};
 
-use crate::words::{cause, distinct, has_reason, line, names};
+use crate::wording::{cause, distinct, has_reason, line, names};
 
 /// The most targets that a text describes. The others are listed or counted.
 const DESCRIBED: usize = 20;
@@ -21,9 +21,9 @@ pub(crate) fn text(items: &[Item], now: Wall) -> String {
 pub(crate) fn fitted(items: &[Item], now: Wall, fits: impl Fn(&str) -> bool) -> String {
     let cause = cause(items);
     let items = distinct(items);
-    let most = items.len().min(DESCRIBED);
-    let layouts = [(most, 2_000), (most, 500)].into_iter();
-    let layouts = layouts.chain((1..=most).rev().map(|count| (count, 200)));
+    let limit = items.len().min(DESCRIBED);
+    let layouts = [(limit, 2_000), (limit, 500)].into_iter();
+    let layouts = layouts.chain((1..=limit).rev().map(|count| (count, 200)));
     let mut text = String::new();
     for (count, width) in layouts.chain([(1, 100), (1, 60)]) {
         let (described, others) = items.split_at(count);
@@ -91,17 +91,17 @@ pub(crate) fn is_link(text: &str) -> bool {
         && !text.contains(char::is_whitespace)
 }
 
-/// `text` in at most `most` bytes. The middle is dropped, because the end of a title holds the
+/// `text` in at most `limit` bytes. The middle is dropped, because the end of a title holds the
 /// state and the end of a detail holds the exit status.
-pub(crate) fn shortened(text: &str, most: usize) -> String {
-    if text.len() <= most {
+pub(crate) fn shortened(text: &str, limit: usize) -> String {
+    if text.len() <= limit {
         return text.to_owned();
     }
-    let end = tail(text, most / 3);
-    let start = text.floor_char_boundary(most.saturating_sub(end.len() + '…'.len_utf8()));
+    let end = tail(text, limit / 3);
+    let start = text.floor_char_boundary(limit.saturating_sub(end.len() + '…'.len_utf8()));
     format!("{}…{end}", &text[..start])
 }
 
-fn tail(text: &str, most: usize) -> &str {
-    &text[text.ceil_char_boundary(text.len().saturating_sub(most))..]
+fn tail(text: &str, limit: usize) -> &str {
+    &text[text.ceil_char_boundary(text.len().saturating_sub(limit))..]
 }

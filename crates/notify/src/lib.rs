@@ -1,64 +1,65 @@
-//! Where alerts go and how they look: one message to one sink. Start reading at [`Way`].
+//! Notification sinks, their templates, and maintenance windows.
 //!
-//! Does not know why anything is told, nor when (`driver/dispatcher.rs`).
+//! Each kind of sink is one file in `sinks/` and one entry in the list in `sinks.rs`. [`config`]
+//! reads the keys that all sinks share, and [`Channel::deliver`] sends one notification. The caller
+//! decides when to notify and when to retry.
 
-mod alertmanager;
-mod channel;
 pub mod config;
-mod hook;
+mod endpoint;
+mod kind;
 mod layout;
-mod mail;
+mod maintenance;
+mod markdown;
 pub mod patterns;
-mod program;
 mod redact;
 mod samples;
 mod service;
+mod sinks;
 mod template;
 #[cfg(test)]
 mod tests;
-mod windows;
-mod words;
+mod wording;
 
 use base::{Duration, Wall};
 use health::alerting::{Plan, Sink};
 
-pub(crate) use channel::Channel;
-pub(crate) use hook::Hook;
-pub(crate) use mail::{Encryption, Mail};
-pub use patterns::fits;
-pub(crate) use program::Program;
-pub use samples::{of_every_state, over, sample};
-pub(crate) use service::Service;
-pub(crate) use template::Template;
-pub use windows::Window;
-pub use words::{Origin, span};
+pub use maintenance::MaintenanceWindow;
+pub use patterns::pattern_matches;
+pub use samples::{recovery_of, test_message};
+pub use sinks::Channel;
+pub use wording::{Origin, format_duration};
 
-/// What the config says of alerts.
+/// The `alerts` and `maintenance` sections of the config.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Alerting {
-    /// The sinks, each with the way to it.
-    pub sinks: Vec<Way>,
+    /// The sinks.
+    pub sinks: Vec<SinkConfig>,
     /// The maintenance windows.
-    pub windows: Vec<Window>,
+    pub windows: Vec<MaintenanceWindow>,
 }
 
-/// A sink and the way to it.
+/// One entry of `alerts`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Way {
+pub struct SinkConfig {
+    /// Which alerts the sink receives, and when.
     pub sink: Sink,
+    /// Where its notifications go.
     pub channel: Channel,
-    /// How often it is called while all is well, if that is its purpose.
+    /// The ping interval, if the sink is a dead man's switch.
     pub every: Option<Duration>,
 }
 
 impl Alerting {
-    /// What the node needs to know of it, with the windows that are open or come next; `is_new`:
-    /// somebody has just changed it.
+    /// The alerting plan, with the current and upcoming windows. `is_new` marks a config change.
     pub fn plan(&self, now: Wall, is_new: bool) -> Plan {
         Plan {
             is_new,
             elsewhere: Vec::new(),
-            sinks: self.sinks.iter().map(|way| way.sink.clone()).collect(),
+            sinks: self
+                .sinks
+                .iter()
+                .map(|config| config.sink.clone())
+                .collect(),
             windows: self.windows.iter().flat_map(|w| w.silences(now)).collect(),
         }
     }

@@ -7,7 +7,7 @@ use regex::{Regex, RegexBuilder};
 
 /// The most regular expressions in unexpired silences.
 pub const PATTERNS_MAX: usize = 10_000;
-/// The cache also has room for those of the config and of recently expired silences.
+/// The cache also holds the expressions of the config and of recently expired silences.
 const CACHED_MAX: usize = 2 * PATTERNS_MAX;
 /// The largest compiled expression in a new silence, in bytes.
 const SIZE_MAX: usize = 256 << 10;
@@ -16,7 +16,7 @@ type Cache = HashMap<String, Option<Arc<Regex>>>;
 static CACHE: LazyLock<RwLock<Cache>> = LazyLock::new(RwLock::default);
 
 /// Whether a regular expression matches a whole text. An invalid one matches nothing.
-pub fn fits(pattern: &str, text: &str) -> bool {
+pub fn pattern_matches(pattern: &str, text: &str) -> bool {
     compiled(pattern).is_some_and(|regex| regex.is_match(text))
 }
 
@@ -45,7 +45,7 @@ fn compiled(pattern: &str) -> Option<Arc<Regex>> {
     let regex = anchored(pattern).ok().map(Arc::new);
     let mut cache = CACHE.write().unwrap_or_else(PoisonError::into_inner);
     if cache.len() >= CACHED_MAX {
-        // Only some entries go, so that those in use are not all compiled again at once.
+        // Evict only some entries, so that those in use are not all recompiled at once.
         let mut counter = 0..;
         cache.retain(|_, _| counter.next().is_some_and(|n| n % 16 != 0));
     }
@@ -89,9 +89,13 @@ mod tests {
 
     #[test]
     fn patterns_are_anchored_bounded_and_use_re2_syntax() {
-        assert!(fits("a|b", "b") && !fits("a|b", "ab"));
-        assert!(fits(r"[\w-]+\d", "a-1") && !fits(r"\w", "é") && fits(r"\\d", r"\d"));
-        assert!(fits(r"\Qa.b\E.", "a.bc") && !fits(r"\Qa.b", "axb"));
+        assert!(pattern_matches("a|b", "b") && !pattern_matches("a|b", "ab"));
+        assert!(
+            pattern_matches(r"[\w-]+\d", "a-1")
+                && !pattern_matches(r"\w", "é")
+                && pattern_matches(r"\\d", r"\d")
+        );
+        assert!(pattern_matches(r"\Qa.b\E.", "a.bc") && !pattern_matches(r"\Qa.b", "axb"));
         assert!(check(r"\w{1,253}").is_ok());
         assert!(check("(.{100}){100}").is_err() && check("a)|(b").is_err());
     }
@@ -122,7 +126,7 @@ mod tests {
                 "", "a", "b", "aa", "ab", "AB", "aaa", "aab", "é", "aé", "1", "1a", "1ab", "ABA",
             ] {
                 assert!(
-                    text.contains(matcher.required_text()) || !fits(&pattern, text),
+                    text.contains(matcher.required_text()) || !pattern_matches(&pattern, text),
                     "{pattern} {text}"
                 );
             }

@@ -1,4 +1,4 @@
-//! Messages as they may come, for tests that people ask for and for `validate`.
+//! Sample messages, for test notifications and for validating templates.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use base::Wall;
 use health::State;
 use health::alerting::{Act, End, Item, Kind, Message, Subject};
 
-/// What a test says at this moment; each has a key of its own.
-pub fn sample(sink: &str, now: Wall) -> Message {
+/// A test notification. Its key is derived from `now`, so each test is a separate incident.
+pub fn test_message(sink: &str, now: Wall) -> Message {
     let mut subject = Subject::example("roundsman test", State::Down, "this is only a test");
     subject.since = now;
     let mut item = item(subject, Kind::Outage, None);
@@ -15,21 +15,19 @@ pub fn sample(sink: &str, now: Wall) -> Message {
     message(sink, Act::Begins, vec![item])
 }
 
-/// That a test is over, for services that keep it open otherwise.
-pub fn over(test: &Message) -> Message {
-    let mut over = Message {
-        act: Act::Ends,
-        ..test.clone()
-    };
-    for item in &mut over.items {
+/// The recovery of a test notification, for services that would keep its incident open.
+pub fn recovery_of(test: &Message) -> Message {
+    let mut recovery = test.clone();
+    recovery.act = Act::Ends;
+    for item in &mut recovery.items {
         (item.closes_group, item.ended) = (true, Some((item.began, End::Well)));
     }
-    over
+    recovery
 }
 
-/// One message for every state and kind, alone and in company, with what is mostly missing and with
-/// what breaks careless templates.
-pub fn of_every_state(sink: &str) -> Vec<Message> {
+/// Messages of every state and kind, with one and several items, missing fields and special
+/// characters.
+pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
     let mut all = Vec::new();
     let reason = "expected \"ok\", got <b>\\ & 'no'\nand more";
     for (state, kind) in [
@@ -39,15 +37,9 @@ pub fn of_every_state(sink: &str) -> Vec<Message> {
         (State::Up, Kind::Slow),
         (State::Up, Kind::Flapping),
     ] {
-        let one = || {
-            item(
-                Subject::example("a \"web\" server", state, reason),
-                kind,
-                None,
-            )
-        };
-        all.push(message(sink, Act::Begins, vec![one()]));
-        all.push(message(sink, Act::Begins, vec![one(), one(), one()]));
+        let subject = Subject::example("a \"web\" server", state, reason);
+        let one = item(subject, kind, None);
+        all.extend([1, 3].map(|count| message(sink, Act::Begins, vec![one.clone(); count])));
     }
     for end in [End::Well, End::Paused, End::Gone] {
         let subject = Subject::example("web", State::Up, "");

@@ -1,75 +1,58 @@
-//! Chat, push and paging services. Each module holds one service's payload, limits and errors.
-
-mod discord;
-mod gotify;
-mod markdown;
-mod ntfy;
-mod pagerduty;
-mod pushover;
-mod slack;
-mod teams;
-mod telegram;
-
-use std::fmt;
+//! The interface of a chat, push or paging service, and the code that all services share.
 
 use base::Wall;
 use config_reader::secret::Secret;
+use config_reader::yaml::{self, Node};
 use health::alerting::{Act, Answer, Item, Kind, Message};
-use net::http_client::HttpClient;
-use serde_json::Value;
+use net::http_client::HttpRequest;
 
-use crate::hook::{self, Hook, Response};
+use crate::endpoint::{self, BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
+use crate::kind::{Delivery, Parser, SinkKind};
 use crate::layout::fitted;
-use crate::words::{Origin, link, title};
+use crate::wording::{Origin, link, title};
 
 /// The longest link to a target's page, in bytes. It is Pushover's limit, and leaves space for
 /// text where the link counts against the message.
 const LINK_MAX: usize = 512;
 
-// The statuses that errors in a response body stand for.
-const BAD_MESSAGE: u16 = 400;
-const BAD_SINK: u16 = 403;
-const THROTTLED: u16 = 429;
-const UNKNOWN: u16 = 502;
+/// A service, implemented by the type that holds the settings for its payload.
+pub(crate) trait Service: Sized {
+    /// The key that selects this service in an entry of `alerts`.
+    const NAME: &'static str;
+    /// Without a default, the config must specify a URL.
+    const DEFAULT_URL: Option<&'static str> = None;
+    /// If set, a string that is not a URL is accepted as the key for [`Self::DEFAULT_URL`].
+    const FROM_KEY: Option<fn(Secret) -> Self> = None;
+    /// See [`crate::Channel::keeps_open`].
+    const KEEPS_OPEN: bool = false;
 
-/// A service, with the settings that go into its payload.
-#[derive(Clone, PartialEq, Eq)]
-pub enum Service {
-    Slack,
-    Discord,
-    Teams,
-    /// The topic, which is the only credential on a public server.
-    Ntfy(String),
-    Gotify,
-    /// Token and user.
-    Pushover(Secret, Secret),
-    /// The chat.
-    Telegram(String),
-    /// The routing key.
-    PagerDuty(Secret),
-}
+    /// Reads the keys besides `url` and `headers`. The error completes "'NAME' needs …".
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str>;
 
-impl fmt::Debug for Service {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Service").finish_non_exhaustive()
+    /// Builds the request, or returns `None` if the service needs none for this notification.
+    fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest>;
+
+    /// The effective status of a response whose status line is misleading.
+    fn error(_response: &Response) -> Option<u16> {
+        None
     }
 }
 
-/// What decides the priority of a message.
+/// Determines the priority of a notification.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Urgency {
+pub(crate) enum Urgency {
     Outage,
     Warning,
     Recovery,
 }
 
 /// The parts from which each service builds its payload.
-struct Content<'m> {
-    items: &'m [Item],
-    now: Wall,
-    title: String,
-    url: String,
-    urgency: Urgency,
+pub(crate) struct Content<'m> {
+    pub(crate) items: &'m [Item],
+    pub(crate) now: Wall,
+    pub(crate) title: String,
+    pub(crate) url: String,
+    pub(crate) urgency: Urgency,
 }
 
 impl<'m> Content<'m> {
@@ -91,83 +74,57 @@ impl<'m> Content<'m> {
 
     /// Builds a payload from the most detailed text for which it fits. Measuring the result
     /// accounts for escaping and for the other fields.
-    fn fit<T>(&self, build: impl Fn(&str) -> T, fits: impl Fn(&T) -> bool) -> T {
+    pub(crate) fn fit<T>(&self, build: impl Fn(&str) -> T, fits: impl Fn(&T) -> bool) -> T {
         build(&fitted(self.items, self.now, |text| fits(&build(text))))
     }
 }
 
-impl Service {
-    /// Fails if the service would reject every message.
-    pub(crate) fn check(&self) -> Result<(), String> {
-        match self {
-            Self::Ntfy(topic) => ntfy::check(topic),
-            _ => Ok(()),
+/// A [`Service`] with its endpoint.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct ServiceSink<S>(Endpoint, S);
+
+impl<S: Service> SinkKind for ServiceSink<S> {
+    const NAME: &'static str = S::NAME;
+    const KEEPS_OPEN: bool = S::KEEPS_OPEN;
+
+    fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
+        parser.sink.is_keyed = S::KEEPS_OPEN;
+        let url = S::DEFAULT_URL.map(|url| url.parse().expect("the default URL is valid"));
+        if let (Some(from_key), yaml::Kind::Scalar { text, .. }) = (S::FROM_KEY, &node.kind)
+            && !text.contains("://")
+        {
+            let key = Secret::new(&parser.decoder.expanded(S::NAME, &node)?);
+            let mut endpoint =
+                Endpoint::new(url.expect("a key needs a default URL"), &parser.route);
+            endpoint.redacted.push(key.clone());
+            return Some(Self(endpoint, from_key(key)));
         }
+        let (endpoint, service) = Endpoint::parse(parser, node, url, S::parse)?;
+        Some(Self(endpoint, service))
     }
 
-    pub(crate) async fn send(
-        &self,
-        hook: &Hook,
-        message: &Message,
-        origin: &Origin,
-        postman: &HttpClient,
-    ) -> Answer {
-        let content = Content::new(message, origin);
-        let mut secrets = hook.secrets();
-        let post = match self {
-            Self::Slack => hook.json(&slack::payload(&content)),
-            Self::Discord => discord::request(hook, &content),
-            Self::Teams => hook.json(&teams::payload(&content)),
-            Self::Gotify => hook.json(&gotify::payload(&content)),
-            Self::Telegram(chat) => hook.json(&telegram::payload(chat, &content)),
-            Self::Ntfy(topic) => {
-                secrets.add(topic);
-                hook.json(&ntfy::payload(topic, &content))
-            }
-            Self::Pushover(token, user) => {
-                secrets.add(token.expose());
-                secrets.add(user.expose());
-                hook.json(&pushover::payload(token, user, &content))
-            }
-            Self::PagerDuty(key) => {
-                secrets.add(key.expose());
-                match pagerduty::payload(key, &content) {
-                    Some(event) => hook.json(&event),
-                    None => return Answer::Heard,
-                }
-            }
+    async fn send(&self, delivery: Delivery<'_>) -> Answer {
+        let content = Content::new(delivery.message, delivery.origin);
+        let Some(request) = self.1.request(&self.0, &content) else {
+            return Answer::Heard;
         };
-        hook::send(postman, &post, &secrets, |response| self.error(response)).await
+        endpoint::send(delivery.client, &request, &self.0.secrets(), classify::<S>).await
     }
+}
 
-    /// The status that a response stands for, if its status line is misleading.
-    fn error(&self, response: &Response) -> Option<u16> {
-        let specific = match self {
-            Self::Slack => slack::error(response),
-            Self::Teams => teams::error(response),
-            Self::Pushover(..) => pushover::error(response),
-            Self::Telegram(_) => telegram::error(response),
-            Self::PagerDuty(_) => pagerduty::error(response),
-            Self::Discord | Self::Ntfy(_) | Self::Gotify => None,
-        };
-        let error = &response.json["error"];
-        let has_error = error.is_object() || error.as_str().is_some_and(|e| !e.is_empty());
-        match specific.unwrap_or(response.status) {
-            // The URL is the same for every message, so the hook was deleted or mistyped.
-            404 | 410 => Some(BAD_SINK),
-            // No service responds with HTML: this is a login page or a proxy's error page.
-            200..=299 if has_error || response.text.starts_with('<') => Some(UNKNOWN),
-            _ => specific,
-        }
+fn classify<S: Service>(response: &Response) -> Option<u16> {
+    let (specific, error) = (S::error(response), &response.json["error"]);
+    let has_error = error.is_object() || error.as_str().is_some_and(|e| !e.is_empty());
+    match specific.unwrap_or(response.status) {
+        // The URL is the same for every message, so the webhook was deleted or mistyped.
+        404 | 410 => Some(BAD_SINK),
+        // No service responds with HTML: this is a login page or a proxy's error page.
+        200..=299 if has_error || response.text.starts_with('<') => Some(UNKNOWN),
+        _ => specific,
     }
 }
 
 /// The length in UTF-16 code units, which is never less than the length in characters.
-fn utf16_len(text: &str) -> usize {
+pub(crate) fn utf16_len(text: &str) -> usize {
     text.encode_utf16().count()
-}
-
-/// The size of a payload in bytes.
-fn size(payload: &Value) -> usize {
-    payload.to_string().len()
 }

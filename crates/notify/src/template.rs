@@ -1,17 +1,16 @@
-//! Bodies of webhooks: JSON whose texts are templates, so that no value can break it.
+//! Webhook bodies, rendered so that no value can produce invalid JSON.
 //!
-//! A body is a tree; each text in it is rendered by itself and written as JSON afterwards. A text
-//! that is nothing but one `{{ expression }}` becomes that value with its type. Plain text is
-//! possible, too, and JSON with values outside quotes: there every value writes itself as JSON.
+//! In a JSON tree, each string is rendered separately and then serialized. A string that consists
+//! of one `{{ expression }}` becomes that value with its type. In JSON text with expressions
+//! outside quotes, each value is serialized as JSON. Any other body is plain text.
 
 mod budget;
 mod sandbox;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
-use minijinja::value::{Enumerator, Object, Value as Filled};
+use minijinja::value::{Enumerator, Object, Value as TemplateValue};
 use minijinja::{AutoEscape, Environment};
 use serde_json::Value;
 
@@ -26,35 +25,25 @@ const OUTPUT_PER_ITEM: usize = 8 << 10;
 const STACK: usize = 64 << 20;
 
 /// The body of a webhook.
-#[derive(Clone, Default, PartialEq)]
-pub enum Template {
-    /// Everything that is known of the message.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) enum Template {
+    /// All variables as JSON.
     #[default]
-    Whole,
-    /// JSON with templates in its texts.
+    Default,
+    /// JSON whose strings are templates.
     Tree(Value),
-    /// JSON with values outside quotes.
+    /// JSON text with expressions outside quotes.
     Json(String),
     /// Plain text.
     Text(String),
 }
 
-/// Numbers keep all comparisons with themselves: a body has no NaN.
-impl Eq for Template {}
-
-/// A body may contain an API key.
-impl fmt::Debug for Template {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Template").finish_non_exhaustive()
-    }
-}
-
 impl Template {
-    /// A template written as one text: JSON if it looks so.
-    pub(crate) fn of_text(text: &str) -> Self {
+    /// Detects whether a string is JSON or plain text.
+    pub(crate) fn from_text(text: &str) -> Self {
         match serde_json::from_str::<Value>(text) {
             Ok(tree @ (Value::Object(_) | Value::Array(_))) => Self::Tree(tree),
-            _ if is_meant_as_json(text.trim()) => Self::Json(text.to_owned()),
+            _ if looks_like_json(text.trim()) => Self::Json(text.to_owned()),
             _ => Self::Text(text.to_owned()),
         }
     }
@@ -70,7 +59,7 @@ impl Template {
             }
         }
         match self {
-            Self::Whole => {}
+            Self::Default => {}
             Self::Tree(tree) => add(tree, secrets),
             Self::Json(text) | Self::Text(text) => secrets.add_source(text),
         }
@@ -101,7 +90,7 @@ impl Template {
                 .map_err(describe)
         };
         let (kind, body) = match self {
-            Self::Whole => return Ok((JSON, context.to_string().into_bytes())),
+            Self::Default => return Ok((JSON, context.to_string().into_bytes())),
             Self::Tree(tree) => {
                 let tree = fill(&sandbox(AutoEscape::None), tree, &with_labels(context))?;
                 (JSON, tree.to_string())
@@ -115,10 +104,10 @@ impl Template {
             }
             Self::Text(text) => ("text/plain; charset=utf-8", render(text, AutoEscape::None)?),
         };
-        let (size, most) = (body.len(), OUTPUT_MAX + items * OUTPUT_PER_ITEM);
-        if size > most {
+        let (size, limit) = (body.len(), OUTPUT_MAX + items * OUTPUT_PER_ITEM);
+        if size > limit {
             return Err(format!(
-                "template error: the body has {size} bytes (limit: {most})"
+                "template error: the body has {size} bytes (limit: {limit})"
             ));
         }
         Ok((kind, body.into_bytes()))
@@ -127,29 +116,29 @@ impl Template {
 
 const JSON: &str = "application/json";
 
-/// The labels of a target. One that it lacks is empty, and yet undefined to whoever asks.
+/// The labels of a target. A missing label renders as empty but still tests as undefined.
 #[derive(Debug)]
-struct Labels(BTreeMap<String, Filled>, Filled);
+struct Labels(BTreeMap<String, TemplateValue>, TemplateValue);
 
 impl Object for Labels {
-    fn get_value(self: &Arc<Self>, key: &Filled) -> Option<Filled> {
+    fn get_value(self: &Arc<Self>, key: &TemplateValue) -> Option<TemplateValue> {
         Some(self.0.get(key.as_str()?).unwrap_or(&self.1).clone())
     }
 
     fn enumerate(self: &Arc<Self>) -> Enumerator {
-        Enumerator::Values(self.0.keys().map(Filled::from).collect())
+        Enumerator::Values(self.0.keys().map(TemplateValue::from).collect())
     }
 }
 
-fn with_labels(context: &Value) -> Filled {
+fn with_labels(context: &Value) -> TemplateValue {
     let environment = Environment::empty();
-    // The only undefined value that a strict environment writes as nothing.
-    let lacking = environment.compile_expression("0 if false");
-    let lacking = lacking
+    // This is the only undefined value that a strict environment renders as empty.
+    let missing = environment.compile_expression("0 if false");
+    let missing = missing
         .and_then(|expression| expression.eval(()))
         .unwrap_or_default();
     let Value::Object(fields) = context else {
-        return Filled::from_serialize(context);
+        return TemplateValue::from_serialize(context);
     };
     let item = |item: &Value| {
         let fields = item.as_object().into_iter().flatten();
@@ -157,33 +146,31 @@ fn with_labels(context: &Value) -> Filled {
             Value::Object(labels) if key == "labels" => {
                 let labels = labels.iter();
                 let labels =
-                    labels.map(|(key, value)| (key.clone(), Filled::from_serialize(value)));
-                let labels = Labels(labels.collect(), lacking.clone());
-                (key.clone(), Filled::from_object(labels))
+                    labels.map(|(key, value)| (key.clone(), TemplateValue::from_serialize(value)));
+                let labels = Labels(labels.collect(), missing.clone());
+                (key.clone(), TemplateValue::from_object(labels))
             }
-            _ => (key.clone(), Filled::from_serialize(value)),
+            _ => (key.clone(), TemplateValue::from_serialize(value)),
         });
-        fields.collect::<Filled>()
+        fields.collect::<TemplateValue>()
     };
     let fields = fields.iter().map(|(key, value)| match value {
-        Value::Array(items) if key == "items" => {
-            (key.clone(), items.iter().map(item).collect::<Filled>())
-        }
-        _ => (key.clone(), Filled::from_serialize(value)),
+        Value::Array(items) if key == "items" => (
+            key.clone(),
+            items.iter().map(item).collect::<TemplateValue>(),
+        ),
+        _ => (key.clone(), TemplateValue::from_serialize(value)),
     });
     fields.collect()
 }
 
 fn describe(error: minijinja::Error) -> String {
     let detail = error.detail().map(|detail| format!(": {detail:.200}"));
-    format!(
-        "template error: {}{}",
-        error.kind(),
-        detail.unwrap_or_default()
-    )
+    let detail = detail.unwrap_or_default();
+    format!("template error: {}{detail}", error.kind())
 }
 
-fn fill(sandbox: &Sandbox, tree: &Value, context: &Filled) -> Result<Value, String> {
+fn fill(sandbox: &Sandbox, tree: &Value, context: &TemplateValue) -> Result<Value, String> {
     Ok(match tree {
         Value::String(text) if is_expression(text) => {
             let inner = text.trim().trim_start_matches("{{").trim_end_matches("}}");
@@ -211,14 +198,14 @@ fn fill(sandbox: &Sandbox, tree: &Value, context: &Filled) -> Result<Value, Stri
     })
 }
 
-/// `[{{ state }}] {{ title }}` is a line for people, and `{{ title }}` opens no object.
-fn is_meant_as_json(text: &str) -> bool {
+/// Distinguishes JSON from text such as `[{{ state }}] {{ title }}` or `{{ title }}`.
+fn looks_like_json(text: &str) -> bool {
     let is_template = ["{{", "{%", "{#"].iter().any(|open| text.starts_with(open));
     let is_object = text.starts_with('{') && !is_template;
     is_object || text.starts_with('[') && text.ends_with(']')
 }
 
-/// Whether a text is nothing but one expression.
+/// Whether `text` is exactly one expression.
 fn is_expression(text: &str) -> bool {
     let text = text.trim();
     let inner = text
@@ -232,32 +219,35 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    const NASTY: &str = "a \"quote\", a \\ and\na line";
+    const SPECIAL: &str = "a \"quote\", a \\ and\na line";
 
     fn rendered(template: &Template) -> Result<Value, String> {
-        let context = json!({ "title": NASTY, "count": 3, "items": [{ "name": "web" }] });
+        let context = json!({ "title": SPECIAL, "count": 3, "items": [{ "name": "web" }] });
         let (_, body) = template.render(&context)?;
         Ok(serde_json::from_slice(&body).expect("a body is JSON"))
     }
 
     #[test]
-    fn pain_3_a_quote_in_an_error_text_breaks_no_body() {
-        let filled = json!({ "text": NASTY, "n": 3, "in": [format!("3: {NASTY}!")] });
+    fn quotes_in_values_do_not_break_json() {
+        let filled = json!({ "text": SPECIAL, "n": 3, "in": [format!("3: {SPECIAL}!")] });
         let tree = json!({ "text": "{{ title }}", "n": "{{ count }}", "in": ["{{ count }}: {{ title }}!"] });
         assert_eq!(rendered(&Template::Tree(tree.clone())), Ok(filled.clone()));
-        // As people copy it from a manual: JSON as one text, with quotes around the values.
-        assert_eq!(rendered(&Template::of_text(&tree.to_string())), Ok(filled));
-        let bare = Template::of_text(
+        // JSON as one string, with quotes around the expressions.
+        assert_eq!(
+            rendered(&Template::from_text(&tree.to_string())),
+            Ok(filled)
+        );
+        let bare = Template::from_text(
             r#"{"text": {{ title }}, "names": [{% for i in items %}{{ i.name }}{% endfor %}]}"#,
         );
         assert_eq!(
             rendered(&bare),
-            Ok(json!({ "text": NASTY, "names": ["web"] }))
+            Ok(json!({ "text": SPECIAL, "names": ["web"] }))
         );
     }
 
     #[test]
-    fn a_mistake_in_a_template_is_an_error_and_no_empty_text() {
+    fn invalid_templates_are_errors() {
         for text in [
             "{{ titel }}",
             "a {{ titel }}",
@@ -267,12 +257,12 @@ mod tests {
             let tree = Template::Tree(json!({ "text": text }));
             assert!(rendered(&tree).is_err(), "{text}");
         }
-        let broken = Template::of_text(r#"{"text": {{ title }} "#);
+        let broken = Template::from_text(r#"{"text": {{ title }} "#);
         assert!(rendered(&broken).unwrap_err().contains("not JSON"));
     }
 
     #[test]
-    fn a_label_that_a_target_lacks_is_empty() {
+    fn a_missing_label_is_empty() {
         let context = json!({ "items": [{ "name": "web", "labels": { "team": "pay" } }] });
         let tree = json!({
             "team": "{{ items[0].labels.team }}",
@@ -294,7 +284,7 @@ mod tests {
     fn plain_text_stays_plain() {
         let filled = |text| {
             let context = json!({ "title": "x \"y\"", "count": 1 });
-            let (kind, body) = Template::of_text(text).render(&context).unwrap();
+            let (kind, body) = Template::from_text(text).render(&context).unwrap();
             assert_eq!(kind, "text/plain; charset=utf-8");
             String::from_utf8(body).unwrap()
         };

@@ -1,4 +1,4 @@
-//! Messages to a server of the test's own: what it is sent, and what its answers mean.
+//! Tests against local servers: the requests that sinks send and how responses are classified.
 
 mod services;
 mod templates;
@@ -18,19 +18,20 @@ use net::http_client::HttpClient;
 use serde_json::{Value, json};
 
 use crate::layout::text;
-use crate::samples::{of_every_state, sample};
-use crate::words::{cause, span, state, title};
+use crate::samples::{of_every_state, test_message};
+use crate::template::Template;
+use crate::wording::{cause, format_duration, state, title};
 use crate::*;
 
-/// What was sent: the first line, the headers in lower case, and the body.
+/// The received requests: request line, headers in lower case, and body.
 type Seen = Arc<Mutex<Vec<(String, String, String)>>>;
 
-/// A server that answers every request with this, and remembers what it was sent.
-fn server(answer: &str) -> (SocketAddr, Seen) {
-    let answer = answer.to_owned();
+/// Starts a server that records each request and returns `response`.
+fn server(response: &str) -> (SocketAddr, Seen) {
+    let response = response.to_owned();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, seen) = (listener.local_addr().unwrap(), Seen::default());
-    let noted = Arc::clone(&seen);
+    let recorded = Arc::clone(&seen);
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = BufReader::new(stream.unwrap());
@@ -55,14 +56,14 @@ fn server(answer: &str) -> (SocketAddr, Seen) {
                 headers,
                 String::from_utf8(body).unwrap(),
             );
-            noted.lock().unwrap().push(seen);
-            stream.get_mut().write_all(answer.as_bytes()).unwrap();
+            recorded.lock().unwrap().push(seen);
+            stream.get_mut().write_all(response.as_bytes()).unwrap();
         }
     });
     (address, seen)
 }
 
-const FINE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
 
 fn origin() -> Origin {
     Origin {
@@ -72,51 +73,43 @@ fn origin() -> Origin {
     }
 }
 
-/// The sinks and windows of a config file.
-fn parse(yaml: &str) -> Result<Alerting, Vec<ConfigError>> {
+/// Parses one entry of `alerts`, given without its name.
+fn parse(keys: &str) -> Result<SinkConfig, Vec<ConfigError>> {
+    parse_list(&format!("[{{ name: s, {keys} }}]"))
+}
+
+fn parse_list(yaml: &str) -> Result<SinkConfig, Vec<ConfigError>> {
     let mut decoder = Decoder::new(&|_| None);
     let mut reader = Reader::open(yaml).ok().flatten().unwrap();
     let node = reader.node(&mut decoder.errors).ok().unwrap();
-    let mut fields = decoder.fields("the file", node).unwrap();
-    let mut alerting = Alerting::default();
-    if let Some(node) = fields.take("alerts") {
-        alerting.sinks = config::sinks(&mut decoder, node);
-    }
-    if let Some(node) = fields.take("maintenance") {
-        alerting.windows = config::windows(&mut decoder, node);
-    }
+    let mut sinks = config::sinks(&mut decoder, node);
     match decoder.errors.count() {
-        0 => Ok(alerting),
+        0 => Ok(sinks.remove(0)),
         _ => Err(decoder.errors.into_sorted("c")),
     }
 }
 
-fn ways(yaml: &str) -> Vec<Way> {
-    parse(yaml).unwrap().sinks
-}
-
-fn deliver(way: &Way, message: &Message) -> Answer {
-    deliver_to(&way.channel, message)
-}
-
-pub(crate) fn deliver_to(channel: &Channel, message: &Message) -> Answer {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap();
+/// Sends `message` to the sink that `keys` configure.
+pub(crate) fn deliver(keys: &str, message: &Message) -> Answer {
     // Loading the system's certificates is slow.
-    static POSTMAN: LazyLock<Arc<HttpClient>> = LazyLock::new(|| Arc::new(HttpClient::new()));
-    runtime.block_on(channel.deliver(message, &origin(), &POSTMAN))
+    static CLIENT: LazyLock<Arc<HttpClient>> = LazyLock::new(|| Arc::new(HttpClient::new()));
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build().unwrap();
+    let channel = parse(keys).unwrap().channel;
+    runtime.block_on(channel.deliver(message, &origin(), &CLIENT))
+}
+
+pub(crate) fn send(keys: &str) -> Answer {
+    deliver(keys, &test_message("s", Wall(60_000)))
 }
 
 #[test]
 fn an_alert_has_the_same_labels_from_every_node_and_ends_in_the_future() {
-    let (address, seen) = server(FINE);
-    let way = &ways(&format!(
-        "alerts: [{{ name: am, alertmanager: 'http://{address}' }}]"
-    ))[0];
-    assert_eq!(way.sink.repeat, Some(Duration::from_mins(1)));
-    deliver(way, &sample("am", Wall(60_000)));
+    let (address, seen) = server(OK);
+    let keys = format!("alertmanager: 'http://{address}'");
+    let repeat = parse(&keys).unwrap().sink.repeat;
+    assert_eq!(repeat, Some(Duration::from_mins(1)));
+    send(&keys);
     let (first, _, body) = seen.lock().unwrap().remove(0);
     assert_eq!(first, "POST /api/v2/alerts HTTP/1.1");
     let alert = &serde_json::from_str::<Value>(&body).unwrap()[0];
@@ -127,79 +120,55 @@ fn an_alert_has_the_same_labels_from_every_node_and_ends_in_the_future() {
 }
 
 #[test]
-fn who_hangs_closes_or_is_not_there_is_told_apart() {
-    let way = |address: SocketAddr| {
-        ways(&format!(
-            "alerts: [{{ name: s, webhook: 'http://{address}/' }}]"
-        ))
-        .remove(0)
-    };
-    let gone = TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap();
-    assert!(matches!(
-        deliver(&way(gone), &sample("s", Wall(60_000))),
-        Answer::Refused(_)
-    ));
-    let (closes, _) = server("");
-    assert!(matches!(
-        deliver(&way(closes), &sample("s", Wall(60_000))),
-        Answer::Lost(_)
-    ));
-    let (busy, _) = server("HTTP/1.1 429 Slow\r\nretry-after: 5\r\ncontent-length: 0\r\n\r\n");
-    let answer = deliver(&way(busy), &sample("s", Wall(60_000)));
+fn refused_closed_and_throttled_requests_are_distinguished() {
+    let send = |address: SocketAddr| send(&format!("webhook: 'http://{address}/'"));
+    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr();
+    assert!(matches!(send(closed.unwrap()), Answer::Refused(_)));
+    assert!(matches!(send(server("").0), Answer::Lost(_)));
+    let answer = send(server("HTTP/1.1 429 Slow\r\nretry-after: 5\r\ncontent-length: 0\r\n\r\n").0);
     assert!(matches!(answer, Answer::Later(wait, _) if wait == Duration::from_secs(5)));
 }
 
 #[test]
-fn a_program_gets_the_message_and_its_end_is_the_answer() {
+fn a_program_receives_the_message_and_its_exit_status_is_the_result() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("message.json");
     let script = format!("cat > {}; test \"$ROUNDSMAN_STATE\" = down", file.display());
-    let yaml = format!("alerts: [{{ name: s, exec: [sh, -c, '{script}'] }}]");
-    assert_eq!(
-        deliver(&ways(&yaml)[0], &sample("s", Wall(60_000))),
-        Answer::Heard
-    );
+    assert_eq!(send(&format!("exec: [sh, -c, '{script}']")), Answer::Heard);
     let message: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
     assert_eq!(message["items"][0]["name"], "roundsman test");
-    let fails = &ways("alerts: [{ name: s, exec: ['false'] }]")[0];
-    assert!(matches!(
-        deliver(fails, &sample("s", Wall(60_000))),
-        Answer::Lost(_)
-    ));
-    let hangs = &ways("alerts: [{ name: s, timeout: 100ms, exec: [sleep, '60'] }]")[0];
-    assert!(matches!(
-        deliver(hangs, &sample("s", Wall(60_000))),
-        Answer::Lost(_)
-    ));
-}
-
-#[test]
-fn pain_4_a_mistake_in_a_template_is_found_when_the_file_is_read() {
-    let yaml =
-        "alerts:\n  - name: s\n    webhook: { url: 'http://x/', body: { a: '{{ titel }}' } }\n";
-    let faults = parse(yaml).unwrap_err();
-    assert!(faults[0].message.contains("template"), "{faults:?}");
-    for wrong in [
-        "{ name: s }",
-        "{ name: s, slack: 'http://x/', discord: 'http://x/' }",
-        "{ name: s, slack: 'ftp://x/' }",
-        "{ name: s, gotify: { url: 'http://x/' } }",
-        "{ name: s, webhook: 'http://x/', states: [sideways] }",
-        "{ webhook: 'http://x/' }",
-        "{ name: s, alertmanager: [] }",
-        "{ name: s, ntfy: { topic: 'a b' } }",
-        "{ name: s, webhook: { url: 'http://x/', headers: { 'a b': c } } }",
-    ] {
-        let yaml = format!("alerts: [{wrong}]");
-        assert!(parse(&yaml).is_err(), "{wrong}");
+    for keys in ["exec: ['false']", "timeout: 100ms, exec: [sleep, '60']"] {
+        assert!(matches!(send(keys), Answer::Lost(_)), "{keys}");
     }
 }
 
 #[test]
-fn pain_10_each_recovery_says_after_how_long() {
+fn invalid_sinks_and_templates_are_config_errors() {
+    assert!(parse_list("[{ webhook: 'http://x/' }]").is_err());
+    for (keys, expected) in [
+        ("webhook: { url: 'h://x' }", "starts with http://"),
+        ("webhook: { url: 'http://x/', body: '{{ x }}' }", "template"),
+        ("after: 0s", "exactly one of"),
+        ("slack: 'http://x/', discord: 'http://x/'", "exactly one of"),
+        ("slack: 'ftp://x/'", "starts with http://"),
+        ("gotify: { url: 'http://x/' }", "'token'"),
+        ("webhook: 'http://x/', states: [sideways]", "sideways"),
+        ("alertmanager: []", "empty list"),
+        ("ntfy: { topic: 'a b' }", "'topic'"),
+        ("ntfy: { topic: a, headers: { 'a b': c } }", "header name"),
+        ("ntfy: { topic: a, headers: { a: \"b\\rc\" } }", "control"),
+        ("ntfy: { topic: a, every: 1m }", "every"),
+        ("telegram: 'http://x/'", "'chat'"),
+        ("exec: 'true', tls: { verify: false }", "not support"),
+        ("proxy: 'http://x/', mail: { server: x }", "not support"),
+    ] {
+        let errors = format!("{:?}", parse(keys).unwrap_err());
+        assert!(errors.contains(expected), "{keys}: {errors}");
+    }
+}
+
+#[test]
+fn a_recovery_states_the_duration() {
     let ended = |end| {
         let all = of_every_state("s");
         let is_it = |m: &&Message| m.items[0].ended.is_some_and(|(_, how)| how == end);
@@ -213,21 +182,21 @@ fn pain_10_each_recovery_says_after_how_long() {
         title(&ended(End::Gone), Wall(0)),
         "web was deleted and is no longer monitored"
     );
-    assert_eq!(span(Duration::from_secs(90_061)), "1d 1h");
-    assert_eq!(span(Duration::from_secs(3_605)), "1h");
+    assert_eq!(format_duration(Duration::from_secs(90_061)), "1d 1h");
+    assert_eq!(format_duration(Duration::from_secs(3_605)), "1h");
 }
 
 #[test]
-fn pain_11_a_reminder_is_no_new_outage() {
-    let mut message = sample("s", Wall(60_000));
+fn a_reminder_differs_from_a_new_outage() {
+    let mut message = test_message("s", Wall(60_000));
     message.items[0].times = 3;
     let title = title(&message.items, Wall(60_000 + 7_200_000));
-    assert_eq!(title, "roundsman test is still down, for 2h (reminder 3)");
+    assert_eq!(title, "roundsman test is still down after 2h (reminder 3)");
 }
 
 #[test]
-fn pain_9_what_many_have_in_common_is_named_and_not_all_of_them() {
-    let mut message = sample("s", Wall(60_000));
+fn a_large_group_names_the_common_cause_and_lists_only_some_targets() {
+    let mut message = test_message("s", Wall(60_000));
     let mut item = message.items.remove(0);
     let subject = Arc::make_mut(&mut item.subject);
     subject.address = "http://10.0.0.9:80/healthz".into();
@@ -243,7 +212,7 @@ fn pain_9_what_many_have_in_common_is_named_and_not_all_of_them() {
         Some("All are on 10.0.0.9.")
     );
     assert!(title(&message.items, Wall(0)).starts_with("40 targets are down: t0, t1, "));
-    // Both sides of a cut have told of it.
+    // Both sides of a partition have reported this target.
     message.items.push(named(7));
     assert!(title(&message.items, Wall(0)).starts_with("40 targets are down: t0, t1, "));
     let text = text(&message.items, origin().now);
@@ -255,7 +224,7 @@ fn pain_9_what_many_have_in_common_is_named_and_not_all_of_them() {
 }
 
 #[test]
-fn who_flaps_and_is_down_is_told_of_as_down_with_the_reason() {
+fn a_flapping_target_that_is_down_is_reported_as_down_with_the_reason() {
     let all = of_every_state("s");
     let flaps = |m: &&Message| m.items[0].kind == Kind::Flapping;
     let mut message = all.iter().find(flaps).cloned().unwrap();
@@ -264,48 +233,52 @@ fn who_flaps_and_is_down_is_told_of_as_down_with_the_reason() {
     message.items[0].subject = Arc::new(Subject::example("web", State::Down, "refused"));
     assert_eq!(state(&message.items[0]), "down");
     let text = text(&message.items, origin().now);
-    assert!(text.contains("flapping, and down now: refused"), "{text}");
+    assert!(
+        text.contains("flapping and is currently down: refused"),
+        "{text}"
+    );
 }
 
-/// Passes connections on, as a proxy does that is asked for a tunnel, and notes what it was asked.
-fn tunnels() -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
+/// Starts a CONNECT proxy that records its requests.
+fn connect_proxy() -> (SocketAddr, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (address, asked) = (listener.local_addr().unwrap(), Arc::default());
-    let noted: Arc<Mutex<Vec<String>>> = Arc::clone(&asked);
+    let (address, requests) = (listener.local_addr().unwrap(), Arc::default());
+    let recorded: Arc<Mutex<Vec<String>>> = Arc::clone(&requests);
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let mut near = stream.unwrap();
+            let mut client = stream.unwrap();
             let mut head = Vec::new();
             while !head.ends_with(b"\r\n\r\n") {
                 let mut byte = [0];
-                near.read_exact(&mut byte).unwrap();
+                client.read_exact(&mut byte).unwrap();
                 head.extend(byte);
             }
             let head = String::from_utf8(head).unwrap();
-            let place = head.split(' ').nth(1).unwrap().to_owned();
-            noted.lock().unwrap().push(head);
-            let mut far = TcpStream::connect(place).unwrap();
-            near.write_all(b"HTTP/1.1 200 go\r\n\r\n").unwrap();
-            let (mut back, mut home) = (far.try_clone().unwrap(), near.try_clone().unwrap());
-            std::thread::spawn(move || std::io::copy(&mut near, &mut far));
-            std::thread::spawn(move || std::io::copy(&mut back, &mut home));
+            let authority = head.split(' ').nth(1).unwrap().to_owned();
+            recorded.lock().unwrap().push(head);
+            let mut upstream = TcpStream::connect(authority).unwrap();
+            client.write_all(b"HTTP/1.1 200 go\r\n\r\n").unwrap();
+            let (mut from_upstream, mut to_client) =
+                (upstream.try_clone().unwrap(), client.try_clone().unwrap());
+            std::thread::spawn(move || std::io::copy(&mut client, &mut upstream));
+            std::thread::spawn(move || std::io::copy(&mut from_upstream, &mut to_client));
         }
     });
-    (address, asked)
+    (address, requests)
 }
 
-/// A server that speaks TLS with a certificate of its own, and the file that holds it.
-fn secured() -> (SocketAddr, tempfile::NamedTempFile) {
-    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+/// Starts a TLS server with a self-signed certificate, and returns the certificate's file.
+fn tls_server() -> (SocketAddr, tempfile::NamedTempFile) {
+    let certified = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(file.path(), made.cert.pem()).unwrap();
-    let key = rustls::pki_types::PrivateKeyDer::try_from(made.signing_key.serialize_der());
+    std::fs::write(file.path(), certified.cert.pem()).unwrap();
+    let key = rustls::pki_types::PrivateKeyDer::try_from(certified.signing_key.serialize_der());
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], key.unwrap());
+        .with_single_cert(vec![certified.cert.der().clone()], key.unwrap());
     let config = Arc::new(config.unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
@@ -313,9 +286,9 @@ fn secured() -> (SocketAddr, tempfile::NamedTempFile) {
         for stream in listener.incoming() {
             let connection = rustls::ServerConnection::new(Arc::clone(&config)).unwrap();
             let mut stream = rustls::StreamOwned::new(connection, stream.unwrap());
-            // Who does not trust it hangs up.
+            // A client that does not trust the certificate disconnects.
             if stream.read(&mut [0; 4_096]).is_ok() {
-                let _ = stream.write_all(FINE.as_bytes());
+                let _ = stream.write_all(OK.as_bytes());
             }
         }
     });
@@ -323,20 +296,17 @@ fn secured() -> (SocketAddr, tempfile::NamedTempFile) {
 }
 
 #[test]
-fn a_sink_of_a_private_authority_is_reached_through_a_proxy() {
-    let (address, file) = secured();
-    let (proxy, asked) = tunnels();
-    let sent = |more: &str| {
-        let yaml = format!("alerts: [{{ name: s, webhook: 'https://{address}/x'{more} }}]");
-        deliver(&ways(&yaml)[0], &sample("s", Wall(60_000)))
-    };
+fn a_sink_with_a_private_ca_is_reached_through_a_proxy() {
+    let (address, file) = tls_server();
+    let (proxy, requests) = connect_proxy();
+    let sent = |more: &str| send(&format!("webhook: 'https://{address}/x'{more}"));
     assert!(matches!(sent(""), Answer::Refused(why) if why.starts_with("TLS")));
     let tls = format!(", tls: {{ ca_file: '{}' }}", file.path().display());
     assert_eq!(sent(&tls), Answer::Heard);
-    assert!(asked.lock().unwrap().is_empty());
+    assert!(requests.lock().unwrap().is_empty());
     let both = format!("{tls}, proxy: 'http://ops:secret@{proxy}'");
     assert_eq!(sent(&both), Answer::Heard);
-    let head = asked.lock().unwrap().remove(0).to_lowercase();
+    let head = requests.lock().unwrap().remove(0).to_lowercase();
     assert!(head.starts_with(&format!("connect {address} ")), "{head}");
     assert!(
         head.contains("proxy-authorization: basic b3bzonnly3jlda=="),
@@ -345,23 +315,19 @@ fn a_sink_of_a_private_authority_is_reached_through_a_proxy() {
 }
 
 #[test]
-fn a_proxy_is_told_the_whole_url_of_a_plain_sink_and_its_refusal_is_told() {
-    let (address, seen) = server(FINE);
-    let yaml =
-        |url: &str| format!("alerts: [{{ name: s, webhook: '{url}', proxy: 'http://{address}' }}]");
-    let plain = ways(&yaml("http://hooks.example:81/x?y=1")).remove(0);
-    assert_eq!(deliver(&plain, &sample("s", Wall(60_000))), Answer::Heard);
+fn a_proxy_receives_the_absolute_url_and_its_refusal_is_reported() {
+    let (address, seen) = server(OK);
+    let keys = format!("webhook: 'http://hooks.example:81/x?y=1', proxy: 'http://{address}'");
+    assert_eq!(send(&keys), Answer::Heard);
     let (first, headers, _) = seen.lock().unwrap().remove(0);
     assert_eq!(first, "POST http://hooks.example:81/x?y=1 HTTP/1.1");
     assert!(headers.contains("host: hooks.example:81"), "{headers}");
 
     let (address, _) = server("HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n");
-    let yaml = format!(
-        "alerts: [{{ name: s, slack: 'https://hooks.example/x', proxy: 'http://{address}' }}]"
-    );
-    let answer = deliver(&ways(&yaml)[0], &sample("s", Wall(60_000)));
+    let keys = format!("slack: 'https://hooks.example/x', proxy: 'http://{address}'");
+    let answer = send(&keys);
     let Answer::Refused(why) = answer else {
         panic!("{answer:?}");
     };
-    assert!(why.contains("opens no way to hooks.example:443"), "{why}");
+    assert!(why.contains("hooks.example:443"), "{why}");
 }

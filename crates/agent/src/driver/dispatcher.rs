@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use base::{Duration, Wall};
 use health::alerting::{Answer, Message};
 use net::http_client::HttpClient;
-use notify::{Alerting, Origin, over, sample};
+use notify::{Alerting, Origin, recovery_of, test_message};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -83,8 +83,8 @@ impl Dispatcher {
             let _ = reply.send(None);
             return;
         };
-        let test = sample(sink, now);
-        let over = way.channel.keeps_open().then(|| over(&test));
+        let test = test_message(sink, now);
+        let over = way.channel.keeps_open().then(|| recovery_of(&test));
         let parcels = self.parcels.clone();
         let done = move |answer| {
             if let Some(over) = over.filter(|_| matches!(answer, Answer::Heard | Answer::Lost(_))) {
@@ -244,7 +244,7 @@ impl Office {
                         retry_after: Duration::MAX,
                     },
                 );
-                let message = sample(&way.sink.name, self.handle.clock.wall());
+                let message = test_message(&way.sink.name, self.handle.clock.wall());
                 self.deliver(message, Box::new(|answer| drop(reply.send(answer))));
             }
         }

@@ -91,7 +91,7 @@ impl Boot {
         let node = Node::new(health::Config {
             in_flight_max: limits.in_flight,
             calendar: health::Calendar(config_reader::cron::runs_around),
-            patterns: health::alerting::Patterns(notify::fits),
+            patterns: health::alerting::Patterns(notify::pattern_matches),
             fresh_origin: Origin(entropy(handle.clock)),
             cluster: self.seat(listen),
             probes: probes::PROBE_KINDS,

@@ -40,7 +40,10 @@ impl Budget {
 
     pub(crate) fn charge(&self, cost: usize) -> Result<(), Error> {
         let left = self.0.load(Relaxed).checked_sub(cost).ok_or_else(|| {
-            exceeded("it needs too much work (limit: 32 MiB of data processed, plus 16 KiB per item); use fewer loops or smaller values")
+            exceeded(
+                "the template is too expensive (limit: 32 MiB of data processed, plus 16 KiB \
+                 per item); use fewer loops or smaller values",
+            )
         })?;
         self.0.store(left, Relaxed);
         Ok(())

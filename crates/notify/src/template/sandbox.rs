@@ -89,7 +89,7 @@ impl Sandbox {
     /// Bounds the compiler's work, and returns the source to compile.
     fn prepare(&self, source: &str, is_expression: bool) -> Result<String, Error> {
         if source.len() > SOURCE_MAX {
-            return Err(exceeded("it is longer than 256 KiB"));
+            return Err(exceeded("the template is longer than 256 KiB"));
         }
         self.budget.charge(source.len() * 32)?;
         let (mut prepared, mut copied) = (String::new(), 0);
@@ -121,7 +121,8 @@ impl Sandbox {
             tokens += 1;
             if tokens.max(branches) > CHAIN_MAX {
                 return Err(exceeded(
-                    "it has more than 1,000 tokens in one tag, or more than 1,000 'elif' branches",
+                    "the template has more than 1,000 tokens in one tag, or more than \
+                         1,000 'elif' branches",
                 ));
             }
         }

@@ -23,34 +23,28 @@ fn service(kind: &str) -> (&str, &str) {
     *SERVICES.iter().find(|(name, _)| *name == kind).unwrap()
 }
 
-fn sink((kind, more): (&str, &str), url: &str) -> Way {
-    ways(&format!(
-        "alerts: [{{ name: s, {kind}: {{ url: '{url}'{more} }} }}]"
-    ))
-    .remove(0)
+fn sink((kind, more): (&str, &str), url: &str) -> String {
+    format!("{kind}: {{ url: '{url}'{more} }}")
 }
 
 /// A server with one response. `head` is the status and any headers.
 fn responding(head: &str, body: &str) -> SocketAddr {
-    server(&format!(
-        "HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    ))
-    .0
+    let (head, length) = (format!("HTTP/1.1 {head}"), body.len());
+    server(&format!("{head}\r\ncontent-length: {length}\r\n\r\n{body}")).0
 }
 
 /// The body that a service receives.
 pub(crate) fn sent(service: (&str, &str), message: &Message) -> Value {
-    let (address, seen) = server(FINE);
-    let way = sink(service, &format!("http://{address}/"));
-    assert_eq!(deliver(&way, message), Answer::Heard, "{service:?}");
+    let (address, seen) = server(OK);
+    let config = sink(service, &format!("http://{address}/"));
+    assert_eq!(deliver(&config, message), Answer::Heard, "{service:?}");
     let (_, _, body) = seen.lock().unwrap().remove(0);
     serde_json::from_str(&body).unwrap()
 }
 
 /// A message about failed jobs with this output.
 pub(crate) fn jobs(count: usize, name: &str, output: &str) -> Message {
-    let mut message = sample("s", Wall(60_000));
+    let mut message = test_message("s", Wall(60_000));
     message.items = vec![message.items[0].clone(); count];
     for (n, item) in message.items.iter_mut().enumerate() {
         let subject = Arc::make_mut(&mut item.subject);
@@ -196,11 +190,8 @@ fn responses_are_classified_by_each_services_rules() {
         ("telegram", "200", throttled, "Later(12s"),
         ("pagerduty", "400", "Invalid routing key", "Refused"),
     ] {
-        let way = sink(
-            service(kind),
-            &format!("http://{}/", responding(head, body)),
-        );
-        let answer = format!("{:?}", deliver(&way, &sample("s", Wall(0))));
+        let url = format!("http://{}/", responding(head, body));
+        let answer = format!("{:?}", send(&sink(service(kind), &url)));
         assert!(
             answer.starts_with(expected),
             "{kind} {head} {body}: {answer}"
@@ -209,12 +200,43 @@ fn responses_are_classified_by_each_services_rules() {
 }
 
 #[test]
+fn each_sink_derives_its_request_from_its_keys() {
+    let (address, seen) = server(OK);
+    for (keys, line, part) in [
+        ("ntfy: 'URL/a/b'", "POST /a ", r#""topic":"b""#),
+        (
+            "ntfy: { url: URL, topic: b, token: t }",
+            "POST / ",
+            "bearer t",
+        ),
+        ("gotify: { url: URL, token: t }", "POST /message ", "key: t"),
+        (
+            "telegram: { url: URL, token: t, chat: c }",
+            "/bott/send",
+            "",
+        ),
+        ("discord: URL", "POST /?wait=true ", ""),
+        ("alive: URL", "GET / ", ""),
+        ("alive: { url: URL, method: POST }", "POST / ", ""),
+    ] {
+        send(&keys.replace("URL", &format!("http://{address}")));
+        let (first, headers, body) = seen.lock().unwrap().remove(0);
+        let has_part = (headers + &body).contains(part);
+        assert!(first.contains(line) && has_part, "{keys}: {first}");
+    }
+    assert_eq!(parse("pagerduty: k"), parse("pagerduty: { key: k }"));
+    let every = |keys| parse(keys).unwrap().every.unwrap().as_secs();
+    assert_eq!(every("alive: 'http://x/'"), 60);
+    assert_eq!(every("alive: { url: 'http://x/', every: 5s }"), 5);
+}
+
+#[test]
 fn one_alertmanager_is_enough_and_gets_valid_label_names() {
     let hangs = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (works, seen) = server(FINE);
+    let (works, seen) = server(OK);
     let deliver = |a, b| {
-        let yaml = format!("alerts: [{{ name: s, alertmanager: ['http://{a}', 'http://{b}'] }}]");
-        deliver(&ways(&yaml)[0], &jobs(1, "job", ""))
+        let keys = format!("alertmanager: ['http://{a}', 'http://{b}']");
+        deliver(&keys, &jobs(1, "job", ""))
     };
     assert_eq!(deliver(hangs.local_addr().unwrap(), works), Answer::Heard);
     assert!(seen.lock().unwrap()[0].2.contains(r#""k8s_io_app":"pay""#));
@@ -224,10 +246,10 @@ fn one_alertmanager_is_enough_and_gets_valid_label_names() {
 
 #[test]
 fn echoed_secrets_reach_no_error_and_no_debug_output() {
-    let check = |way: Way| {
-        let answer = deliver(&way, &sample("s", Wall(0)));
+    let check = |keys: String| {
+        let (answer, config) = (send(&keys), parse(&keys));
         assert_ne!(answer, Answer::Heard);
-        let shown = format!("{answer:?} {way:?}").to_lowercase();
+        let shown = format!("{answer:?} {config:?}").to_lowercase();
         assert!(!shown.contains(&SECRET[..6]), "{shown}");
     };
     let echo = format!(
@@ -252,51 +274,37 @@ fn echoed_secrets_reach_no_error_and_no_debug_output() {
             check(sink(*service, &format!("http://u:{SECRET}@{address}/")));
         }
     }
-    check(
-        ways(&format!(
-            "alerts: [{{ name: s, exec: 'echo {SECRET} >&2; false' }}]"
-        ))
-        .remove(0),
-    );
+    check(format!("exec: 'echo {SECRET} >&2; false'"));
 }
 
 #[test]
 fn a_program_starts_whatever_the_size_and_content_of_the_text() {
-    let way = &ways("alerts: [{ name: s, exec: ['true'] }]")[0];
-    assert_eq!(
-        deliver(way, &jobs(40, "job", &"a\0".repeat(5_000))),
-        Answer::Heard
-    );
+    let message = jobs(40, "job", &"a\0".repeat(5_000));
+    assert_eq!(deliver("exec: ['true']", &message), Answer::Heard);
 }
 
 #[test]
 fn sinks_that_see_a_key_get_one_key_per_message() {
     for service in SERVICES {
-        let is_keyed = sink(service, "http://127.0.0.1/").sink.is_keyed;
-        assert_eq!(
-            is_keyed,
-            ["webhook", "pagerduty"].contains(&service.0),
-            "{service:?}"
-        );
+        let config = parse(&sink(service, "http://127.0.0.1/")).unwrap();
+        let expected = ["webhook", "pagerduty"].contains(&service.0);
+        assert_eq!(config.sink.is_keyed, expected, "{service:?}");
     }
 }
 
 #[test]
 fn a_recovery_is_retried_for_the_alertmanager_that_missed_it() {
-    let (works, seen) = server(FINE);
+    let (works, seen) = server(OK);
     let deliver = |other, message: &Message| {
-        let urls = format!("['http://{other}', 'http://{works}']");
-        deliver(
-            &ways(&format!("alerts: [{{ name: s, alertmanager: {urls} }}]"))[0],
-            message,
-        )
+        let keys = format!("alertmanager: ['http://{other}', 'http://{works}']");
+        deliver(&keys, message)
     };
-    let mut recovery = over(&sample("s", Wall(0)));
+    let mut recovery = recovery_of(&test_message("s", Wall(0)));
     let Answer::Partial(reached, _) = deliver(responding("503", ""), &recovery) else {
         panic!("one instance missed the recovery")
     };
     recovery.reached = reached;
-    let (repaired, retried) = server(FINE);
+    let (repaired, retried) = server(OK);
     assert_eq!(deliver(repaired, &recovery), Answer::Heard);
     assert_eq!([seen, retried].map(|all| all.lock().unwrap().len()), [1, 1]);
 }

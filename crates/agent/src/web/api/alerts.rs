@@ -13,7 +13,7 @@ use health::OpenRow;
 use health::alerting::{Answer, Kind, Matcher, Quieting, Silence, Standing, Subject, Warning};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use notify::span;
+use notify::format_duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -113,7 +113,7 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
         match *warning {
             Warning::Certificate(ends, _) => {
                 let left = u64::try_from(ends.0 - now.0).unwrap_or(0);
-                let left = span(Duration::from_millis(left));
+                let left = format_duration(Duration::from_millis(left));
                 add(Kind::Certificate, format!("its certificate ends in {left}"));
             }
             Warning::Slow(since, took, most) => {

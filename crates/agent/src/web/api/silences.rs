@@ -200,7 +200,7 @@ pub(super) async fn put(
 /// How many targets there are now that it is for.
 fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
     let view = handle.view.load();
-    let patterns = Patterns(notify::fits);
+    let patterns = Patterns(notify::pattern_matches);
     let is_for = |row: &health::Row| {
         let target = row.open().definition;
         silence
@@ -263,7 +263,7 @@ fn silence(handle: &NodeHandle, posted: Posted) -> Result<Silence, Problem> {
     // One that only asks for what is missing would silence everything.
     let says_something = |m: &Matcher| {
         let fits_nothing = match m.is_regex {
-            true => notify::fits(&m.value, ""),
+            true => notify::pattern_matches(&m.value, ""),
             false => m.value.is_empty(),
         };
         fits_nothing != m.is_equal

@@ -1,9 +1,9 @@
 //! An HTTP endpoint of a sink, and what its responses mean for delivery.
 
-use std::fmt;
-
 use base::Duration;
+use config_reader::decode::{Decoder, Fields};
 use config_reader::secret::Secret;
+use config_reader::yaml::{Kind, Node};
 use health::alerting::Answer;
 use hyper::Method;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -11,48 +11,118 @@ use net::http_client::{HttpClient, HttpRequest, Proxy, Route};
 use serde_json::Value;
 use url::Url;
 
+use crate::kind::Parser;
 use crate::redact::Redactor;
 
 /// The longest delay that a rate limit can impose.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(15);
 
+// The statuses that errors in a response body are mapped to.
+pub(crate) const BAD_MESSAGE: u16 = 400;
+pub(crate) const BAD_SINK: u16 = 403;
+pub(crate) const THROTTLED: u16 = 429;
+pub(crate) const UNKNOWN: u16 = 502;
+
 /// A URL with its headers and route.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Hook {
+pub(crate) struct Endpoint {
     pub(crate) url: Url,
     pub(crate) headers: Vec<(String, Secret)>,
-    pub(crate) route: Route,
+    /// Values besides the URL and headers to redact from errors.
+    pub(crate) redacted: Vec<Secret>,
+    route: Route,
 }
 
-impl fmt::Debug for Hook {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Hook").finish_non_exhaustive()
+/// Reads an HTTP URL.
+pub(crate) fn url(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Url> {
+    let url = Url::parse(&decoder.expanded(key, node)?).ok();
+    let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
+    // The URL may be a secret, so the error omits it.
+    let message = || format!("'{key}' must be a URL that starts with http:// or https://");
+    decoder.value(node.at, url.ok_or_else(message))
+}
+
+/// The keys of an HTTP sink besides `url` and `headers`, and the endpoint that they may modify.
+pub(crate) struct Keys<'a, 'e, 'f> {
+    pub(crate) decoder: &'a mut Decoder<'e>,
+    pub(crate) fields: &'a mut Fields<'f>,
+    pub(crate) endpoint: &'a mut Endpoint,
+}
+
+impl Keys<'_, '_, '_> {
+    pub(crate) fn text(&mut self, key: &'static str) -> Option<String> {
+        self.fields.read(self.decoder, key, Decoder::expanded)
+    }
+
+    /// Reads a secret from either key, and redacts it from errors.
+    pub(crate) fn secret(&mut self, key: &'static str, file_key: &'static str) -> Option<Secret> {
+        let secret = config_reader::values::secret(self.decoder, self.fields, (key, file_key))?;
+        self.endpoint.redacted.push(secret.clone());
+        Some(secret)
     }
 }
 
-impl Hook {
-    /// A hook without headers, on the default route.
-    pub(crate) fn to(url: Url) -> Self {
+impl Endpoint {
+    pub(crate) fn new(url: Url, route: &Option<Route>) -> Self {
         Self {
             url,
             headers: Vec::new(),
-            route: Route::default(),
+            redacted: Vec::new(),
+            route: route.clone().unwrap_or_default(),
         }
     }
 
-    /// Fails if a header could never be sent.
-    pub(crate) fn check(&self) -> Result<(), String> {
-        for (name, value) in &self.headers {
-            if name.parse::<HeaderName>().is_err() {
-                return Err("a name in 'headers' is invalid; use letters, digits and '-'".into());
-            }
-            if HeaderValue::from_str(value.expose()).is_err() {
-                return Err(format!(
-                    "the value of header '{name}' contains a line break or another control character"
-                ));
-            }
+    /// Reads a URL, or a mapping with `url`, `headers` and the keys that `rest` reads. After a plain
+    /// URL, `rest` receives no keys. Its error completes the sentence "'KIND' needs …".
+    pub(crate) fn parse<T>(
+        parser: &mut Parser<'_, '_>,
+        mut node: Node<'_>,
+        mut default_url: Option<Url>,
+        rest: impl FnOnce(&mut Keys<'_, '_, '_>) -> Result<T, &'static str>,
+    ) -> Option<(Self, T)> {
+        let (decoder, kind) = (&mut *parser.decoder, parser.kind);
+        if matches!(node.kind, Kind::Scalar { .. }) {
+            default_url = Some(url(decoder, kind, &node)?);
+            node.kind = Kind::Map(Vec::new());
         }
-        Ok(())
+        let mut fields = decoder.fields("the sink's settings", node)?;
+        let headers = fields.take("headers");
+        let url = fields.read(decoder, "url", url).or(default_url);
+        let parsed = url.ok_or("a 'url'").and_then(|url| {
+            let mut endpoint = Self::new(url, &parser.route);
+            let headers = headers.and_then(|node| decoder.pairs("'headers'", node));
+            for (key, value) in headers.unwrap_or_default() {
+                let value = Secret::new(&decoder.expanded(&key.text, &value).unwrap_or_default());
+                endpoint.headers.push((key.text.into_owned(), value));
+            }
+            let rest = rest(&mut Keys {
+                decoder,
+                fields: &mut fields,
+                endpoint: &mut endpoint,
+            })?;
+            Ok((endpoint, rest))
+        });
+        fields.finish(decoder, &[]);
+        let parsed = parsed.map_err(|missing| format!("'{kind}' needs {missing}"));
+        let (endpoint, rest) = decoder.value(parser.at, parsed)?;
+        decoder.value(parser.at, endpoint.check_headers())?;
+        Some((endpoint, rest))
+    }
+
+    fn check_headers(&self) -> Result<(), String> {
+        self.headers.iter().try_for_each(|(name, value)| {
+            let invalid = "invalid header name in 'headers'; use letters, digits and '-'";
+            name.parse::<HeaderName>().map_err(|_| invalid)?;
+            let error = |_| format!("header '{name}' contains a line break or control character");
+            HeaderValue::from_str(value.expose())
+                .map(drop)
+                .map_err(error)
+        })
+    }
+
+    pub(crate) fn append_path(&mut self, suffix: &str) {
+        let path = format!("{}{suffix}", self.url.path().trim_end_matches('/'));
+        self.url.set_path(&path);
     }
 
     pub(crate) fn post(&self, kind: &'static str, body: Vec<u8>) -> HttpRequest {
@@ -75,7 +145,8 @@ impl Hook {
     pub(crate) fn secrets(&self) -> Redactor {
         let mut secrets = Redactor::default();
         secrets.add_url(&self.url);
-        for (_, value) in &self.headers {
+        let headers = self.headers.iter().map(|(_, value)| value);
+        for value in headers.chain(&self.redacted) {
             secrets.add(value.expose());
         }
         if let Proxy::At(proxy) = &self.route.proxy
@@ -96,15 +167,15 @@ pub(crate) struct Response {
     headers: HeaderMap,
 }
 
-/// Sends a request. `meaning` returns the status that a response stands for, if it differs from
-/// the status line.
+/// Sends a request. `classify` returns the effective status of a response, if it differs from the
+/// status line.
 pub(crate) async fn send(
-    postman: &HttpClient,
-    post: &HttpRequest,
+    client: &HttpClient,
+    request: &HttpRequest,
     secrets: &Redactor,
-    meaning: impl FnOnce(&Response) -> Option<u16>,
+    classify: impl FnOnce(&Response) -> Option<u16>,
 ) -> Answer {
-    let (head, body) = match postman.send(post).await {
+    let (head, body) = match client.send(request).await {
         Ok(response) => response,
         Err(answer) => return answer,
     };
@@ -115,7 +186,7 @@ pub(crate) async fn send(
         headers: head.headers,
     };
     let why = || response.describe(secrets).into();
-    match meaning(&response).unwrap_or(response.status) {
+    match classify(&response).unwrap_or(response.status) {
         200..=299 => Answer::Heard,
         429 => Answer::Later(response.retry_after(), why()),
         503 if response.headers.contains_key(header::RETRY_AFTER) => {
@@ -157,7 +228,7 @@ impl Response {
         }
     }
 
-    /// The delay that the headers or the body (Telegram, Discord) ask for.
+    /// The delay that the headers or the body (Telegram, Discord) specify.
     fn retry_after(&self) -> Duration {
         let seconds = |name| self.header(name)?.trim().parse::<f64>().ok();
         let date = |name| httpdate::parse_http_date(self.header(name)?).ok();

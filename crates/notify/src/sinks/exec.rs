@@ -1,41 +1,64 @@
 //! Runs a program with the message on its standard input, as JSON.
 
-use std::fmt;
 use std::path::Path;
 use std::process::Stdio;
 
 use base::Duration;
+use config_reader::yaml::{Kind, Node};
 use health::alerting::Answer;
 use rustix::process::{Pid, Signal, kill_process_group};
-use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use crate::kind::{Delivery, Parser, SinkKind};
 use crate::redact::Redactor;
+use crate::wording::context;
 
 /// How many bytes of standard error are kept.
 const STDERR_MAX: u64 = 4 << 10;
 /// How long to wait for standard error to close: a background process may hold it open.
 const STDERR_WAIT: Duration = Duration::from_millis(500);
 
-/// A program with its arguments.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Program {
-    pub(crate) command: Vec<String>,
+pub(crate) struct Exec {
+    command: Vec<String>,
     /// The program and its children are killed after this.
-    pub(crate) timeout: Duration,
+    timeout: Duration,
 }
 
-impl fmt::Debug for Program {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Program").finish_non_exhaustive()
+impl SinkKind for Exec {
+    const NAME: &'static str = "exec";
+
+    fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
+        let (decoder, at) = (&mut *parser.decoder, node.at);
+        if parser.route.is_some() {
+            decoder.error(parser.at, "'exec' does not support 'proxy' or 'tls'");
+        }
+        let node = match node.kind {
+            Kind::Map(_) => {
+                let mut fields = decoder.fields("'exec'", node)?;
+                let command = fields.take("command");
+                fields.finish(decoder, &[]);
+                command
+            }
+            _ => Some(node),
+        };
+        let items = node.and_then(|node| decoder.one_or_more("exec", node));
+        let items = items.into_iter().flatten();
+        let command = Vec::from_iter(items.filter_map(|item| decoder.expanded("exec", &item)));
+        if command.is_empty() {
+            let message = "'exec' needs a 'command': a list of the program and its arguments";
+            decoder.error(at, message);
+        }
+        parser.sink.is_keyed = true;
+        let timeout = parser.sink.deadline;
+        Some(Self { command, timeout })
     }
-}
 
-impl Program {
-    /// Runs the program. Exit status 0 is success; after any other it may have done part of its job.
-    pub(crate) async fn run(&self, message: &Value) -> Answer {
+    /// Exit status 0 is success. After any other, the program may have done part of its job.
+    async fn send(&self, delivery: Delivery<'_>) -> Answer {
+        let message = context(delivery.message, delivery.origin);
         let text = |key: &str| message[key].as_str().unwrap_or_default();
         let mut command = self.command();
         command
@@ -54,11 +77,9 @@ impl Program {
             }
         };
         let mut group = KillOnDrop(child.id());
-        let (mut stdin, body) = (
-            child.stdin.take().expect("it is piped"),
-            message.to_string(),
-        );
-        let mut stderr = child.stderr.take().expect("it is piped");
+        let body = message.to_string();
+        let mut stdin = child.stdin.take().expect("stdin is piped");
+        let mut stderr = child.stderr.take().expect("stderr is piped");
         // A program need not read its input, so a failed write is not an error.
         tokio::spawn(timeout(self.timeout, async move {
             stdin.write_all(body.as_bytes()).await
@@ -82,14 +103,14 @@ impl Program {
         if let Ok(Ok(errors)) = timeout(STDERR_WAIT, errors).await
             && !errors.is_empty()
         {
-            why = format!(
-                "{why}: {}",
-                self.secrets().excerpt(&String::from_utf8_lossy(&errors))
-            );
+            let errors = self.secrets().excerpt(&String::from_utf8_lossy(&errors));
+            why = format!("{why}: {errors}");
         }
         Answer::Lost(why.into())
     }
+}
 
+impl Exec {
     /// A single string is a shell command, unless a file has that name.
     fn command(&self) -> Command {
         match &self.command[..] {

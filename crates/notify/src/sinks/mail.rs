@@ -3,53 +3,125 @@
 //! The server accepts or refuses each recipient separately (RFC 5321, 3.3).
 
 use base::{Duration, hash64};
+use config_reader::decode::Decoder;
+use config_reader::error::shown;
 use config_reader::secret::Secret;
+use config_reader::values::secret;
+use config_reader::yaml::Node;
 use health::alerting::{Act, Answer, Message};
-use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0};
+use lettre::message::{Mailbox, Mailboxes};
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
 use lettre::transport::smtp::client::{
     AsyncSmtpConnection, Certificate, CertificateStore, Identity, TlsParameters, TlsVersion,
 };
 use lettre::transport::smtp::extension::{ClientId, Extension, MailParameter};
 use lettre::transport::smtp::{Error, commands};
+use net::http_client::Proxy;
 use net::tls::read_pem;
 
+use crate::kind::{Delivery, Parser, SinkKind};
 use crate::layout::{shortened, text};
 use crate::redact::Redactor;
-use crate::words::{Origin, link, title};
+use crate::wording::{Origin, link, title};
 
-/// Where mail goes, and over what.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mail {
-    pub(crate) host: String,
-    pub(crate) port: u16,
-    pub(crate) encryption: Encryption,
-    pub(crate) login: Option<(String, Secret)>,
-    pub(crate) from: Mailbox,
-    pub(crate) to: Vec<Mailbox>,
-    pub(crate) timeout: Duration,
-    /// Who is believed to be the server; whom the machine trusts without it.
-    pub(crate) trust: Option<net::tls::options::Tls>,
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Mail {
+    host: String,
+    port: u16,
+    encryption: Encryption,
+    login: Option<(String, Secret)>,
+    from: Mailbox,
+    to: Vec<Mailbox>,
+    timeout: Duration,
+    /// `None` uses the system's trusted certificates.
+    tls: Option<net::tls::options::Tls>,
 }
 
-/// How the way to the mail server is protected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Encryption {
-    /// From the first byte on, as on port 465.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Encryption {
+    /// Implicit TLS, as on port 465.
     Tls,
-    /// From the server's word on, as on port 587; without it nothing is sent.
+    /// Mandatory STARTTLS, as on port 587.
     StartTls,
-    /// Not at all.
     None,
 }
 
 /// The delay after a temporary error, such as greylisting, that affects all recipients.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 
-impl Mail {
+impl SinkKind for Mail {
+    const NAME: &'static str = "mail";
+    /// Mail servers may check the sender and scan the body before they respond.
+    const TIMEOUT: Duration = Duration::from_mins(1);
+
+    fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
+        let (decoder, at) = (&mut *parser.decoder, node.at);
+        let route = parser.route.take().unwrap_or_default();
+        if route.proxy != Proxy::Usual {
+            decoder.error(parser.at, "'mail' does not support 'proxy'");
+        }
+        let mut fields = decoder.fields("'mail'", node)?;
+        let server = fields.read(decoder, "server", Decoder::expanded);
+        const MODES: [(&str, Encryption); 3] = [
+            ("tls", Encryption::Tls),
+            ("starttls", Encryption::StartTls),
+            ("none", Encryption::None),
+        ];
+        let encryption = fields.read(decoder, "tls", |d, k, n| d.choice(k, n, &MODES));
+        let user = fields.read(decoder, "user", Decoder::expanded);
+        let password = secret(decoder, &mut fields, ("password", "password_file"));
+        if user.is_some() != password.is_some() {
+            decoder.error(at, "'user' and 'password' must be set together");
+        }
+        let before = decoder.errors.count();
+        let addresses = |r: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
+            let text = r.expanded(key, node)?;
+            let parsed = text.parse::<Mailboxes>().map_err(|_| {
+            let text = shown(&text);
+            format!("{text} is not a valid mail address; expected ops@example.org or Ops <ops@example.org>")
+        });
+            r.value(node.at, parsed)
+        };
+        let from = fields.read(decoder, "from", |r, k, n| addresses(r, k, n)?.into_single());
+        let to = fields.take("to").and_then(|n| decoder.one_or_more("to", n));
+        let to = to.into_iter().flatten();
+        let to = Vec::from_iter(to.filter_map(|n| addresses(decoder, "to", &n)).flatten());
+        fields.finish(decoder, &[]);
+        let (Some(server), Some(from), false) = (server, from, to.is_empty()) else {
+            if decoder.errors.count() == before {
+                decoder.error(at, "'mail' needs 'server', 'from' and 'to'");
+            }
+            return None;
+        };
+        let (is_smtps, server) = match server.split_once("://") {
+            Some((scheme, rest)) => (scheme == "smtps", rest.trim_end_matches('/')),
+            None => (false, &*server),
+        };
+        let split = server.rsplit_once(':');
+        let split = split.and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let (host, port) = split.unwrap_or((server, if is_smtps { 465 } else { 587 }));
+        let default = match is_smtps || port == 465 {
+            true => Encryption::Tls,
+            false => Encryption::StartTls,
+        };
+        Some(Self {
+            host: host.to_owned(),
+            port,
+            encryption: encryption.unwrap_or(default),
+            login: user.zip(password),
+            from,
+            to,
+            timeout: parser.sink.deadline,
+            tls: route.tls,
+        })
+    }
+
     /// Sends a message to the recipients that do not have it yet.
-    pub(crate) async fn send(&self, message: &Message, origin: &Origin) -> Answer {
+    async fn send(&self, delivery: Delivery<'_>) -> Answer {
+        let Delivery {
+            message, origin, ..
+        } = delivery;
         let mail = match self.compose(message, origin) {
             Ok(mail) => mail.formatted(),
             Err(error) => return Answer::Rejected(error.to_string().into()),
@@ -61,16 +133,18 @@ impl Mail {
         };
         let mut connection = match opened {
             Ok(connection) => connection,
-            Err(error) => return self.unsent(&error),
+            Err(error) => return self.failure(&error),
         };
         let answer = self.transact(&mut connection, message, &mail).await;
         // A slow response to QUIT must not turn a delivery into a timeout.
         tokio::spawn(tokio::time::timeout(self.timeout, async move {
             connection.abort().await
         }));
-        answer.unwrap_or_else(|error| self.unsent(&error))
+        answer.unwrap_or_else(|error| self.failure(&error))
     }
+}
 
+impl Mail {
     fn compose(
         &self,
         message: &Message,
@@ -97,7 +171,7 @@ impl Mail {
 
     /// Connects, encrypts and logs in.
     async fn open(&self, mut tls: Option<TlsParameters>) -> Result<AsyncSmtpConnection, Error> {
-        let name = ClientId::Domain(self.own_name());
+        let name = ClientId::Domain(self.client_name());
         let server = (self.host.trim_matches(['[', ']']), self.port);
         let implicit = tls.take_if(|_| self.encryption == Encryption::Tls);
         let mut connection =
@@ -113,7 +187,7 @@ impl Mail {
         Ok(connection)
     }
 
-    /// One transaction. After an error, no text was sent.
+    /// Runs one transaction. An error means that the body was not sent.
     async fn transact(
         &self,
         connection: &mut AsyncSmtpConnection,
@@ -148,7 +222,7 @@ impl Mail {
             // Clients should treat 552 as 452 here (RFC 5321, 4.5.3.1.10).
             retries |= error.is_transient() || u16::from(code) == 552;
             let why = self.describe(&error);
-            tracing::error!(sink = &*message.sink, to = %email, why, "the mail server refused a recipient");
+            tracing::error!(event = "mail_recipient_refused", sink = &*message.sink, to = %email, why, "the mail server refused a recipient");
             failures.push(format!("{email}: {why}"));
         }
         if reached.len() > message.reached.len() {
@@ -168,13 +242,16 @@ impl Mail {
             true => Answer::Refused(why.into()),
             // A permanently refused recipient is reported and retried while the problem lasts.
             false if retries || message.act != Act::Ends && !failures.is_empty() => {
-                Answer::Partial(reached, format!("{why}; the others got it").into())
+                Answer::Partial(
+                    reached,
+                    format!("{why}; the other recipients received the mail").into(),
+                )
             }
             false => Answer::Heard,
         })
     }
 
-    fn unsent(&self, error: &Error) -> Answer {
+    fn failure(&self, error: &Error) -> Answer {
         let why = self.describe(error).into();
         match error.is_transient() {
             true => Answer::Later(RETRY_AFTER, why),
@@ -182,51 +259,50 @@ impl Mail {
         }
     }
 
-    /// An error without the credentials, which a server may echo as they were sent.
+    /// Formats an error without the credentials, which a server may echo.
     fn describe(&self, error: &Error) -> String {
         if error.status().is_none() && !error.is_response() {
-            return whole(error);
+            return error_chain(error);
         }
         let mut secrets = Redactor::default();
         if let Some((user, password)) = &self.login {
             secrets.add(password.expose());
             secrets.add(&format!("\0{user}\0{}", password.expose()));
         }
-        secrets.excerpt(&whole(error))
+        secrets.excerpt(&error_chain(error))
     }
 
     fn parameters(&self) -> Result<TlsParameters, String> {
-        let Some(trust) = &self.trust else {
-            let usual = TlsParameters::new(self.host.clone());
-            return usual.map_err(|error| error.to_string());
+        let Some(tls) = &self.tls else {
+            let default = TlsParameters::new(self.host.clone());
+            return default.map_err(|error| error.to_string());
         };
-        let said = |error: Error| whole(&error);
-        let name = trust.server_name.as_deref().unwrap_or(&self.host);
+        let format_error = |error: Error| error_chain(&error);
+        let name = tls.server_name.as_deref().unwrap_or(&self.host);
         let mut builder = TlsParameters::builder(name.to_owned())
-            .dangerous_accept_invalid_certs(!trust.verify)
-            .dangerous_accept_invalid_hostnames(!trust.verify);
-        if let Some(path) = &trust.ca_file {
-            let authority = Certificate::from_pem(&read_pem(path)?).map_err(said)?;
+            .dangerous_accept_invalid_certs(!tls.verify)
+            .dangerous_accept_invalid_hostnames(!tls.verify);
+        if let Some(path) = &tls.ca_file {
+            let authority = Certificate::from_pem(&read_pem(path)?).map_err(format_error)?;
             builder = builder
                 .certificate_store(CertificateStore::None)
                 .add_root_certificate(authority);
         }
-        if let Some(client) = &trust.client {
+        if let Some(client) = &tls.client {
             let (chain, key) = (read_pem(&client.0)?, read_pem(&client.1)?);
-            builder = builder.identify_with(Identity::from_pem(&chain, &key).map_err(said)?);
+            builder =
+                builder.identify_with(Identity::from_pem(&chain, &key).map_err(format_error)?);
         }
-        if trust.min_version == Some(net::tls::options::TlsVersion::V1_3) {
+        if tls.min_version == Some(net::tls::options::TlsVersion::V1_3) {
             builder = builder.set_min_tls_version(TlsVersion::Tlsv13);
         }
-        builder.build().map_err(said)
+        builder.build().map_err(format_error)
     }
 
-    /// How this machine greets: by its whole name if it knows one, for some servers mind others.
-    fn own_name(&self) -> String {
-        let name = rustix::system::uname()
-            .nodename()
-            .to_string_lossy()
-            .into_owned();
+    /// The name for EHLO. Some servers reject a name that is not fully qualified.
+    fn client_name(&self) -> String {
+        let system = rustix::system::uname();
+        let name = system.nodename().to_string_lossy().into_owned();
         match name.contains('.') {
             true => name,
             false => self.from.email.domain().to_owned(),
@@ -234,8 +310,8 @@ impl Mail {
     }
 }
 
-/// An error with its causes.
-fn whole(error: &dyn std::error::Error) -> String {
+/// Formats an error with its causes and, where known, a remedy.
+fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -245,7 +321,7 @@ fn whole(error: &dyn std::error::Error) -> String {
         }
         cause = error.source();
     }
-    let way_out = match () {
+    let remedy = match () {
         () if text.contains("STARTTLS is not supported") => {
             "; if the connection needs no encryption, set `tls: none` in 'mail'"
         }
@@ -254,7 +330,7 @@ fn whole(error: &dyn std::error::Error) -> String {
         }
         () => "",
     };
-    text.replace("Connection error: Connection error: ", "Connection error: ") + way_out
+    text.replace("Connection error: Connection error: ", "Connection error: ") + remedy
 }
 
 #[cfg(test)]
@@ -266,121 +342,98 @@ mod tests {
     use base::Wall;
 
     use super::*;
-    use crate::Channel;
-    use crate::samples::sample;
-    use crate::tests::deliver_to;
+    use crate::samples::test_message;
+    use crate::tests::{deliver, send};
 
-    /// Takes mails for everybody but `bad@`, and hangs up after a text if it `breaks`; what it heard.
-    fn serve(breaks: bool, connections: usize) -> (u16, JoinHandle<String>) {
+    /// Starts a server that refuses `bad@` and defers `full@`, and returns its transcript. With
+    /// `disconnects`, it closes the connection after the body.
+    fn serve(disconnects: bool, connections: usize) -> (u16, JoinHandle<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let talk = move |stream: TcpStream, heard: &mut String| {
+        let session = move |stream: TcpStream, transcript: &mut String| {
             let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
-            let say = |text: &str| drop((&stream).write_all(text.as_bytes()));
-            say("220 mail\r\n");
+            let reply = |text: &str| drop((&stream).write_all(text.as_bytes()));
+            reply("220 mail\r\n");
             let mut is_text = false;
             while let Some(Ok(line)) = lines.next() {
-                heard.push_str(&line);
-                heard.push('\n');
+                transcript.push_str(&line);
+                transcript.push('\n');
                 match &*line {
-                    "." if breaks => return,
+                    "." if disconnects => return,
                     "." => is_text = false,
                     _ if is_text => continue,
                     "DATA" => {
                         is_text = true;
-                        say("354 go\r\n");
+                        reply("354 go\r\n");
                         continue;
                     }
                     "QUIT" => return,
                     _ if line.starts_with("RCPT") && line.contains("bad@") => {
-                        say("550 nobody\r\n");
+                        reply("550 no such user\r\n");
                         continue;
                     }
                     _ if line.starts_with("RCPT") && line.contains("full@") => {
-                        say("452 mailbox full\r\n");
+                        reply("452 mailbox full\r\n");
                         continue;
                     }
-                    _ if line.starts_with("EHLO") => say("250-mail\r\n250-AUTH PLAIN\r\n"),
+                    _ if line.starts_with("EHLO") => reply("250-mail\r\n250-AUTH PLAIN\r\n"),
                     _ if line.starts_with("AUTH") => {
-                        say(&format!("535 wrong: {line} (hunter2)\r\n"));
+                        reply(&format!("535 wrong: {line} (hunter2)\r\n"));
                         continue;
                     }
                     _ => {}
                 }
-                say("250 ok\r\n");
+                reply("250 ok\r\n");
             }
         };
         let server = spawn(move || {
-            let mut heard = String::new();
+            let mut transcript = String::new();
             for stream in listener.incoming().take(connections) {
-                talk(stream.unwrap(), &mut heard);
+                session(stream.unwrap(), &mut transcript);
             }
-            heard
+            transcript
         });
         (port, server)
     }
 
-    fn mail(port: u16, to: &[&str]) -> Mail {
-        Mail {
-            host: "127.0.0.1".to_owned(),
-            port,
-            encryption: Encryption::None,
-            login: None,
-            from: "ops@shop.example".parse().unwrap(),
-            to: to.iter().map(|to| to.parse().unwrap()).collect(),
-            timeout: Duration::from_secs(5),
-            trust: None,
-        }
-    }
-
-    fn send(mail: Mail, message: &Message) -> Answer {
-        deliver_to(&Channel::Mail(Box::new(mail)), message)
-    }
-
-    fn sent(port: u16, to: &[&str]) -> Answer {
-        send(mail(port, to), &sample("s", Wall(0)))
+    fn mail(port: u16, keys: &str) -> String {
+        format!("mail: {{ server: '127.0.0.1:{port}', tls: none, from: ops@shop.example, {keys} }}")
     }
 
     #[test]
     fn only_the_failing_recipient_is_retried() {
         let (port, server) = serve(false, 2);
-        let mail = mail(port, &["full@shop.example", "boss@shop.example"]);
-        let mut message = Message {
-            id: 1,
-            ..sample("s", Wall(0))
-        };
+        let mail = mail(port, "to: [full@shop.example, boss@shop.example]");
+        let mut message = test_message("s", Wall(0));
+        message.id = 1;
         for _ in 0..2 {
-            let Answer::Partial(reached, why) = send(mail.clone(), &message) else {
+            let Answer::Partial(reached, why) = deliver(&mail, &message) else {
                 panic!("one recipient is missing")
             };
             assert!(reached.len() == 1 && why.contains("mailbox full"), "{why}");
             message.reached = reached;
         }
-        let heard = server.join().unwrap();
-        let counts = ["TO:<full@", "TO:<boss@", "\nDATA\n"].map(|line| heard.matches(line).count());
-        assert_eq!(counts, [2, 1, 1], "{heard}");
+        let transcript = server.join().unwrap();
+        let counts =
+            ["TO:<full@", "TO:<boss@", "\nDATA\n"].map(|line| transcript.matches(line).count());
+        assert_eq!(counts, [2, 1, 1], "{transcript}");
     }
 
     #[test]
     fn a_refused_recipient_is_reported_until_the_recovery() {
-        let mail = mail(
-            serve(false, 2).0,
-            &["bad@shop.example", "boss@shop.example"],
-        );
-        let mut message = Message {
-            id: 1,
-            ..sample("s", Wall(0))
-        };
-        assert!(matches!(send(mail.clone(), &message), Answer::Partial(..)));
+        let (port, _) = serve(false, 2);
+        let mail = mail(port, "to: [bad@shop.example, boss@shop.example]");
+        let mut message = test_message("s", Wall(0));
+        message.id = 1;
+        assert!(matches!(deliver(&mail, &message), Answer::Partial(..)));
         message.act = Act::Ends;
-        assert_eq!(send(mail, &message), Answer::Heard);
+        assert_eq!(deliver(&mail, &message), Answer::Heard);
     }
 
     #[test]
     fn an_echoed_password_is_hidden() {
-        let mut mail = mail(serve(false, 1).0, &["boss@shop.example"]);
-        mail.login = Some(("ops".into(), Secret::new("hunter2")));
-        let answer = send(mail, &sample("s", Wall(0)));
+        let keys = "to: boss@shop.example, user: ops, password: hunter2";
+        let answer = send(&mail(serve(false, 1).0, keys));
         assert!(
             matches!(&answer, Answer::Refused(why) if why.ends_with("PLAIN *** (***)")),
             "{answer:?}"
@@ -388,32 +441,30 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_mailbox_keeps_nothing_from_the_others() {
+    fn a_refused_recipient_does_not_block_the_others() {
         let (port, server) = serve(false, 1);
-        let to = ["boss@shop.example", "bad@shop.example"];
-        let answer = sent(port, &to);
+        let answer = send(&mail(port, "to: [boss@shop.example, bad@shop.example]"));
         assert!(
-            matches!(&answer, Answer::Partial(_, why) if why.contains("bad@shop.example: ") && why.ends_with("the others got it")),
+            matches!(&answer, Answer::Partial(_, why) if why.contains("bad@shop.example: ") && why.ends_with("received the mail")),
             "{answer:?}"
         );
-        let heard = server.join().unwrap();
+        let transcript = server.join().unwrap();
         for header in ["Message-ID: <", "MIME-Version: 1.0", "To: "] {
-            assert!(heard.contains(header), "{header}\n{heard}");
+            assert!(transcript.contains(header), "{header}\n{transcript}");
         }
-        assert!(!heard.contains("EHLO [127"), "{heard}");
+        assert!(!transcript.contains("EHLO [127"), "{transcript}");
     }
 
-    /// Broken by taking every end of a connection for a refusal.
     #[test]
-    fn who_hangs_up_after_the_text_may_have_heard() {
+    fn a_disconnect_after_the_body_may_be_a_delivery() {
         let (port, server) = serve(true, 1);
-        let answer = sent(port, &["boss@shop.example"]);
+        let answer = send(&mail(port, "to: boss@shop.example"));
         assert!(matches!(answer, Answer::Lost(_)), "{answer:?}");
         server.join().unwrap();
-        let nobody = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = nobody.local_addr().unwrap().port();
-        drop(nobody);
-        let answer = sent(port, &["boss@shop.example"]);
+        let closed = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = closed.local_addr().unwrap().port();
+        drop(closed);
+        let answer = send(&mail(port, "to: boss@shop.example"));
         assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
     }
 }

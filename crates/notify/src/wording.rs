@@ -1,4 +1,4 @@
-//! The wording of messages, and the variables of templates. Start reading at [`context`].
+//! The text of notifications, and the variables of templates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +14,14 @@ use crate::layout::{shortened, text};
 /// The bytes that a title spends on names, unless the first name alone is longer.
 const TITLE_NAMES: usize = 180;
 
-/// Where a message comes from.
+/// The node and time at which a notification is sent.
 #[derive(Clone, Debug)]
 pub struct Origin {
+    /// The name of the sending node.
     pub node: Arc<str>,
-    /// Where people find the page, without a slash at its end.
+    /// The base URL of the web UI, without a trailing slash.
     pub page: Arc<str>,
+    /// The time of sending.
     pub now: Wall,
 }
 
@@ -40,7 +42,7 @@ pub(crate) fn context(message: &Message, origin: &Origin) -> Value {
         "cause": cause(&message.items),
         "key": format!("{:016x}", first.group),
         "closes_key": message.items.iter().any(|item| item.closes_group),
-    "url": link(&message.items, origin),
+        "url": link(&message.items, origin),
         "node": &*origin.node,
         "sink": &*message.sink,
         "time": rfc3339(origin.now),
@@ -60,7 +62,7 @@ fn context_of(item: &Item, origin: &Origin) -> Value {
         "since": rfc3339(since(item, origin.now)),
         "until": item.ended.map(|(at, _)| rfc3339(at)),
         "seconds": lasted(item, origin.now).as_secs(),
-        "duration": span(lasted(item, origin.now)),
+        "duration": format_duration(lasted(item, origin.now)),
         "reason": &*subject.reason,
         "detail": subject.detail.as_deref(),
         "group": subject.group.as_deref(),
@@ -83,7 +85,7 @@ pub(crate) fn link(items: &[Item], origin: &Origin) -> String {
     }
 }
 
-/// The state that a message tells: that of the page, or `warning`.
+/// The state that a notification reports: the target's state, or `warning`.
 pub(crate) fn state(item: &Item) -> &'static str {
     match (item.ended, item.kind) {
         (Some(_), _) => State::Up.name(),
@@ -96,12 +98,12 @@ pub(crate) fn state(item: &Item) -> &'static str {
     }
 }
 
-/// Whether its subject is down at this moment, whatever is told of it.
+/// Whether the target is currently down, regardless of the kind of alert.
 fn is_down(item: &Item) -> bool {
     item.subject.state == State::Down && item.subject.trouble(Kind::Outage).is_some()
 }
 
-/// Since when it is so. What is known of a certificate is its end.
+/// When the alert began. A certificate alert holds the expiry time, which may be in the future.
 pub(crate) fn since(item: &Item, now: Wall) -> Wall {
     item.began.min(now)
 }
@@ -111,9 +113,9 @@ fn lasted(item: &Item, now: Wall) -> Duration {
     Duration::from_millis(u64::try_from(until.0 - item.began.0).unwrap_or(0))
 }
 
-/// A duration as people say it: its two largest units.
-pub fn span(span: Duration) -> String {
-    let seconds = span.as_secs();
+/// Formats a duration with its two largest units, such as `1d 2h`.
+pub fn format_duration(duration: Duration) -> String {
+    let seconds = duration.as_secs();
     let units = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
     let first = units.iter().position(|(unit, _)| seconds >= *unit);
     let Some(first) = first else {
@@ -129,7 +131,7 @@ pub fn span(span: Duration) -> String {
     text
 }
 
-/// Each alert once: after a partition, one outage can have two keys.
+/// Removes duplicate alerts: after a partition, one outage can have two keys.
 pub(crate) fn distinct(items: &[Item]) -> Vec<&Item> {
     let mut seen = BTreeSet::new();
     let new = |item: &&Item| seen.insert((Arc::clone(&item.subject.name), item.kind));
@@ -157,7 +159,7 @@ pub(crate) fn title(items: &[Item], now: Wall) -> String {
     )
 }
 
-/// What happened to several targets like this one.
+/// The predicate of a title about several targets.
 fn predicate(item: &Item) -> &'static str {
     match (item.ended, item.kind) {
         (Some((_, End::Paused | End::Gone)), _) => "are no longer monitored",
@@ -174,13 +176,13 @@ fn predicate(item: &Item) -> &'static str {
     }
 }
 
-/// The first name, and as many more as fit in `most` bytes.
-pub(crate) fn names(items: &[&Item], most: usize) -> String {
+/// The first name, and as many more as fit in `limit` bytes.
+pub(crate) fn names(items: &[&Item], limit: usize) -> String {
     let mut list = String::new();
     for item in items {
         if !list.is_empty() {
             list.push_str(", ");
-            if list.len() + item.subject.name.len() > most {
+            if list.len() + item.subject.name.len() > limit {
                 return list + "…";
             }
         }
@@ -191,7 +193,7 @@ pub(crate) fn names(items: &[&Item], most: usize) -> String {
 
 fn headline(item: &Item, now: Wall) -> String {
     let name = &item.subject.name;
-    let lasted = span(lasted(item, now));
+    let lasted = format_duration(lasted(item, now));
     if let Some((_, end)) = item.ended {
         return match (end, item.kind) {
             (End::Well, Kind::Outage) if item.subject.is_node => {
@@ -205,38 +207,45 @@ fn headline(item: &Item, now: Wall) -> String {
                 )
             }
             (End::Well, Kind::Certificate) => format!("{name} has a new certificate"),
-            (End::Well, Kind::Slow) => format!("{name} is no longer slow after {lasted}"),
+            (End::Well, Kind::Slow) => {
+                format!("{name} is no longer slow (it was slow for {lasted})")
+            }
             (End::Paused | End::Gone, _) => {
                 format!("{name} was {} and is no longer monitored", end.words())
             }
         };
     }
-    let again = match item.times {
+    let reminder = match item.times {
         0 => String::new(),
-        times => format!(", for {lasted} (reminder {times})"),
+        times => format!(" after {lasted} (reminder {times})"),
     };
     let still = if item.times > 0 { "still " } else { "" };
     match item.kind {
-        Kind::Outage if item.subject.is_node => format!("node {name} is {still}unreachable{again}"),
+        Kind::Outage if item.subject.is_node => {
+            format!("node {name} is {still}unreachable{reminder}")
+        }
         Kind::Outage if item.subject.state == State::Unknown => {
-            format!("{name} is {still}failing (unconfirmed){again}")
+            format!("{name} is {still}failing (unconfirmed){reminder}")
         }
-        Kind::Outage => format!("{name} is {still}down{again}"),
+        Kind::Outage => format!("{name} is {still}down{reminder}"),
         Kind::Flapping if is_down(item) => {
-            format!("{name} is {still}flapping{again}, and down now")
+            format!("{name} is {still}flapping{reminder} and is currently down")
         }
-        Kind::Flapping => format!("{name} is {still}flapping{again}"),
+        Kind::Flapping => format!("{name} is {still}flapping{reminder}"),
         Kind::Slow => match item.subject.slow {
-            Some((took, most)) => {
-                format!("{name} is {still}slow{again}: {took:.0?} (limit: {most:?})")
+            Some((took, limit)) => {
+                format!("{name} is {still}slow{reminder}: {took:.0?} (limit: {limit:?})")
             }
-            None => format!("{name} is {still}slow{again}"),
+            None => format!("{name} is {still}slow{reminder}"),
         },
         Kind::Certificate => {
             let left = Duration::from_millis(u64::try_from(item.began.0 - now.0).unwrap_or(0));
             match left.is_zero() {
-                true => format!("the certificate of {name} has expired"),
-                false => format!("the certificate of {name} expires in {}", span(left)),
+                true => format!("the certificate for {name} has expired"),
+                false => format!(
+                    "the certificate for {name} expires in {}",
+                    format_duration(left)
+                ),
             }
         }
     }
@@ -259,25 +268,28 @@ pub(crate) fn line(item: &Item, now: Wall, width: usize) -> String {
         if let Some(detail) = subject.detail.as_deref().and_then(|all| all.lines().next()) {
             line.push_str(&format!(" ({})", shortened(detail, width)));
         }
-        line.push_str(&format!(", since {}", moment(item.began)));
+        line.push_str(&format!(", since {}", format_time(item.began)));
     }
     if matches!(item.ended, Some((_, End::Well))) && item.kind == Kind::Outage {
-        line.push_str(&format!("; the outage began at {}", moment(item.began)));
+        line.push_str(&format!(
+            "; the outage began at {}",
+            format_time(item.began)
+        ));
     }
     if let Some(held_by) = &item.held_by {
         line.push_str(&format!(
-            "; silenced by '{}' until now",
+            "; previously silenced by '{}'",
             shortened(held_by, width)
         ));
     }
     line
 }
 
-fn moment(at: Wall) -> String {
+fn format_time(at: Wall) -> String {
     format!("{} UTC", rfc3339(at)[..19].replace('T', " "))
 }
 
-/// What nine in ten of the targets have in common, which points to the cause.
+/// Describes a property that at least 90% of the targets share, which suggests a common cause.
 pub(crate) fn cause(items: &[Item]) -> Option<String> {
     if items.len() < 3 {
         return None;
@@ -285,32 +297,32 @@ pub(crate) fn cause(items: &[Item]) -> Option<String> {
     let mut shared: BTreeMap<(u8, String), usize> = BTreeMap::new();
     for item in items {
         let subject = &item.subject;
-        let mut note = |rank, words: String| *shared.entry((rank, words)).or_default() += 1;
+        let mut add = |rank, property: String| *shared.entry((rank, property)).or_default() += 1;
         for parent in &subject.depends_on {
-            note(0, format!("depend on {parent}"));
+            add(0, format!("depend on {parent}"));
         }
         if let Some(host) = host(&subject.address) {
-            note(1, format!("are on {host}"));
+            add(1, format!("are on {host}"));
         }
         for (key, value) in &subject.labels {
-            note(2, format!("have {key}={value}"));
+            add(2, format!("have {key}={value}"));
         }
         if let Some(group) = &subject.group {
-            note(3, format!("are in group {group}"));
+            add(3, format!("are in group {group}"));
         }
         if !subject.reason.is_empty() && item.ended.is_none() {
-            note(4, format!("fail with: {}", subject.reason));
+            add(4, format!("fail with: {}", subject.reason));
         }
     }
     let nearly_all = items.len() - items.len() / 10;
     let common = shared.into_iter().filter(|(_, count)| *count >= nearly_all);
-    let ((_, words), count) = common.min_by_key(|((rank, _), _)| *rank)?;
-    let who = if count == items.len() {
+    let ((_, property), count) = common.min_by_key(|((rank, _), _)| *rank)?;
+    let quantity = if count == items.len() {
         "All".to_owned()
     } else {
         format!("{count} of {}", items.len())
     };
-    Some(format!("{who} {words}."))
+    Some(format!("{quantity} {property}."))
 }
 
 /// The host in a URL or in `host:port`.

@@ -1,0 +1,100 @@
+//! The interface of a kind of sink, and the macro that registers the kinds.
+
+use std::sync::Arc;
+
+use base::Duration;
+use config_reader::decode::Decoder;
+use config_reader::error::Position;
+use config_reader::yaml::Node;
+use health::alerting::{Answer, Message, Sink};
+use net::http_client::{HttpClient, Route};
+
+use crate::{Channel, Origin};
+
+/// A kind of sink, implemented by the type that holds its settings.
+pub(crate) trait SinkKind: Sized {
+    /// The key that selects this kind in an entry of `alerts`.
+    const NAME: &'static str;
+    /// The default for the sink's `timeout`.
+    const TIMEOUT: Duration = Duration::from_secs(10);
+    /// See [`Channel::keeps_open`].
+    const KEEPS_OPEN: bool = false;
+
+    /// Reads the value of the key [`Self::NAME`]. Errors go to `parser.decoder`.
+    fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self>;
+
+    async fn send(&self, delivery: Delivery<'_>) -> Answer;
+}
+
+/// The arguments of [`Channel::deliver`].
+pub(crate) struct Delivery<'a> {
+    pub(crate) message: &'a Message,
+    pub(crate) origin: &'a Origin,
+    pub(crate) client: &'a Arc<HttpClient>,
+}
+
+/// The entry of `alerts` that is being read, with the shared settings, which a kind may adjust.
+pub(crate) struct Parser<'a, 'e> {
+    pub(crate) decoder: &'a mut Decoder<'e>,
+    pub(crate) kind: &'static str,
+    pub(crate) at: Position,
+    pub(crate) sink: Sink,
+    /// The keys `proxy` and `tls`, if either is set. A kind must use or reject them.
+    pub(crate) route: Option<Route>,
+    pub(crate) every: Option<Duration>,
+}
+
+/// The static parts of a [`SinkKind`], for lookups by name.
+pub(crate) struct Entry {
+    pub(crate) name: &'static str,
+    pub(crate) timeout: Duration,
+    pub(crate) parse: fn(&mut Parser<'_, '_>, Node<'_>) -> Option<Channel>,
+}
+
+/// Generates `Channel` and `KINDS` from a list of `Variant(Type)`.
+macro_rules! sink_kinds {
+    ($($variant:ident($kind:ty),)*) => {
+        /// The destination of one sink's notifications.
+        #[derive(Clone, PartialEq, Eq)]
+        pub struct Channel(AnyKind);
+
+        #[derive(Clone, PartialEq, Eq)]
+        enum AnyKind {
+            $($variant(Box<$kind>),)*
+        }
+
+        pub(crate) static KINDS: &[Entry] = &[$(Entry {
+            name: <$kind>::NAME,
+            timeout: <$kind>::TIMEOUT,
+            parse: |p, node| Some(Channel(AnyKind::$variant(<$kind>::parse(p, node)?.into()))),
+        },)*];
+
+        impl Channel {
+            /// Sends a notification. The caller enforces the timeout. Rendering templates and
+            /// reading files may block.
+            pub async fn deliver(
+                &self,
+                message: &health::alerting::Message,
+                origin: &crate::Origin,
+                client: &std::sync::Arc<net::http_client::HttpClient>,
+            ) -> health::alerting::Answer {
+                let delivery = crate::kind::Delivery { message, origin, client };
+                match &self.0 { $(AnyKind::$variant(it) => it.send(delivery).await,)* }
+            }
+
+            /// Whether the receiver keeps an incident open until it receives the recovery.
+            pub const fn keeps_open(&self) -> bool {
+                match self.0 { $(AnyKind::$variant(_) => <$kind>::KEEPS_OPEN,)* }
+            }
+        }
+
+        /// Shows only the kind, because the settings contain secrets.
+        impl std::fmt::Debug for Channel {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str(match self.0 { $(AnyKind::$variant(_) => <$kind>::NAME,)* })
+            }
+        }
+    };
+}
+
+pub(crate) use sink_kinds;

@@ -1,0 +1,36 @@
+//! Gotify's message API.
+
+use net::http_client::HttpRequest;
+use serde_json::json;
+
+use crate::endpoint::{Endpoint, Keys};
+use crate::layout::text;
+use crate::service::{Content, Service, Urgency};
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Gotify;
+
+impl Service for Gotify {
+    const NAME: &'static str = "gotify";
+
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+        let token = keys.secret("token", "token_file");
+        let token = token.ok_or("a mapping with 'url' and 'token' (or 'token_file')")?;
+        keys.endpoint.headers.push(("x-gotify-key".into(), token));
+        keys.endpoint.append_path("/message");
+        Ok(Self)
+    }
+
+    fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
+        Some(endpoint.json(&json!({
+            "title": content.title,
+            "message": text(content.items, content.now),
+            // The Android app interrupts the user from priority 8.
+            "priority": if content.urgency == Urgency::Outage { 8 } else { 4 },
+            "extras": {
+                "client::display": { "contentType": "text/plain" },
+                "client::notification": { "click": { "url": content.url } },
+            },
+        })))
+    }
+}

@@ -1,0 +1,62 @@
+//! ntfy's JSON publishing. Text is plain unless Markdown is requested.
+
+use config_reader::secret::Secret;
+use net::http_client::HttpRequest;
+use serde_json::json;
+
+use crate::endpoint::{Endpoint, Keys};
+use crate::service::{Content, Service, Urgency};
+
+/// ntfy turns a message of 4,096 bytes into an attachment, and Android's push service limits the
+/// whole notification to 4,000 bytes. The rest is left for the fields that the server adds.
+const PAYLOAD_MAX: usize = 3_800;
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Ntfy {
+    topic: String,
+}
+
+impl Service for Ntfy {
+    const NAME: &'static str = "ntfy";
+    const DEFAULT_URL: Option<&'static str> = Some("https://ntfy.sh/");
+
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+        let topic = keys.text("topic");
+        if let Some(token) = keys.secret("token", "token_file") {
+            let value = Secret::new(&format!("Bearer {}", token.expose()));
+            keys.endpoint.headers.push(("authorization".into(), value));
+        }
+        let topic = topic.unwrap_or_else(|| {
+            // The URL of a topic ends in its name, but JSON is posted to the parent path.
+            let path = keys.endpoint.url.path().trim_matches('/').to_owned();
+            let (parent, topic) = path.rsplit_once('/').unwrap_or(("", &path));
+            keys.endpoint.url.set_path(parent);
+            topic.to_owned()
+        });
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+        if !(1..=64).contains(&topic.len()) || !topic.chars().all(is_allowed) {
+            return Err(
+                "a 'topic' of 1 to 64 letters, digits, '-' or '_', as in https://ntfy.sh/TOPIC",
+            );
+        }
+        // The topic is the only credential on a public server.
+        keys.endpoint.redacted.push(Secret::new(&topic));
+        Ok(Self { topic })
+    }
+
+    fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
+        let (priority, tag) = match content.urgency {
+            Urgency::Outage => (4, "rotating_light"),
+            Urgency::Warning => (3, "warning"),
+            Urgency::Recovery => (3, "white_check_mark"),
+        };
+        let build = |text: &str| {
+            json!({
+                "topic": self.topic, "title": content.title, "message": text, "click": content.url,
+                "priority": priority, "tags": [tag],
+            })
+        };
+        let payload = content.fit(build, |payload| payload.to_string().len() <= PAYLOAD_MAX);
+        Some(endpoint.json(&payload))
+    }
+}

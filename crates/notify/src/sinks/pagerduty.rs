@@ -1,0 +1,76 @@
+//! PagerDuty's Events API v2. Alerts that were first sent together are one incident.
+
+use std::collections::BTreeMap;
+
+use config_reader::secret::Secret;
+use config_reader::text::rfc3339;
+use net::http_client::HttpRequest;
+use serde_json::{Value, json};
+
+use crate::endpoint::{BAD_MESSAGE, BAD_SINK, Endpoint, Keys, Response, THROTTLED};
+use crate::layout::{links, shortened, text};
+use crate::service::{Content, Service, Urgency};
+use crate::wording::since;
+
+const SUMMARY_MAX: usize = 1_024;
+const SOURCE_MAX: usize = 255;
+/// With the bounded text, these keep an event below the limit of 512 KB.
+const LINKS_MAX: usize = 10;
+const LINK_BYTES_MAX: usize = 2_000;
+
+/// Holds the routing key.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct PagerDuty(Secret);
+
+impl Service for PagerDuty {
+    const NAME: &'static str = "pagerduty";
+    const DEFAULT_URL: Option<&'static str> = Some("https://events.pagerduty.com/v2/enqueue");
+    const FROM_KEY: Option<fn(Secret) -> Self> = Some(Self);
+    const KEEPS_OPEN: bool = true;
+
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+        let key = keys.secret("key", "key_file").map(Self);
+        key.ok_or("a routing key, or a mapping with 'key' or 'key_file'")
+    }
+
+    /// A recovery that leaves part of its incident open is not sent. The sink is keyed, so
+    /// all items belong to one incident.
+    fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
+        let (items, first) = (content.items, content.items.first()?);
+        let (action, severity) = match content.urgency {
+            Urgency::Outage => ("trigger", "critical"),
+            Urgency::Warning => ("trigger", "warning"),
+            Urgency::Recovery if items.iter().any(|item| item.closes_group) => ("resolve", "info"),
+            Urgency::Recovery => return None,
+        };
+        let labels = items.iter().flat_map(|item| links(&item.subject));
+        let labels = labels.filter(|(name, url)| name.len() + url.len() <= LINK_BYTES_MAX);
+        let labels: BTreeMap<&str, &str> = labels.map(|(name, url)| (url, name)).collect();
+        let links = [(&*content.url, "roundsman")].into_iter().chain(labels);
+        let links = links.map(|(url, name)| json!({ "href": url, "text": name }));
+        Some(endpoint.json(&json!({
+            "routing_key": self.0.expose(),
+            "event_action": action,
+            "dedup_key": format!("roundsman-{:016x}", first.group),
+            "links": links.take(LINKS_MAX).collect::<Value>(),
+            "payload": {
+                "summary": shortened(&content.title, SUMMARY_MAX),
+                "source": shortened(&first.subject.name, SOURCE_MAX),
+                "severity": severity,
+                "timestamp": rfc3339(since(first, content.now)),
+                "custom_details": { "text": text(items, content.now) },
+            },
+        })))
+    }
+
+    /// A wrong routing key has the same status as a wrong event.
+    fn error(response: &Response) -> Option<u16> {
+        let text = response.text.replace('_', " ");
+        match response.json["status"].as_str() {
+            _ if response.status == 400 && text.contains("routing key") => Some(BAD_SINK),
+            Some("throttle exceeded") => Some(THROTTLED),
+            Some("invalid event") => Some(BAD_MESSAGE),
+            _ => None,
+        }
+    }
+}

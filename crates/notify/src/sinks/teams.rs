@@ -1,0 +1,60 @@
+//! Microsoft Teams' workflow and connector webhooks.
+
+use net::http_client::HttpRequest;
+use serde_json::json;
+
+use crate::endpoint::{Endpoint, Keys, Response, UNKNOWN};
+use crate::markdown::escape;
+use crate::service::{Content, Service};
+
+/// Teams allows about 28 KB after its own conversion. This many bytes fit even as UTF-16.
+const PAYLOAD_MAX: usize = 13_000;
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Teams;
+
+impl Service for Teams {
+    const NAME: &'static str = "teams";
+
+    fn parse(_: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+        Ok(Self)
+    }
+
+    fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
+        let block = |text: &str, weight: &str| {
+            let text = escape(text).replace('\n', "\n\n");
+            json!({ "type": "TextBlock", "text": text, "weight": weight, "wrap": true })
+        };
+        let card = |text: &str| {
+            json!({ "type": "message", "attachments": [{
+            "contentType": "application/vnd.microsoft.card.adaptive",
+            "content": {
+                "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+                "type": "AdaptiveCard",
+                "version": "1.4",
+                "body": [block(&content.title, "Bolder"), block(text, "Default")],
+                "actions": [{ "type": "Action.OpenUrl", "title": "Open", "url": content.url }],
+            },
+        }] })
+        };
+        let card = content.fit(card, |card| card.to_string().len() <= PAYLOAD_MAX);
+        Some(endpoint.json(&card))
+    }
+
+    /// Connectors report errors as a sentence with status 200. Success is `1` or an empty body.
+    fn error(response: &Response) -> Option<u16> {
+        if !response.is_success() || response.json.is_object() {
+            return None;
+        }
+        let text = response.text.to_lowercase();
+        let status = text.split_once("http error ");
+        let status = status.and_then(|(_, rest)| rest.get(..3)?.parse().ok());
+        let signs = ["error", "fail", "invalid", "bad ", "required", "exception"];
+        status.or_else(|| {
+            signs
+                .iter()
+                .any(|sign| text.contains(sign))
+                .then_some(UNKNOWN)
+        })
+    }
+}

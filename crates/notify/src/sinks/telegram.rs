@@ -1,0 +1,54 @@
+//! Telegram's `sendMessage`. Text is plain without a `parse_mode`.
+
+use net::http_client::HttpRequest;
+use serde_json::json;
+
+use crate::endpoint::{BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
+use crate::service::{Content, Service, utf16_len};
+
+const TEXT_MAX: usize = 4_096;
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Telegram {
+    chat: String,
+}
+
+impl Service for Telegram {
+    const NAME: &'static str = "telegram";
+    const DEFAULT_URL: Option<&'static str> = Some("https://api.telegram.org/");
+
+    fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
+        let both = keys.secret("token", "token_file").zip(keys.text("chat"));
+        let (token, chat) = both.ok_or("a mapping with 'token' and 'chat'")?;
+        let path = format!("/bot{}/sendMessage", token.expose());
+        keys.endpoint.append_path(&path);
+        Ok(Self { chat })
+    }
+
+    fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
+        let build = |text: &str| format!("{}\n{text}\n{}", content.title, content.url);
+        Some(endpoint.json(&json!({
+            "chat_id": self.chat,
+            "text": content.fit(build, |text| utf16_len(text) <= TEXT_MAX),
+            "disable_web_page_preview": true,
+        })))
+    }
+
+    /// The body decides. A wrong chat has the same code as a wrong message.
+    fn error(response: &Response) -> Option<u16> {
+        let json = &response.json;
+        if json["ok"] != false {
+            return None;
+        }
+        if response.text.contains("chat not found")
+            || json["parameters"]["migrate_to_chat_id"].is_number()
+        {
+            return Some(BAD_SINK);
+        }
+        let code = json["error_code"]
+            .as_u64()
+            .and_then(|code| code.try_into().ok());
+        code.filter(|code| *code >= 400)
+            .or_else(|| response.is_success().then_some(UNKNOWN))
+    }
+}

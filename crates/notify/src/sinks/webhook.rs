@@ -1,0 +1,87 @@
+//! A generic webhook, whose body is a template.
+
+use config_reader::decode::is_empty;
+use config_reader::yaml::{Kind, Node};
+use health::alerting::Answer;
+use serde_json::Value;
+
+use crate::endpoint::{self, Endpoint};
+use crate::kind::{Delivery, Parser, SinkKind};
+use crate::samples::of_every_state;
+use crate::template::Template;
+use crate::wording::{Origin, context};
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Webhook(Endpoint, Template);
+
+impl SinkKind for Webhook {
+    const NAME: &'static str = "webhook";
+
+    fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
+        parser.sink.is_keyed = true;
+        let (endpoint, body) = Endpoint::parse(parser, node, None, |keys| {
+            Ok(keys.fields.take("body").map(template).unwrap_or_default())
+        })?;
+        // Render samples now, so that template errors appear before the first outage.
+        let origin = Origin {
+            node: "node".into(),
+            page: "http://127.0.0.1:7717".into(),
+            now: base::Wall(120_000),
+        };
+        for message in of_every_state(&parser.sink.name) {
+            let rendered = body.render(&context(&message, &origin));
+            parser.decoder.value(parser.at, rendered)?;
+        }
+        Some(Self(endpoint, body))
+    }
+
+    async fn send(&self, delivery: Delivery<'_>) -> Answer {
+        let Self(endpoint, template) = self;
+        let mut context = context(delivery.message, delivery.origin);
+        let request = match template.render(&context) {
+            Ok((kind, body)) => endpoint.post(kind, body),
+            Err(why) => {
+                tracing::error!(
+                    event = "template_failed",
+                    sink = &*delivery.message.sink,
+                    why,
+                    "cannot render the template; sending the default body instead"
+                );
+                context["template_error"] = why.into();
+                endpoint.json(&context)
+            }
+        };
+        let mut secrets = endpoint.secrets();
+        template.add_secrets(&mut secrets);
+        endpoint::send(delivery.client, &request, &secrets, |_| None).await
+    }
+}
+
+fn template(node: Node<'_>) -> Template {
+    match node.kind {
+        Kind::Scalar { text, .. } => Template::from_text(&text),
+        _ => Template::Tree(json(node)),
+    }
+}
+
+fn json(node: Node<'_>) -> Value {
+    if is_empty(&node) {
+        return Value::Null;
+    }
+    match node.kind {
+        // Unquoted numbers and booleans keep their type.
+        Kind::Scalar { text, plain: true } => match serde_json::from_str::<Value>(&text) {
+            Ok(value @ (Value::Number(_) | Value::Bool(_))) => value,
+            _ => text.into_owned().into(),
+        },
+        Kind::Scalar { text, .. } => text.into_owned().into(),
+        Kind::List(items) => items.into_iter().map(json).collect(),
+        Kind::Map(pairs) => {
+            let pairs = pairs
+                .into_iter()
+                .map(|(key, value)| (key.text.into_owned(), json(value)));
+            Value::Object(pairs.collect())
+        }
+        Kind::Refused => Value::Null,
+    }
+}
