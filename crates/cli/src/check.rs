@@ -175,6 +175,7 @@ impl Checked {
             address,
             http_status,
             cert_expiry,
+            tls_fallback,
             ..
         } = &self.outcome;
         let (result, why) = self.summary();
@@ -199,6 +200,12 @@ impl Checked {
             ("address", address.map(|address| address.to_string())),
             ("status", http_status.map(|status| status.to_string())),
             ("certificate", cert_expiry.map(expiry)),
+            (
+                "fallback",
+                tls_fallback
+                    .as_ref()
+                    .map(|tls| format!("OpenSSL, {}, {}", tls.version, tls.cipher)),
+            ),
         ];
         for (title, value) in extra {
             lines.extend(value.map(|value| format!("  {} {value}", pad(title, 11))));
@@ -233,6 +240,7 @@ impl Checked {
             "address": self.outcome.address.map(|address| address.to_string()),
             "http_status": self.outcome.http_status,
             "cert_expires": self.outcome.cert_expiry.and_then(rfc3339),
+            "tls_fallback": self.outcome.tls_fallback.as_ref().map(|tls| json!({"version": tls.version, "cipher": tls.cipher})),
         })
     }
 }

@@ -193,6 +193,10 @@ fn last(last: &Value) -> Vec<String> {
             lines.push(format!("{title} {value}"));
         }
     }
+    if let tls @ Value::Object(_) = &last["tls_fallback"] {
+        let (version, cipher) = (text(tls, "version"), text(tls, "cipher"));
+        lines.push(format!("fallback OpenSSL, {version}, {cipher}"));
+    }
     lines
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
 
-use crate::outcome::{Doubt, Finding, Phases, Reason};
+use crate::outcome::{Doubt, Finding, Phases, Reason, TlsFallback};
 use crate::record::{get_state, state_number};
 use crate::status::State;
 
@@ -66,6 +66,8 @@ pub struct Findings {
     pub http_status: Option<u16>,
     /// When the certificate ends.
     pub cert_expiry: Option<Wall>,
+    /// Set if the last check needed the OpenSSL fallback.
+    pub tls_fallback: Option<Arc<TlsFallback>>,
 }
 
 /// What an owner says of a target.
@@ -110,6 +112,7 @@ impl Account {
             address,
             http_status,
             cert_expiry,
+            tls_fallback,
         } = &self.findings;
         let skip = recent.len().saturating_sub(PASTS_MAX);
         w.field(8, |w| put_pasts(w, &recent[skip..]));
@@ -128,6 +131,9 @@ impl Account {
         }
         for name in self.unable.iter().take(UNABLE_MAX) {
             w.field_bytes(14, name.as_bytes());
+        }
+        if let Some(tls) = tls_fallback {
+            crate::codec::put_pair(&mut w, 15, &tls.version, &tls.cipher);
         }
         w.finish()
     }
@@ -156,6 +162,10 @@ impl Account {
                 }
                 12 => findings.http_status = Some(field.small("http status")?),
                 13 => findings.cert_expiry = Some(Wall(field.signed()?)),
+                15 => {
+                    let (version, cipher) = (cut(field.text()?).into(), cut(field.text()?).into());
+                    findings.tls_fallback = Some(Arc::new(TlsFallback { version, cipher }));
+                }
                 14 if unable.len() < UNABLE_MAX => unable.push(field.rest_text()?.into()),
                 _ => {}
             }
@@ -302,6 +312,10 @@ pub(crate) mod tests {
                 address: Some("10.0.0.9".parse().expect("an address")),
                 http_status: Some(503),
                 cert_expiry: Some(Wall(-5)),
+                tls_fallback: Some(Arc::new(TlsFallback {
+                    version: "TLS 1.0".into(),
+                    cipher: "TLS_RSA_WITH_AES_128_CBC_SHA".into(),
+                })),
             },
             unable: vec!["n1".into(), "n7".into()],
         }

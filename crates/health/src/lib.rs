@@ -71,7 +71,7 @@ pub use input::{
     Answer, Batch, Check, Diff, Event, Input, Inquiry, Key, Output, Probed, Record, Request, Write,
 };
 pub use node::{Config, ConfigError, Node, Tally};
-pub use outcome::{Doubt, Finding, Outcome, Phase, Phases, Reason};
+pub use outcome::{Doubt, Finding, Outcome, Phase, Phases, Reason, TlsFallback};
 pub use reach::Reach;
 pub use record::count_on_under;
 pub use row::{OpenRow, Row};

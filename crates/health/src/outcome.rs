@@ -25,6 +25,17 @@ pub struct Outcome {
     pub http_status: Option<u16>,
     /// When the verified path of certificates ends; without verification, the server's own.
     pub cert_expiry: Option<Wall>,
+    /// Set if a connection needed the OpenSSL fallback.
+    pub tls_fallback: Option<Arc<TlsFallback>>,
+}
+
+/// The parameters of a TLS connection that needed the OpenSSL fallback.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsFallback {
+    /// The protocol version, such as "TLS 1.2".
+    pub version: Box<str>,
+    /// The IANA name of the cipher suite.
+    pub cipher: Box<str>,
 }
 
 impl Outcome {
@@ -38,6 +49,7 @@ impl Outcome {
             address: None,
             http_status: None,
             cert_expiry: None,
+            tls_fallback: None,
         }
     }
 }

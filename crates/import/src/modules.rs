@@ -392,6 +392,8 @@ fn tls_and_family(probe: &mut Keys, module: &Value, hostname: &str) {
     tls.put_text("cert_file", text(config, "cert_file"));
     tls.put_text("key_file", text(config, "key_file"));
     match text(config, "min_version").as_deref() {
+        Some("TLS10") => tls.put("min_version", Node::text("1.0")),
+        Some("TLS11") => tls.put("min_version", Node::text("1.1")),
         Some("TLS12") => tls.put("min_version", Node::text("1.2")),
         Some("TLS13") => tls.put("min_version", Node::text("1.3")),
         _ => {}

@@ -19,7 +19,6 @@ use socket2::{Domain, Protocol, Type};
 use tokio::io::ReadBuf;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
-use tokio_rustls::client::TlsStream;
 
 use crate::endpoint::{Endpoint, Host};
 use crate::guard::Guard;
@@ -28,9 +27,8 @@ use crate::options::Family;
 use crate::proxy::Proxy;
 use crate::reach::reach;
 use crate::resolver::Names;
-use crate::tls::legacy::Legacy;
-use crate::tls::refusal::{tls_error, tls_fault};
-use crate::tls::{self, Handshake, TlsTarget};
+use crate::tls::error::{RENEGOTIATION, tls_error};
+use crate::tls::{self, TlsStream, TlsTarget};
 use crate::trace::ProbeError;
 use crate::trace::Trace;
 
@@ -96,6 +94,14 @@ impl Connector<'_> {
     pub fn enter(&self, phase: Phase) {
         self.trace.enter(phase);
     }
+
+    /// Whether the check must start again because the server requested a renegotiation. If so, its
+    /// further connections use OpenSSL. Returns true at most once per check.
+    pub fn retries_with_openssl(&self, error: &ProbeError) -> bool {
+        // Callers add context to the detail, such as the URL of a redirect.
+        let detail = error.detail.as_deref().unwrap_or_default();
+        detail.contains(RENEGOTIATION) && !self.trace.needs_openssl.replace(true)
+    }
 }
 
 thread_local! {
@@ -106,8 +112,7 @@ thread_local! {
 /// A connection, secured or not.
 pub enum Socket {
     Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
-    Legacy(Box<Legacy>),
+    Tls(Box<TlsStream>),
 }
 
 /// Opens a connection to `endpoint`, through the target's proxy if it has one. `talk`: small writes
@@ -132,18 +137,15 @@ pub async fn upgraded(
     secure: &TlsTarget,
     agree: impl AsyncFn(&mut Socket) -> Result<(), ProbeError>,
 ) -> Result<Socket, ProbeError> {
-    loop {
+    let open = async || {
         let mut socket = directly(connector, endpoint, None, true).await?;
         agree(&mut socket).await?;
-        let (Socket::Plain(stream), Some(address)) = (socket, connector.trace.address()) else {
-            unreachable!("what was just opened is plain, and leads somewhere");
-        };
-        if let Handshake::Secured(socket) =
-            tls::handshake(connector, stream, secure, address).await?
-        {
-            return Ok(socket);
+        match socket {
+            Socket::Plain(stream) => Ok(stream),
+            Socket::Tls(_) => unreachable!("the connection was opened without TLS"),
         }
-    }
+    };
+    tls::connect(connector, secure, open().await?, open).await
 }
 
 /// Opens a connection to `endpoint` itself.
@@ -164,7 +166,10 @@ pub(crate) async fn directly(
     };
     match secure {
         None => Ok(Socket::Plain(stream)),
-        Some(secure) => Box::pin(secured(connector, stream, address, secure)).await,
+        Some(secure) => {
+            let reconnect = async move || open(connector, address, true).await;
+            Box::pin(tls::connect(connector, secure, stream, reconnect)).await
+        }
     }
 }
 
@@ -176,22 +181,6 @@ pub fn allowed(connector: &Connector<'_>, address: SocketAddr) -> Result<(), Pro
         Some((range, setting)) => {
             let detail = format!("{address} is {range}; {setting} opens ranges");
             Err(ProbeError::new(Reason::Denied, detail))
-        }
-    }
-}
-
-/// Shakes hands; once more, in full, if a resumed session tells of the past.
-async fn secured(
-    connector: &Connector<'_>,
-    mut stream: TcpStream,
-    address: SocketAddr,
-    secure: &TlsTarget,
-) -> Result<Socket, ProbeError> {
-    loop {
-        match tls::handshake(connector, stream, secure, address).await? {
-            Handshake::Secured(socket) => return Ok(socket),
-            // Its tickets are forgotten: the next handshake is full, and never stale.
-            Handshake::Stale => stream = open(connector, address, true).await?,
         }
     }
 }
@@ -271,7 +260,6 @@ impl Socket {
                 stream.write_all(bytes).await?;
                 stream.flush().await
             }
-            Self::Legacy(stream) => stream.send(bytes).await,
         }
     }
 
@@ -300,34 +288,28 @@ impl Socket {
     ) -> Poll<io::Result<()>> {
         match self {
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Legacy(stream) => stream.poll_read(cx, buffer),
+            Self::Tls(stream) => stream.poll_response(cx, buffer),
         }
     }
 
-    /// The address of this end.
-    pub fn local(&self) -> Option<IpAddr> {
-        let stream = match self {
+    fn tcp(&self) -> &TcpStream {
+        match self {
             Self::Plain(stream) => stream,
-            Self::Tls(stream) => stream.get_ref().0,
-            Self::Legacy(stream) => stream.stream(),
-        };
-        stream.local_addr().ok().map(|local| local.ip())
+            Self::Tls(stream) => stream.tcp(),
+        }
+    }
+
+    /// The local address.
+    pub fn local(&self) -> Option<IpAddr> {
+        self.tcp().local_addr().ok().map(|local| local.ip())
     }
 
     /// Acknowledges at once what came: a server that writes in pieces may wait for that, and we
     /// would measure our own silence.
     pub fn acknowledge(&self) {
+        // This fails only if the connection is already closed.
         #[cfg(target_os = "linux")]
-        {
-            let stream = match self {
-                Self::Plain(stream) => stream,
-                Self::Tls(stream) => stream.get_ref().0,
-                Self::Legacy(stream) => stream.stream(),
-            };
-            // A connection that is over needs none.
-            let _ = socket2::SockRef::from(stream).set_tcp_quickack(true);
-        }
+        let _ = socket2::SockRef::from(self.tcp()).set_tcp_quickack(true);
     }
 
     /// Whether the peer has neither closed nor said anything that nobody asked for.
@@ -349,8 +331,5 @@ impl Socket {
 
 /// What an error while talking says about the target.
 pub fn io_error(error: &io::Error, phase: Phase) -> ProbeError {
-    match tls_error(error) {
-        Some(tls) => tls_fault(tls).0,
-        None => ProbeError::io(error, phase, None),
-    }
+    tls_error(error).unwrap_or_else(|| ProbeError::io(error, phase, None))
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::Wall;
-use health::{Doubt, Finding, Outcome, Phase, Phases, Reason};
+use health::{Doubt, Finding, Outcome, Phase, Phases, Reason, TlsFallback};
 use rustix::io::Errno;
 
 /// Why a check did not pass.
@@ -131,8 +131,9 @@ fn describe(error: &io::Error) -> String {
 }
 
 /// What is known of a kept connection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Kept {
+    fallback: Option<Arc<TlsFallback>>,
     address: Option<SocketAddr>,
     own: bool,
     /// When the chain ends that was presented when it was opened.
@@ -147,6 +148,9 @@ pub struct Trace {
     address: Cell<Option<SocketAddr>>,
     status: Cell<Option<u16>>,
     expiry: Cell<Option<Wall>>,
+    fallback: Cell<Option<Arc<TlsFallback>>>,
+    /// Whether connections skip rustls, because the server renegotiates.
+    pub(crate) needs_openssl: Cell<bool>,
     /// The connection leads to this very machine.
     own: Cell<bool>,
     /// What is worth knowing whatever the outcome: addresses that did not answer.
@@ -171,6 +175,8 @@ impl Trace {
             address: Cell::new(None),
             status: Cell::new(None),
             expiry: Cell::new(None),
+            fallback: Cell::new(None),
+            needs_openssl: Cell::new(false),
             own: Cell::new(false),
             notes: RefCell::default(),
             heard: RefCell::default(),
@@ -289,6 +295,7 @@ impl Trace {
     /// Where the connection leads, for whoever keeps it.
     pub fn way(&self) -> Kept {
         Kept {
+            fallback: self.fallback(),
             address: self.address.get(),
             own: self.own.get(),
             expiry: self.expiry.get(),
@@ -300,6 +307,18 @@ impl Trace {
         self.address.set(way.address);
         self.own.set(way.own);
         self.certified(way.expiry);
+        self.set_fallback(way.fallback);
+    }
+
+    /// Records the parameters of a connection that uses OpenSSL.
+    pub fn set_fallback(&self, fallback: Option<Arc<TlsFallback>>) {
+        self.fallback.set(fallback);
+    }
+
+    fn fallback(&self) -> Option<Arc<TlsFallback>> {
+        let fallback = self.fallback.take();
+        self.fallback.set(fallback.clone());
+        fallback
     }
 
     pub fn answered(&self, status: u16) {
@@ -384,6 +403,7 @@ impl Trace {
             address: self.address.get().map(|at| at.ip()),
             http_status: self.status.get(),
             cert_expiry: self.expiry.get(),
+            tls_fallback: self.fallback(),
         }
     }
 }

@@ -195,7 +195,7 @@ impl Preparer<'_> {
             ca,
             client,
             verify: tls.verify,
-            speech,
+            ..TlsOptions::usual(speech)
         });
         let setup = setup.map_err(|error| {
             let place = tls

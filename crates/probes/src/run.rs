@@ -115,10 +115,18 @@ impl<'a> Run<'a> {
 impl Prepared {
     /// Performs the check, without a timeout.
     pub(crate) async fn run(&self, run: &Run<'_>) -> Result<(), ProbeError> {
-        match &self.kind {
-            // The most common kind runs without a further allocation.
-            PreparedKind::Http(http) => Http::run(run, http).await,
-            other => other.run(run).await,
+        loop {
+            let result = match &self.kind {
+                // The most common kind runs without a further allocation.
+                PreparedKind::Http(http) => Http::run(run, http).await,
+                other => other.run(run).await,
+            };
+            if !result
+                .as_ref()
+                .is_err_and(|error| run.retries_with_openssl(error))
+            {
+                return result;
+            }
         }
     }
 

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU32, AtomicU64};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use base::{Duration, Slot, Time, Wall};
-use health::{Doubt, Finding, Findings, Outcome, Past, Phases, Reason};
+use health::{Doubt, Finding, Findings, Outcome, Past, Phases, Reason, TlsFallback};
 
 /// How many outcomes of each target are kept.
 pub const RECENT: usize = 24;
@@ -43,6 +43,8 @@ pub struct Reading {
     pub http_status: Option<u16>,
     /// When the certificate ends.
     pub cert_expiry: Option<Wall>,
+    /// Set if the last check needed the OpenSSL fallback.
+    pub tls_fallback: Option<Arc<TlsFallback>>,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +56,7 @@ struct Figure {
     http_status: AtomicU16,
     phases: [AtomicU32; 5],
     cert_expiry: AtomicI64,
+    tls_fallback: ArcSwapOption<TlsFallback>,
     address: [AtomicU64; 2],
     detail: ArcSwapOption<Arc<str>>,
     recent: [[AtomicU64; 2]; RECENT],
@@ -129,6 +132,7 @@ impl Statistics {
             address: reading.address,
             http_status: reading.http_status,
             cert_expiry: reading.cert_expiry,
+            tls_fallback: reading.tls_fallback,
         }
     }
 
@@ -163,6 +167,7 @@ impl From<&Findings> for Reading {
             address: findings.address,
             http_status: findings.http_status,
             cert_expiry: findings.cert_expiry,
+            tls_fallback: findings.tls_fallback.clone(),
         }
     }
 }
@@ -193,6 +198,9 @@ impl Figure {
             u64::try_from(bits & u128::from(u64::MAX)).expect("the lower half"),
             Relaxed,
         );
+        if outcome.tls_fallback.is_some() || self.tls_fallback.load().is_some() {
+            self.tls_fallback.store(outcome.tls_fallback.clone());
+        }
         if outcome.detail.is_some() || self.detail.load().is_some() {
             self.detail.store(outcome.detail.clone().map(Arc::new));
         }
@@ -222,6 +230,7 @@ impl Figure {
             address: (bits != 0).then(|| Ipv6Addr::from_bits(bits).to_canonical()),
             http_status: (http_status > 0).then_some(http_status),
             cert_expiry: (cert_expiry != 0).then_some(Wall(cert_expiry)),
+            tls_fallback: self.tls_fallback.load_full(),
         }
     }
 

@@ -109,3 +109,9 @@ targets:
   - { name: 17-plain, push: 1d }
   - name: 17-full
     push: { cron: "0 3 * * *", zone: Europe/Berlin, grace: 5m, token: "${TOKEN}" }
+  - { name: 402-old, http: { url: "https://a.example/", tls: { min_version: "1.0" } } }
+  - { name: 403-old, tcp: { address: "a.example:993", tls: { min_version: "1.1" } } }
+  - name: 411-old
+    dns: { name: a.example, server: 10.0.0.53, transport: tls, tls: { min_version: "1.0" } }
+  - { name: 413-old, tls: { address: a.example, min_version: "1.1" } }
+  - { name: 415-old, grpc: { address: "a.example:443", tls: { min_version: "1.0" } } }

@@ -75,7 +75,12 @@ fn close() -> impl Strategy<Value = Close> {
 
 fn tls() -> impl Strategy<Value = Tls> {
     let name = of(select(vec!["a.example", "10.0.0.1", "${HOST}"]).prop_map(Box::from));
-    let version = of(select(vec![TlsVersion::V1_2, TlsVersion::V1_3]));
+    let version = of(select(vec![
+        TlsVersion::V1_0,
+        TlsVersion::V1_1,
+        TlsVersion::V1_2,
+        TlsVersion::V1_3,
+    ]));
     (name, any::<bool>(), version).prop_map(|(server_name, verify, min_version)| Tls {
         server_name,
         verify,

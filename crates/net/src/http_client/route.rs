@@ -26,7 +26,16 @@ pub fn route(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Route
         r.value(n.at, proxy_of(&text))
     });
     let tls = fields.take("tls");
-    let tls = tls.and_then(|node| parse_tls(decoder, node));
+    let tls = tls.and_then(|node| {
+        let at = node.at;
+        let tls = parse_tls(decoder, node)?;
+        if tls.allows_legacy_versions() {
+            let message =
+                "'min_version' must be 1.2 or 1.3 here; only probes support TLS 1.0 and 1.1";
+            decoder.error(at, message);
+        }
+        Some(tls)
+    });
     (proxy.is_some() || tls.is_some()).then(|| Route {
         proxy: proxy.unwrap_or_default(),
         tls,

@@ -89,7 +89,7 @@ pub(crate) struct Verifier {
 
 impl Verifier {
     /// When the verified path ends; without verification the server's own certificate.
-    fn verify(
+    pub(super) fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         rest: &[CertificateDer<'_>],
@@ -334,7 +334,7 @@ fn hash(leaf: &CertificateDer<'_>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tls::curve;
+    use crate::tls::signature;
     use rustls::pki_types::pem::PemObject;
 
     /// A leaf and its root, three times: signed on P-521 with SHA-256, SHA-384 and SHA-512.
@@ -356,7 +356,7 @@ mod tests {
             let roots = Roots::new(vec![all[root].clone()], true);
             let verifier = Verifier {
                 roots: Some(Arc::new(ArcSwap::from_pointee(roots))),
-                algorithms: curve::algorithms(),
+                algorithms: signature::algorithms(),
                 ends: Ends::default(),
             };
             verifier.verify(&all[leaf], &[], &name, now)

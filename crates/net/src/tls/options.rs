@@ -10,9 +10,13 @@ use health::codec::{put_flag, put_pair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
-/// The words for versions of TLS.
-pub(crate) const VERSIONS: [(&str, TlsVersion); 2] =
-    [("1.2", TlsVersion::V1_2), ("1.3", TlsVersion::V1_3)];
+/// The values of `min_version`, in the order of their stored numbers.
+pub(crate) const VERSIONS: [(&str, TlsVersion); 4] = [
+    ("1.2", TlsVersion::V1_2),
+    ("1.3", TlsVersion::V1_3),
+    ("1.0", TlsVersion::V1_0),
+    ("1.1", TlsVersion::V1_1),
+];
 
 /// A mapping of `tls`.
 pub fn parse_tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
@@ -138,7 +142,8 @@ pub struct Tls {
     pub verify: bool,
     /// Who is asking: a certificate and its key (PEM) on the probing node.
     pub client: Option<Box<(Box<str>, Box<str>)>>,
-    /// The oldest version that the server may choose.
+    /// The oldest version that the server may choose. The default is TLS 1.2 with any supported
+    /// cipher suite; an explicit 1.2 also requires ECDHE with AES-GCM or ChaCha20.
     pub min_version: Option<TlsVersion>,
 }
 
@@ -159,15 +164,36 @@ impl Tls {
     pub const fn is_newer(&self) -> bool {
         self.client.is_some() || self.min_version.is_some()
     }
+
+    /// Whether it allows TLS 1.0 or 1.1, which nodes before wire version 4 cannot decode.
+    pub fn allows_legacy_versions(&self) -> bool {
+        self.min_version.is_some_and(TlsVersion::is_legacy)
+    }
 }
 
-/// A version of TLS that can be asked for.
+/// A TLS protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TlsVersion {
+    /// TLS 1.0.
+    V1_0,
+    /// TLS 1.1.
+    V1_1,
     /// TLS 1.2.
     V1_2,
     /// TLS 1.3.
     V1_3,
+}
+
+impl TlsVersion {
+    pub(super) fn is_legacy(self) -> bool {
+        self < Self::V1_2
+    }
+}
+
+impl std::fmt::Display for TlsVersion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "TLS {}", word(&VERSIONS, *self))
+    }
 }
 
 pub fn put_tls(w: &mut Writer, tls: &Tls) {
@@ -181,8 +207,11 @@ pub fn put_tls(w: &mut Writer, tls: &Tls) {
     if let Some(client) = &tls.client {
         put_pair(w, 4, &client.0, &client.1);
     }
-    if let Some(version) = tls.min_version {
-        w.field_number(5, version as u64);
+    if let Some(number) = VERSIONS
+        .iter()
+        .position(|(_, it)| Some(*it) == tls.min_version)
+    {
+        w.field_number(5, number as u64);
     }
 }
 
@@ -195,14 +224,9 @@ pub fn get_tls(mut r: Reader<'_>) -> Result<Tls, DecodeError> {
             3 => tls.verify = false,
             4 => tls.client = Some(Box::new((field.text()?.into(), field.text()?.into()))),
             5 => {
-                tls.min_version = Some(match field.number()? {
-                    0 => TlsVersion::V1_2,
-                    1 => TlsVersion::V1_3,
-                    value => {
-                        let what = "version of TLS";
-                        return Err(DecodeError::Unknown { what, value });
-                    }
-                });
+                let (what, value) = ("version of TLS", field.number()?);
+                let known = usize::try_from(value).ok().and_then(|at| VERSIONS.get(at));
+                tls.min_version = Some(known.ok_or(DecodeError::Unknown { what, value })?.1);
             }
             _ => {}
         }

@@ -39,6 +39,7 @@ probe_ssl_earliest_cert_expiry Earliest expiry of the presented certificates as 
 probe_ssl_last_chain_expiry_timestamp_seconds Expiry of the verified chain as a Unix time
 probe_ssl_last_chain_info Details of the server's certificate
 probe_success Whether the probe succeeded
+probe_tls_cipher_info Negotiated TLS cipher suite
 probe_tls_version_info Negotiated TLS version";
 
 /// The log quotes the server, so its size must be limited.

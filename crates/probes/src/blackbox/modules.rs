@@ -164,6 +164,8 @@ pub(crate) struct TlsModule {
     pub(crate) ca_file: String,
     pub(crate) server_name: String,
     pub(crate) skips_verification: bool,
+    pub(crate) min_version: Option<net::tls::options::TlsVersion>,
+    pub(crate) max_version: Option<net::tls::options::TlsVersion>,
     /// The paths of the client certificate and its key.
     pub(crate) client: Option<(String, String)>,
 }

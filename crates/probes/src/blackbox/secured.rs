@@ -1,10 +1,11 @@
-//! TLS as a module wants it, and what the exporter tells of it.
+//! The TLS settings of a module, and the exporter's TLS metrics.
 
 use net::connect::Socket;
+use net::tls::options::TlsVersion;
 use net::tls::{Alpn, TlsOptions, TlsTarget};
+use rustls::SupportedCipherSuite;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
-use rustls::{ProtocolVersion, SupportedCipherSuite};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::x509::X509Name;
@@ -12,19 +13,25 @@ use x509_parser::x509::X509Name;
 use super::Probing;
 use super::modules::TlsModule;
 
-/// What the exporter prints where nothing was verified: the year 1.
+/// The exporter's value for an unverified chain: Go's zero time, the year 1.
 const NEVER: f64 = -62_135_596_800.0;
 
 impl Probing<'_> {
-    /// The settings to speak TLS with `host`, or the reason why there are none.
+    /// The settings for a TLS connection to `host`.
     pub(crate) fn secure(
         &self,
         tls: &TlsModule,
         host: &str,
-        speech: Alpn,
+        alpn: Alpn,
     ) -> Result<TlsTarget, String> {
-        let read =
-            |path: &str| std::fs::read(path).map_err(|error| format!("file {path}: {error}"));
+        if tls.min_version.is_none() && tls.max_version.is_some_and(|max| max < TlsVersion::V1_2) {
+            return Err(
+                "'max_version' is below the default minimum, TLS12; set 'min_version'".into(),
+            );
+        }
+        let read = |path: &str| {
+            std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))
+        };
         let ca = match &*tls.ca_file {
             "" => None,
             path => Some(read(path)?),
@@ -45,28 +52,26 @@ impl Probing<'_> {
                 ca,
                 client,
                 verify: !tls.skips_verification,
-                speech,
+                alpn,
+                max_version: tls.max_version,
             })?,
             name: name
-                .map_err(|_| "the server's name is none that a certificate has".to_owned())?,
+                .map_err(|_| "the server name is not a valid host name or IP address".to_owned())?,
             valid_for: None,
-            min_version: None,
+            // Unlike a target's "1.2", the exporter's TLS12 does not restrict cipher suites.
+            min_version: tls.min_version.filter(|min| *min != TlsVersion::V1_2),
         })
     }
 
-    /// Notes what `socket` shows of its certificate, if it speaks TLS.
+    /// Records the version, cipher suite and certificate metrics of a TLS connection.
     pub(crate) fn certified(&self, socket: &Socket, is_verified: bool) {
         let Socket::Tls(stream) = socket else { return };
         let gauges = &self.gauges;
-        let (_, session) = stream.get_ref();
-        let version = match session.protocol_version() {
-            Some(ProtocolVersion::TLSv1_3) => "TLS 1.3",
-            Some(ProtocolVersion::TLSv1_2) => "TLS 1.2",
-            _ => "unknown",
-        };
-        gauges.label("probe_tls_version_info", &[("version", version)], 1.0);
-        let shown = session.peer_certificates().unwrap_or_default();
-        let parsed = shown
+        let (version, cipher) = (stream.version().to_string(), stream.cipher());
+        gauges.label("probe_tls_version_info", &[("version", &version)], 1.0);
+        gauges.label("probe_tls_cipher_info", &[("cipher", &cipher)], 1.0);
+        let certificates = stream.peer_certificates();
+        let parsed = certificates
             .iter()
             .filter_map(|der| X509Certificate::from_der(der).ok());
         let ends = parsed.map(|(_, certificate)| certificate.validity().not_after.timestamp());
@@ -79,7 +84,7 @@ impl Probing<'_> {
         gauges.set("probe_ssl_earliest_cert_expiry", earliest);
         let chain = if is_verified { earliest } else { NEVER };
         gauges.set("probe_ssl_last_chain_expiry_timestamp_seconds", chain);
-        if let Some(der) = shown.first()
+        if let Some(der) = certificates.first()
             && let Ok((_, leaf)) = X509Certificate::from_der(der)
         {
             let names = leaf.subject_alternative_name().ok().flatten();
@@ -93,8 +98,8 @@ impl Probing<'_> {
             });
             let labels = [
                 ("fingerprint_sha256", &*sha256(der)),
-                ("issuer", &*written(leaf.issuer())),
-                ("subject", &*written(leaf.subject())),
+                ("issuer", &*distinguished_name(leaf.issuer())),
+                ("subject", &*distinguished_name(leaf.subject())),
                 ("subjectalternative", &*names.join(",")),
             ];
             gauges.label("probe_ssl_last_chain_info", &labels, 1.0);
@@ -113,8 +118,8 @@ fn sha256(bytes: &[u8]) -> String {
         .collect()
 }
 
-/// A name as RFC 2253 writes it: the last part first.
-fn written(name: &X509Name<'_>) -> String {
+/// Formats a name according to RFC 2253, with the last attribute first.
+fn distinguished_name(name: &X509Name<'_>) -> String {
     const SHORT: [(&str, &str); 9] = [
         ("2.5.4.3", "CN"),
         ("2.5.4.5", "SERIALNUMBER"),

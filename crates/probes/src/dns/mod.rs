@@ -83,7 +83,7 @@ impl Dns {
 
 impl ProbeKind for Dns {
     const NAME: &'static str = "dns";
-    const TAGS: &'static [u64] = &[11, 32];
+    const TAGS: &'static [u64] = &[11, 32, 411];
     const SCHEMES: &'static [&'static str] = &["dns"];
 
     type Prepared = Box<run::PreparedDns>;
@@ -120,6 +120,9 @@ impl ProbeKind for Dns {
     }
 
     fn tag(&self) -> u64 {
+        if self.tls.allows_legacy_versions() {
+            return Self::TAGS[2];
+        }
         Self::TAGS[usize::from(self.tls.is_newer())]
     }
 

@@ -53,7 +53,7 @@ impl Grpc {
 
 impl ProbeKind for Grpc {
     const NAME: &'static str = "grpc";
-    const TAGS: &'static [u64] = &[15];
+    const TAGS: &'static [u64] = &[15, 415];
     const SCHEMES: &'static [&'static str] = &["grpc", "grpcs"];
 
     type Prepared = Box<run::PreparedGrpc>;
@@ -78,6 +78,10 @@ impl ProbeKind for Grpc {
 
     fn from_discovered(target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
         target.address()
+    }
+
+    fn tag(&self) -> u64 {
+        Self::TAGS[usize::from(self.tls.as_ref().is_some_and(Tls::allows_legacy_versions))]
     }
 
     fn encode(&self, w: &mut Writer) {

@@ -29,10 +29,7 @@ const CONNECTION_HEADERS: [&str; 6] = [
 
 /// Whether the server selected HTTP/2 in the TLS handshake.
 pub(crate) fn is_negotiated(socket: &Socket) -> bool {
-    let Socket::Tls(stream) = socket else {
-        return false;
-    };
-    stream.get_ref().1.alpn_protocol() == Some(b"h2")
+    matches!(socket, Socket::Tls(stream) if stream.is_http2())
 }
 
 /// Sends a request that was serialized for HTTP/1.1, and reads its response.
@@ -57,10 +54,6 @@ pub(crate) async fn with_client<T>(
     match socket {
         Socket::Plain(stream) => drive(stream, call).await,
         Socket::Tls(stream) => drive(*stream, call).await,
-        Socket::Legacy(_) => Err(ProbeError::new(
-            Reason::TlsHandshake,
-            "the server's TLS version is too old for HTTP/2",
-        )),
     }
 }
 

@@ -55,7 +55,12 @@ pub(crate) async fn reuse(
         Err(_) if run.trace.phase() != Some(Phase::Processing) => old.await,
         Err(_) => return Some(Box::pin(race(run, http, old)).await),
     };
-    conclusive(attempt)
+    let result = conclusive(attempt);
+    if result.is_none() {
+        // The server may have been upgraded since this connection was opened.
+        run.trace.set_fallback(None);
+    }
+    result
 }
 
 /// Sends the request on a new connection while the old one is still pending. The first response
@@ -97,7 +102,9 @@ fn is_stale(response: &Response, error: &ProbeError) -> bool {
 /// Whether the certificate of an idle connection is still valid.
 fn is_certificate_valid(run: &Run<'_>, kept: &Connection) -> bool {
     match run.options.secure.as_deref() {
-        Some(secure) if run.options.starts_secure => tls::judge(secure, kept.peer.expiry).is_ok(),
+        Some(secure) if run.options.starts_secure => {
+            tls::check_expiry(secure, kept.peer.expiry).is_ok()
+        }
         _ => true,
     }
 }

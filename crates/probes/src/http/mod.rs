@@ -212,7 +212,7 @@ impl std::fmt::Debug for Http {
 
 impl ProbeKind for Http {
     const NAME: &'static str = "http";
-    const TAGS: &'static [u64] = &[2, 30];
+    const TAGS: &'static [u64] = &[2, 30, 402];
     const SCHEMES: &'static [&'static str] = &["http", "https"];
 
     type Prepared = prepare::PreparedHttp;
@@ -234,6 +234,9 @@ impl ProbeKind for Http {
     }
 
     fn tag(&self) -> u64 {
+        if self.tls.allows_legacy_versions() {
+            return Self::TAGS[2];
+        }
         Self::TAGS[usize::from(self.is_newer())]
     }
 

@@ -1,5 +1,6 @@
 //! HTTP checks against local servers.
 
+mod fallback;
 mod keep;
 mod old;
 mod proxy;

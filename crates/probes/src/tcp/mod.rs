@@ -84,7 +84,7 @@ pub enum StartTls {
 
 impl ProbeKind for Tcp {
     const NAME: &'static str = "tcp";
-    const TAGS: &'static [u64] = &[3, 31];
+    const TAGS: &'static [u64] = &[3, 31, 403];
     const SCHEMES: &'static [&'static str] = &["tcp"];
 
     type Prepared = Box<run::PreparedTcp>;
@@ -109,6 +109,9 @@ impl ProbeKind for Tcp {
     }
 
     fn tag(&self) -> u64 {
+        if self.tls.as_ref().is_some_and(Tls::allows_legacy_versions) {
+            return Self::TAGS[2];
+        }
         Self::TAGS[usize::from(self.is_newer())]
     }
 

@@ -53,7 +53,17 @@ fn tls(rng: &mut Rng) -> Tls {
         server_name: some(rng, text),
         verify: rng.chance(50),
         client: some(rng, |rng| Box::new((text(rng), text(rng)))),
-        min_version: some(rng, |rng| pick(rng, &[TlsVersion::V1_2, TlsVersion::V1_3])),
+        min_version: some(rng, |rng| {
+            pick(
+                rng,
+                &[
+                    TlsVersion::V1_0,
+                    TlsVersion::V1_1,
+                    TlsVersion::V1_2,
+                    TlsVersion::V1_3,
+                ],
+            )
+        }),
     }
 }
 

@@ -21,7 +21,7 @@ pub struct TlsProbe(pub Tcp);
 
 impl ProbeKind for TlsProbe {
     const NAME: &'static str = "tls";
-    const TAGS: &'static [u64] = &[13];
+    const TAGS: &'static [u64] = &[13, 413];
     const SCHEMES: &'static [&'static str] = &["tls"];
 
     type Prepared = <Tcp as ProbeKind>::Prepared;
@@ -44,6 +44,10 @@ impl ProbeKind for TlsProbe {
 
     fn from_discovered(target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
         Ok(("address", target.authority()))
+    }
+
+    fn tag(&self) -> u64 {
+        Self::TAGS[usize::from(self.0.tls.as_ref().is_some_and(Tls::allows_legacy_versions))]
     }
 
     fn encode(&self, w: &mut Writer) {

@@ -295,6 +295,7 @@ impl TargetDetails {
             "address": reading.address.map(|address| address.to_string()),
             "http_status": reading.http_status,
             "cert_expires": reading.cert_expiry.map(rfc3339),
+            "tls_fallback": reading.tls_fallback.as_ref().map(|tls| json!({"version": tls.version, "cipher": tls.cipher})),
         }))
     }
 

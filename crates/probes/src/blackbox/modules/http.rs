@@ -5,6 +5,7 @@ use config_reader::error::Position;
 use config_reader::secret::Secret;
 use config_reader::yaml::Node;
 use net::options::Family;
+use net::tls::options::TlsVersion;
 
 use super::values::{boolean, integer, list, pairs, regex, regexes, sum, text, text_of};
 use super::{
@@ -244,16 +245,23 @@ pub(crate) fn tls(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> TlsModu
     };
     let certificate = text(decoder, &mut inner, "cert_file");
     let key = text(decoder, &mut inner, "key_file");
-    for version in ["min_version", "max_version"] {
-        let word = text(decoder, &mut inner, version);
-        if !matches!(&*word, "" | "TLS10" | "TLS11" | "TLS12" | "TLS13") {
-            decoder.error(
-                at,
-                format!("'{version}' must be TLS10, TLS11, TLS12 or TLS13"),
-            );
+    let [min_version, max_version] = ["min_version", "max_version"].map(|key| {
+        match &*text(decoder, &mut inner, key) {
+            "TLS10" => return Some(TlsVersion::V1_0),
+            "TLS11" => return Some(TlsVersion::V1_1),
+            "TLS12" => return Some(TlsVersion::V1_2),
+            "TLS13" => return Some(TlsVersion::V1_3),
+            "" => {}
+            _ => decoder.error(at, format!("'{key}' must be TLS10, TLS11, TLS12 or TLS13")),
         }
+        None
+    });
+    if max_version.is_some() && max_version < min_version {
+        decoder.error(at, "'max_version' must not be lower than 'min_version'");
     }
     let tls = TlsModule {
+        min_version,
+        max_version,
         ca_file: text(decoder, &mut inner, "ca_file"),
         server_name: text(decoder, &mut inner, "server_name"),
         skips_verification: boolean(decoder, &mut inner, "insecure_skip_verify").unwrap_or(false),

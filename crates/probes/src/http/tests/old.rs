@@ -1,17 +1,17 @@
-//! Servers that speak TLS as old devices do, and certificates that OpenSSL makes. Debian's
-//! `openssl` is the server: what it takes, other clients take.
+//! Old servers and unusual certificates, made and served by the system's `openssl` program.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use health::{Outcome, Reason};
 use net::tls::options::Tls;
 use tempfile::TempDir;
 
 use crate::http::Http;
-use crate::tests::servers::{ask_http, assert_passed};
+use crate::tests::servers::{ask_http, assert_failed, assert_passed};
 
-/// `openssl s_server`, ended when dropped.
+/// `openssl s_server`, stopped when dropped.
 struct Server {
     child: Child,
     address: String,
@@ -24,8 +24,8 @@ impl Drop for Server {
     }
 }
 
-/// A self-signed certificate with its key; `None` without `openssl`, which is written down.
-fn certificate(folder: &Path, words: &[&str]) -> Option<()> {
+/// Creates a self-signed certificate and its key. Records a skip if `openssl` is missing.
+fn certificate(folder: &Path, arguments: &[&str]) -> Option<()> {
     let mut command = Command::new("openssl");
     command.current_dir(folder).args(["req", "-x509", "-nodes"]);
     command.args(["-keyout", "key.pem", "-out", "cert.pem", "-days", "30"]);
@@ -35,7 +35,7 @@ fn certificate(folder: &Path, words: &[&str]) -> Option<()> {
         "-addext",
         "subjectAltName=IP:127.0.0.1",
     ]);
-    let Ok(made) = command.args(words).output() else {
+    let Ok(made) = command.args(arguments).output() else {
         testkit::skip("needs openssl");
         return None;
     };
@@ -47,40 +47,127 @@ fn certificate(folder: &Path, words: &[&str]) -> Option<()> {
     Some(())
 }
 
-fn serve(folder: &Path, words: &[&str]) -> Server {
+fn serve(folder: &Path, arguments: &[&str]) -> Server {
     let mut command = Command::new("openssl");
     command.current_dir(folder);
     command.args(["s_server", "-accept", "127.0.0.1:0", "-www"]);
     command
         .args(["-cert", "cert.pem", "-key", "key.pem"])
-        .args(words);
+        .args(arguments);
     let piped = command.stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = piped.spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let address = lines.find_map(|line| Some(line.ok()?.strip_prefix("ACCEPT ")?.to_owned()));
-    // Nobody reads the rest, and it is little.
+    // The pipe must stay open. The remaining output is too short to fill it.
     std::mem::forget(lines);
     Server {
         child,
-        address: address.expect("it says where it listens"),
+        address: address.expect("the server prints its address"),
     }
 }
 
-fn passes(folder: &TempDir, server: &[&str]) {
-    let server = serve(folder.path(), server);
-    let mut http = Http::get(&format!("https://{}/", server.address));
+fn request(folder: &TempDir, server: &Server, path: &str) -> Http {
+    let mut http = Http::get(&format!("https://{}{path}", server.address));
     let ca = folder.path().join("cert.pem");
     http.tls = Tls {
         ca_file: Some(ca.to_str().unwrap().into()),
         ..Tls::default()
     };
-    let outcome = ask_http(http);
+    http
+}
+
+#[track_caller]
+fn passes(folder: &TempDir, arguments: &[&str]) -> Outcome {
+    let server = serve(folder.path(), arguments);
+    let outcome = ask_http(request(folder, &server, "/"));
     assert_passed(&outcome);
     assert!(outcome.cert_expiry.is_some());
+    outcome
+}
+
+/// Renegotiates after each request, and responds only once it has received a client certificate.
+fn renegotiating(folder: &Path, suite: &str) -> Server {
+    let (output, writer) = std::io::pipe().unwrap();
+    let mut command = Command::new("openssl");
+    command.current_dir(folder).stdin(Stdio::piped());
+    command.args([
+        "s_server",
+        "-accept",
+        "127.0.0.1:0",
+        "-cert",
+        "cert.pem",
+        "-key",
+        "key.pem",
+    ]);
+    command.args(["-tls1_2", "-cipher", suite, "-no_resumption_on_reneg"]);
+    command.stdout(writer.try_clone().unwrap()).stderr(writer);
+    let mut child = command.spawn().unwrap();
+    let mut input = child.stdin.take().unwrap();
+    let mut lines = BufReader::new(output).lines().map_while(Result::ok);
+    drop(command);
+    let address = lines.find_map(|line| Some(line.strip_prefix("ACCEPT ")?.to_owned()));
+    std::thread::spawn(move || {
+        for line in lines {
+            if line.starts_with("GET /") {
+                let _ = input.write_all(b"R\n");
+            } else if line.starts_with("depth=0") && line.contains("card") {
+                let _ = input.write_all(b"HTTP/1.1 204 No Content\r\n\r\n");
+            }
+        }
+    });
+    Server {
+        child,
+        address: address.expect("the server prints its address"),
+    }
 }
 
 #[test]
-fn servers_that_know_only_the_suites_of_old_devices_are_asked_all_the_same() {
+fn a_server_may_renegotiate_to_request_a_client_certificate() {
+    let folder = tempfile::tempdir().unwrap();
+    if certificate(folder.path(), &["-newkey", "rsa:2048"]).is_none() {
+        return;
+    }
+    let file = |name| folder.path().join(name).to_str().unwrap().into();
+    // rustls completes the first handshake with the first suite, but not with the second.
+    for suite in ["ECDHE-RSA-AES128-GCM-SHA256", "AES128-SHA"] {
+        let server = renegotiating(folder.path(), suite);
+        let mut http = request(&folder, &server, "/");
+        http.tls.client = Some(Box::new((file("cert.pem"), file("key.pem"))));
+        let outcome = ask_http(http);
+        assert_passed(&outcome);
+        assert!(outcome.tls_fallback.is_some());
+    }
+}
+
+#[test]
+fn unusual_keys_groups_and_signatures_are_supported() {
+    let folder = tempfile::tempdir().unwrap();
+    if certificate(folder.path(), &["-newkey", "rsa:2048"]).is_none() {
+        return;
+    }
+    passes(&folder, &["-groups", "P-521"]);
+    certificate(
+        folder.path(),
+        &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-521"],
+    );
+    passes(&folder, &["-tls1_2", "-sigalgs", "ECDSA+SHA256"]);
+    certificate(folder.path(), &["-newkey", "rsa:1024"]);
+    passes(&folder, &["-tls1_2", "-cipher", "AES128-SHA:@SECLEVEL=0"]);
+    for suite in ["ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-AES128-SHA"] {
+        let server = serve(
+            folder.path(),
+            &["-tls1_2", "-cipher", &format!("{suite}:@SECLEVEL=0")],
+        );
+        let outcome = ask_http(request(&folder, &server, "/"));
+        assert_failed(&outcome, Reason::CertInvalid, "2048 bits");
+    }
+    certificate(folder.path(), &["-newkey", "rsa-pss"]);
+    passes(&folder, &["-tls1_2"]);
+    passes(&folder, &["-tls1_3"]);
+}
+
+#[test]
+fn servers_with_only_legacy_cipher_suites_are_reachable() {
     let folder = tempfile::tempdir().unwrap();
     let rsa = certificate(folder.path(), &["-newkey", "rsa:2048"]);
     if rsa.is_none() {
@@ -108,24 +195,24 @@ fn servers_that_know_only_the_suites_of_old_devices_are_asked_all_the_same() {
 }
 
 #[test]
-fn private_authorities_may_sign_on_any_curve_with_any_hash() {
+fn private_cas_may_use_any_nist_curve_or_rsa_pss() {
     let folder = tempfile::tempdir().unwrap();
-    for (curve, hash) in [
-        ("P-256", "-sha512"),
-        ("P-384", "-sha512"),
-        ("P-521", "-sha256"),
+    for (kind, option, hash) in [
+        ("ec", "ec_paramgen_curve:P-256", "-sha512"),
+        ("ec", "ec_paramgen_curve:P-384", "-sha512"),
+        ("ec", "ec_paramgen_curve:P-521", "-sha256"),
+        ("rsa-pss", "rsa_keygen_bits:2048", "-sha256"),
     ] {
-        // Whoever trusts a certificate itself looks at no signature: so the authority signs another.
-        let curve = format!("ec_paramgen_curve:{curve}");
-        let words = ["-newkey", "ec", "-pkeyopt", &curve, hash];
-        if certificate(folder.path(), &words).is_none() {
+        // The signature of a directly trusted certificate is not checked, so the CA signs a leaf.
+        let arguments = ["-newkey", kind, "-pkeyopt", option, hash];
+        if certificate(folder.path(), &arguments).is_none() {
             return;
         }
-        let openssl = |words: &[&str]| {
+        let openssl = |arguments: &[&str]| {
             let mut command = Command::new("openssl");
             let done = command
                 .current_dir(folder.path())
-                .args(words)
+                .args(arguments)
                 .output()
                 .unwrap();
             assert!(

@@ -13,7 +13,7 @@ use crate::tests::servers::{ask_http, assert_failed, assert_passed, define, hear
 use crate::{Shared, prepare};
 
 /// Answers plain requests itself, if they name the whole URL, and opens tunnels.
-fn proxy() -> SocketAddr {
+pub(super) fn proxy() -> SocketAddr {
     serve(|mut stream| {
         let mut request = String::new();
         let mut byte = [0];
@@ -41,7 +41,7 @@ fn proxy() -> SocketAddr {
 }
 
 /// Speaks SOCKS 5 with whoever is "me" with "pw", and passes everything on.
-fn socks() -> SocketAddr {
+pub(super) fn socks() -> SocketAddr {
     serve(|mut stream| {
         let mut heard = |count: usize| {
             let mut bytes = vec![0; count];

@@ -40,6 +40,11 @@ pub(super) const PER_TARGET: &[Family] = &[
         write: cert_expiry,
     },
     Family {
+        name: "roundsman_target_tls_fallback_info",
+        help: "Present if the last check needed the OpenSSL fallback, with the TLS version and cipher suite.",
+        write: tls_fallback,
+    },
+    Family {
         name: "roundsman_target_state",
         help: "1 for the state that the cluster decided on, with the labels of metrics.labels.",
         write: state,
@@ -116,6 +121,17 @@ fn cert_expiry(row: &Row, handle: &NodeHandle, out: &mut Writer) {
             &labels,
             at.0.div_euclid(1_000),
         );
+    }
+}
+
+fn tls_fallback(row: &Row, front: &Front, out: &mut Writer) {
+    if let Some(tls) = front.figures.read(row.slot).tls_fallback {
+        let labels = [
+            ("target", row.name()),
+            ("version", &tls.version),
+            ("cipher", &tls.cipher),
+        ];
+        out.sample("roundsman_target_tls_fallback_info", &labels, 1);
     }
 }
 

@@ -1,0 +1,207 @@
+//! The OpenSSL client, for servers that rustls cannot reach.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use base::Wall;
+use health::{Doubt, Phase, Reason, TlsFallback};
+use openssl::error::ErrorStack;
+use openssl::pkey::{Id, PKey};
+use openssl::ssl::{
+    Ssl, SslContext, SslMethod, SslMode, SslOptions, SslRef, SslSessionCacheMode, SslVerifyMode,
+    SslVersion,
+};
+use openssl::x509::{X509, X509StoreContext};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio::net::TcpStream;
+use tokio_openssl::SslStream;
+
+use super::chain::end_of;
+use super::error::classify;
+use super::options::TlsVersion;
+use super::setup::Identity;
+use super::{Failure, TlsStream, TlsTarget, accept};
+use crate::connect::Connector;
+use crate::trace::ProbeError;
+
+/// Forward secrecy first, then AEAD. Every suite authenticates the server and encrypts.
+const CIPHERS: &str = "ECDHE+AESGCM:ECDHE+CHACHA20:DHE+AESGCM:DHE+CHACHA20:ECDHE:DHE:kRSA+AESGCM:\
+                       kRSA:!aNULL:!eNULL:!EXPORT:!LOW:!RC4:!MD5:!PSK:!SRP";
+const MINIMAL_CIPHERS: &str = "ECDHE+AESGCM:ECDHE+AES:kRSA+AESGCM:kRSA+AES:!AESCCM:!aNULL:!PSK";
+/// Excludes the post-quantum groups, whose key shares are too large for many old devices.
+const GROUPS: &str = "X25519:P-256:P-384:P-521:X448:brainpoolP256r1:brainpoolP384r1:\
+                      brainpoolP512r1:ffdhe2048:ffdhe3072:ffdhe4096";
+/// `SSL_OP_LEGACY_SERVER_CONNECT`: allows servers without secure renegotiation (RFC 5746).
+const LEGACY_SERVER_CONNECT: SslOptions = SslOptions::from_bits_retain(0x4);
+
+/// The contents of the ClientHello.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Offer {
+    /// Includes TLS 1.3, so a current server that rejected one handshake is not downgraded.
+    Full,
+    /// No TLS 1.3 and no DHE, for servers that reject unknown versions or have an unusable group.
+    Minimal,
+}
+
+pub(super) fn context(
+    identity: Option<&Identity>,
+    protocols: &[Vec<u8>],
+) -> Result<SslContext, ErrorStack> {
+    let mut context = SslContext::builder(SslMethod::tls_client())?;
+    // Level 0 allows TLS 1.0, SHA-1 handshake signatures and 1024-bit DH groups.
+    context.set_security_level(0);
+    context.set_cipher_list(CIPHERS)?;
+    context.set_groups_list(GROUPS)?;
+    context.set_options(
+        SslOptions::ALL
+            | SslOptions::NO_TICKET
+            | SslOptions::IGNORE_UNEXPECTED_EOF
+            | LEGACY_SERVER_CONNECT,
+    );
+    context.set_mode(
+        SslMode::ENABLE_PARTIAL_WRITE
+            | SslMode::ACCEPT_MOVING_WRITE_BUFFER
+            | SslMode::RELEASE_BUFFERS,
+    );
+    context.set_session_cache_mode(SslSessionCacheMode::OFF);
+    let mut alpn = Vec::new();
+    for name in protocols {
+        alpn.push(u8::try_from(name.len()).expect("protocol names are short constants"));
+        alpn.extend_from_slice(name);
+    }
+    context.set_alpn_protos(&alpn)?;
+    if let Some((chain, key)) = identity
+        && let Some((leaf, intermediates)) = chain.split_first()
+    {
+        context.set_certificate(&*X509::from_der(leaf)?)?;
+        for certificate in intermediates {
+            context.add_extra_chain_cert(X509::from_der(certificate)?)?;
+        }
+        context.set_private_key(&*PKey::private_key_from_der(key.secret_der())?)?;
+    }
+    Ok(context.build())
+}
+
+/// The most recently presented chain and the result of verifying it.
+type Verified = Option<(
+    Vec<CertificateDer<'static>>,
+    Result<Option<Wall>, rustls::Error>,
+)>;
+
+pub(super) async fn handshake(
+    connector: &Connector<'_>,
+    target: &TlsTarget,
+    stream: TcpStream,
+    offer: Offer,
+) -> Result<Box<TlsStream>, Failure> {
+    connector.enter(Phase::Tls);
+    let verified = Arc::default();
+    let stream = session(target, offer, &verified).and_then(|ssl| SslStream::new(ssl, stream));
+    let mut stream = stream.map_err(|error| {
+        let detail = format!("cannot set up OpenSSL: {error}");
+        Failure::Fatal(ProbeError::local(Doubt::Unable, detail))
+    })?;
+    let result = Pin::new(&mut stream).connect().await;
+    let verified = verified
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .take();
+    let verifies = target.setup.verifier.roots.is_some();
+    let expiry = match (verified, result) {
+        (Some((_, Err(error))), _) => return Err(classify(connector, &io::Error::other(error))),
+        (_, Err(error)) => {
+            let error = error.into_io_error().unwrap_or_else(io::Error::other);
+            return Err(classify(connector, &error));
+        }
+        (Some((_, Ok(expiry))), Ok(())) => expiry,
+        (None, Ok(())) if verifies => return Err(invalid("the server sent no certificate")),
+        (None, Ok(())) => peer_chain(stream.ssl()).first().and_then(end_of),
+    };
+    let has_short_key = verifies && has_short_key(stream.ssl());
+    let stream = Box::new(TlsStream::OpenSsl(stream));
+    connector.trace.set_fallback(Some(Arc::new(TlsFallback {
+        version: stream.version().to_string().into(),
+        cipher: stream.cipher().into(),
+    })));
+    if has_short_key {
+        connector.trace.certified(expiry);
+        return Err(invalid("the server's RSA key has fewer than 2048 bits"));
+    }
+    accept(connector, target, stream, expiry)
+}
+
+fn invalid(detail: &str) -> Failure {
+    Failure::Fatal(ProbeError::new(Reason::CertInvalid, detail))
+}
+
+fn session(
+    target: &TlsTarget,
+    offer: Offer,
+    verified: &Arc<Mutex<Verified>>,
+) -> Result<Ssl, ErrorStack> {
+    let mut ssl = Ssl::new(target.setup.openssl()?)?;
+    let mut max = target.setup.max_version.unwrap_or(TlsVersion::V1_3);
+    if offer == Offer::Minimal {
+        max = max.min(TlsVersion::V1_2);
+        ssl.set_cipher_list(MINIMAL_CIPHERS)?;
+    }
+    ssl.set_min_proto_version(Some(protocol(target.oldest_offered())))?;
+    ssl.set_max_proto_version(Some(protocol(max)))?;
+    if target.min_version.is_some_and(|min| !min.is_legacy()) {
+        // Like rustls, level 1 rejects SHA-1 handshake signatures.
+        ssl.set_security_level(1);
+    }
+    if let ServerName::DnsName(name) = &target.name {
+        ssl.set_hostname(name.as_ref())?;
+    }
+    if target.setup.verifier.roots.is_none() {
+        return Ok(ssl);
+    }
+    let (verifier, name) = (Arc::clone(&target.setup.verifier), target.name.clone());
+    let (verified, index) = (Arc::clone(verified), X509StoreContext::ssl_idx()?);
+    // OpenSSL's own result is ignored: it has no trusted roots. The callback runs before the client
+    // certificate is sent, several times per handshake, and again for every renegotiation.
+    ssl.set_verify_callback(SslVerifyMode::PEER, move |_, store| {
+        let chain = store.ex_data(index).map(peer_chain).unwrap_or_default();
+        let Some((leaf, rest)) = chain.split_first() else {
+            return false;
+        };
+        let mut verified = verified.lock().unwrap_or_else(PoisonError::into_inner);
+        if verified.as_ref().is_none_or(|(known, _)| *known != chain) {
+            let result = verifier.verify(leaf, rest, &name, UnixTime::now());
+            *verified = Some((chain, result));
+        }
+        matches!(*verified, Some((_, Ok(_))))
+    });
+    Ok(ssl)
+}
+
+/// rustls rejects short RSA keys in ECDHE and TLS 1.3 handshakes, so this client does too. Devices
+/// that are limited to RSA or DHE key exchange often cannot use a longer key.
+fn has_short_key(ssl: &SslRef) -> bool {
+    let exchange = ssl.current_cipher().map(|cipher| cipher.name());
+    let is_legacy = |name: &str| !name.starts_with("ECDHE") && !name.starts_with("TLS_");
+    let key = ssl
+        .peer_certificate()
+        .and_then(|leaf| leaf.public_key().ok());
+    !exchange.is_some_and(is_legacy)
+        && key.is_some_and(|key| matches!(key.id(), Id::RSA | Id::RSA_PSS) && key.bits() < 2_048)
+}
+
+/// The certificates that the server sent, starting with its own.
+pub(super) fn peer_chain(ssl: &SslRef) -> Vec<CertificateDer<'static>> {
+    let chain = ssl.peer_cert_chain().into_iter().flatten();
+    chain
+        .map_while(|certificate| Some(certificate.to_der().ok()?.into()))
+        .collect()
+}
+
+pub(super) const fn protocol(version: TlsVersion) -> SslVersion {
+    match version {
+        TlsVersion::V1_0 => SslVersion::TLS1,
+        TlsVersion::V1_1 => SslVersion::TLS1_1,
+        TlsVersion::V1_2 => SslVersion::TLS1_2,
+        TlsVersion::V1_3 => SslVersion::TLS1_3,
+    }
+}

@@ -1,0 +1,201 @@
+//! TLS client configurations, shared by all targets with the same options.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+
+use arc_swap::ArcSwap;
+use config_reader::expand::expand_env;
+use openssl::error::ErrorStack;
+use openssl::ssl::SslContext;
+use rustls::ClientConfig;
+use rustls::crypto::ring;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use super::chain::{Ends, Roots, Verifier};
+use super::options::{Tls, TlsVersion};
+use super::tickets::Tickets;
+use super::{fallback, signature};
+
+/// The client configuration and session cache for one set of [`TlsOptions`].
+pub struct Setup {
+    pub(super) config: ClientConfig,
+    pub(super) verifier: Arc<Verifier>,
+    pub(super) tickets: Arc<Tickets>,
+    pub(super) max_version: Option<TlsVersion>,
+    identity: Option<Identity>,
+    /// Created on first use, so that most processes never initialize OpenSSL.
+    openssl: OnceLock<SslContext>,
+}
+
+/// A client certificate chain and its private key.
+pub(super) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+
+impl Setup {
+    pub(super) fn openssl(&self) -> Result<&SslContext, ErrorStack> {
+        if let Some(context) = self.openssl.get() {
+            return Ok(context);
+        }
+        let context = fallback::context(self.identity.as_ref(), &self.config.alpn_protocols)?;
+        Ok(self.openssl.get_or_init(|| context))
+    }
+}
+
+/// The application protocols that are offered through ALPN.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Alpn {
+    /// HTTP/1.1.
+    Http,
+    /// HTTP/2 and HTTP/1.1.
+    AnyHttp,
+    /// HTTP/2.
+    Grpc,
+    /// None.
+    Own,
+}
+
+/// The options that identify a [`Setup`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct TlsOptions {
+    /// PEM certificates to trust instead of the system's.
+    pub ca: Option<Vec<u8>>,
+    /// The client certificate and its key, in PEM.
+    pub client: Option<(Vec<u8>, Vec<u8>)>,
+    /// Whether the server's certificate is verified.
+    pub verify: bool,
+    /// The protocols to offer.
+    pub alpn: Alpn,
+    /// The newest version to offer.
+    pub max_version: Option<TlsVersion>,
+}
+
+impl TlsOptions {
+    /// Verification against the system's roots, without a client certificate.
+    pub const fn usual(alpn: Alpn) -> Self {
+        Self {
+            ca: None,
+            client: None,
+            verify: true,
+            alpn,
+            max_version: None,
+        }
+    }
+}
+
+/// The setups in use, and the system's roots, which are loaded on first use.
+#[derive(Default)]
+pub struct Setups {
+    cache: Mutex<HashMap<TlsOptions, Weak<Setup>>>,
+    roots: OnceLock<Arc<ArcSwap<Roots>>>,
+}
+
+impl Setups {
+    /// Returns the shared setup for `options`, creating it if necessary.
+    pub fn of(&self, options: TlsOptions) -> Result<Arc<Setup>, String> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(setup) = cache.get(&options).and_then(Weak::upgrade) {
+            return Ok(setup);
+        }
+        cache.retain(|_, setup| setup.strong_count() > 0);
+        let setup = Arc::new(self.build(&options)?);
+        cache.insert(options, Arc::downgrade(&setup));
+        Ok(setup)
+    }
+
+    /// Reloads the system's roots for all setups that use them.
+    pub fn renew(&self) {
+        if let Some(roots) = self.roots.get()
+            && let (loaded, true) = system_roots()
+        {
+            roots.store(Arc::new(loaded));
+        }
+    }
+
+    fn build(&self, options: &TlsOptions) -> Result<Setup, String> {
+        let roots = match &options.ca {
+            _ if !options.verify => None,
+            Some(pem) => Some(Arc::new(ArcSwap::from_pointee(custom_roots(pem)?))),
+            None => {
+                let load = || Arc::new(ArcSwap::from_pointee(system_roots().0));
+                Some(Arc::clone(self.roots.get_or_init(load)))
+            }
+        };
+        let verifier = Arc::new(Verifier {
+            roots,
+            algorithms: signature::algorithms(),
+            ends: Ends::default(),
+        });
+        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::clone(&verifier) as _);
+        let identity = options.client.as_ref().map(identity).transpose()?;
+        let mut config = match &identity {
+            None => config.with_no_client_auth(),
+            Some((chain, key)) => config
+                .with_client_auth_cert(chain.clone(), key.clone_key())
+                .map_err(|error| format!("cannot use the client certificate and key: {error}"))?,
+        };
+        config.alpn_protocols = match options.alpn {
+            Alpn::Http => vec![b"http/1.1".to_vec()],
+            Alpn::AnyHttp => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+            Alpn::Grpc => vec![b"h2".to_vec()],
+            Alpn::Own => Vec::new(),
+        };
+        Ok(Setup {
+            config,
+            verifier,
+            tickets: Arc::default(),
+            max_version: options.max_version,
+            identity,
+            openssl: OnceLock::new(),
+        })
+    }
+}
+
+/// The rustls configuration for notifications and discovery, which have no OpenSSL fallback.
+pub(crate) fn client_config(tls: &Tls) -> Result<Arc<ClientConfig>, String> {
+    let client = tls.client.as_deref();
+    let client = client.map(|(chain, key)| Ok::<_, String>((read_pem(chain)?, read_pem(key)?)));
+    let options = TlsOptions {
+        ca: tls.ca_file.as_deref().map(read_pem).transpose()?,
+        client: client.transpose()?,
+        verify: tls.verify,
+        ..TlsOptions::usual(Alpn::Http)
+    };
+    Ok(Arc::new(Setups::default().build(&options)?.config))
+}
+
+/// Reads a file named in the config, after expanding variables in its path.
+pub fn read_pem(path: &str) -> Result<Vec<u8>, String> {
+    let path = expand_env(path)?;
+    std::fs::read(&path).map_err(|error| format!("cannot read {path}: {error}"))
+}
+
+fn identity((chain, key): &(Vec<u8>, Vec<u8>)) -> Result<Identity, String> {
+    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain).collect();
+    let chain = chain.map_err(|error| format!("cert_file: {error}"))?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| format!("key_file: {error}"))?;
+    Ok((chain, key))
+}
+
+fn custom_roots(pem: &[u8]) -> Result<Roots, String> {
+    let roots: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
+    let roots = roots.map_err(|error| error.to_string())?;
+    if roots.is_empty() {
+        return Err("the file contains no certificate".to_owned());
+    }
+    Ok(Roots::new(roots, true))
+}
+
+/// The system's roots, or Mozilla's if the system has none.
+/// The flag is false if a lack of descriptors or memory, or an I/O error, left the list incomplete.
+fn system_roots() -> (Roots, bool) {
+    let found = rustls_native_certs::load_native_certs();
+    let is_complete = !found.errors.iter().any(|error| {
+        matches!(&error.kind, rustls_native_certs::ErrorKind::Io { inner, .. } if config_reader::files::is_transient(inner))
+    });
+    let roots = Some(Roots::new(found.certs, false)).filter(|roots| !roots.is_empty());
+    (roots.unwrap_or_else(Roots::mozilla), is_complete)
+}
