@@ -31,6 +31,7 @@ use tokio_rustls::TlsConnector;
 use crate::connect::{Connector, Socket};
 use crate::trace::ProbeError;
 use certificate::date;
+pub use error::RENEGOTIATION;
 use fallback::Offer;
 use options::TlsVersion;
 pub(crate) use setup::client_config;

@@ -149,15 +149,32 @@ struct Probing<'a> {
     shared: &'a Shared,
     started: Instant,
     gauges: Gauges,
+    /// Whether the server requested a renegotiation in the first attempt.
+    renegotiates: bool,
 }
 
 async fn probe(request: &ProbeRequest, shared: &Shared) -> Found {
-    let probing = Probing {
+    let started = Instant::now();
+    let probing = |renegotiates| Probing {
         request,
         shared,
-        started: Instant::now(),
+        started,
         gauges: Gauges::default(),
+        renegotiates,
     };
+    let found = attempt(probing(false)).await;
+    if found
+        .log
+        .iter()
+        .any(|line| line.contains(net::tls::RENEGOTIATION))
+    {
+        return attempt(probing(true)).await;
+    }
+    found
+}
+
+async fn attempt(probing: Probing<'_>) -> Found {
+    let request = probing.request;
     let (gauges, module, timeout) = (&probing.gauges, &request.module, request.timeout);
     gauges.secrets.borrow_mut().url(&request.target);
     let run = async {
@@ -170,7 +187,7 @@ async fn probe(request: &ProbeRequest, shared: &Shared) -> Found {
             other => Err(format!("the prober '{other}' is not in this version").into()),
         }
     };
-    let result = tokio::time::timeout(timeout, run).await;
+    let result = tokio::time::timeout_at((probing.started + timeout).into(), run).await;
     let result = result.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}").into()));
     let passed = result.unwrap_or_else(|Failure(reason)| {
         gauges.log(reason);

@@ -12,7 +12,7 @@ use crate::connect::Connector;
 use crate::trace::ProbeError;
 
 /// The detail of the error that makes a check start again with OpenSSL.
-pub(crate) const RENEGOTIATION: &str = "the server requested a TLS renegotiation";
+pub const RENEGOTIATION: &str = "the server requested a TLS renegotiation";
 const CLOSED: &str = "the server closed the connection during the handshake";
 /// OpenSSL reports a received alert as this number plus the alert's code.
 const ALERT_OFFSET: i32 = 1_000;

@@ -32,6 +32,13 @@ const MINIMAL_CIPHERS: &str = "ECDHE+AESGCM:ECDHE+AES:kRSA+AESGCM:kRSA+AES:!AESC
 /// Excludes the post-quantum groups, whose key shares are too large for many old devices.
 const GROUPS: &str = "X25519:P-256:P-384:P-521:X448:brainpoolP256r1:brainpoolP384r1:\
                       brainpoolP512r1:ffdhe2048:ffdhe3072:ffdhe4096";
+/// Listed explicitly, like the ciphers and groups, so that all nodes reach the same servers
+/// regardless of the defaults in their `openssl.cnf`.
+const SIGNATURES: &str = "ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:ed25519:ed448:\
+                          rsa_pss_pss_sha256:rsa_pss_pss_sha384:rsa_pss_pss_sha512:\
+                          rsa_pss_rsae_sha256:rsa_pss_rsae_sha384:rsa_pss_rsae_sha512:\
+                          RSA+SHA256:RSA+SHA384:RSA+SHA512:ECDSA+SHA224:RSA+SHA224:\
+                          ECDSA+SHA1:RSA+SHA1";
 /// `SSL_OP_LEGACY_SERVER_CONNECT`: allows servers without secure renegotiation (RFC 5746).
 const LEGACY_SERVER_CONNECT: SslOptions = SslOptions::from_bits_retain(0x4);
 
@@ -53,6 +60,7 @@ pub(super) fn context(
     context.set_security_level(0);
     context.set_cipher_list(CIPHERS)?;
     context.set_groups_list(GROUPS)?;
+    context.set_sigalgs_list(SIGNATURES)?;
     context.set_options(
         SslOptions::ALL
             | SslOptions::NO_TICKET

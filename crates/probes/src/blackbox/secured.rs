@@ -29,6 +29,13 @@ impl Probing<'_> {
                 "'max_version' is below the default minimum, TLS12; set 'min_version'".into(),
             );
         }
+        // Renegotiation exists only up to TLS 1.2, and that limit selects OpenSSL.
+        let newest = if self.renegotiates {
+            TlsVersion::V1_2
+        } else {
+            TlsVersion::V1_3
+        };
+        let max_version = Some(tls.max_version.unwrap_or(newest).min(newest));
         let read = |path: &str| {
             std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))
         };
@@ -53,7 +60,7 @@ impl Probing<'_> {
                 client,
                 verify: !tls.skips_verification,
                 alpn,
-                max_version: tls.max_version,
+                max_version,
             })?,
             name: name
                 .map_err(|_| "the server name is not a valid host name or IP address".to_owned())?,

@@ -324,7 +324,7 @@ fn starttls_and_dns_over_tls_work() {
         message[4] |= 0x80;
         stream.write_all(&message[..size]).unwrap();
     });
-    let mut dns = Dns::ask("a.example");
+    let mut dns = Dns::query("a.example");
     (dns.server, dns.transport) = (Some(server.to_string().into()), Transport::Tls);
     (dns.tls, dns.absent) = (ca.tls(), true);
     assert_fallback(&ask(Probe::Dns(dns.into()), TIMEOUT), "TLS 1.2");
@@ -376,16 +376,25 @@ fn http2_and_grpc_work() {
     assert_fallback(&ask(Probe::Grpc(grpc.into()), TIMEOUT), "TLS 1.2");
 }
 
+/// The metrics that `/probe` returns for a module with these keys.
+pub(super) fn scrape(module: &str, target: &str) -> String {
+    let modules = modules::parse("modules.yml", format!("modules: {{m: {{{module}}}}}")).unwrap();
+    let request = ProbeRequest::new(&modules, "m", target, &[]).unwrap();
+    block_on(Exporter::default().probe(request))
+        .unwrap()
+        .metrics
+}
+
 #[test]
 fn the_probe_endpoint_uses_the_fallback_and_honors_version_limits() {
-    let (ca, exporter) = (Authority::new(), Exporter::default());
-    let probe = |address: SocketAddr, dialogue: &str, limits: &str| {
+    let ca = Authority::new();
+    let probe = |address, dialogue: &str, limits: &str| {
         let file = ca.tls().ca_file.unwrap();
         let tcp = format!("{{{dialogue}, tls_config: {{ca_file: '{file}', {limits}}}}}");
-        let text = format!("modules: {{m: {{prober: tcp, tcp: {tcp}}}}}");
-        let modules = modules::parse("modules.yml", text).unwrap();
-        let request = ProbeRequest::new(&modules, "m", &address.to_string(), &[]).unwrap();
-        block_on(exporter.probe(request)).unwrap().metrics
+        scrape(
+            &format!("prober: tcp, tcp: {tcp}"),
+            &SocketAddr::to_string(&address),
+        )
     };
     let starttls = "query_response: [{expect: ready, send: STLS}, {expect: begin, starttls: true}]";
     let metrics = probe(pop3(legacy(&ca, |_| {})), starttls, "min_version: TLS12");

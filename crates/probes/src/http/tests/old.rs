@@ -136,6 +136,13 @@ fn a_server_may_renegotiate_to_request_a_client_certificate() {
         let outcome = ask_http(http);
         assert_passed(&outcome);
         assert!(outcome.tls_fallback.is_some());
+
+        let server = renegotiating(folder.path(), suite);
+        let (cert, key): (Box<str>, Box<str>) = (file("cert.pem"), file("key.pem"));
+        let tls = format!("{{ca_file: '{cert}', cert_file: '{cert}', key_file: '{key}'}}");
+        let module = format!("prober: http, http: {{tls_config: {tls}}}");
+        let metrics = super::fallback::scrape(&module, &format!("https://{}", server.address));
+        assert!(metrics.contains("probe_success 1"), "{metrics}");
     }
 }
 
