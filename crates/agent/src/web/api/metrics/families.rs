@@ -124,8 +124,9 @@ fn cert_expiry(row: &Row, handle: &NodeHandle, out: &mut Writer) {
     }
 }
 
-fn tls_fallback(row: &Row, front: &Front, out: &mut Writer) {
-    if let Some(tls) = front.figures.read(row.slot).tls_fallback {
+fn tls_fallback(row: &Row, handle: &NodeHandle, out: &mut Writer) {
+    let statistics = &handle.statistics;
+    if let Some(tls) = statistics.read(row.slot).tls_fallback {
         let labels = [
             ("target", row.name()),
             ("version", &tls.version),
