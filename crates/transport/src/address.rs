@@ -7,7 +7,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The most addresses that one lookup returns.
-pub const FOUND_MAX: usize = 256;
+const FOUND_MAX: usize = 256;
 
 /// A host name or IP address, and a port.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -83,7 +83,7 @@ fn is_idle_interface(address: SocketAddr) -> bool {
             .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
 }
 
-/// Resolves `addresses` to at most [`FOUND_MAX`] distinct socket addresses, in order. Failures are
+/// Resolves `addresses` to at most `FOUND_MAX` distinct socket addresses, in order. Failures are
 /// logged and skipped.
 ///
 /// Blocks on the system resolver. Call it before each attempt, because DNS records change.

@@ -21,7 +21,7 @@ use crate::port::{Port, canonical};
 use crate::traffic::reason::Reason;
 
 /// The most inbound connections that have not authenticated yet.
-pub const UNAUTHENTICATED_MAX: usize = 64;
+const UNAUTHENTICATED_MAX: usize = 64;
 /// The most unauthenticated connections from one IP address.
 pub const UNAUTHENTICATED_PER_IP: usize = 16;
 /// The most authenticated inbound connections.

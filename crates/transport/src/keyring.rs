@@ -17,7 +17,7 @@ use thiserror::Error;
 use crate::entropy;
 
 /// The most keys in a keyring. Rotation needs two.
-pub const KEYS_MAX: usize = 16;
+const KEYS_MAX: usize = 16;
 /// The key length in bytes.
 const KEY: usize = 32;
 /// The nonce length in bytes, long enough for random nonces never to collide.
@@ -50,7 +50,7 @@ pub enum KeyringError {
         /// The line of the first occurrence.
         first: usize,
     },
-    /// More keys than [`KEYS_MAX`].
+    /// More keys than `KEYS_MAX`.
     #[error("line {0}: more than 16 keys; remove the keys that are no longer in use")]
     TooMany(usize),
     /// The file contains no key.

@@ -33,12 +33,12 @@ use outbound::Outbound;
 use port::Port;
 use traffic::Traffic;
 
-pub use address::{Address, FOUND_MAX, peers_among, resolve};
+pub use address::{Address, peers_among, resolve};
 pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Position, length};
-pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_MAX, UNAUTHENTICATED_PER_IP};
-pub use keyring::{KEYS_MAX, Keyring, KeyringError, fresh_key};
+pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_PER_IP};
+pub use keyring::{Keyring, KeyringError, fresh_key};
 pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Header, PACKET_MAX, Packet};
-pub use seal::{Seal, VERSION};
+pub use seal::Seal;
 pub use traffic::reason::Reason;
 
 /// The requested size of the kernel's UDP receive buffer, in bytes.

@@ -20,7 +20,7 @@ use crate::keyring::{Keyring, NONCE, PLAIN, TAG};
 use crate::traffic::reason::Reason;
 
 /// The wire version that this node writes, and the newest that it reads.
-pub const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;
 /// The header length in bytes: version, key hint and label.
 const HEADER: usize = 6;
 /// The checksum length in bytes.
