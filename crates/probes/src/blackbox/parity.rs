@@ -182,10 +182,20 @@ fn only_the_exporter_reads_whole_bodies_and_sends_captured_groups() {
     for line in ["probe_success 0", "status_code 200", "body_length 1024"] {
         assert!(output.contains(&format!("{line}\n")), "{output}");
     }
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    gzip.write_all(&[b'x'; 5_000]).unwrap();
+    let compressed = answer([&b"HTTP/1.1 200 OK\r\n\r\n"[..], &gzip.finish().unwrap()].concat());
+    let module = "{ prober: http, http: { compression: gzip, body_size_limit: 1KB } }";
+    let output = exporter(module, &compressed.to_string());
+    assert!(
+        output.contains("body_length 1024\n") && output.contains("probe_success 0"),
+        "{output}"
+    );
     let echo = serve(|mut stream| {
         stream.write_all(b"id 7\r\nid 42\r\n").unwrap();
         let request = hear(&mut stream);
-        drop(stream.write_all(request.as_bytes()));
+        // The last line ends with a bare CR.
+        drop(stream.write_all(request.replace("\n\r\n", "").as_bytes()));
     });
     let steps = r#"[{ expect: 'id (.)$' }, { expect: 'id (..)$', send: "got ${1}\r\n\r" }, { expect: '^got 42$' }]"#;
     let module = format!("{{ prober: tcp, tcp: {{ query_response: {steps} }} }}");

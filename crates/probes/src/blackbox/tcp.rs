@@ -90,7 +90,8 @@ impl Matcher for LineMatcher<'_> {
                 break;
             };
             let line = String::from_utf8_lossy(&buffer[start..end]);
-            let line = line.lines().next().unwrap_or_default();
+            let line = line.strip_suffix('\n').unwrap_or(&line);
+            let line = line.strip_suffix('\r').unwrap_or(line);
             self.gauges.log(format!("read line {line:?}"));
             if regex.is_match(line.as_bytes()) {
                 self.matched = Some((regex.clone(), line.to_owned()));
