@@ -1,4 +1,4 @@
-//! The machine's two clocks, as the types that the node knows.
+//! The system's monotonic and wall clocks.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
@@ -6,13 +6,13 @@ use base::{Duration, Time, Wall};
 
 /// Reads monotonic time since the process started, and the wall clock.
 ///
-/// A machine that was suspended has let time pass: what it knew before is that much older.
+/// Monotonic time includes periods of suspension, so that data ages while the machine sleeps.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: Duration,
 }
 
-/// How long ago the machine booted, its sleep included.
+/// The time since boot, including suspension.
 #[cfg(target_os = "linux")]
 fn since_boot() -> Duration {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
@@ -20,7 +20,7 @@ fn since_boot() -> Duration {
     Duration::new(seconds, u32::try_from(now.tv_nsec).unwrap_or_default())
 }
 
-/// Time since the first call; whether sleep counts is up to the system.
+/// The time since the first call. Whether it includes suspension depends on the system.
 #[cfg(not(target_os = "linux"))]
 fn since_boot() -> Duration {
     static FIRST: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
@@ -42,15 +42,15 @@ impl Clock {
         Time::ZERO + since_boot().saturating_sub(self.start)
     }
 
-    /// A moment of a moment ago on this clock; zero for one before the start. The runtime's own
-    /// clock stands still while the machine sleeps, so only the time since then is taken from it.
+    /// Converts a recent instant to this clock; zero if it precedes the start. `Instant` stops
+    /// during suspension, so only the time elapsed since `instant` is taken from it.
     #[must_use]
     pub fn at(&self, instant: Instant) -> Time {
         let ago = Instant::now().saturating_duration_since(instant);
         Time::ZERO + since_boot().saturating_sub(self.start).saturating_sub(ago)
     }
 
-    /// What the machine's wall clock says now; the epoch if it stands before it.
+    /// The wall-clock time, or the epoch if the clock is set before it.
     #[must_use]
     pub fn wall(&self) -> Wall {
         let since_epoch = SystemTime::now()
@@ -59,7 +59,7 @@ impl Clock {
         Wall(i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX))
     }
 
-    /// When `time` was, by the wall clock of now.
+    /// Converts `time` to the current wall clock.
     #[must_use]
     pub fn wall_at(&self, time: Time) -> Wall {
         let ago = self.now().since(time);
@@ -72,9 +72,9 @@ impl Clock {
 mod tests {
     use super::*;
 
-    /// As on a machine that has slept for long since the process started.
+    /// Simulates a long suspension since the process started.
     #[test]
-    fn a_sleep_makes_all_older_and_moves_no_moment_after_it() {
+    fn suspension_does_not_shift_later_instants() {
         let sleep = Clock::start().start / 2;
         let slept = Clock { start: sleep };
         assert!(slept.now().since(Time::ZERO) >= sleep);

@@ -1,9 +1,8 @@
-//! A connection to a target: opened, secured, written to and read from.
+//! Connections to targets.
 //!
-//! Sockets are set up before they connect: closed by reset they leave nothing behind, and without
-//! quick ACK the last packet of the handshake rides on the request. Reading borrows one buffer
-//! per thread, so that ten thousand waiting checks hold none. Start reading at [`connect`].
-//! Does not know what is said over a connection, nor which address of a name answers (`reach.rs`).
+//! Socket options are set before connecting: closing with a reset avoids TIME_WAIT, and disabling
+//! quick ACK lets the request carry the handshake's last ACK. Reads borrow one buffer per thread,
+//! so waiting checks hold none.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -105,41 +104,42 @@ impl Connector<'_> {
 }
 
 thread_local! {
-    /// What is read lies here only until the reader has looked at it.
+    /// Holds received bytes only for the duration of a callback.
     static BUFFER: RefCell<Box<[u8]>> = RefCell::new(vec![0; SCRATCH].into());
 }
 
-/// A connection, secured or not.
+/// A connection, with or without TLS.
 pub enum Socket {
+    /// Without TLS.
     Plain(TcpStream),
+    /// With TLS.
     Tls(Box<TlsStream>),
 }
 
-/// Opens a connection to `endpoint`, through the target's proxy if it has one. `talk`: small writes
-/// will follow each other.
+/// Connects to `endpoint`, through the target's proxy if it has one. Set `no_delay` if several
+/// small writes will follow each other.
 pub async fn connect(
     connector: &Connector<'_>,
     endpoint: &Endpoint,
     secure: Option<&TlsTarget>,
-    talk: bool,
+    no_delay: bool,
 ) -> Result<Socket, ProbeError> {
     match &connector.options.proxy {
-        None => directly(connector, endpoint, secure, talk).await,
+        None => connect_directly(connector, endpoint, secure, no_delay).await,
         Some(proxy) => Box::pin(proxy.connect(connector, endpoint, secure)).await,
     }
 }
 
-/// Opens a connection, has `agree` talk about TLS in plain text, and shakes hands; once more if a
-/// resumed session tells of the past.
+/// Connects, runs `negotiate` in plain text and starts TLS. A repeated handshake repeats all steps.
 pub async fn upgraded(
     connector: &Connector<'_>,
     endpoint: &Endpoint,
     secure: &TlsTarget,
-    agree: impl AsyncFn(&mut Socket) -> Result<(), ProbeError>,
+    negotiate: impl AsyncFn(&mut Socket) -> Result<(), ProbeError>,
 ) -> Result<Socket, ProbeError> {
     let open = async || {
-        let mut socket = directly(connector, endpoint, None, true).await?;
-        agree(&mut socket).await?;
+        let mut socket = connect_directly(connector, endpoint, None, true).await?;
+        negotiate(&mut socket).await?;
         match socket {
             Socket::Plain(stream) => Ok(stream),
             Socket::Tls(_) => unreachable!("the connection was opened without TLS"),
@@ -148,14 +148,14 @@ pub async fn upgraded(
     tls::connect(connector, secure, open().await?, open).await
 }
 
-/// Opens a connection to `endpoint` itself.
-pub(crate) async fn directly(
+/// Connects to `endpoint` without a proxy.
+pub(crate) async fn connect_directly(
     connector: &Connector<'_>,
     endpoint: &Endpoint,
     secure: Option<&TlsTarget>,
-    talk: bool,
+    no_delay: bool,
 ) -> Result<Socket, ProbeError> {
-    let no_delay = talk || secure.is_some();
+    let no_delay = no_delay || secure.is_some();
     let (stream, address) = match &endpoint.host {
         Host::Ip(ip) => {
             let address = SocketAddr::new(*ip, endpoint.port);
@@ -173,13 +173,13 @@ pub(crate) async fn directly(
     }
 }
 
-/// Whether whoever made the target may lead it to `address`.
+/// Fails if the target's guard denies `address`.
 pub fn allowed(connector: &Connector<'_>, address: SocketAddr) -> Result<(), ProbeError> {
     let guard = connector.options.guard.as_ref();
     match guard.and_then(|guard| Some((guard.denies(address.ip())?, guard.setting()))) {
         None => Ok(()),
         Some((range, setting)) => {
-            let detail = format!("{address} is {range}; {setting} opens ranges");
+            let detail = format!("{address} is {range}; to allow it, add it to {setting}");
             Err(ProbeError::new(Reason::Denied, detail))
         }
     }
@@ -204,7 +204,7 @@ async fn open(
     }
 }
 
-/// One TCP handshake, whoever waits for it.
+/// Performs the TCP handshake.
 pub(crate) async fn dial(
     address: SocketAddr,
     close: Close,
@@ -213,14 +213,14 @@ pub(crate) async fn dial(
     socket(address, close, no_delay)?.connect(address).await
 }
 
-/// Notes from which address this machine speaks.
+/// Records the local address of a new connection.
 pub(crate) fn opened(connector: &Connector<'_>, stream: &TcpStream) {
     if let Ok(local) = stream.local_addr() {
         connector.trace.connected_from(local.ip());
     }
 }
 
-/// The same where there is no connection, because it was refused.
+/// Records the local address of a refused connection.
 pub(crate) fn not_opened(connector: &Connector<'_>, address: SocketAddr, error: &io::Error) {
     if error.kind() == io::ErrorKind::ConnectionRefused
         && let Some(local) = source_towards(address)
@@ -229,7 +229,7 @@ pub(crate) fn not_opened(connector: &Connector<'_>, address: SocketAddr, error: 
     }
 }
 
-/// The address from which this machine would speak to `address`; no packet is sent.
+/// The source address that the system would use for `address`. No packet is sent.
 fn source_towards(address: SocketAddr) -> Option<IpAddr> {
     let socket = socket2::Socket::new(Domain::for_address(address), Type::DGRAM, None).ok()?;
     socket.connect(&address.into()).ok()?;
@@ -263,14 +263,14 @@ impl Socket {
         }
     }
 
-    /// Waits for bytes and shows them to `take`: at least one, or none if the peer closed.
+    /// Waits for data and passes it to `take`. An empty slice means that the peer closed.
     pub async fn receive<T>(&mut self, mut take: impl FnMut(&[u8]) -> T) -> io::Result<T> {
         poll_fn(|cx| {
-            BUFFER.with_borrow_mut(|room| {
-                let mut buffer = ReadBuf::new(room);
+            BUFFER.with_borrow_mut(|scratch| {
+                let mut buffer = ReadBuf::new(scratch);
                 match ready!(self.poll_read(cx, &mut buffer)) {
                     Ok(()) => Poll::Ready(Ok(take(buffer.filled()))),
-                    // Many servers close TLS without saying so: the same as closing.
+                    // Many servers close the connection without a TLS close_notify.
                     Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
                         Poll::Ready(Ok(take(&[])))
                     }
@@ -304,23 +304,23 @@ impl Socket {
         self.tcp().local_addr().ok().map(|local| local.ip())
     }
 
-    /// Acknowledges at once what came: a server that writes in pieces may wait for that, and we
-    /// would measure our own silence.
+    /// Sends an ACK now. A server that writes in pieces may wait for it, which would inflate the
+    /// latency.
     pub fn acknowledge(&self) {
         // This fails only if the connection is already closed.
         #[cfg(target_os = "linux")]
         let _ = socket2::SockRef::from(self.tcp()).set_tcp_quickack(true);
     }
 
-    /// Whether the peer has neither closed nor said anything that nobody asked for.
+    /// Whether the peer has neither closed the connection nor sent unexpected data.
     pub fn is_quiet(&mut self) -> bool {
-        let mut room = [0; 1];
+        let mut scratch = [0; 1];
         let mut cx = Context::from_waker(Waker::noop());
-        self.poll_read(&mut cx, &mut ReadBuf::new(&mut room))
+        self.poll_read(&mut cx, &mut ReadBuf::new(&mut scratch))
             .is_pending()
     }
 
-    /// Closes; a TLS peer that is not reset is told so, as far as that works at once.
+    /// Closes the connection. With [`Close::Fin`], close_notify is sent if that does not block.
     pub fn close(mut self, close: Close) {
         if let (Self::Tls(stream), Close::Fin) = (&mut self, close) {
             let mut cx = Context::from_waker(Waker::noop());
@@ -329,7 +329,7 @@ impl Socket {
     }
 }
 
-/// What an error while talking says about the target.
+/// Classifies an error on an established connection.
 pub fn io_error(error: &io::Error, phase: Phase) -> ProbeError {
     tls_error(error).unwrap_or_else(|| ProbeError::io(error, phase, None))
 }

@@ -1,9 +1,8 @@
-//! A connection on which the other side has the last word.
+//! Defers write errors until the peer's response has been read.
 //!
-//! A server that answers at once and closes leaves what we go on sending unread, so that the next
-//! write fails while its answer waits to be read: a server of HTTP/1 that is spoken to in HTTP/2, or
-//! one that turns a request away by its head. Here a write that fails is a loss that reading tells,
-//! after all that was said.
+//! A server that responds early and closes makes the next write fail while its response is still
+//! unread. Examples are an HTTP/1 server that receives HTTP/2, and a request that is rejected by
+//! its headers.
 
 use std::io;
 use std::pin::Pin;
@@ -15,11 +14,12 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 #[derive(Debug)]
 pub struct Draining<S> {
     stream: S,
-    /// Why nothing more can be written.
+    /// The deferred write error.
     lost: Option<io::Error>,
 }
 
 impl<S> Draining<S> {
+    /// Wraps `stream`.
     pub const fn new(stream: S) -> Self {
         Self { stream, lost: None }
     }
@@ -33,7 +33,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Draining<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         match ready!(Pin::new(&mut self.stream).poll_read(context, buffer)) {
-            // TLS that ends without a farewell. HTTP/2 says itself whether an answer is whole.
+            // TLS ended without close_notify. HTTP/2 detects truncated responses itself.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
             read => read?,
         }
@@ -85,17 +85,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_a_server_said_before_it_closed_is_heard_and_then_the_loss() {
+    async fn the_response_is_read_before_the_write_error_is_reported() {
         let (ours, mut theirs) = tokio::io::duplex(64);
         theirs.write_all(b"400").await.unwrap();
         drop(theirs);
         let mut stream = Draining::new(ours);
         stream.write_all(b"more").await.unwrap();
         stream.flush().await.unwrap();
-        let mut said = [0; 3];
-        stream.read_exact(&mut said).await.unwrap();
-        assert_eq!(&said, b"400");
-        let lost = stream.read(&mut said).await.unwrap_err();
+        let mut response = [0; 3];
+        stream.read_exact(&mut response).await.unwrap();
+        assert_eq!(&response, b"400");
+        let lost = stream.read(&mut response).await.unwrap_err();
         assert_eq!(lost.kind(), io::ErrorKind::BrokenPipe);
     }
 }

@@ -5,21 +5,25 @@ use std::net::IpAddr;
 use rustls::pki_types::ServerName;
 use url::Url;
 
-/// Where a connection leads.
+/// The destination of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
+    /// The address or name.
     pub host: Host,
+    /// The port, which is never 0.
     pub port: u16,
 }
 
 /// A host as written: an address, or a name to resolve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Host {
+    /// An IP address.
     Ip(IpAddr),
+    /// A name, or a link-local address with its zone.
     Name(Box<str>),
 }
 
-/// Where a URL leads; `None` if it has no host or port.
+/// The host and port of a URL; `None` if it lacks either.
 pub fn endpoint_of(url: &Url) -> Option<Endpoint> {
     let host = match url.host()? {
         url::Host::Ipv4(ip) => Host::Ip(ip.into()),
@@ -30,7 +34,7 @@ pub fn endpoint_of(url: &Url) -> Option<Endpoint> {
     Some(Endpoint { host, port })
 }
 
-/// The name that a certificate must be for when `host` is connected to.
+/// The name that the certificate of `host` must contain.
 pub fn name_of(host: &Host) -> Option<ServerName<'static>> {
     match host {
         Host::Ip(ip) => Some(ServerName::IpAddress((*ip).into())),
@@ -42,6 +46,7 @@ pub fn name_of(host: &Host) -> Option<ServerName<'static>> {
     }
 }
 
+/// Parses `HOST:PORT`, optionally prefixed with `tcp://`.
 pub fn parse_address(text: &str) -> Option<Endpoint> {
     let text = text.strip_prefix("tcp://").unwrap_or(text);
     let (host, port) = text.rsplit_once(':')?;

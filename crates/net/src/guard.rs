@@ -1,25 +1,23 @@
 //! Restricts the addresses of API targets, and of discovered targets whose source has an allow-list.
 //!
-//! Checked after resolution, on the node that connects, for every connection and every redirect:
-//! a name that resolves to loopback is as good as loopback. Targets from files are exempt.
-//! Start reading at [`Guard::denies`].
-//! Does not know names or URLs.
+//! The check runs after resolution, for every connection and redirect, so a name that resolves to
+//! loopback is denied too. Targets from files are exempt.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
 
-/// Who made a target, and so where it may lead.
+/// The origin of a target, which determines the addresses that it may reach.
 #[derive(Clone, Debug)]
 pub enum Trust {
-    /// Whoever may write the config file may check anything.
+    /// Defined in the config file; unrestricted.
     File,
-    /// Made through the API.
+    /// Created through the API.
     Api(Arc<Guard>),
 }
 
-/// The denied ranges, less those that the config opens.
+/// The denied ranges and their configured exceptions.
 #[derive(Clone, Debug, Default)]
 pub struct Guard {
     /// `api.allow_targets`: these are not denied.
@@ -28,7 +26,7 @@ pub struct Guard {
     is_exclusive: bool,
 }
 
-/// Addresses under which clouds tell a machine its secrets, outside the link-local ranges.
+/// Cloud metadata services, which expose credentials.
 const METADATA: [IpAddr; 4] = [
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
     IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
@@ -63,7 +61,7 @@ impl Guard {
         }
     }
 
-    /// Why `address` may not be connected to, in two words; `None` when it may.
+    /// The name of the denied range that contains `address`; `None` if it is allowed.
     #[must_use]
     pub fn denies(&self, address: IpAddr) -> Option<&'static str> {
         let inner = embedded(address);
@@ -118,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn inner_addresses_are_denied_in_every_spelling() {
+    fn internal_addresses_are_denied_in_every_notation() {
         for (address, range) in [
             ("127.0.0.1", "loopback"),
             ("127.9.9.9", "loopback"),

@@ -1,7 +1,7 @@
-//! One HTTP request to a server that is no target, and what came of it.
+//! The HTTP client for notifications and discovery.
 //!
-//! It matters whether the sink can have heard: what fails before the request is written was heard by
-//! nobody. Addresses that worked are kept, because an outage may take the name server with it.
+//! Errors distinguish requests that were never sent from those that may have arrived. Resolved
+//! addresses are remembered, because an outage may include the name server.
 
 pub mod route;
 
@@ -32,35 +32,41 @@ use crate::tls;
 
 pub use route::{Proxy, Route};
 
-/// How much of an answer is read, in bytes: an error says what is wrong in its first lines.
-const ANSWER_MAX: usize = 16 << 10;
-/// One of several addresses that does not answer leaves time for the next.
+/// How many bytes of a sink's response are read. The start is enough to explain an error.
+const RESPONSE_MAX: usize = 16 << 10;
+/// The timeout per address, which leaves time for the next one.
 const CONNECT: Duration = Duration::from_secs(3);
-/// Looking a name up takes no longer; then the addresses of the last time are used.
-const LOOK_UP: Duration = Duration::from_secs(2);
+/// The timeout of a lookup, after which the last known addresses are used.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a sink has for the body of its response. A body that never ends does not undo a 200.
 const BODY_WAIT: Duration = Duration::from_secs(3);
 
 /// A request. It has no `Debug`, because every part can hold a secret.
 #[derive(Clone)]
 pub struct HttpRequest {
+    /// The HTTP method.
     pub method: Method,
+    /// Credentials in the URL are sent with basic authentication.
     pub url: Url,
+    /// Additional headers.
     pub headers: Vec<(String, String)>,
-    /// The type of the body; empty without one.
+    /// The content type of the body; empty if there is none.
     pub kind: &'static str,
+    /// The request body.
     pub body: Vec<u8>,
+    /// The proxy and TLS settings.
     pub route: Route,
 }
 
-/// What requests share.
+/// An HTTP/1.1 client that opens a connection per request.
 pub struct HttpClient {
     tls: Arc<ClientConfig>,
-    /// Where names led when they could last be looked up.
+    /// The last known addresses of each host.
     known: Mutex<HashMap<(String, u16), Vec<SocketAddr>>>,
 }
 
 impl HttpClient {
+    /// Loads the system's trusted roots.
     pub fn new() -> Self {
         Self {
             tls: tls::trust::machine_trust(),
@@ -69,32 +75,36 @@ impl HttpClient {
     }
 
     /// A sink's response, or whether the request may have arrived. The caller enforces the timeout.
-    pub async fn send(&self, post: &HttpRequest) -> Result<(Parts, Vec<u8>), Answer> {
-        let begun = self.begin(post).await;
+    pub async fn send(&self, outgoing: &HttpRequest) -> Result<(Parts, Vec<u8>), Answer> {
+        let begun = self.begin(outgoing).await;
         let (stream, request) = begun.map_err(|why| Answer::Refused(why.into()))?;
-        let response = exchange(stream, request, ANSWER_MAX, BODY_WAIT).await;
+        let response = exchange(stream, request, RESPONSE_MAX, BODY_WAIT).await;
         response.map_err(|why| Answer::Lost(why.into()))
     }
 
-    /// The head of the answer, and at most `max` bytes of its body; the caller sees to the deadline.
-    pub async fn fetch(&self, post: &HttpRequest, max: usize) -> Result<(Parts, Vec<u8>), String> {
-        let (stream, request) = self.begin(post).await?;
+    /// The response head and at most `max` bytes of the body. The caller enforces the timeout.
+    pub async fn fetch(
+        &self,
+        outgoing: &HttpRequest,
+        max: usize,
+    ) -> Result<(Parts, Vec<u8>), String> {
+        let (stream, request) = self.begin(outgoing).await?;
         exchange(stream, request, max, Duration::MAX).await
     }
 
-    /// A connection on which the request can be sent. Nobody has heard of it yet.
+    /// Opens the connection. If this fails, the request was not sent.
     async fn begin(
         &self,
-        post: &HttpRequest,
+        outgoing: &HttpRequest,
     ) -> Result<(Box<dyn Stream>, Request<String>), String> {
-        let (url, route) = (&post.url, &post.route);
+        let (url, route) = (&outgoing.url, &outgoing.route);
         let Some(proxy) = route.proxy_for(url) else {
-            let request = request(post, None)?;
+            let request = request(outgoing, None)?;
             let stream = self.connect(url).await?;
             return Ok((self.secured(url, stream, route).await?, request));
         };
-        let is_told = route::is_told_urls(&proxy, url);
-        let request = request(post, is_told.then_some(&proxy))?;
+        let is_told = route::forwards_requests(&proxy, url);
+        let request = request(outgoing, is_told.then_some(&proxy))?;
         let stream = self.to_proxy(&proxy).await?;
         if is_told {
             return Ok((stream, request));
@@ -105,15 +115,15 @@ impl HttpClient {
 
     async fn to_proxy(&self, proxy: &Intercept) -> Result<Box<dyn Stream>, String> {
         let url = proxy.uri().to_string();
-        let url: Url = url.parse().map_err(|_| "the proxy has no URL")?;
+        let url: Url = url.parse().map_err(|_| "the proxy URL is invalid")?;
         let stream = match self.connect(&url).await {
             Ok(stream) => self.secured(&url, stream, &Route::default()).await,
             Err(why) => Err(why),
         };
-        stream.map_err(|why| format!("the proxy: {why}"))
+        stream.map_err(|why| format!("cannot connect to the proxy: {why}"))
     }
 
-    /// The same connection, with TLS if the URL wants it.
+    /// Starts TLS on the connection if the URL requires it.
     async fn secured(
         &self,
         url: &Url,
@@ -130,7 +140,7 @@ impl HttpClient {
             .unwrap_or(host);
         let name = name.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(name.to_owned())
-            .map_err(|_| format!("'{name}' can't have a certificate"))?;
+            .map_err(|_| format!("'{name}' is not a valid TLS server name"))?;
         let config = match tls {
             Some(tls) => tls::client_config(tls)?,
             None => Arc::clone(&self.tls),
@@ -142,22 +152,23 @@ impl HttpClient {
 
     async fn connect(&self, url: &Url) -> Result<Box<dyn Stream>, String> {
         let host = url.host_str().ok_or("the URL has no host")?;
-        // That of SOCKS, if it is none that everybody knows.
+        // Only SOCKS URLs lack a known default port.
         let port = url.port_or_known_default().unwrap_or(1080);
         let mut last = format!("'{host}' has no address");
-        for address in self.look_up(host, port).await? {
+        for address in self.resolve(host, port).await? {
             match tokio::time::timeout(CONNECT, TcpStream::connect(address)).await {
                 Ok(Ok(stream)) => return Ok(Box::new(stream)),
                 Ok(Err(error)) => last = format!("{address}: {error}"),
-                Err(_) => last = format!("{address}: no answer within {CONNECT:?}"),
+                Err(_) => last = format!("{address}: no response within {CONNECT:?}"),
             }
         }
         Err(last)
     }
 
-    async fn look_up(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        let found = tokio::time::timeout(LOOK_UP, tokio::net::lookup_host((host, port))).await;
+        let found =
+            tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host((host, port))).await;
         let why = match found {
             Ok(Ok(addresses)) => {
                 let addresses: Vec<SocketAddr> = addresses.collect();
@@ -166,10 +177,10 @@ impl HttpClient {
                 return Ok(addresses);
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "the name server does not answer".to_owned(),
+            Err(_) => "the name server did not respond".to_owned(),
         };
         let known = self.known().get(&(host.to_owned(), port)).cloned();
-        known.ok_or_else(|| format!("'{host}' can't be looked up: {why}"))
+        known.ok_or_else(|| format!("cannot resolve '{host}': {why}"))
     }
 
     fn known(&self) -> std::sync::MutexGuard<'_, HashMap<(String, u16), Vec<SocketAddr>>> {
@@ -177,7 +188,7 @@ impl HttpClient {
     }
 }
 
-/// A connection, plain or not.
+/// A connection, with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
@@ -206,14 +217,17 @@ async fn exchange(
     Ok((head, bytes))
 }
 
-/// The request as it is sent, or as a proxy is told of it.
-fn request(post: &HttpRequest, told: Option<&Intercept>) -> Result<Request<String>, String> {
-    let url = &post.url;
-    let from = match told {
+/// Builds the request. It has an absolute URL if a proxy forwards it.
+fn request(
+    outgoing: &HttpRequest,
+    forwarder: Option<&Intercept>,
+) -> Result<Request<String>, String> {
+    let url = &outgoing.url;
+    let from = match forwarder {
         Some(_) => Position::BeforeHost,
         None => Position::BeforePath,
     };
-    let origin = told.map_or("", |_| "http://");
+    let origin = forwarder.map_or("", |_| "http://");
     let path = format!("{origin}{}", &url[from..Position::AfterQuery]);
     let host = url.host_str().unwrap_or_default();
     let host = url
@@ -221,39 +235,44 @@ fn request(post: &HttpRequest, told: Option<&Intercept>) -> Result<Request<Strin
         .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
     let agent = concat!("roundsman/", env!("CARGO_PKG_VERSION"));
     let mut request = Request::builder()
-        .method(post.method.clone())
+        .method(outgoing.method.clone())
         .uri(path)
         .header(header::HOST, host)
         .header(header::USER_AGENT, agent);
-    let headers = request.headers_mut().ok_or("the URL can't be asked for")?;
-    if !post.kind.is_empty() {
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(post.kind));
+    let headers = request
+        .headers_mut()
+        .ok_or("the URL is not a valid request target")?;
+    if !outgoing.kind.is_empty() {
+        headers.insert(
+            header::CONTENT_TYPE,
+            HeaderValue::from_static(outgoing.kind),
+        );
     }
-    if post.method == Method::POST {
+    if outgoing.method == Method::POST {
         // Some servers respond with 411 to an empty POST without it.
-        headers.insert(header::CONTENT_LENGTH, post.body.len().into());
+        headers.insert(header::CONTENT_LENGTH, outgoing.body.len().into());
     }
     if let Some(login) = login(url) {
         headers.insert(header::AUTHORIZATION, login);
     }
-    if let Some(login) = told.and_then(Intercept::basic_auth) {
+    if let Some(login) = forwarder.and_then(Intercept::basic_auth) {
         headers.insert(header::PROXY_AUTHORIZATION, login.clone());
     }
-    for (name, value) in &post.headers {
+    for (name, value) in &outgoing.headers {
         let name: HeaderName = name
             .parse()
-            .map_err(|_| format!("no header is named '{name}'"))?;
+            .map_err(|_| format!("'{name}' is not a valid header name"))?;
         let value = HeaderValue::from_str(value);
         headers.insert(
             name.clone(),
-            value.map_err(|_| format!("the value of '{name}' can't be sent"))?,
+            value.map_err(|_| format!("the value of the header '{name}' is invalid"))?,
         );
     }
-    let body = String::from_utf8_lossy(&post.body).into_owned();
+    let body = String::from_utf8_lossy(&outgoing.body).into_owned();
     request.body(body).map_err(|error| error.to_string())
 }
 
-/// `https://user:password@host/` asks with both.
+/// Basic authentication from the user and password in a URL.
 fn login(url: &Url) -> Option<HeaderValue> {
     if url.username().is_empty() && url.password().is_none() {
         return None;

@@ -6,7 +6,7 @@ use base::wire::{DecodeError, Reader};
 use config_reader::decode::{Decoder, Fields};
 use config_reader::export::{Object, put_if, word};
 
-/// The words for address families.
+/// The values of `ip`.
 pub const FAMILIES: [(&str, Family); 5] = [
     ("any", Family::Any),
     ("prefer_ipv4", Family::PreferV4),
@@ -15,7 +15,7 @@ pub const FAMILIES: [(&str, Family); 5] = [
     ("ipv6", Family::OnlyV6),
 ];
 
-/// The words for closing.
+/// The values of `close`.
 pub(crate) const CLOSES: [(&str, Close); 2] = [("reset", Close::Reset), ("fin", Close::Fin)];
 
 /// The value of `ip`.
@@ -32,12 +32,13 @@ pub fn close(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Close {
         .unwrap_or_default()
 }
 
+/// Exports `ip` and `close` unless they have their defaults.
 pub fn put_connection(out: &mut Object, family: Family, close: Close) {
     put_if(out, "ip", word(&FAMILIES, family), "any");
     put_if(out, "close", word(&CLOSES, close), "reset");
 }
 
-/// Where a name server is, and whether it is asked over TCP from the beginning.
+/// Parses the address of a name server, and whether it is queried only over TCP.
 pub fn resolver(text: &str) -> Result<(SocketAddr, bool), String> {
     let by_tcp = text.strip_prefix("tcp://");
     let place = by_tcp
@@ -50,26 +51,27 @@ pub fn resolver(text: &str) -> Result<(SocketAddr, bool), String> {
     match address {
         Ok(address) if address.port() != 0 => Ok((address, by_tcp.is_some())),
         _ => Err(
-            "write the IP address of a name server, such as 10.0.0.53 or tcp://10.0.0.53:5353"
+            "expected the IP address of a name server, such as 10.0.0.53 or \
+                 tcp://10.0.0.53:5353"
                 .to_owned(),
         ),
     }
 }
 
-/// How a connection is closed after the answer.
+/// How a connection is closed after the response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Close {
-    /// By a reset: leaves nothing in TIME_WAIT on either side and costs least.
+    /// With a reset, which is cheapest and avoids TIME_WAIT on both sides.
     #[default]
     Reset,
-    /// By the ordinary handshake.
+    /// With a normal shutdown.
     Fin,
 }
 
 /// Which addresses of a name are used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Family {
-    /// Whatever there is; IPv6 after IPv4.
+    /// Both families, IPv4 first.
     #[default]
     Any,
     /// IPv4 first.
@@ -91,13 +93,15 @@ pub const FAMILY_CODES: [Family; 5] = [
     Family::OnlyV6,
 ];
 
+/// The stored number of `family`.
 pub fn family_number(family: Family) -> u64 {
     FAMILY_CODES
         .iter()
         .position(|&f| f == family)
-        .expect("the list is whole") as u64
+        .expect("every family has a code") as u64
 }
 
+/// The inverse of [`family_number`].
 pub fn get_family(mut r: Reader<'_>) -> Result<Family, DecodeError> {
     let value = r.number()?;
     let at = usize::try_from(value).unwrap_or(usize::MAX);

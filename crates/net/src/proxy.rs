@@ -1,9 +1,7 @@
-//! A proxy between this node and a target.
+//! HTTP and SOCKS5 proxies for probes.
 //!
-//! One that speaks HTTP is asked for a tunnel to a secured target, and told the whole URL of any other,
-//! as browsers do; one that speaks SOCKS (`socks.rs`) opens a way to either.
-//! Start reading at [`Proxy::connect`].
-//! Does not know what the target is asked.
+//! An HTTP proxy tunnels TLS connections and forwards plain requests. hyper-util's client is not
+//! used because it discards the status line of a rejected CONNECT and accepts only status 200.
 
 use std::borrow::Cow;
 
@@ -13,12 +11,13 @@ use health::{Phase, Reason};
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use crate::connect::{Connector, Socket, directly, io_error, upgraded};
+use crate::connect::{Connector, Socket, connect_directly, io_error, upgraded};
 use crate::endpoint::{Endpoint, Host, endpoint_of};
 use crate::socks;
 use crate::tls::TlsTarget;
 use crate::trace::ProbeError;
 
+/// The header value for basic authentication.
 pub fn basic(user: &str, password: &str) -> String {
     format!(
         "Basic {}",
@@ -26,67 +25,68 @@ pub fn basic(user: &str, password: &str) -> String {
     )
 }
 
-/// The longest head of a proxy's answer.
+/// The maximum size of the proxy's response head.
 const HEAD_MAX: usize = 64 << 10;
 
-/// Where a proxy is, and who asks it.
+/// A proxy's address and credentials.
 pub struct Proxy {
     endpoint: Endpoint,
-    manner: Manner,
+    protocol: Protocol,
 }
 
-/// How it is asked.
-enum Manner {
+enum Protocol {
     Http {
         /// The value of `Proxy-Authorization`.
         authorization: Option<Box<str>>,
-        /// Whole lines that it is told when it is asked for a tunnel.
+        /// Additional header lines for CONNECT requests.
         connect_lines: Box<str>,
     },
-    /// With a name and its password, if they are given.
+    /// With an optional user name and password.
     Socks(Option<(String, String)>),
 }
 
 impl Proxy {
-    /// The one at a URL; `connect_lines` are for one that speaks HTTP.
+    /// Parses a proxy URL. `connect_lines` applies only to HTTP proxies.
     pub fn at(url: &Url, connect_lines: String) -> Result<Self, &'static str> {
         let plain = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let (user, password) = (plain(url.username()), plain(url.password().unwrap_or("")));
         let login = (!user.is_empty() || !password.is_empty()).then_some((user, password));
-        let manner = match url.scheme() {
-            "http" => Manner::Http {
+        let protocol = match url.scheme() {
+            "http" => Protocol::Http {
                 authorization: login.map(|(user, password)| basic(&user, &password).into()),
                 connect_lines: connect_lines.into(),
             },
-            "socks5" | "socks5h" => Manner::Socks(login),
-            _ => return Err("it must begin with http:// or socks5://"),
+            "socks5" | "socks5h" => Protocol::Socks(login),
+            _ => return Err("the URL must start with http:// or socks5://"),
         };
         let usual = if url.scheme() == "http" { 80 } else { 1080 };
         let host = url.host_str().unwrap_or_default();
-        // Only of schemes that it knows the URL standard tells addresses from names.
+        // The URL parser recognizes IP addresses only in well-known schemes.
         let place = format!("http://{host}:{}", url.port().unwrap_or(usual));
         let endpoint = place.parse().ok().and_then(|place| endpoint_of(&place));
-        let endpoint = endpoint.ok_or("it has no host")?;
-        Ok(Self { endpoint, manner })
+        let endpoint = endpoint.ok_or("the URL has no host")?;
+        Ok(Self { endpoint, protocol })
     }
 
-    /// A connection over which `target` can be asked.
+    /// Opens a connection for requests to `target`.
     pub(crate) async fn connect(
         &self,
         connector: &Connector<'_>,
         target: &Endpoint,
         secure: Option<&TlsTarget>,
     ) -> Result<Socket, ProbeError> {
-        let agree = async |socket: &mut Socket| match &self.manner {
-            Manner::Http { connect_lines, .. } => self.tunnel(socket, target, connect_lines).await,
-            Manner::Socks(login) => socks::agree(socket, target, login.as_ref()).await,
+        let negotiate = async |socket: &mut Socket| match &self.protocol {
+            Protocol::Http { connect_lines, .. } => {
+                self.tunnel(socket, target, connect_lines).await
+            }
+            Protocol::Socks(login) => socks::negotiate(socket, target, login.as_ref()).await,
         };
         if let Some(secure) = secure {
-            return upgraded(connector, &self.endpoint, secure, agree).await;
+            return upgraded(connector, &self.endpoint, secure, negotiate).await;
         }
-        let mut socket = directly(connector, &self.endpoint, None, true).await?;
-        if matches!(self.manner, Manner::Socks(_)) {
-            agree(&mut socket).await?;
+        let mut socket = connect_directly(connector, &self.endpoint, None, true).await?;
+        if matches!(self.protocol, Protocol::Socks(_)) {
+            negotiate(&mut socket).await?;
         }
         Ok(socket)
     }
@@ -102,39 +102,39 @@ impl Proxy {
             "CONNECT {place} HTTP/1.1\r\nHost: {place}\r\n{}{connect_lines}\r\n",
             self.header()
         );
-        let fault = |error: &_| io_error(error, Phase::Connect);
+        let classify = |error: &_| io_error(error, Phase::Connect);
         let sent = socket.send(request.as_bytes()).await;
-        sent.map_err(|error| fault(&error))?;
-        let mut heard = Vec::new();
-        // Nothing of the target's is lost: it speaks only after it was spoken to. A refusal may go on.
-        while !heard.windows(4).any(|end| end == b"\r\n\r\n") {
+        sent.map_err(|error| classify(&error))?;
+        let mut response = Vec::new();
+        // This cannot consume data from the target, because a TLS client sends first.
+        while !response.windows(4).any(|end| end == b"\r\n\r\n") {
             let received = socket.receive(|bytes| {
-                heard.extend_from_slice(bytes);
+                response.extend_from_slice(bytes);
                 bytes.len()
             });
-            let count = received.await.map_err(|error| fault(&error))?;
-            if count == 0 && !heard.is_empty() {
+            let count = received.await.map_err(|error| classify(&error))?;
+            if count == 0 && !response.is_empty() {
                 break;
             }
-            if count == 0 || heard.len() > HEAD_MAX {
-                return Err(refused("the proxy gave no answer"));
+            if count == 0 || response.len() > HEAD_MAX {
+                return Err(refused("the proxy sent no valid response"));
             }
         }
-        let line = heard.split(|&b| b == b'\r').next().unwrap_or_default();
+        let line = response.split(|&b| b == b'\r').next().unwrap_or_default();
         let line = String::from_utf8_lossy(line);
         let status = line.split(' ').nth(1).unwrap_or_default();
         match status.starts_with('2') {
             true => Ok(()),
             false => Err(refused(&format!(
-                "the proxy opens no way to {place}: {}",
+                "the proxy cannot connect to {place}: {}",
                 line.chars().take(100).collect::<String>().escape_debug()
             ))),
         }
     }
 
     fn header(&self) -> String {
-        match &self.manner {
-            Manner::Http {
+        match &self.protocol {
+            Protocol::Http {
                 authorization: Some(value),
                 ..
             } => format!("Proxy-Authorization: {value}\r\n"),
@@ -143,8 +143,8 @@ impl Proxy {
     }
 }
 
-fn refused(words: &str) -> ProbeError {
-    ProbeError::new(Reason::Unreachable, words)
+fn refused(detail: &str) -> ProbeError {
+    ProbeError::new(Reason::Unreachable, detail)
 }
 
 fn authority(endpoint: &Endpoint) -> String {
@@ -155,7 +155,7 @@ fn authority(endpoint: &Endpoint) -> String {
     }
 }
 
-/// The request as it is sent: a proxy wants to know the whole URL of a target that is not secured.
+/// Rewrites a plain request with an absolute URL if an HTTP proxy forwards it.
 pub fn proxied_request<'r>(
     connector: &Connector<'_>,
     request: &'r [u8],
@@ -163,7 +163,7 @@ pub fn proxied_request<'r>(
     target: &Endpoint,
 ) -> Cow<'r, [u8]> {
     let proxy = connector.options.proxy.as_ref();
-    let proxy = proxy.filter(|proxy| matches!(proxy.manner, Manner::Http { .. }));
+    let proxy = proxy.filter(|proxy| matches!(proxy.protocol, Protocol::Http { .. }));
     let (Some(proxy), false) = (proxy, is_secured) else {
         return Cow::Borrowed(request);
     };

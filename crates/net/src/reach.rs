@@ -1,9 +1,8 @@
-//! A name with several addresses: the next is tried where one refuses, has no route or is silent.
+//! Connects to a name with several addresses.
 //!
-//! A silent address is given a share of the check's time before the next is tried beside it, and may
-//! still answer afterwards: a lost packet costs a second. What did not answer stands in the
-//! outcome. Start reading at [`reach`].
-//! Does not know TLS.
+//! Each address gets a share of the timeout before the next attempt starts in parallel. The earlier
+//! attempt continues, because one lost packet delays it by a second. The outcome lists the
+//! addresses that failed.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -20,13 +19,13 @@ use tokio::time::timeout;
 use crate::connect::{Connector, allowed, dial, not_opened, opened};
 use crate::trace::ProbeError;
 
-/// No more addresses of one name are tried.
+/// The maximum number of addresses that are tried per name.
 const ADDRESSES: usize = 16;
 
 type Dialled = io::Result<TcpStream>;
 type Dialling<'a> = (SocketAddr, Pin<Box<dyn Future<Output = Dialled> + 'a>>);
 
-/// A connection to the first address of `name` that takes one.
+/// Connects to the first address of `name` that accepts.
 pub(crate) async fn reach(
     connector: &Connector<'_>,
     name: &str,
@@ -58,7 +57,7 @@ pub(crate) async fn reach(
             tried.count += 1;
         }
         let Some((address, _)) = dialling.first() else {
-            return Err(tried.worst());
+            return Err(tried.most_informative());
         };
         connector.trace.connecting(*address);
         let others = waiting.len() + usize::from(may_have_others);
@@ -88,17 +87,17 @@ fn at(list: &[SocketAddr], port: u16) -> impl Iterator<Item = SocketAddr> + '_ {
     list.iter().take(ADDRESSES).map(with_port)
 }
 
-/// What is left, divided among those who still wait and the one who is being waited for.
+/// The remaining time, divided among the current and the waiting addresses.
 fn share(until: Instant, waiting: usize) -> Duration {
     if waiting == 0 {
-        // Nobody else to try: the check's own timeout ends it.
+        // The last address is limited only by the check's timeout.
         return Duration::MAX;
     }
     let left = until.saturating_duration_since(Instant::now());
     left / u32::try_from(waiting + 1).unwrap_or(u32::MAX)
 }
 
-/// The next that connects or fails; it leaves the list.
+/// Removes and returns the next attempt that completes.
 async fn next(dialling: &mut Vec<Dialling<'_>>) -> (SocketAddr, Dialled) {
     poll_fn(|cx| {
         for at in 0..dialling.len() {
@@ -114,13 +113,13 @@ async fn next(dialling: &mut Vec<Dialling<'_>>) -> (SocketAddr, Dialled) {
     .await
 }
 
-/// The addresses that failed. However the check ends, the outcome names them; and unless one
-/// connected, the name is asked for again next time, because it may lead elsewhere now.
+/// The failed addresses. On drop, they are added to the outcome. If none connected, the cached
+/// lookup is expired, because the name may have moved.
 struct Tried<'a> {
     connector: &'a Connector<'a>,
     name: &'a str,
     count: usize,
-    faults: Vec<(SocketAddr, ProbeError)>,
+    errors: Vec<(SocketAddr, ProbeError)>,
     is_connected: bool,
 }
 
@@ -130,7 +129,7 @@ impl<'a> Tried<'a> {
             connector,
             name,
             count: 0,
-            faults: Vec::new(),
+            errors: Vec::new(),
             is_connected: false,
         }
     }
@@ -139,45 +138,45 @@ impl<'a> Tried<'a> {
         self.count == 0
     }
 
-    /// Without a descriptor or port here no other address would do better: that ends it.
+    /// Records a failure. Returns it if this node lacks descriptors or ports for any address.
     fn failed(&mut self, address: SocketAddr, error: &io::Error) -> Result<(), ProbeError> {
-        let fault = ProbeError::io(error, Phase::Connect, Some(address));
+        let failure = ProbeError::io(error, Phase::Connect, Some(address));
         if matches!(
-            fault.finding,
+            failure.finding,
             Finding::Inconclusive(Doubt::Descriptors | Doubt::Ports)
         ) {
-            return Err(fault);
+            return Err(failure);
         }
         self.connector.trace.connecting(address);
         not_opened(self.connector, address, error);
-        self.faults.push((address, fault));
+        self.errors.push((address, failure));
         Ok(())
     }
 
-    /// Of all faults the one that says most of the target.
-    fn worst(&mut self) -> ProbeError {
-        let says_most = |(_, fault): &(SocketAddr, ProbeError)| {
-            fault.reason().is_some_and(|reason| !reason.is_silent())
+    /// The error that is most informative about the target.
+    fn most_informative(&mut self) -> ProbeError {
+        let is_informative = |(_, failure): &(SocketAddr, ProbeError)| {
+            failure.reason().is_some_and(|reason| !reason.is_silent())
         };
-        let at = self.faults.iter().position(says_most);
+        let at = self.errors.iter().position(is_informative);
         // An address family that this machine lacks counts only if there was no other.
         let failure = || {
-            self.faults
+            self.errors
                 .iter()
-                .position(|(_, fault)| fault.reason().is_some())
+                .position(|(_, failure)| failure.reason().is_some())
         };
         let at = at.or_else(failure).unwrap_or(0);
-        self.faults.remove(at).1
+        self.errors.remove(at).1
     }
 }
 
 impl Drop for Tried<'_> {
     fn drop(&mut self) {
-        for (_, fault) in &self.faults {
-            self.connector.trace.note(&fault.words());
+        for (_, failure) in &self.errors {
+            self.connector.trace.note(&failure.words());
         }
         if !self.is_connected {
-            self.connector.names().doubt(self.name);
+            self.connector.names().invalidate(self.name);
         }
     }
 }

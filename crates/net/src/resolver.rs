@@ -1,19 +1,17 @@
-//! Names to addresses, as this machine finds them.
+//! Name resolution, following the system's configuration.
 //!
-//! The hosts file by the name as written, then the name servers of `resolv.conf`; both files are
-//! followed when they change. What was found is remembered for its time. While the name servers
-//! fail, a name's last known addresses go on being asked, so that an outage of theirs is none of
-//! the targets'. Start reading at [`Names::resolve`].
-//! Does not know ports or whether an address may be asked.
+//! The hosts file is consulted first, then the name servers in `resolv.conf`. Both files are
+//! reloaded when they change, and results are cached for their TTL. While the name servers fail,
+//! the last known addresses stay in use, so that a DNS outage is not reported as a target outage.
 
 mod cache;
 pub mod exchange;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake;
-mod machine;
+mod history;
 pub mod query;
 mod servers;
-mod standing;
+mod system;
 #[cfg(test)]
 mod tests;
 
@@ -27,47 +25,47 @@ use health::{Doubt, Finding, Reason};
 
 use crate::options::Family;
 use crate::trace::ProbeError;
-use cache::{Cache, Known};
-use machine::{Machine, Stamp};
-use servers::Trouble;
-use standing::Standing;
+use cache::{Cache, Cached};
+use history::LookupHistory;
+use servers::LookupError;
+use system::{Stamp, SystemConfig};
 
 pub use exchange::{belongs, exchange, request};
-pub(super) use machine::Files;
+pub(super) use system::Files;
 
-/// Files are looked at again after this long.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often the files are checked for changes.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The machine's files as they stand, and what name servers said lately.
+/// A caching resolver.
 #[derive(Default)]
 pub struct Names {
     files: Files,
-    machine: ArcSwapOption<Machine>,
-    looked: Mutex<Option<(Instant, Stamp)>>,
+    system: ArcSwapOption<SystemConfig>,
+    last_checked: Mutex<Option<(Instant, Stamp)>>,
     v4: Cache,
     v6: Cache,
-    standing: Standing,
-    /// The machine's files do not count: one server was named.
+    history: LookupHistory,
+    /// Whether it uses one configured server instead of the system's files.
     is_fixed: bool,
 }
 
-/// A name server, and whether it is asked over TCP.
-type Resolver = (SocketAddr, bool);
+/// A name server, and whether it is queried over TCP.
+type ServerAddress = (SocketAddr, bool);
 
-/// Name servers that single targets name, with what each said lately.
+/// The resolvers for name servers that individual targets specify.
 #[derive(Default)]
-pub struct Resolvers(Mutex<BTreeMap<Resolver, Weak<Names>>>);
+pub struct Resolvers(Mutex<BTreeMap<ServerAddress, Weak<Names>>>);
 
 impl Resolvers {
-    /// The names that this server knows; forgotten with the last target that asks it.
-    pub fn of(&self, resolver: Resolver) -> Arc<Names> {
+    /// Returns the resolver for this server. It is dropped with the last target that uses it.
+    pub fn of(&self, resolver: ServerAddress) -> Arc<Names> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(names) = known.get(&resolver).and_then(Weak::upgrade) {
             return names;
         }
         known.retain(|_, names| names.strong_count() > 0);
         let names = Arc::new(Names {
-            machine: ArcSwapOption::from_pointee(Machine::asking(resolver)),
+            system: ArcSwapOption::from_pointee(SystemConfig::with_server(resolver)),
             is_fixed: true,
             ..Names::default()
         });
@@ -76,19 +74,19 @@ impl Resolvers {
     }
 }
 
-/// Where a name leads.
+/// The result of a lookup.
 #[derive(Clone, Debug, Default)]
 pub struct Addresses {
-    /// At port 0, the preferred first.
+    /// The addresses with port 0, in order of preference.
     pub list: Arc<[SocketAddr]>,
-    /// [`Names::others`] may know addresses of the other family.
+    /// Whether the other address family has not been queried yet.
     pub(crate) may_have_others: bool,
-    /// Why these may be of the past.
+    /// Why the addresses may be outdated.
     pub(crate) note: Option<Arc<str>>,
 }
 
 impl Names {
-    /// Follows the files in another folder than `/etc`.
+    /// Reads the files from a directory other than `/etc`.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn of(files: Files) -> Self {
         Self {
@@ -97,69 +95,69 @@ impl Names {
         }
     }
 
-    /// The addresses of `name` for a target that prefers `family`, found before `until`.
+    /// Resolves `name` before the deadline `until`.
     pub async fn resolve(
         &self,
         name: &str,
         family: Family,
         until: Instant,
     ) -> Result<Addresses, ProbeError> {
-        let machine = self.machine();
-        if !machine.is_complete {
+        let system = self.system();
+        if !system.is_complete {
             return Err(ProbeError::local(
                 Doubt::NameServer,
                 "cannot read hosts, resolv.conf or nsswitch.conf",
             ));
         }
-        let here = from_here(&machine, name, family);
-        if let (Some(found), false) = (&here, machine.asks_first) {
+        let here = resolve_locally(&system, name, family);
+        if let (Some(found), false) = (&here, system.is_dns_first) {
             return found.clone();
         }
-        let asked = self.ask_both(&machine, name, family, until).await;
+        let asked = self.query_families(&system, name, family, until).await;
         match here {
             Some(found) if asked.is_err() => found,
             _ => asked,
         }
     }
 
-    /// One kind of address, and the other where there is none of the first. Also where "there is no
-    /// such name": some servers say so of a name that has no IPv6 address.
-    async fn ask_both(
+    /// Queries the preferred family, then the other if there is no result. That includes NXDOMAIN,
+    /// which some servers return for a name without an IPv6 address.
+    async fn query_families(
         &self,
-        machine: &Machine,
+        system: &SystemConfig,
         name: &str,
         family: Family,
         until: Instant,
     ) -> Result<Addresses, ProbeError> {
         let (first, second) = kinds(family);
-        let mut found = self.ask(machine, name, first, until).await;
+        let mut found = self.query(system, name, first, until).await;
         let mut may_have_others = second.is_some();
-        if let (Some(second), Ok(Known::NoName | Known::NoAddress) | Err(_)) = (second, &found) {
+        if let (Some(second), Ok(Cached::NoName | Cached::NoAddress) | Err(_)) = (second, &found) {
             may_have_others = false;
-            found = match (found, self.ask(machine, name, second, until).await) {
-                (_, Ok(known @ Known::Addresses(..))) => Ok(known),
-                (Ok(_), Err(trouble)) => Err(trouble),
-                (Ok(Known::NoAddress), _) => Ok(Known::NoAddress),
+            found = match (found, self.query(system, name, second, until).await) {
+                (_, Ok(known @ Cached::Addresses(..))) => Ok(known),
+                (Ok(_), Err(failure)) => Err(failure),
+                (Ok(Cached::NoAddress), _) => Ok(Cached::NoAddress),
                 (Ok(_), other) => other,
-                (trouble, _) => trouble,
+                (failure, _) => failure,
             };
         }
         match found {
-            Ok(Known::Addresses(list, note)) => Ok(Addresses {
+            Ok(Cached::Addresses(list, note)) => Ok(Addresses {
                 list,
                 may_have_others,
                 note,
             }),
-            Ok(Known::NoAddress) => Err(no_address(name, family)),
-            Ok(Known::NoName) => {
+            Ok(Cached::NoAddress) => Err(no_address(name, family)),
+            Ok(Cached::NoName) => {
                 let detail = format!("{name} does not exist");
                 Err(ProbeError::new(Reason::NameNotFound, detail))
             }
-            Err(trouble) => Err(fault(machine, name, &trouble)),
+            Err(failure) => Err(probe_error(system, name, &failure)),
         }
     }
 
-    /// The addresses of the family that is not preferred; none if they can't be found.
+    /// The addresses of the other family; empty if the lookup fails.
     pub(crate) async fn others(
         &self,
         name: &str,
@@ -169,97 +167,96 @@ impl Names {
         let (_, Some(second)) = kinds(family) else {
             return Arc::default();
         };
-        match self.ask(&self.machine(), name, second, until).await {
-            Ok(Known::Addresses(list, _)) => list,
+        match self.query(&self.system(), name, second, until).await {
+            Ok(Cached::Addresses(list, _)) => list,
             _ => Arc::default(),
         }
     }
 
-    /// Whether the hosts file itself gives `name` this address.
+    /// Whether the hosts file maps `name` to `ip`.
     pub fn is_written(&self, name: &str, ip: IpAddr) -> bool {
-        let machine = self.machine();
-        let written = machine.host(name);
+        let system = self.system();
+        let written = system.host(name);
         written.is_some_and(|list| list.iter().any(|at| at.ip() == ip))
     }
 
-    /// What `name` may stand for, by the machine's search list.
+    /// Expands `name` with the search list.
     pub(crate) fn full_names(&self, name: &str) -> Vec<String> {
-        self.machine().full_names(name)
+        self.system().full_names(name)
     }
 
-    /// The machine's name servers, in their order.
+    /// The name servers, in order.
     pub fn servers(&self) -> Vec<SocketAddr> {
-        let machine = self.machine();
-        machine
-            .servers
-            .iter()
-            .map(|server| server.address)
-            .collect()
+        let system = self.system();
+        system.servers.iter().map(|server| server.address).collect()
     }
 
-    /// Nothing answers where `name` leads: next time it is asked for again, whatever its time.
-    pub(crate) fn doubt(&self, name: &str) {
-        self.v4.doubt(name);
-        self.v6.doubt(name);
+    /// Expires the cached addresses of `name`, because none of them accepted a connection.
+    pub(crate) fn invalidate(&self, name: &str) {
+        self.v4.invalidate(name);
+        self.v6.invalidate(name);
     }
 
-    /// The machine's files, read again if they have changed.
-    fn machine(&self) -> Arc<Machine> {
-        if let (Some(machine), true) = (self.machine.load_full(), self.is_fixed) {
-            return machine;
+    /// The system configuration, reloaded if its files have changed.
+    fn system(&self) -> Arc<SystemConfig> {
+        if let (Some(system), true) = (self.system.load_full(), self.is_fixed) {
+            return system;
         }
-        let mut looked = self.looked.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_due = looked.is_none_or(|(at, _)| at.elapsed() >= LOOK_EVERY);
-        let known = self.machine.load_full();
-        if let (Some(machine), false) = (&known, is_due) {
-            return Arc::clone(machine);
+        let mut last_checked = self
+            .last_checked
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let is_due = last_checked.is_none_or(|(at, _)| at.elapsed() >= RELOAD_INTERVAL);
+        let known = self.system.load_full();
+        if let (Some(system), false) = (&known, is_due) {
+            return Arc::clone(system);
         }
         let stamp = self.files.stamp();
-        let is_same = looked.is_some_and(|(_, before)| before == stamp);
-        *looked = Some((Instant::now(), stamp));
-        if let (Some(machine), true) = (known, is_same)
-            && machine.is_complete
+        let is_same = last_checked.is_some_and(|(_, before)| before == stamp);
+        *last_checked = Some((Instant::now(), stamp));
+        if let (Some(system), true) = (known, is_same)
+            && system.is_complete
         {
-            return machine;
+            return system;
         }
-        let machine = Arc::new(Machine::read(&self.files));
-        self.machine.store(Some(Arc::clone(&machine)));
-        // Other servers may know other addresses.
+        let system = Arc::new(SystemConfig::read(&self.files));
+        self.system.store(Some(Arc::clone(&system)));
+        // Different servers may return different addresses.
         self.v4.expire();
         self.v6.expire();
-        machine
+        system
     }
 
-    async fn ask(
+    async fn query(
         &self,
-        machine: &Machine,
+        system: &SystemConfig,
         name: &str,
         v6: bool,
         until: Instant,
-    ) -> Result<Known, Trouble> {
+    ) -> Result<Cached, LookupError> {
         let cache = if v6 { &self.v6 } else { &self.v4 };
         if let Some(known) = cache.fresh(name) {
             return Ok(known);
         }
-        if !machine.asks {
-            return Ok(Known::NoName);
+        if !system.uses_dns {
+            return Ok(Cached::NoName);
         }
-        Box::pin(cache.renew(name, &self.standing, servers::ask(machine, name, v6, until))).await
+        Box::pin(cache.renew(name, &self.history, servers::query(system, name, v6, until))).await
     }
 }
 
-/// A name that alone can't be found out has failed; otherwise it is this machine that can't tell.
-fn fault(machine: &Machine, name: &str, trouble: &Trouble) -> ProbeError {
-    let none = match machine.names_servers {
+/// A failure that affects only this name fails the check. Any other is inconclusive.
+fn probe_error(system: &SystemConfig, name: &str, failure: &LookupError) -> ProbeError {
+    let none = match system.names_servers {
         true => "",
-        false => "; resolv.conf names no server",
+        false => "; resolv.conf lists no name server",
     };
     ProbeError {
-        finding: match trouble.is_own {
+        finding: match failure.is_name_specific {
             true => Finding::Failed(Reason::NameServer),
             false => Finding::Inconclusive(Doubt::NameServer),
         },
-        detail: Some(format!("{name}: {}{none}", trouble.words).into()),
+        detail: Some(format!("{name}: {}{none}", failure.detail).into()),
     }
 }
 
@@ -272,7 +269,7 @@ fn no_address(name: &str, family: Family) -> ProbeError {
     ProbeError::new(Reason::NameNotFound, format!("{name} has no {kind}"))
 }
 
-/// Whether IPv6 is asked for first, and what is asked for then.
+/// Whether the first query is for IPv6, and the same for the second query, if there is one.
 const fn kinds(family: Family) -> (bool, Option<bool>) {
     match family {
         Family::Any | Family::PreferV4 => (false, Some(true)),
@@ -282,14 +279,14 @@ const fn kinds(family: Family) -> (bool, Option<bool>) {
     }
 }
 
-/// What is known without a name server: addresses, the hosts file, and loopback for `localhost`
-/// and all below it, whatever a server says (RFC 6761).
-fn from_here(
-    machine: &Machine,
+/// Resolves without a name server: IP literals, the hosts file, and loopback for `localhost` and
+/// its subdomains (RFC 6761).
+fn resolve_locally(
+    system: &SystemConfig,
     name: &str,
     family: Family,
 ) -> Option<Result<Addresses, ProbeError>> {
-    let mut known = machine.host(name).map(<[SocketAddr]>::to_vec);
+    let mut known = system.host(name).map(<[SocketAddr]>::to_vec);
     if is_localhost(name) {
         let both = [
             IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -297,7 +294,7 @@ fn from_here(
         ];
         let known = known.get_or_insert_default();
         let both = both.map(|ip| SocketAddr::new(ip, 0));
-        // Somebody who gives it another address means that one.
+        // An explicit entry with a different address takes precedence.
         if known.iter().all(|at| at.ip().is_loopback()) {
             known.extend(
                 both.into_iter()
@@ -306,7 +303,7 @@ fn from_here(
             );
         }
     } else if name.contains('%') {
-        known = known.or_else(|| Some(vec![machine::parse_ip(name)?]));
+        known = known.or_else(|| Some(vec![system::parse_ip(name)?]));
     }
     let known = known?;
     let (v6_first, second) = kinds(family);
@@ -315,8 +312,8 @@ fn from_here(
     if second.is_some() {
         list.extend(others);
     }
-    // Of one family only: a name server may know what the file does not say.
-    if list.is_empty() && machine.asks && !is_localhost(name) {
+    // The file lists only the other family, so a name server may still have a result.
+    if list.is_empty() && system.uses_dns && !is_localhost(name) {
         return None;
     }
     Some(if list.is_empty() {

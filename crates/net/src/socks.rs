@@ -1,6 +1,7 @@
-//! SOCKS 5 (RFC 1928), as far as a client needs it to reach a target.
+//! A SOCKS5 client (RFC 1928).
 //!
-//! Does not know what is said over the connection afterwards.
+//! hyper-util's client is not used because it hides the cause of I/O errors, and fails if
+//! credentials are configured for a proxy that does not require them.
 
 use std::net::IpAddr;
 
@@ -14,8 +15,8 @@ const VERSION: u8 = 5;
 const NO_LOGIN: u8 = 0;
 const BY_PASSWORD: u8 = 2;
 
-/// Asks the proxy at the other end of `socket` for a way to `target`.
-pub(crate) async fn agree(
+/// Requests a connection to `target` from the proxy on `socket`.
+pub(crate) async fn negotiate(
     socket: &mut Socket,
     target: &Endpoint,
     login: Option<&(String, String)>,
@@ -24,22 +25,26 @@ pub(crate) async fn agree(
         None => &[VERSION, 1, NO_LOGIN],
         Some(_) => &[VERSION, 2, NO_LOGIN, BY_PASSWORD],
     };
-    let chosen = talk(socket, offered, 2).await?;
+    let chosen = exchange(socket, offered, 2).await?;
     match (&chosen[..2], login) {
         ([VERSION, NO_LOGIN], _) => {}
         ([VERSION, BY_PASSWORD], Some((user, password))) => {
             let mut both = vec![1];
             for text in [user, password] {
                 let length = u8::try_from(text.len());
-                both.push(length.map_err(|_| refused("a name or password is too long for it"))?);
+                both.push(
+                    length.map_err(|_| {
+                        refused("the user name or password is longer than 255 bytes")
+                    })?,
+                );
                 both.extend_from_slice(text.as_bytes());
             }
-            if talk(socket, &both, 2).await?[1] != 0 {
-                return Err(refused("it does not know this name and password"));
+            if exchange(socket, &both, 2).await?[1] != 0 {
+                return Err(refused("the user name or password was rejected"));
             }
         }
-        ([VERSION, _], None) => return Err(refused("it wants a name and a password")),
-        _ => return Err(refused("it does not speak SOCKS 5")),
+        ([VERSION, _], None) => return Err(refused("a user name and password are required")),
+        _ => return Err(refused("the response is not SOCKS5")),
     }
     let mut request = vec![VERSION, 1, 0];
     match &target.host {
@@ -53,51 +58,55 @@ pub(crate) async fn agree(
         }
         Host::Name(name) => {
             let length = u8::try_from(name.len());
-            let length = length.map_err(|_| refused("the target's name is too long for it"))?;
+            let length = length.map_err(|_| refused("the host name is longer than 255 bytes"))?;
             request.extend([3, length]);
             request.extend_from_slice(name.as_bytes());
         }
     }
     request.extend(target.port.to_be_bytes());
-    let answer = talk(socket, &request, 10).await?;
+    let answer = exchange(socket, &request, 10).await?;
     match answer[1] {
         0 => Ok(()),
         code => {
-            const WORDS: [&str; 8] = [
-                "it failed",
-                "its rules forbid it",
-                "the network can't be reached",
-                "the host can't be reached",
-                "the connection was refused",
-                "the way is too long",
-                "it can't connect",
-                "it knows no such address",
+            const REPLIES: [&str; 8] = [
+                "general failure",
+                "not allowed by the proxy's rules",
+                "network unreachable",
+                "host unreachable",
+                "connection refused",
+                "TTL expired",
+                "command not supported",
+                "address type not supported",
             ];
-            let words = WORDS.get(usize::from(code) - 1);
-            Err(refused(words.unwrap_or(&"it gives no reason")))
+            let reply = REPLIES.get(usize::from(code) - 1);
+            Err(refused(reply.unwrap_or(&"unknown error")))
         }
     }
 }
 
-/// Says something; at least `least` bytes of the answer. Nobody speaks unasked here.
-async fn talk(socket: &mut Socket, said: &[u8], least: usize) -> Result<Vec<u8>, ProbeError> {
-    let fault = |error: &_| io_error(error, Phase::Connect);
-    let sent = socket.send(said).await;
-    sent.map_err(|error| fault(&error))?;
-    let mut heard = Vec::new();
-    while heard.len() < least {
+/// Sends a request and reads at least `least` bytes of the response.
+async fn exchange(
+    socket: &mut Socket,
+    request: &[u8],
+    least: usize,
+) -> Result<Vec<u8>, ProbeError> {
+    let classify = |error: &_| io_error(error, Phase::Connect);
+    let sent = socket.send(request).await;
+    sent.map_err(|error| classify(&error))?;
+    let mut response = Vec::new();
+    while response.len() < least {
         let received = socket.receive(|bytes| {
-            heard.extend_from_slice(bytes);
+            response.extend_from_slice(bytes);
             bytes.len()
         });
-        if received.await.map_err(|error| fault(&error))? == 0 {
-            return Err(refused("it hung up"));
+        if received.await.map_err(|error| classify(&error))? == 0 {
+            return Err(refused("the proxy closed the connection"));
         }
     }
-    Ok(heard)
+    Ok(response)
 }
 
 fn refused(why: &str) -> ProbeError {
-    let detail = format!("the proxy opens no way to the target: {why}");
+    let detail = format!("the proxy cannot connect to the target: {why}");
     ProbeError::new(Reason::Unreachable, detail)
 }

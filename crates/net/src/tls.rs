@@ -141,7 +141,7 @@ async fn rustls_handshake(
     } else {
         let leaf = session.peer_certificates().and_then(<[_]>::first);
         let expiry = leaf.and_then(|leaf| target.setup.verifier.ends.of(leaf));
-        tickets.shaken(&target.name, expiry);
+        tickets.record_full_handshake(&target.name, expiry);
         expiry
     };
     accept(

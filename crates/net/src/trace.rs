@@ -1,7 +1,5 @@
-//! How far a check got, readable from outside while it waits, so that a timeout names its phase.
-//!
-//! Start reading at [`Trace::outcome`].
-//! Does not know what is asked.
+//! The progress of a check. It is readable while the check waits, so that a timeout can name its
+//! phase.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -18,11 +16,14 @@ use rustix::io::Errno;
 /// Why a check did not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeError {
+    /// Whether the check failed or was inconclusive, and why.
     pub finding: Finding,
+    /// The specifics, for people.
     pub detail: Option<Arc<str>>,
 }
 
 impl ProbeError {
+    /// A failure of the target.
     pub fn new(reason: Reason, detail: impl Into<Arc<str>>) -> Self {
         Self {
             finding: Finding::Failed(reason),
@@ -30,7 +31,7 @@ impl ProbeError {
         }
     }
 
-    /// A problem of this node, which says nothing about the target.
+    /// A problem on this node, which makes the check inconclusive.
     pub fn local(doubt: Doubt, detail: impl Into<Arc<str>>) -> Self {
         Self {
             finding: Finding::Inconclusive(doubt),
@@ -38,7 +39,7 @@ impl ProbeError {
         }
     }
 
-    /// What an error of the operating system says about the target, or about this machine.
+    /// Classifies an operating system error as a failure of the target or a problem on this node.
     pub fn io(error: &io::Error, phase: Phase, address: Option<SocketAddr>) -> Self {
         let finding = Errno::from_io_error(error).map_or_else(
             || match error.kind() {
@@ -53,12 +54,12 @@ impl ProbeError {
         {
             return Self {
                 finding: Finding::Inconclusive(Doubt::Unable),
-                detail: Some(format!("{to}: this machine has no IPv6 address to ask from").into()),
+                detail: Some(format!("{to}: this machine has no IPv6 source address").into()),
             };
         }
-        // "refused: connection refused" would say it twice.
-        let says_all = matches!(finding, Finding::Failed(Reason::Refused | Reason::Reset));
-        let words = if says_all {
+        // Avoids the repetition in "refused: connection refused".
+        let is_obvious = matches!(finding, Finding::Failed(Reason::Refused | Reason::Reset));
+        let words = if is_obvious {
             None
         } else {
             Some(describe(error))
@@ -71,7 +72,7 @@ impl ProbeError {
         }
     }
 
-    /// The whole of it as one part of a sentence: "refused: 10.0.0.9:80".
+    /// The reason and the detail, such as "refused: 10.0.0.9:80".
     pub fn words(&self) -> String {
         let reason = match self.finding {
             Finding::Inconclusive(doubt) => doubt.words().to_owned(),
@@ -83,6 +84,7 @@ impl ProbeError {
         }
     }
 
+    /// The reason, unless the check was inconclusive.
     pub fn reason(&self) -> Option<Reason> {
         match self.finding {
             Finding::Failed(reason) => Some(reason),
@@ -112,7 +114,7 @@ fn classify(errno: Errno, phase: Phase) -> Finding {
     }
 }
 
-/// Whether this machine has an address from which `to` can be asked; sends nothing.
+/// Whether this machine has a source address for `to`. No packet is sent.
 fn has_source_for(to: SocketAddr) -> bool {
     let any: IpAddr = match to {
         SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -121,7 +123,7 @@ fn has_source_for(to: SocketAddr) -> bool {
     UdpSocket::bind((any, 0)).is_ok_and(|socket| socket.connect(to).is_ok())
 }
 
-/// An error's words without "(os error 111)".
+/// The error's message without "(os error 111)".
 fn describe(error: &io::Error) -> String {
     let mut words = error.to_string();
     if let Some(at) = words.find(" (os error") {
@@ -130,17 +132,17 @@ fn describe(error: &io::Error) -> String {
     words.to_lowercase()
 }
 
-/// What is known of a kept connection.
+/// The details of a connection that later checks may reuse.
 #[derive(Clone, Debug)]
 pub struct Kept {
     fallback: Option<Arc<TlsFallback>>,
     address: Option<SocketAddr>,
     own: bool,
-    /// When the chain ends that was presented when it was opened.
+    /// When the certificate chain of its handshake expires.
     pub expiry: Option<Wall>,
 }
 
-/// One check's progress. Cells, because the check and its timeout both look at it.
+/// One check's progress. It uses cells because the check and its timeout share it.
 pub struct Trace {
     phase: Cell<Option<Phase>>,
     since: Cell<Instant>,
@@ -151,12 +153,12 @@ pub struct Trace {
     fallback: Cell<Option<Arc<TlsFallback>>>,
     /// Whether connections skip rustls, because the server renegotiates.
     pub(crate) needs_openssl: Cell<bool>,
-    /// The connection leads to this very machine.
+    /// Whether the peer is this machine.
     own: Cell<bool>,
-    /// What is worth knowing whatever the outcome: addresses that did not answer.
+    /// Remarks for any outcome, such as addresses that failed.
     notes: RefCell<String>,
-    /// What came while something else was waited for: it explains a timeout.
-    heard: RefCell<String>,
+    /// Unexpected data that was received, which explains a timeout.
+    unexpected: RefCell<String>,
     /// Whether the check is waiting for this node rather than for the target.
     is_untimed: Cell<bool>,
     untimed: Cell<Duration>,
@@ -167,6 +169,7 @@ pub struct Trace {
 }
 
 impl Trace {
+    /// Starts timing a check.
     pub fn start() -> Self {
         Self {
             phase: Cell::new(None),
@@ -179,7 +182,7 @@ impl Trace {
             needs_openssl: Cell::new(false),
             own: Cell::new(false),
             notes: RefCell::default(),
-            heard: RefCell::default(),
+            unexpected: RefCell::default(),
             is_untimed: Cell::new(false),
             untimed: Cell::default(),
             reservation: Cell::new(None),
@@ -199,6 +202,7 @@ impl Trace {
         result
     }
 
+    /// The total time spent in [`Self::untimed`].
     pub fn untimed_total(&self) -> Duration {
         self.untimed.get()
     }
@@ -228,7 +232,7 @@ impl Trace {
         .await
     }
 
-    /// Adds to what the outcome tells beside its finding.
+    /// Appends a remark to the outcome's detail.
     pub fn note(&self, words: &str) {
         let mut notes = self.notes.borrow_mut();
         if !notes.is_empty() {
@@ -237,18 +241,18 @@ impl Trace {
         notes.push_str(words);
     }
 
-    /// Something came that was not what was waited for.
+    /// Records unexpected data, for the detail of a timeout.
     pub fn hears(&self, words: impl FnOnce() -> String) {
-        self.heard.replace(words());
+        self.unexpected.replace(words());
     }
 
-    /// Ends the phase under way and begins `phase`.
+    /// Ends the current phase and starts `phase`.
     pub fn enter(&self, phase: Phase) {
         self.settle();
         self.phase.set(Some(phase));
     }
 
-    /// Books the time since the last change to the phase under way.
+    /// Adds the time since the last change to the current phase.
     fn settle(&self) {
         let now = Instant::now();
         if let Some(phase) = self.phase.get() {
@@ -259,40 +263,41 @@ impl Trace {
         self.since.set(now);
     }
 
-    /// The time since the last change is nobody's: the target had said all that was asked.
+    /// Excludes the time since the last change, because the target had already responded.
     pub fn waive(&self) {
         self.since.set(Instant::now());
     }
 
-    /// Where the connection leads.
+    /// The peer's address.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address.get()
     }
 
-    /// The target itself told how long it took.
+    /// Adds a separately measured time to the processing phase.
     pub fn took(&self, span: Duration) {
         let mut phases = self.phases.get();
         phases.add(Phase::Processing, span);
         self.phases.set(phases);
     }
 
-    /// The phase under way.
+    /// The current phase.
     pub fn phase(&self) -> Option<Phase> {
         self.phase.get()
     }
 
+    /// Records the address of a connection attempt.
     pub fn connecting(&self, address: SocketAddr) {
         self.address.set(Some(address));
         self.own.set(false);
     }
 
-    /// The connection has `local` at this end: equal addresses are one machine.
+    /// Records the local address. If it equals the peer's, the peer is this machine.
     pub fn connected_from(&self, local: IpAddr) {
         let peer = self.address.get().map(|at| at.ip().to_canonical());
         self.own.set(peer == Some(local.to_canonical()));
     }
 
-    /// Where the connection leads, for whoever keeps it.
+    /// The details to store with a connection that is kept open.
     pub fn way(&self) -> Kept {
         Kept {
             fallback: self.fallback(),
@@ -302,7 +307,7 @@ impl Trace {
         }
     }
 
-    /// A kept connection is used again.
+    /// Restores the details of a reused connection.
     pub fn reusing(&self, way: Kept) {
         self.address.set(way.address);
         self.own.set(way.own);
@@ -321,11 +326,12 @@ impl Trace {
         fallback
     }
 
+    /// Records the HTTP status.
     pub fn answered(&self, status: u16) {
         self.status.set(Some(status));
     }
 
-    /// Notes when a presented chain ends; of several chains the earliest counts.
+    /// Records when a certificate chain expires. The earliest of several chains counts.
     pub(crate) fn certified(&self, expiry: Option<Wall>) {
         let earliest = match (self.expiry.get(), expiry) {
             (Some(a), Some(b)) => Some(a.min(b)),
@@ -334,34 +340,35 @@ impl Trace {
         self.expiry.set(earliest);
     }
 
-    /// Whether any server showed a certificate.
+    /// Whether any server presented a certificate.
     pub fn is_certified(&self) -> bool {
         self.expiry.get().is_some()
     }
 
+    /// Whether the target is on this machine.
     pub fn is_local(&self) -> bool {
         let address = self.address.get().map(|at| at.ip().to_canonical());
         self.own.get() || address.is_some_and(|ip| ip.is_loopback())
     }
 
-    /// The fault of a check whose time is over.
+    /// The error for a check that timed out.
     pub fn timed_out(&self, timeout: Duration) -> ProbeError {
         let phase = self.phase.get().unwrap_or(Phase::Resolve);
         let detail = match (phase, self.address.get()) {
             // The check was queued behind another check's lookup of the same name.
             (Phase::Resolve, _) => {
-                let detail = format!("no answer from the name server within {timeout:?}");
+                let detail = format!("no response from the name server within {timeout:?}");
                 return ProbeError::local(Doubt::NameServer, detail);
             }
-            (Phase::Connect, Some(at)) => format!("no answer from {at} within {timeout:?}"),
-            _ if self.heard.borrow().is_empty() => format!("after {timeout:?}"),
-            _ => format!("after {timeout:?}: {}", self.heard.borrow()),
+            (Phase::Connect, Some(at)) => format!("no response from {at} within {timeout:?}"),
+            _ if self.unexpected.borrow().is_empty() => format!("after {timeout:?}"),
+            _ => format!("after {timeout:?}: {}", self.unexpected.borrow()),
         };
         ProbeError::new(Reason::Timeout(phase), detail)
     }
 
-    /// The fault of a good answer that took longer than so many milliseconds; 0 is no limit. The
-    /// phase that took longest is named.
+    /// Fails if the check took more than `most` milliseconds, and names the slowest phase. 0 means
+    /// no limit.
     pub fn took_at_most(&self, most: u32) -> Result<(), ProbeError> {
         if most == 0 {
             return Ok(());
@@ -376,19 +383,20 @@ impl Trace {
             Some(phase) if took > most => {
                 self.excess.set(Some(took - most));
                 let took = took.as_millis();
-                let detail = format!("a good answer after {took}ms, expected within {most:?}");
+                let detail =
+                    format!("the response was valid but took {took}ms, expected within {most:?}");
                 Err(ProbeError::new(Reason::Timeout(phase), detail))
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    /// What the check yielded.
+    /// Builds the outcome of the check.
     pub fn outcome(&self, found: Result<(), ProbeError>) -> Outcome {
         self.settle();
         let (finding, detail) = match found {
             Ok(()) => (Finding::Passed, None),
-            Err(fault) => (fault.finding, fault.detail),
+            Err(error) => (error.finding, error.detail),
         };
         let notes = self.notes.borrow();
         let detail = match detail {
@@ -413,7 +421,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_this_machine_are_inconclusive_and_those_of_the_way_are_not() {
+    fn local_errors_are_inconclusive_and_network_errors_are_failures() {
         let finding = |errno: Errno| {
             let error = io::Error::from_raw_os_error(errno.raw_os_error());
             ProbeError::io(&error, Phase::Connect, None).finding
@@ -458,7 +466,7 @@ mod tests {
         trace.connected_from(from("192.0.2.7"));
         assert!(trace.is_local());
         let kept = trace.way();
-        // A redirect that leads elsewhere, and a later check over the same connection.
+        // A redirect to another host, then a later check over the first connection.
         trace.connecting("192.0.2.9:80".parse().unwrap());
         assert!(!trace.is_local());
         let next = Trace::start();

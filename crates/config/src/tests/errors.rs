@@ -507,7 +507,7 @@ fn the_request_of_a_probe_is_checked() {
         ),
         (
             "tls: { ca_file: Cargo.toml }",
-            "2:17: file 'Cargo.toml' holds no PEM certificate",
+            "2:17: file 'Cargo.toml' contains no PEM certificate",
         ),
         ("tls: { ca_file: Cargo.toml, verify: false }", "2:17: file"),
         (
@@ -781,7 +781,7 @@ fn every_probe_kind_reports_missing_keys() {
         (
             "http: { url: 'https://a', tls: { cert_file: /no/such } }",
             &[
-                "1:32: a client's certificate needs 'cert_file' and 'key_file'",
+                "1:32: a client certificate requires both 'cert_file' and 'key_file'",
                 "1:45: ",
             ],
         ),

@@ -1,7 +1,7 @@
-//! The way to a server that is no target: straight or through a proxy, and who is believed at its end.
+//! Proxy and TLS settings for notifications and discovery.
 //!
-//! Where the config names no proxy, the environment's `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and
-//! `NO_PROXY` hold, as for curl. What is on this machine is never asked for through them.
+//! If the config specifies no proxy, `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` apply
+//! as they do for curl, except for loopback destinations.
 
 use std::future::{Ready, ready};
 use std::io;
@@ -19,7 +19,7 @@ use url::{Host, Url};
 use super::Stream;
 use crate::tls::options::{Tls, parse_tls};
 
-/// `proxy` and `tls` on the way to a server that is no target, if they are given.
+/// Reads the keys `proxy` and `tls`; `None` if both are absent.
 pub fn route(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Route> {
     let proxy = fields.read(decoder, "proxy", |r, k, n| {
         let text = r.expanded(k, n)?;
@@ -46,40 +46,43 @@ fn proxy_of(text: &str) -> Result<Proxy, String> {
     if text == "none" {
         return Ok(Proxy::Nobody);
     }
-    const SPOKEN: [&str; 4] = ["http", "https", "socks5", "socks5h"];
+    const SCHEMES: [&str; 4] = ["http", "https", "socks5", "socks5h"];
     let url = Url::parse(text).ok();
-    let url = url.filter(|url| SPOKEN.contains(&url.scheme()) && url.has_host());
-    // There may be a password in it: it is not repeated.
-    let message = "write http://HOST:PORT, https://…, socks5://… or socks5h://…, or 'none'";
+    let url = url.filter(|url| SCHEMES.contains(&url.scheme()) && url.has_host());
+    // The error omits the value, which may contain a password.
+    let message = "the proxy must be 'none' or a URL that starts with http://, https://, socks5:// or \
+         socks5h://";
     url.map(|_| Proxy::At(Secret::new(text)))
         .ok_or_else(|| message.to_owned())
 }
 
-/// What the config says of the way to a server.
+/// How a server is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
+    /// The proxy to use.
     pub proxy: Proxy,
-    /// The machine's trust without it.
+    /// The default is to trust the system's roots.
     pub tls: Option<Tls>,
 }
 
-/// Who is asked to pass requests on.
+/// The proxy to use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Proxy {
-    /// Whoever the environment names.
+    /// The proxy from the environment, if any.
     #[default]
     Usual,
+    /// No proxy.
     Nobody,
-    /// A URL, perhaps with a password.
+    /// A URL, which may contain a password.
     At(Secret),
 }
 
 impl Route {
-    /// The proxy on the way to `url`, if there is one.
+    /// The proxy for `url`, if any.
     pub(crate) fn proxy_for(&self, url: &Url) -> Option<Intercept> {
         let matcher = match &self.proxy {
             Proxy::Nobody => return None,
-            Proxy::Usual if is_here(url) => return None,
+            Proxy::Usual if is_loopback(url) => return None,
             Proxy::Usual => Matcher::from_env(),
             Proxy::At(proxy) => Matcher::builder().all(proxy.expose()).build(),
         };
@@ -87,7 +90,7 @@ impl Route {
     }
 }
 
-fn is_here(url: &Url) -> bool {
+fn is_loopback(url: &Url) -> bool {
     match url.host() {
         Some(Host::Domain(name)) => name == "localhost" || name.ends_with(".localhost"),
         Some(Host::Ipv4(ip)) => ip.is_loopback(),
@@ -96,12 +99,12 @@ fn is_here(url: &Url) -> bool {
     }
 }
 
-/// Whether a proxy is told whole URLs instead of being asked for a tunnel.
-pub(crate) fn is_told_urls(proxy: &Intercept, url: &Url) -> bool {
+/// Whether the proxy forwards the request instead of opening a tunnel.
+pub(crate) fn forwards_requests(proxy: &Intercept, url: &Url) -> bool {
     url.scheme() == "http" && matches!(proxy.uri().scheme_str(), Some("http" | "https"))
 }
 
-/// A connection that is there already, for who wants to make one.
+/// A connector that returns an existing connection.
 struct Connected(Option<TokioIo<Box<dyn Stream>>>);
 
 impl Service<Uri> for Connected {
@@ -115,11 +118,11 @@ impl Service<Uri> for Connected {
 
     fn call(&mut self, _: Uri) -> Self::Future {
         let stream = self.0.take();
-        ready(stream.ok_or_else(|| io::Error::other("one connection leads to one place")))
+        ready(stream.ok_or_else(|| io::Error::other("the connection was already used")))
     }
 }
 
-/// Over a connection to a proxy, one to the host and port of `url`.
+/// Opens a tunnel to the host and port of `url` over a connection to the proxy.
 pub(crate) async fn tunnel(
     proxy: Intercept,
     stream: Box<dyn Stream>,
@@ -129,7 +132,7 @@ pub(crate) async fn tunnel(
     let port = url.port_or_known_default().unwrap_or_default();
     let place: Uri = format!("{}://{host}:{port}/", url.scheme())
         .parse()
-        .map_err(|_| format!("no proxy can be asked for '{host}'"))?;
+        .map_err(|_| format!("'{host}' is not a valid proxy destination"))?;
     let connected = Connected(Some(TokioIo::new(stream)));
     let way = proxy.uri().clone();
     let opened = match way.scheme_str() {
@@ -151,13 +154,13 @@ pub(crate) async fn tunnel(
             opened.map_err(|error| error.to_string())
         }
         other => Err(format!(
-            "'{}' is not spoken here",
+            "the proxy scheme '{}' is not supported",
             other.unwrap_or_default()
         )),
     };
     let opened = opened.map_err(|why| {
         let name = proxy.uri().authority().map_or("", |place| place.as_str());
-        format!("the proxy {name} opens no way to {host}:{port}: {why}")
+        format!("the proxy {name} cannot connect to {host}:{port}: {why}")
     });
     Ok(opened?.into_inner())
 }
@@ -167,19 +170,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_on_this_machine_is_asked_without_the_environments_proxy() {
+    fn loopback_bypasses_the_proxy_from_the_environment() {
         for here in [
             "http://127.0.0.1:9093/",
             "https://[::1]/x",
             "http://localhost/",
         ] {
-            assert!(is_here(&here.parse().unwrap()), "{here}");
+            assert!(is_loopback(&here.parse().unwrap()), "{here}");
         }
-        assert!(!is_here(&"https://hooks.example/x".parse().unwrap()));
+        assert!(!is_loopback(&"https://hooks.example/x".parse().unwrap()));
     }
 
     #[test]
-    fn a_proxy_is_told_plain_urls_and_asked_for_tunnels_to_others() {
+    fn an_http_proxy_forwards_http_and_tunnels_https() {
         let route = |proxy: &str| Route {
             proxy: Proxy::At(Secret::new(proxy)),
             tls: None,
@@ -190,9 +193,9 @@ mod tests {
             .proxy_for(&plain)
             .unwrap();
         assert!(by_http.basic_auth().is_some());
-        assert!(is_told_urls(&by_http, &plain) && !is_told_urls(&by_http, &secured));
+        assert!(forwards_requests(&by_http, &plain) && !forwards_requests(&by_http, &secured));
         let by_socks = route("socks5://10.0.0.1:1080").proxy_for(&plain).unwrap();
-        assert!(!is_told_urls(&by_socks, &plain));
+        assert!(!forwards_requests(&by_socks, &plain));
         let nobody = Route {
             proxy: Proxy::Nobody,
             tls: None,

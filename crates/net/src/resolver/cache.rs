@@ -1,8 +1,4 @@
-//! What name servers said, for its time, and who is asking now.
-//!
-//! Of all checks that want the same name at the same time one asks. Start reading at
-//! [`Cache::renew`].
-//! Does not know how anybody is asked.
+//! The DNS cache. Concurrent lookups of the same name share one query.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -10,30 +6,30 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::servers::{Answer, Found, Trouble};
-use super::standing::Standing;
+use super::history::LookupHistory;
+use super::servers::{Answer, Found, LookupError};
 
-/// Names remembered at most; beyond, those whose time is over go first.
-const NAMES: usize = 262_144;
-/// No answer is reused for less, so that thousands of targets of one name ask once.
-const LEAST: u32 = 1;
-/// Nor for more: a machine without a cache of its own notices a move as soon as its servers do.
-const MOST: u32 = 300;
-/// So long a name's last addresses stand in while the servers fail.
+/// The maximum number of names. Expired entries are evicted first.
+const NAMES_MAX: usize = 262_144;
+/// The minimum TTL in seconds, so that thousands of targets with one name share a query.
+const TTL_MIN: u32 = 1;
+/// The maximum TTL in seconds, so that a changed address is noticed soon.
+const TTL_MAX: u32 = 300;
+/// How long the last known addresses are used while the servers fail.
 const LAST_KNOWN: Duration = Duration::from_mins(10);
-/// And so long before the servers are asked again.
+/// The delay before failing servers are queried again.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// What is known of a name.
+/// The cached result for a name.
 #[derive(Clone, Debug)]
-pub(crate) enum Known {
-    /// Its addresses; and why they may be of the past.
+pub(crate) enum Cached {
+    /// The addresses, and why they may be outdated.
     Addresses(Arc<[SocketAddr]>, Option<Arc<str>>),
     NoAddress,
     NoName,
 }
 
-/// Answers about one kind of address.
+/// The results for one address family.
 #[derive(Default)]
 pub(crate) struct Cache {
     names: Mutex<HashMap<Box<str>, Entry>>,
@@ -41,20 +37,20 @@ pub(crate) struct Cache {
 
 #[derive(Default)]
 struct Entry {
-    known: Option<Known>,
+    known: Option<Cached>,
     until: Option<Instant>,
-    /// When a server last gave its addresses.
+    /// When a server last returned addresses.
     learned: Option<Instant>,
-    /// The last failure, for those who waited while it happened.
-    trouble: Option<(Instant, Trouble)>,
-    /// Since when nothing but failures came.
+    /// The last failure, for the checks that waited for that query.
+    failure: Option<(Instant, LookupError)>,
+    /// When the current series of failures began.
     troubled: Option<Instant>,
-    /// Held by who asks.
+    /// Held during a query.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Entry {
-    fn fresh(&self) -> Option<&Known> {
+    fn fresh(&self) -> Option<&Cached> {
         let is_fresh = self.until.is_some_and(|until| Instant::now() < until);
         self.known.as_ref().filter(|_| is_fresh)
     }
@@ -64,14 +60,14 @@ impl Entry {
         &mut self,
         name: &str,
         is_answered: bool,
-        standing: &Standing,
+        history: &LookupHistory,
         now: Instant,
     ) -> bool {
         let since = *self.troubled.get_or_insert(now);
         match is_answered {
-            true => standing.is_own(name, since, now),
+            true => history.is_name_specific(name, since, now),
             // A resolver may wait longer for a dead domain's servers than a check does.
-            false => now - since >= LAST_KNOWN && standing.has_resolved_within(LAST_KNOWN / 2, now),
+            false => now - since >= LAST_KNOWN && history.has_resolved_within(LAST_KNOWN / 2, now),
         }
     }
 
@@ -81,18 +77,18 @@ impl Entry {
 }
 
 impl Cache {
-    /// What is known of `name`, if its time is not over.
-    pub(crate) fn fresh(&self, name: &str) -> Option<Known> {
+    /// The result for `name`, unless it has expired.
+    pub(crate) fn fresh(&self, name: &str) -> Option<Cached> {
         self.names().get(name)?.fresh().cloned()
     }
 
-    /// Lets `ask` find out what is known of `name`, unless somebody else just did.
+    /// Refreshes `name`, unless a concurrent check just did.
     pub(crate) async fn renew(
         &self,
         name: &str,
-        standing: &Standing,
-        ask: impl Future<Output = Result<Found, Trouble>>,
-    ) -> Result<Known, Trouble> {
+        history: &LookupHistory,
+        query: impl Future<Output = Result<Found, LookupError>>,
+    ) -> Result<Cached, LookupError> {
         let came = Instant::now();
         let turn = self.turn(name);
         let _turn = turn.lock().await;
@@ -100,63 +96,66 @@ impl Cache {
             if let Some(known) = entry.fresh() {
                 return Ok(known.clone());
             }
-            match &entry.trouble {
-                Some((at, trouble)) if *at >= came => return Err(trouble.clone()),
+            match &entry.failure {
+                Some((at, failure)) if *at >= came => return Err(failure.clone()),
                 _ => {}
             }
         }
-        let found = ask.await;
+        let found = query.await;
         let mut names = self.names();
         let entry = names.entry(name.into()).or_default();
         let now = Instant::now();
         match found {
             Ok((answer, seconds)) => {
-                standing.told(now);
+                history.resolved(now);
                 entry.troubled = None;
                 let known = match answer {
                     Answer::Addresses(list) => {
                         entry.learned = Some(now);
-                        Known::Addresses(list.into(), None)
+                        Cached::Addresses(list.into(), None)
                     }
-                    Answer::NoAddress => Known::NoAddress,
-                    Answer::NoName => Known::NoName,
+                    Answer::NoAddress => Cached::NoAddress,
+                    Answer::NoName => Cached::NoName,
                 };
-                let seconds = seconds.clamp(LEAST, MOST);
+                let seconds = seconds.clamp(TTL_MIN, TTL_MAX);
                 entry.until = Some(now + Duration::from_secs(seconds.into()));
                 entry.known = Some(known.clone());
                 Ok(known)
             }
-            Err(mut trouble) => {
-                trouble.is_own = entry.record_failure(name, trouble.is_answered, standing, now);
+            Err(mut failure) => {
+                failure.is_name_specific =
+                    entry.record_failure(name, failure.is_answered, history, now);
                 match &entry.known {
-                    Some(Known::Addresses(list, _)) if !trouble.is_own && entry.is_recent() => {
-                        let note = format!("its last known address: {}", trouble.words);
-                        let known = Known::Addresses(Arc::clone(list), Some(note.into()));
+                    Some(Cached::Addresses(list, _))
+                        if !failure.is_name_specific && entry.is_recent() =>
+                    {
+                        let note = format!("using the last known address: {}", failure.detail);
+                        let known = Cached::Addresses(Arc::clone(list), Some(note.into()));
                         entry.until = Some(now + RETRY);
                         entry.known = Some(known.clone());
                         Ok(known)
                     }
                     _ => {
-                        entry.trouble = Some((now, trouble.clone()));
-                        Err(trouble)
+                        entry.failure = Some((now, failure.clone()));
+                        Err(failure)
                     }
                 }
             }
         }
     }
 
-    /// Ends the time of what is known of `name`, unless it was learned just now.
-    pub(crate) fn doubt(&self, name: &str) {
-        let least = Duration::from_secs(LEAST.into());
+    /// Expires the entry for `name`, unless it was just refreshed.
+    pub(crate) fn invalidate(&self, name: &str) {
+        let least = Duration::from_secs(TTL_MIN.into());
         if let Some(entry) = self.names().get_mut(name)
             && entry.learned.is_some_and(|at| at.elapsed() >= least)
-            && !matches!(entry.known, Some(Known::Addresses(_, Some(_))))
+            && !matches!(entry.known, Some(Cached::Addresses(_, Some(_))))
         {
             entry.until = None;
         }
     }
 
-    /// Ends everybody's time.
+    /// Expires all entries.
     pub(crate) fn expire(&self) {
         for entry in self.names().values_mut() {
             entry.until = None;
@@ -165,9 +164,9 @@ impl Cache {
 
     fn turn(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
         let mut names = self.names();
-        if names.len() >= NAMES && !names.contains_key(name) {
+        if names.len() >= NAMES_MAX && !names.contains_key(name) {
             names.retain(|_, entry| entry.fresh().is_some());
-            if names.len() >= NAMES {
+            if names.len() >= NAMES_MAX {
                 names.clear();
             }
         }
@@ -185,14 +184,15 @@ mod tests {
 
     #[test]
     fn a_name_that_keeps_timing_out_fails_only_while_others_resolve() {
-        let (mut entry, standing, start) = (Entry::default(), Standing::default(), Instant::now());
+        let (mut entry, history, start) =
+            (Entry::default(), LookupHistory::default(), Instant::now());
         let at = |minutes| start + Duration::from_mins(minutes);
-        let mut fails = |minutes| entry.record_failure("shop", false, &standing, at(minutes));
+        let mut fails = |minutes| entry.record_failure("shop", false, &history, at(minutes));
         assert!(!fails(0));
-        standing.told(at(1));
-        assert!(!fails(2), "a short loss of packets");
-        assert!(!fails(10), "the resolver itself is silent");
-        standing.told(at(11));
+        history.resolved(at(1));
+        assert!(!fails(2), "brief packet loss");
+        assert!(!fails(10), "the resolver itself does not respond");
+        history.resolved(at(11));
         assert!(fails(12));
     }
 }

@@ -1,7 +1,4 @@
-//! One question to one name server: over UDP, and over TCP where the answer does not fit.
-//!
-//! The packets are `hickory-proto`'s. Start reading at [`exchange`].
-//! Does not know which server is asked, nor what follows from an answer.
+//! One DNS query to one server: over UDP, and over TCP if the response is truncated.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -10,16 +7,16 @@ use hickory_proto::op::{Message, MessageType, Query};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
-/// The longest answer over UDP that is read whole.
+/// The largest UDP response that is read completely.
 const DATAGRAM_MAX: usize = 4_096;
 
-/// Asks `server`, and waits for its answer as long as the caller does.
+/// Queries `server`. The caller enforces the timeout.
 pub async fn exchange(server: SocketAddr, question: &Query, by_tcp: bool) -> io::Result<Message> {
     let (request, _) = request(question)?;
     send(server, &request, by_tcp).await
 }
 
-/// The same with a request of the caller's own.
+/// Sends a prepared request. The caller enforces the timeout.
 pub async fn send(server: SocketAddr, request: &Message, by_tcp: bool) -> io::Result<Message> {
     let bytes = request.to_vec().map_err(io::Error::other)?;
     if by_tcp {
@@ -30,13 +27,13 @@ pub async fn send(server: SocketAddr, request: &Message, by_tcp: bool) -> io::Re
         return Ok(answer);
     }
     match over_tcp(server, request, &bytes).await {
-        // Where only UDP gets through, the part that came is better than nothing.
+        // If only UDP is allowed, a truncated response is better than none.
         Err(_) if !answer.answers.is_empty() => Ok(answer),
         whole => whole,
     }
 }
 
-/// The message that asks `question`, and its bytes.
+/// Builds the request for `question`, and its encoding.
 pub fn request(question: &Query) -> io::Result<(Message, Vec<u8>)> {
     let mut request = Message::query();
     request.metadata.recursion_desired = true;
@@ -50,14 +47,14 @@ async fn over_udp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Re
         SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
         SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
     };
-    // A socket of its own: its port is as good as random, and only this server is heard.
+    // A new socket has a random port and receives only from this server.
     let socket = UdpSocket::bind(any).await?;
     socket.connect(server).await?;
     socket.send(bytes).await?;
     let mut room = vec![0; DATAGRAM_MAX];
     loop {
         let length = socket.recv(&mut room).await?;
-        // What does not belong to the question may be late, or forged.
+        // A response to a different query is late or forged.
         if let Ok(answer) = Message::from_vec(&room[..length])
             && belongs(&answer, request)
         {
@@ -71,7 +68,7 @@ async fn over_tcp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Re
     over_stream(&mut stream, request, bytes).await
 }
 
-/// Asks over a stream, where every message has its length before it.
+/// Sends a request over a stream, where each message has a length prefix.
 pub async fn over_stream(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     request: &Message,
@@ -88,11 +85,11 @@ pub async fn over_stream(
     if belongs(&answer, request) {
         Ok(answer)
     } else {
-        Err(io::Error::other("the answer belongs to another question"))
+        Err(io::Error::other("the response does not match the query"))
     }
 }
 
-/// Whether it is the answer; some servers leave the question out of one that is an error.
+/// Whether the response matches the request. Some servers omit the question from errors.
 pub fn belongs(answer: &Message, request: &Message) -> bool {
     answer.metadata.id == request.metadata.id
         && answer.metadata.message_type == MessageType::Response

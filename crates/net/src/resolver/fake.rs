@@ -19,22 +19,22 @@ use tempfile::TempDir;
 
 use super::{Files, Names};
 
-/// What a server does with a question.
+/// How a server responds to a query.
 #[derive(Clone, Debug)]
-pub(super) enum Act {
+pub(super) enum Behavior {
     Give(Vec<IpAddr>, u32),
-    /// The same under another name.
+    /// Returns the addresses through a CNAME.
     Alias(Vec<IpAddr>),
-    /// More than fits into a datagram.
+    /// Truncates the response over UDP.
     TooMuch(IpAddr),
     Fail,
     Silence,
 }
 
-/// What a server knows, by full name; other names do not exist.
-pub(super) type Zone = Arc<Mutex<HashMap<&'static str, Act>>>;
+/// A server's records by fully qualified name. Other names do not exist.
+pub(super) type Zone = Arc<Mutex<HashMap<&'static str, Behavior>>>;
 
-/// Name servers at 127.0.0.1, 127.0.0.2 … with one port, and the files that name them.
+/// Name servers on 127.0.0.1, 127.0.0.2 and so on, with one port, and the files that list them.
 pub struct Net {
     pub(super) files: TempDir,
     pub(super) port: u16,
@@ -67,28 +67,28 @@ impl Net {
         net
     }
 
-    /// One server, which knows these names.
+    /// One server with these records.
     pub fn knowing(names: &[(&'static str, &[&str])]) -> Self {
         let net = Self::new(1);
         for (name, ips) in names {
-            net.says(0, name, give(ips));
+            net.set(0, name, give(ips));
         }
         net
     }
 
-    /// Puts a file in place as editors do: written aside, then renamed.
+    /// Replaces a file atomically.
     pub(super) fn write(&self, name: &str, text: &str) {
         let aside = self.files.path().join("aside");
         std::fs::write(&aside, text).unwrap();
         std::fs::rename(aside, self.files.path().join(name)).unwrap();
     }
 
-    /// Where its first server is.
+    /// The address of the first server.
     pub fn server(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
-    pub(super) fn says(&self, server: usize, name: &'static str, act: Act) {
+    pub(super) fn set(&self, server: usize, name: &'static str, act: Behavior) {
         self.zones[server].lock().unwrap().insert(name, act);
     }
 
@@ -101,8 +101,8 @@ impl Net {
     }
 }
 
-pub(super) fn give(ips: &[&str]) -> Act {
-    Act::Give(ips.iter().map(|ip| ip.parse().unwrap()).collect(), 1)
+pub(super) fn give(ips: &[&str]) -> Behavior {
+    Behavior::Give(ips.iter().map(|ip| ip.parse().unwrap()).collect(), 1)
 }
 
 type Sockets = Vec<(UdpSocket, TcpListener)>;
@@ -165,20 +165,20 @@ fn reply(question: &[u8], zone: &Zone, by_tcp: bool) -> Option<Vec<u8>> {
         answer.add_answer(Record::from_rdata(name.clone(), seconds, data));
     };
     match act {
-        Some(Act::Give(ips, seconds)) => {
+        Some(Behavior::Give(ips, seconds)) => {
             ips.iter().for_each(|ip| record(query.name(), ip, seconds));
         }
-        Some(Act::Alias(ips)) => {
+        Some(Behavior::Alias(ips)) => {
             let other = Name::from_ascii("real_one.other.test.").unwrap();
             ips.iter().for_each(|ip| record(&other, ip, 1));
             let alias = RData::CNAME(CNAME(other));
             let alias = Record::from_rdata(query.name().clone(), 1, alias);
             answer.answers.insert(0, alias);
         }
-        Some(Act::TooMuch(ip)) if by_tcp => record(query.name(), &ip, 1),
-        Some(Act::TooMuch(_)) => answer.metadata.truncation = true,
-        Some(Act::Fail) => answer.metadata.response_code = ResponseCode::ServFail,
-        Some(Act::Silence) => return None,
+        Some(Behavior::TooMuch(ip)) if by_tcp => record(query.name(), &ip, 1),
+        Some(Behavior::TooMuch(_)) => answer.metadata.truncation = true,
+        Some(Behavior::Fail) => answer.metadata.response_code = ResponseCode::ServFail,
+        Some(Behavior::Silence) => return None,
         None => answer.metadata.response_code = ResponseCode::NXDomain,
     }
     Some(answer.to_vec().unwrap())

@@ -1,6 +1,4 @@
-//! Records of a name, as the machine's own name servers know them.
-//!
-//! Does not know what they are for.
+//! Record lookups for service discovery, through the system's name servers.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -12,7 +10,7 @@ use tokio::time::timeout;
 use super::Names;
 use super::exchange::exchange;
 
-/// Where a record leads.
+/// The target of a DNS record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     /// A name or an address.
@@ -21,17 +19,17 @@ pub struct Record {
     pub port: Option<u16>,
 }
 
-/// Who asks.
+/// Looks up records without caching them.
 #[derive(Default)]
 pub struct Question {
     names: Names,
 }
 
 impl Question {
-    /// The records of `name`, completed as the machine does; none where there is no such name.
+    /// Returns the records of `name`, using the search list. A nonexistent name has none.
     ///
     /// # Errors
-    /// When no name server could tell.
+    /// If no name server returns a usable response.
     pub async fn ask(
         &self,
         name: &str,
@@ -49,7 +47,7 @@ impl Question {
         Ok(Vec::new())
     }
 
-    /// What the first server says that can tell; `None` where there is no such name.
+    /// The first usable response; `None` if the name does not exist.
     async fn look_up(
         &self,
         question: Query,
@@ -57,16 +55,16 @@ impl Question {
     ) -> Result<Option<Vec<Record>>, String> {
         let servers = self.names.servers();
         let share = patience / u32::try_from(servers.len().max(1)).unwrap_or(u32::MAX);
-        let mut trouble = "this machine names no server to ask".to_owned();
+        let mut failure = "no name server is configured".to_owned();
         for server in servers {
             let answer = match timeout(share, exchange(server, &question, false)).await {
                 Ok(Ok(answer)) => answer,
                 Ok(Err(error)) => {
-                    trouble = format!("{server}: {error}");
+                    failure = format!("{server}: {error}");
                     continue;
                 }
                 Err(_) => {
-                    trouble = format!("no answer from {server}");
+                    failure = format!("no response from {server}");
                     continue;
                 }
             };
@@ -77,10 +75,10 @@ impl Question {
                     let records = records.filter_map(|record| read(&record.data));
                     return Ok(Some(records.collect()));
                 }
-                code => trouble = format!("{server}: {code}"),
+                code => failure = format!("{server}: {code}"),
             }
         }
-        Err(trouble)
+        Err(failure)
     }
 }
 

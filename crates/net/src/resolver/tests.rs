@@ -1,4 +1,4 @@
-//! Promises of names, held against name servers on loopback that do as they are told.
+//! Resolver tests against scripted name servers on loopback.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use health::{Doubt, Finding, Reason};
 
 use super::Names;
-use super::fake::{Act, Net, give};
+use super::fake::{Behavior, Net, give};
 use crate::options::Family;
 use crate::trace::ProbeError;
 
@@ -18,7 +18,7 @@ fn run<T>(future: impl Future<Output = T>) -> T {
     runtime.block_on(future)
 }
 
-fn ask(names: &Names, name: &str, family: Family) -> Result<String, ProbeError> {
+fn resolve(names: &Names, name: &str, family: Family) -> Result<String, ProbeError> {
     let until = Instant::now() + Duration::from_millis(900);
     let found = run(names.resolve(name, family, until))?;
     let ips = found.list.iter().map(|at| at.ip().to_string());
@@ -26,7 +26,7 @@ fn ask(names: &Names, name: &str, family: Family) -> Result<String, ProbeError> 
 }
 
 fn any(names: &Names, name: &str) -> Result<String, ProbeError> {
-    ask(names, name, Family::Any)
+    resolve(names, name, Family::Any)
 }
 
 #[track_caller]
@@ -34,24 +34,31 @@ fn fails(found: Result<String, ProbeError>, finding: Finding, words: &str) {
     let fault = found.unwrap_err();
     assert_eq!(fault.finding, finding, "{fault:?}");
     let detail = fault.detail.unwrap_or_default();
-    assert!(detail.contains(words), "{detail:?} does not say {words:?}");
+    assert!(
+        detail.contains(words),
+        "{detail:?} does not contain {words:?}"
+    );
 }
 
 const NO_NAME: Finding = Finding::Failed(Reason::NameNotFound);
-const IN_DOUBT: Finding = Finding::Inconclusive(Doubt::NameServer);
+const INCONCLUSIVE: Finding = Finding::Inconclusive(Doubt::NameServer);
 
 #[test]
 fn names_are_found_however_they_are_written() {
     let net = Net::new(1);
     net.write("hosts", "10.0.0.1 my_shop\n10.0.0.2 web.test\n");
-    net.says(0, "web_1.compose.test.", give(&["10.0.0.3"]));
-    net.says(0, "web.test.", give(&["10.0.0.4"]));
-    net.says(
+    net.set(0, "web_1.compose.test.", give(&["10.0.0.3"]));
+    net.set(0, "web.test.", give(&["10.0.0.4"]));
+    net.set(
         0,
         "alias.test.",
-        Act::Alias(vec!["10.0.0.5".parse().unwrap()]),
+        Behavior::Alias(vec!["10.0.0.5".parse().unwrap()]),
     );
-    net.says(0, "large.test.", Act::TooMuch("10.0.0.6".parse().unwrap()));
+    net.set(
+        0,
+        "large.test.",
+        Behavior::TooMuch("10.0.0.6".parse().unwrap()),
+    );
     let names = net.names();
     for (name, ip) in [
         ("my_shop", "10.0.0.1"),
@@ -78,18 +85,18 @@ fn the_family_decides_which_addresses_are_used_and_which_come_first() {
     ]);
     let names = net.names();
     assert_eq!(
-        ask(&names, "both.test", Family::Any).as_deref(),
+        resolve(&names, "both.test", Family::Any).as_deref(),
         Ok("10.0.0.1")
     );
     assert_eq!(
-        ask(&names, "both.test", Family::PreferV6).as_deref(),
+        resolve(&names, "both.test", Family::PreferV6).as_deref(),
         Ok("fd00::1")
     );
     assert_eq!(
-        ask(&names, "four.test", Family::PreferV6).as_deref(),
+        resolve(&names, "four.test", Family::PreferV6).as_deref(),
         Ok("10.0.0.4")
     );
-    let none = ask(&names, "four.test", Family::OnlyV6);
+    let none = resolve(&names, "four.test", Family::OnlyV6);
     fails(none, NO_NAME, "has no IPv6 address");
     let until = Instant::now() + Duration::from_millis(900);
     let others = run(names.others("both.test", Family::Any, until));
@@ -97,45 +104,45 @@ fn the_family_decides_which_addresses_are_used_and_which_come_first() {
 }
 
 #[test]
-fn both_files_are_followed_also_when_they_come_after_the_start() {
+fn files_are_reloaded_even_if_created_after_startup() {
     let net = Net::new(2);
     std::fs::remove_file(net.files.path().join("resolv.conf")).unwrap();
-    net.says(0, "shop.test.", Act::Silence);
-    net.says(1, "shop.test.", give(&["10.0.0.2"]));
+    net.set(0, "shop.test.", Behavior::Silence);
+    net.set(1, "shop.test.", give(&["10.0.0.2"]));
     let names = net.names();
     fails(
         any(&names, "shop.test"),
-        IN_DOUBT,
-        "resolv.conf names no server",
+        INCONCLUSIVE,
+        "resolv.conf lists no name server",
     );
     net.write("resolv.conf", "nameserver 127.0.0.2\n");
-    thread::sleep(super::LOOK_EVERY);
+    thread::sleep(super::RELOAD_INTERVAL);
     assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.2"));
     net.write("hosts", "10.0.0.9 shop.test\n");
-    thread::sleep(super::LOOK_EVERY);
+    thread::sleep(super::RELOAD_INTERVAL);
     assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.9"));
 }
 
 #[test]
-fn a_second_server_that_knows_less_is_not_believed_while_the_first_is_slow() {
+fn nxdomain_from_the_second_server_is_ignored_if_the_first_times_out() {
     let net = Net::new(2);
     let names = net.names();
-    net.says(0, "shop.test.", give(&["10.0.0.1"]));
+    net.set(0, "shop.test.", give(&["10.0.0.1"]));
     assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.1"));
-    net.says(0, "slow.test.", Act::Silence);
+    net.set(0, "slow.test.", Behavior::Silence);
     fails(
         any(&names, "slow.test"),
-        IN_DOUBT,
-        "127.0.0.2 does not know it",
+        INCONCLUSIVE,
+        "127.0.0.2 returned no address",
     );
-    // What it does know counts.
-    net.says(1, "slow.test.", give(&["10.0.0.2"]));
+    // A positive response from the second server is used.
+    net.set(1, "slow.test.", give(&["10.0.0.2"]));
     assert_eq!(any(&names, "slow.test").as_deref(), Ok("10.0.0.2"));
-    net.says(0, "bad.test.", Act::Fail);
-    net.says(1, "bad.test.", give(&["10.0.0.3"]));
+    net.set(0, "bad.test.", Behavior::Fail);
+    net.set(1, "bad.test.", give(&["10.0.0.3"]));
     assert_eq!(any(&names, "bad.test").as_deref(), Ok("10.0.0.3"));
-    // The first says it, and the second is not asked.
-    net.says(1, "gone.test.", give(&["10.0.0.4"]));
+    // After NXDOMAIN from the first server, the second is not queried.
+    net.set(1, "gone.test.", give(&["10.0.0.4"]));
     fails(any(&names, "gone.test"), NO_NAME, "does not exist");
 }
 
@@ -144,47 +151,47 @@ fn a_search_list_never_turns_a_failing_server_into_no_such_name() {
     let net = Net::new(1);
     net.write("resolv.conf", "search corp.test\nnameserver 127.0.0.1\n");
     let names = net.names();
-    net.says(0, "db.corp.test.", give(&["10.0.0.1"]));
+    net.set(0, "db.corp.test.", give(&["10.0.0.1"]));
     assert_eq!(any(&names, "db").as_deref(), Ok("10.0.0.1"));
-    net.says(0, "shop.test.", Act::Silence);
+    net.set(0, "shop.test.", Behavior::Silence);
     fails(
         any(&names, "shop.test"),
-        IN_DOUBT,
-        "127.0.0.1 does not answer",
+        INCONCLUSIVE,
+        "127.0.0.1 did not respond",
     );
-    // It answers for others: the trouble is this name's own.
-    net.says(0, "shop.test.", Act::Fail);
+    // The server resolves other names, so only this name is affected.
+    net.set(0, "shop.test.", Behavior::Fail);
     let failed = Finding::Failed(Reason::NameServer);
-    fails(any(&names, "shop.test"), failed, "127.0.0.1 says");
+    fails(any(&names, "shop.test"), failed, "127.0.0.1 returned");
 }
 
 #[test]
-fn while_the_servers_fail_the_last_known_addresses_are_asked() {
+fn the_last_known_addresses_are_used_while_the_servers_fail() {
     let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
     let names = net.names();
     assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.1"));
-    net.says(0, "shop.test.", Act::Silence);
+    net.set(0, "shop.test.", Behavior::Silence);
     thread::sleep(Duration::from_millis(1_100));
     let until = Instant::now() + Duration::from_millis(600);
     let found = run(names.resolve("shop.test", Family::Any, until)).unwrap();
     assert_eq!(found.list[0], SocketAddr::from(([10, 0, 0, 1], 0)));
-    let note = found.note.expect("it says that they may be of the past");
-    assert!(note.contains("127.0.0.1 does not answer"), "{note}");
+    let note = found.note.expect("the addresses are marked as outdated");
+    assert!(note.contains("127.0.0.1 did not respond"), "{note}");
 }
 
 #[test]
-fn many_who_want_one_name_ask_once() {
+fn concurrent_lookups_share_one_query() {
     let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
     let names = net.names();
     let until = Instant::now() + Duration::from_secs(5);
     run(async {
-        let ask = || async {
+        let resolve = || async {
             names
                 .resolve("shop.test", Family::OnlyV4, until)
                 .await
                 .is_ok()
         };
-        let (a, b, c) = tokio::join!(ask(), ask(), ask());
+        let (a, b, c) = tokio::join!(resolve(), resolve(), resolve());
         assert!(a && b && c);
     });
     assert_eq!(net.asked.load(Ordering::SeqCst), 1);

@@ -1,7 +1,4 @@
-//! What is wrong with a certificate, in words that name its own facts and the way out.
-//!
-//! Start reading at [`explain`].
-//! Does not know how a certificate is verified (`chain.rs`), sockets or targets.
+//! Explains why a certificate was rejected, and how to fix it.
 
 use std::error::Error;
 use std::fmt;
@@ -17,32 +14,32 @@ use x509_parser::oid_registry::{OID_PKIX_ACCESS_DESCRIPTOR_CA_ISSUERS, OidRegist
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey;
 
-use super::chain::{Roots, end_of};
+use super::chain::{Roots, expiry_of};
 
-/// A certificate's fault, carried out of the handshake inside rustls' error.
+/// A verification error, which is passed through the handshake inside a rustls error.
 #[derive(Clone, Debug)]
-pub(crate) struct CertificateFault {
+pub(crate) struct CertificateProblem {
     pub(crate) reason: Reason,
     pub(crate) detail: String,
     pub(crate) expiry: Option<Wall>,
 }
 
-impl fmt::Display for CertificateFault {
+impl fmt::Display for CertificateProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.detail)
     }
 }
 
-impl Error for CertificateFault {}
+impl Error for CertificateProblem {}
 
-/// Why no path was found from `leaf` to `roots`, or why its name is wrong.
+/// Explains why `leaf` has no path to `roots` or does not match the name.
 pub(crate) fn explain(
     error: &PathError,
     leaf: &CertificateDer<'_>,
     rest: &[CertificateDer<'_>],
     roots: &Roots,
     now: UnixTime,
-) -> CertificateFault {
+) -> CertificateProblem {
     let chain: Vec<X509Certificate<'_>> = std::iter::once(leaf)
         .chain(rest)
         .filter_map(|der| X509Certificate::from_der(der).ok().map(|(_, cert)| cert))
@@ -51,13 +48,13 @@ pub(crate) fn explain(
         (Some(first), Ok(_)) => classify(error, first, &chain, roots, now),
         _ => (
             Reason::CertInvalid,
-            "the certificate can't be read".to_owned(),
+            "the certificate cannot be parsed".to_owned(),
         ),
     };
-    CertificateFault {
+    CertificateProblem {
         reason,
         detail,
-        expiry: end_of(leaf),
+        expiry: expiry_of(leaf),
     }
 }
 
@@ -76,7 +73,7 @@ fn classify(
             let mut all = chain.iter();
             let cert = all.find(|cert| cert.validity.not_after.timestamp() == ended);
             let subject = cert.unwrap_or(leaf).subject();
-            let detail = format!("{subject} ended {}", date(ended));
+            let detail = format!("{subject} expired on {}", date(ended));
             (Reason::CertExpired, detail)
         }
         PathError::CertNotValidYet { not_before, .. } => {
@@ -85,7 +82,8 @@ fn classify(
             let cert = all.find(|cert| cert.validity.not_before.timestamp() == begins);
             let subject = cert.unwrap_or(leaf).subject();
             let begins = date(begins);
-            let detail = format!("{subject} begins {begins}, and here it is {here}");
+            let detail =
+                format!("{subject} is not valid before {begins}; this node's time is {here}");
             (Reason::CertNotYetValid, detail)
         }
         PathError::CertNotValidForName(_) => {
@@ -102,43 +100,43 @@ fn classify(
     }
 }
 
-/// What this program refuses though some clients may take it.
+/// Describes certificates that roundsman rejects although some clients accept them.
 fn invalid(error: &PathError, leaf: &X509Certificate<'_>, chain: &[X509Certificate<'_>]) -> String {
     let subject = leaf.subject();
     let fault = match error {
         PathError::UnsupportedCertVersion => format!(
-            "{subject} is of X.509 version {}, which has no place for the names of servers",
+            "{subject} is an X.509 version {} certificate, which cannot list server names",
             leaf.version().0 + 1
         ),
         PathError::RequiredEkuNotFoundContext(_) => {
-            format!("{subject} or its authority is not made for servers (extendedKeyUsage)")
+            format!("{subject} or its CA is not valid for server authentication (extendedKeyUsage)")
         }
         PathError::UnsupportedSignatureAlgorithmContext(_)
         | PathError::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
             let signed = chain.iter().map(signature_of).collect::<Vec<_>>();
             format!(
-                "signed with {}, not all of which is taken",
+                "the chain uses an unsupported signature algorithm (found: {})",
                 signed.join(", ")
             )
         }
         PathError::NameConstraintViolation => {
             format!(
-                "the authority of {subject} may not sign for {}",
+                "the CA of {subject} is not allowed to sign for {}",
                 names(leaf)
             )
         }
         PathError::PathLenConstraintViolated | PathError::EndEntityUsedAsCa => {
-            format!("{} may not sign other certificates", leaf.issuer())
+            format!("{} is not allowed to sign certificates", leaf.issuer())
         }
         PathError::UnsupportedCriticalExtension => {
-            format!("{subject} or its authority has a critical extension that is not known here")
+            format!("{subject} or its CA has an unsupported critical extension")
         }
         other => format!("{subject}: {other}"),
     };
-    format!("{fault}; 'tls.verify: false' takes any certificate")
+    format!("{fault}; set 'tls.verify: false' to accept any certificate")
 }
 
-/// What is wrong with an RSA key that nobody here can use.
+/// Describes an RSA key that is too short.
 fn short_key(cert: &X509Certificate<'_>) -> Option<String> {
     let Ok(PublicKey::RSA(key)) = cert.public_key().parsed() else {
         return None;
@@ -147,13 +145,13 @@ fn short_key(cert: &X509Certificate<'_>) -> Option<String> {
     let is_short = (1..2_048).contains(&bits);
     is_short.then(|| {
         format!(
-            "the key of {} has {bits} bits; at least 2048 are taken",
+            "the key of {} has {bits} bits; at least 2048 are required",
             cert.subject()
         )
     })
 }
 
-/// "sha1WithRSAEncryption".
+/// The name of the signature algorithm, such as "sha1WithRSAEncryption".
 fn signature_of(cert: &X509Certificate<'_>) -> String {
     let id = &cert.signature_algorithm.algorithm;
     let registry = OidRegistry::default().with_crypto();
@@ -161,8 +159,7 @@ fn signature_of(cert: &X509Certificate<'_>) -> String {
     known.unwrap_or_else(|| id.to_id_string())
 }
 
-/// Where the chain ends at somebody unknown: an authority that is not trusted here, or one between
-/// that the server should have sent.
+/// Distinguishes an untrusted CA from an intermediate certificate that the server did not send.
 fn unknown_issuer(
     leaf: &X509Certificate<'_>,
     chain: &[X509Certificate<'_>],
@@ -177,31 +174,32 @@ fn unknown_issuer(
         }
     }
     let issuer = last.issuer();
-    let way_out = match roots.are_own {
-        true => "'tls.ca_file' does not hold it",
-        false => "if it is your own, name its certificate in 'tls.ca_file'",
+    let remedy = match roots.are_custom {
+        true => "'tls.ca_file' does not contain it",
+        false => "to trust it, add its certificate to 'tls.ca_file'",
     };
     if leaf.subject() == leaf.issuer() {
-        let detail = format!("{} signed itself; {way_out}", leaf.subject());
+        let detail = format!("{} is self-signed; {remedy}", leaf.subject());
         (Reason::CertUntrusted, detail)
     } else if roots.know(issuer) {
-        // An authority that was made anew under its old name: the one trusted has another key.
+        // The CA was recreated with the same name and a new key.
         let detail = format!("not signed by the {issuer} that is trusted");
         (Reason::CertUntrusted, detail)
     } else if last.subject() == issuer {
-        let detail = format!("the chain ends at {issuer}, which is not trusted here; {way_out}");
+        let detail = format!("the chain ends at {issuer}, which is not trusted; {remedy}");
         (Reason::CertUntrusted, detail)
-    } else if has_issuer_above(last).unwrap_or(roots.are_own && last.subject() == leaf.subject()) {
+    } else if has_issuer_above(last).unwrap_or(roots.are_custom && last.subject() == leaf.subject())
+    {
         let detail = format!("signed by {issuer}, which the server does not send");
         (Reason::CertIncompleteChain, detail)
     } else {
-        let detail = format!("the chain ends at {issuer}, which is not trusted here; {way_out}");
+        let detail = format!("the chain ends at {issuer}, which is not trusted; {remedy}");
         (Reason::CertUntrusted, detail)
     }
 }
 
-/// Whether whoever signed `cert` was signed by somebody else, as far as `cert` tells: it may name
-/// its issuer's issuer, and public authorities say where an intermediate can be had.
+/// Whether the issuer of `cert` is an intermediate CA, if `cert` reveals that. It may name its
+/// issuer's issuer, or a URL for downloading the intermediate.
 fn has_issuer_above(cert: &X509Certificate<'_>) -> Option<bool> {
     for extension in cert.extensions() {
         match extension.parsed_extension() {
@@ -227,7 +225,7 @@ fn has_issuer_above(cert: &X509Certificate<'_>) -> Option<bool> {
     None
 }
 
-/// The names that a certificate is for, at most five of them.
+/// Lists up to five of the certificate's names.
 fn names(cert: &X509Certificate<'_>) -> String {
     let listed = cert.subject_alternative_name().ok().flatten();
     let general = listed.map(|ext| ext.value.general_names.as_slice());
@@ -242,7 +240,9 @@ fn names(cert: &X509Certificate<'_>) -> String {
         .collect();
     if names.is_empty() {
         let subject = cert.subject();
-        return format!("no name at all: {subject} has no subjectAltName, and only that counts");
+        return format!(
+            "no host name: {subject} has no subjectAltName, and the common name is ignored"
+        );
     }
     let more = names.len().saturating_sub(5);
     names.truncate(5);
@@ -264,10 +264,10 @@ fn ip_text(bytes: &[u8]) -> String {
     )
 }
 
-/// A Unix time for people: "2026-11-21T00:00:00Z".
+/// Formats a Unix time, such as "2026-11-21T00:00:00Z".
 pub(crate) fn date(seconds: i64) -> String {
     let seconds = u64::try_from(seconds).unwrap_or(0);
-    // Four-digit years are all that RFC 3339 has.
+    // RFC 3339 allows only four-digit years.
     let seconds = seconds.min(253_402_300_799);
     let at = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
     humantime::format_rfc3339_seconds(at).to_string()

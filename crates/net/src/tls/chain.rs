@@ -1,9 +1,8 @@
-//! The path from a server's certificate to a trusted one, and when that path ends.
+//! Verifies a server's certificate chain and determines when it expires.
 //!
-//! webpki finds it; only what lies on it counts, whatever else a server sends. Where it refuses a
-//! certificate merely because it is also marked as an authority, the path is walked here: other
-//! clients take such a certificate. Start reading at [`Verifier`].
-//! Does not know words for people (`certificate.rs`) or sockets.
+//! webpki builds the path, and only certificates on that path count. webpki rejects a server
+//! certificate that is also marked as a CA, but other clients accept it, so that path is built
+//! here.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -28,42 +27,42 @@ use x509_parser::x509::X509Name;
 
 use super::certificate::explain;
 
-/// The longest chain that is walked here.
+/// The maximum length of a path that is built here.
 const DEPTH: usize = 6;
-/// So many certificates' paths are remembered.
+/// The maximum number of cached expiry times.
 const CERTIFICATES: usize = 32_768;
 
-/// Certificates that are trusted.
+/// Trusted certificates.
 #[derive(Debug)]
 pub(crate) struct Roots {
     store: RootCertStore,
-    /// The same, whole.
+    /// The complete certificates of `store`.
     certificates: Vec<CertificateDer<'static>>,
-    /// They stand in a target's `ca_file`: a server that presents one of them itself is trusted.
-    pub(crate) are_own: bool,
+    /// Whether they come from `ca_file`, in which case a server may present one of them directly.
+    pub(crate) are_custom: bool,
 }
 
 impl Roots {
-    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>, are_own: bool) -> Self {
+    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>, are_custom: bool) -> Self {
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(certificates.iter().cloned());
         Self {
             store,
             certificates,
-            are_own,
+            are_custom,
         }
     }
 
-    /// Mozilla's list, for a machine that has none.
+    /// Mozilla's roots, for a system that has none.
     pub(crate) fn mozilla() -> Self {
         Self {
             store: webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect(),
             certificates: Vec::new(),
-            are_own: false,
+            are_custom: false,
         }
     }
 
-    /// Whether one of them has this name, with whatever key.
+    /// Whether a root has this subject, regardless of its key.
     pub(crate) fn know(&self, name: &X509Name<'_>) -> bool {
         let name = name.as_raw();
         let mut anchors = self.store.roots.iter();
@@ -79,16 +78,16 @@ impl Roots {
     }
 }
 
-/// Verifies what servers present; without roots takes everything.
+/// Verifies server certificates. Without roots, it accepts all of them.
 #[derive(Debug)]
 pub(crate) struct Verifier {
     pub(crate) roots: Option<Arc<ArcSwap<Roots>>>,
     pub(crate) algorithms: WebPkiSupportedAlgorithms,
-    pub(crate) ends: Ends,
+    pub(crate) ends: ExpiryCache,
 }
 
 impl Verifier {
-    /// When the verified path ends; without verification the server's own certificate.
+    /// Returns when the verified path expires or, without verification, when the leaf does.
     pub(super) fn verify(
         &self,
         leaf: &CertificateDer<'_>,
@@ -97,7 +96,7 @@ impl Verifier {
         now: UnixTime,
     ) -> Result<Option<Wall>, TlsError> {
         let Some(roots) = &self.roots else {
-            return Ok(end_of(leaf));
+            return Ok(expiry_of(leaf));
         };
         let roots = roots.load();
         let path = self.path(&roots, leaf, rest, now);
@@ -119,10 +118,10 @@ impl Verifier {
         rest: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<Option<Wall>, PathError> {
-        if roots.are_own && roots.certificates.iter().any(|own| own == leaf) {
+        if roots.are_custom && roots.certificates.iter().any(|own| own == leaf) {
             let (_, parsed) = X509Certificate::from_der(leaf).map_err(|_| PathError::BadDer)?;
-            in_time(&parsed, now)?;
-            return Ok(end_of(leaf));
+            check_validity(&parsed, now)?;
+            return Ok(expiry_of(leaf));
         }
         let entity = EndEntityCert::try_from(leaf)?;
         let found = entity.verify_for_usage(
@@ -130,7 +129,7 @@ impl Verifier {
             &roots.store.roots,
             rest,
             now,
-            ForServers,
+            ServerUsage,
             None,
             None,
         );
@@ -138,19 +137,19 @@ impl Verifier {
             Ok(path) => {
                 let between = path.intermediate_certificates();
                 let ends = between
-                    .map(|cert| end_of(&cert.der()))
-                    .chain([end_of(leaf)]);
+                    .map(|cert| expiry_of(&cert.der()))
+                    .chain([expiry_of(leaf)]);
                 Ok(ends.flatten().min())
             }
             Err(PathError::CaUsedAsEndEntity) => self
-                .climb(roots, leaf, rest, now, DEPTH)
+                .build_path(roots, leaf, rest, now, DEPTH)
                 .ok_or(PathError::CaUsedAsEndEntity),
             Err(error) => Err(error),
         }
     }
 
-    /// The end of a path from `below` to a trusted certificate, through `rest`.
-    fn climb(
+    /// Builds a path from `below` through `rest` to a root, and returns when it expires.
+    fn build_path(
         &self,
         roots: &Roots,
         below: &CertificateDer<'_>,
@@ -159,27 +158,27 @@ impl Verifier {
         depth: usize,
     ) -> Option<Option<Wall>> {
         let (_, cert) = X509Certificate::from_der(below).ok()?;
-        in_time(&cert, now).ok()?;
+        check_validity(&cert, now).ok()?;
         let signs = |issuer: &CertificateDer<'_>| {
             let parsed = X509Certificate::from_der(issuer);
-            // Limits that an authority has are webpki's business: whoever has any is left to it.
+            // Only webpki evaluates name constraints, so a CA that has any is rejected here.
             let may = parsed.is_ok_and(|(_, by)| {
                 by.subject() == cert.issuer()
                     && by.is_ca()
-                    && in_time(&by, now).is_ok()
+                    && check_validity(&by, now).is_ok()
                     && by.name_constraints().is_ok_and(|limits| limits.is_none())
             });
             may && self.is_signed(&cert, issuer)
         };
         if roots.certificates.iter().any(signs) {
-            return Some(end_of(below));
+            return Some(expiry_of(below));
         }
         let depth = depth.checked_sub(1)?;
         let mut above = rest
             .iter()
             .filter(|issuer| *issuer != below && signs(issuer));
-        let end = above.find_map(|issuer| self.climb(roots, issuer, rest, now, depth))?;
-        Some(end.min(end_of(below)))
+        let end = above.find_map(|issuer| self.build_path(roots, issuer, rest, now, depth))?;
+        Some(end.min(expiry_of(below)))
     }
 
     fn is_signed(&self, cert: &X509Certificate<'_>, issuer: &CertificateDer<'_>) -> bool {
@@ -192,10 +191,10 @@ impl Verifier {
     }
 }
 
-/// Takes certificates for servers, for any purpose, and those that name none.
-struct ForServers;
+/// Accepts certificates whose extended key usage is serverAuth, any, or absent.
+struct ServerUsage;
 
-impl ExtendedKeyUsageValidator for ForServers {
+impl ExtendedKeyUsageValidator for ServerUsage {
     fn validate(&self, purposes: KeyPurposeIdIter<'_, '_>) -> Result<(), PathError> {
         const SERVER: KeyPurposeId<'_> = KeyPurposeId::new(&[43, 6, 1, 5, 5, 7, 3, 1]);
         const ANY: KeyPurposeId<'_> = KeyPurposeId::new(&[85, 29, 37, 0]);
@@ -216,7 +215,7 @@ impl ExtendedKeyUsageValidator for ForServers {
     }
 }
 
-fn in_time(cert: &X509Certificate<'_>, now: UnixTime) -> Result<(), PathError> {
+fn check_validity(cert: &X509Certificate<'_>, now: UnixTime) -> Result<(), PathError> {
     let at = |seconds: i64| {
         let seconds = u64::try_from(seconds).unwrap_or(0);
         UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds))
@@ -238,8 +237,8 @@ fn in_time(cert: &X509Certificate<'_>, now: UnixTime) -> Result<(), PathError> {
     Ok(())
 }
 
-/// When a certificate ends; `None` if it can't be read.
-pub(crate) fn end_of(cert: &CertificateDer<'_>) -> Option<Wall> {
+/// When a certificate expires; `None` if it cannot be parsed.
+pub(crate) fn expiry_of(cert: &CertificateDer<'_>) -> Option<Wall> {
     let (_, cert) = X509Certificate::from_der(cert).ok()?;
     Some(Wall(
         cert.validity.not_after.timestamp().saturating_mul(1_000),
@@ -287,7 +286,7 @@ impl ServerCertVerifier for Verifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.algorithms.supported_schemes();
         if self.roots.is_none() {
-            // Nobody looks at the signature, so that a server with any key may sign.
+            // The signature is not verified, so any algorithm is acceptable.
             schemes.extend([
                 SignatureScheme::ED448,
                 SignatureScheme::RSA_PKCS1_SHA1,
@@ -298,14 +297,14 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// When the last verified path of each server's certificate ends.
+/// The expiry of the last verified path of each leaf certificate.
 ///
-/// rustls tells nobody which path was taken, and resumes sessions only under the verifier that saw
-/// them begin: so there is one for all, and it remembers.
+/// rustls does not expose the path, and resumes sessions only with the verifier that created them.
+/// The verifier is therefore shared and caches the result here.
 #[derive(Debug, Default)]
-pub(crate) struct Ends(Mutex<HashMap<u64, Wall>>);
+pub(crate) struct ExpiryCache(Mutex<HashMap<u64, Wall>>);
 
-impl Ends {
+impl ExpiryCache {
     fn put(&self, leaf: &CertificateDer<'_>, end: Option<Wall>) {
         let mut ends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if ends.len() >= CERTIFICATES {
@@ -316,12 +315,12 @@ impl Ends {
         }
     }
 
-    /// The end of the path from `leaf`; its own if that was long ago.
+    /// When the path from `leaf` expires, or the leaf's own expiry if the entry was evicted.
     pub(crate) fn of(&self, leaf: &CertificateDer<'_>) -> Option<Wall> {
         let ends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let end = ends.get(&hash(leaf)).copied();
         drop(ends);
-        end.or_else(|| end_of(leaf))
+        end.or_else(|| expiry_of(leaf))
     }
 }
 
@@ -357,7 +356,7 @@ mod tests {
             let verifier = Verifier {
                 roots: Some(Arc::new(ArcSwap::from_pointee(roots))),
                 algorithms: signature::algorithms(),
-                ends: Ends::default(),
+                ends: ExpiryCache::default(),
             };
             verifier.verify(&all[leaf], &[], &name, now)
         };
@@ -367,6 +366,6 @@ mod tests {
                 "{pair}"
             );
         }
-        assert!(verify(0, 3).is_err(), "another root has not signed it");
+        assert!(verify(0, 3).is_err(), "a different root did not sign it");
     }
 }

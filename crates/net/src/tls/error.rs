@@ -5,7 +5,7 @@ use std::io;
 use health::{Phase, Reason};
 use rustls::{AlertDescription as Alert, CertificateError, Error as TlsError, InvalidMessage};
 
-use super::certificate::CertificateFault;
+use super::certificate::CertificateProblem;
 use super::options::TlsVersion;
 use super::{Failure, TlsTarget};
 use crate::connect::Connector;
@@ -21,7 +21,7 @@ const VERIFY_FAILED: i32 = 134;
 
 /// Classifies a failed handshake, and records the expiry of a rejected certificate.
 pub(super) fn classify(connector: &Connector<'_>, error: &io::Error) -> Failure {
-    if let Some(fault) = inner(error).and_then(certificate_fault) {
+    if let Some(fault) = inner(error).and_then(certificate_problem) {
         connector.trace.certified(fault.expiry);
     }
     if let Some(failure) = tls_failure(error) {
@@ -71,7 +71,7 @@ fn inner<E: std::error::Error + 'static>(error: &io::Error) -> Option<&E> {
     error.get_ref()?.downcast_ref()
 }
 
-fn certificate_fault(error: &TlsError) -> Option<&CertificateFault> {
+fn certificate_problem(error: &TlsError) -> Option<&CertificateProblem> {
     match error {
         TlsError::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref(),
         _ => None,
@@ -88,7 +88,7 @@ fn handshake_error(detail: impl AsRef<str>) -> ProbeError {
 }
 
 fn rustls_failure(error: &TlsError) -> Failure {
-    if let Some(fault) = certificate_fault(error) {
+    if let Some(fault) = certificate_problem(error) {
         return Failure::Fatal(ProbeError::new(fault.reason, fault.detail.as_str()));
     }
     let invalid = |detail: &str| Failure::Fatal(ProbeError::new(Reason::CertInvalid, detail));

@@ -17,7 +17,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_openssl::SslStream;
 
-use super::chain::end_of;
+use super::chain::expiry_of;
 use super::error::classify;
 use super::options::TlsVersion;
 use super::setup::Identity;
@@ -124,7 +124,7 @@ pub(super) async fn handshake(
         }
         (Some((_, Ok(expiry))), Ok(())) => expiry,
         (None, Ok(())) if verifies => return Err(invalid("the server sent no certificate")),
-        (None, Ok(())) => peer_chain(stream.ssl()).first().and_then(end_of),
+        (None, Ok(())) => peer_chain(stream.ssl()).first().and_then(expiry_of),
     };
     let has_short_key = verifies && has_short_key(stream.ssl());
     let stream = Box::new(TlsStream::OpenSsl(stream));

@@ -18,7 +18,7 @@ pub(crate) const VERSIONS: [(&str, TlsVersion); 4] = [
     ("1.1", TlsVersion::V1_1),
 ];
 
-/// A mapping of `tls`.
+/// Parses a `tls` mapping.
 pub fn parse_tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
     let mut fields = decoder.fields("'tls'", node)?;
     let tls = tls_fields(decoder, &mut fields);
@@ -26,16 +26,16 @@ pub fn parse_tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
     Some(tls)
 }
 
-/// `true`, `false` or a mapping.
+/// Parses `true`, `false` or a mapping.
 pub fn tls_or_not(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
     if matches!(node.kind, Kind::Scalar { .. }) {
-        let speak = decoder.boolean("tls", &node)?;
-        return speak.then(Tls::default);
+        let is_enabled = decoder.boolean("tls", &node)?;
+        return is_enabled.then(Tls::default);
     }
     parse_tls(decoder, node)
 }
 
-/// What a mapping says of TLS.
+/// Reads the TLS keys of a mapping.
 pub fn tls_fields(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Tls {
     let ca_file = fields.read_at(decoder, "ca_file", |r, k, n| {
         r.text(k, n, Check::File("ca", check_ca_file))
@@ -62,7 +62,7 @@ pub fn tls_fields(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Tls {
     }
 }
 
-/// The certificate that this node shows, and its key.
+/// Reads the paths of the client certificate and its key.
 fn client(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<(Box<str>, Box<str>)>> {
     let (has_cert, has_key) = (fields.has("cert_file"), fields.has("key_file"));
     let cert = fields.read(decoder, "cert_file", |r, k, n| {
@@ -72,13 +72,14 @@ fn client(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<(Box
         r.text(k, n, Check::File("key", check_key_file))
     });
     if has_cert != has_key {
-        let message =
-            "a client's certificate needs 'cert_file' and 'key_file'; they may name one file";
+        let message = "a client certificate requires both 'cert_file' and 'key_file'; they may be \
+                 the same file";
         decoder.error(fields.at, message);
     }
     Some(Box::new((cert?, key?)))
 }
 
+/// The inverse of [`parse_tls`].
 pub fn tls_json(tls: &Tls) -> Object {
     let mut out = Object::new();
     put_some(&mut out, "ca_file", tls.ca_file.as_deref());
@@ -96,7 +97,7 @@ pub fn tls_json(tls: &Tls) -> Object {
     out
 }
 
-/// The longest file of certificates that is read, in bytes.
+/// The maximum size of a PEM file in bytes.
 const CA_FILE_MAX: u64 = 16 << 20;
 
 pub(crate) fn check_server_name(text: &str) -> Result<(), String> {
@@ -115,7 +116,7 @@ pub(crate) fn check_ca_file(path: &str) -> Result<(), String> {
     }
     if certificates == 0 {
         return Err(format!(
-            "file '{path}' holds no PEM certificate (-----BEGIN CERTIFICATE-----)"
+            "file '{path}' contains no PEM certificate (-----BEGIN CERTIFICATE-----)"
         ));
     }
     Ok(())
@@ -126,7 +127,8 @@ pub(crate) fn check_key_file(path: &str) -> Result<(), String> {
     match PrivateKeyDer::from_pem_slice(&pem) {
         Ok(_) => Ok(()),
         Err(_) => Err(format!(
-            "file '{path}' holds no private key in PEM without a password (-----BEGIN PRIVATE KEY-----)"
+            "file '{path}' contains no unencrypted PEM private key (-----BEGIN PRIVATE \
+                 KEY-----)"
         )),
     }
 }
@@ -134,13 +136,13 @@ pub(crate) fn check_key_file(path: &str) -> Result<(), String> {
 /// How a TLS peer is verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// Trust these certificates (PEM) instead of the machine's.
+    /// A PEM file with certificates to trust instead of the system's.
     pub ca_file: Option<Box<str>>,
-    /// Ask for and verify this name instead of the one connected to.
+    /// The name to send and verify instead of the host's.
     pub server_name: Option<Box<str>>,
-    /// Default true. Without it every certificate is taken.
+    /// Whether the certificate is verified. The default is true.
     pub verify: bool,
-    /// Who is asking: a certificate and its key (PEM) on the probing node.
+    /// The paths of the client certificate and its key (PEM) on the probing node.
     pub client: Option<Box<(Box<str>, Box<str>)>>,
     /// The oldest version that the server may choose. The default is TLS 1.2 with any supported
     /// cipher suite; an explicit 1.2 also requires ECDHE with AES-GCM or ChaCha20.
@@ -160,7 +162,7 @@ impl Default for Tls {
 }
 
 impl Tls {
-    /// Whether it asks for what older nodes would leave out.
+    /// Whether it has settings that nodes before wire version 3 would ignore.
     pub const fn is_newer(&self) -> bool {
         self.client.is_some() || self.min_version.is_some()
     }
@@ -196,6 +198,7 @@ impl std::fmt::Display for TlsVersion {
     }
 }
 
+/// Writes the stored form.
 pub fn put_tls(w: &mut Writer, tls: &Tls) {
     if let Some(file) = &tls.ca_file {
         w.field_bytes(1, file.as_bytes());
@@ -215,6 +218,7 @@ pub fn put_tls(w: &mut Writer, tls: &Tls) {
     }
 }
 
+/// Reads the stored form.
 pub fn get_tls(mut r: Reader<'_>) -> Result<Tls, DecodeError> {
     let mut tls = Tls::default();
     while let Some((tag, mut field)) = r.field()? {

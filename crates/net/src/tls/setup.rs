@@ -12,7 +12,7 @@ use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::chain::{Ends, Roots, Verifier};
+use super::chain::{ExpiryCache, Roots, Verifier};
 use super::options::{Tls, TlsVersion};
 use super::tickets::Tickets;
 use super::{fallback, signature};
@@ -123,7 +123,7 @@ impl Setups {
         let verifier = Arc::new(Verifier {
             roots,
             algorithms: signature::algorithms(),
-            ends: Ends::default(),
+            ends: ExpiryCache::default(),
         });
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()

@@ -1,10 +1,8 @@
-//! TLS sessions to resume: a resumed handshake costs a third less than a full one.
+//! The TLS session cache. A resumed handshake costs a third less than a full one.
 //!
-//! Own store instead of rustls' cache: that one divides its size by 8 and evicts by age, so a round
-//! over more targets than it holds resumes nothing. Here every server has its own place, and after
-//! [`RESUMED_MOST`] resumed handshakes or [`FULL_EVERY`] comes a full one, because a resumed session
-//! shows the certificate of back then. Start reading at [`Tickets`].
-//! Does not know what a certificate says.
+//! rustls' own cache evicts by age, so a round over more targets than it holds resumes nothing.
+//! Here each server has its own entry. A resumed session reports the original certificate, so a
+//! full handshake follows after [`RESUMED_MAX`] resumptions or [`FULL_EVERY`].
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -16,14 +14,14 @@ use rustls::NamedGroup;
 use rustls::client::{ClientSessionStore, Tls12ClientSessionValue, Tls13ClientSessionValue};
 use rustls::pki_types::ServerName;
 
-/// Servers remembered per TLS setup; with about 3 KiB each at most 100 MiB. Further servers are
-/// not resumed.
+/// The maximum number of servers per TLS setup: 100 MiB at about 3 KiB each. Sessions with further
+/// servers are not resumed.
 const SERVERS: usize = 32_768;
 /// Tickets kept per server: one is used up per check, and several targets may share a server.
 const TICKETS: usize = 4;
 /// The longest time without a full handshake, and the most resumed ones between two.
 const FULL_EVERY: Duration = Duration::from_mins(2);
-const RESUMED_MOST: u32 = 9;
+const RESUMED_MAX: u32 = 9;
 
 /// A server: two machines behind one name may present different certificates.
 type Key = (ServerName<'static>, SocketAddr);
@@ -32,7 +30,7 @@ type Key = (ServerName<'static>, SocketAddr);
 #[derive(Debug, Default)]
 pub(crate) struct Tickets(Mutex<HashMap<Key, Server>>);
 
-/// The sessions with the servers at one address, as rustls wants them: by name.
+/// The sessions for one address, keyed by name as rustls requires.
 #[derive(Debug)]
 pub(crate) struct TicketsAt {
     tickets: Arc<Tickets>,
@@ -44,7 +42,7 @@ struct Server {
     /// When the last full handshake was, and how many were resumed since.
     since: Instant,
     resumed: u32,
-    /// When the path ends that it verified.
+    /// When the verified path expires.
     end: Option<Wall>,
     group: Option<NamedGroup>,
     tls12: Option<Tls12ClientSessionValue>,
@@ -67,20 +65,19 @@ impl Tickets {
 impl TicketsAt {
     /// Makes the next handshake with `name` a full one.
     pub(crate) fn forget(&self, name: &ServerName<'static>) {
-        self.look(name, Server::drop_sessions);
+        self.with_entry(name, Server::drop_sessions);
     }
 
-    /// A full handshake showed a certificate whose path ends at `end`. Sessions of before are of no
-    /// more use.
-    pub(crate) fn shaken(&self, name: &ServerName<'static>, end: Option<Wall>) {
+    /// Records a full handshake whose verified path expires at `end`.
+    pub(crate) fn record_full_handshake(&self, name: &ServerName<'static>, end: Option<Wall>) {
         self.change(name, |server| {
             (server.since, server.resumed, server.end) = (Instant::now(), 0, end);
         });
     }
 
-    /// Another session was resumed. When the path ends that the last full handshake verified.
+    /// Counts a resumption, and returns the expiry from the last full handshake.
     pub(crate) fn resumed(&self, name: &ServerName<'static>) -> Option<Wall> {
-        self.look(name, |server| {
+        self.with_entry(name, |server| {
             server.resumed += 1;
             server.end
         })?
@@ -90,12 +87,19 @@ impl TicketsAt {
         (name.to_owned(), self.address)
     }
 
-    /// What is kept for `name`, if anything is.
-    fn look<T>(&self, name: &ServerName<'_>, look: impl FnOnce(&mut Server) -> T) -> Option<T> {
-        self.tickets.servers().get_mut(&self.key(name)).map(look)
+    /// Accesses the entry for `name`, if it exists.
+    fn with_entry<T>(
+        &self,
+        name: &ServerName<'_>,
+        with_entry: impl FnOnce(&mut Server) -> T,
+    ) -> Option<T> {
+        self.tickets
+            .servers()
+            .get_mut(&self.key(name))
+            .map(with_entry)
     }
 
-    /// Changes what is kept for `name`, making room if there is any.
+    /// Updates the entry for `name`, creating it if the cache is not full.
     fn change(&self, name: &ServerName<'_>, change: impl FnOnce(&mut Server)) {
         let key = self.key(name);
         let mut servers = self.tickets.servers();
@@ -123,7 +127,7 @@ impl Server {
     }
 
     fn drop_stale(&mut self) {
-        if self.since.elapsed() >= FULL_EVERY || self.resumed >= RESUMED_MOST {
+        if self.since.elapsed() >= FULL_EVERY || self.resumed >= RESUMED_MAX {
             self.drop_sessions();
         }
     }
@@ -135,7 +139,7 @@ impl ClientSessionStore for TicketsAt {
     }
 
     fn kx_hint(&self, name: &ServerName<'_>) -> Option<NamedGroup> {
-        self.look(name, |server| server.group)?
+        self.with_entry(name, |server| server.group)?
     }
 
     fn set_tls12_session(&self, name: ServerName<'static>, value: Tls12ClientSessionValue) {
@@ -143,14 +147,14 @@ impl ClientSessionStore for TicketsAt {
     }
 
     fn tls12_session(&self, name: &ServerName<'_>) -> Option<Tls12ClientSessionValue> {
-        self.look(name, |server| {
+        self.with_entry(name, |server| {
             server.drop_stale();
             server.tls12.clone()
         })?
     }
 
     fn remove_tls12_session(&self, name: &ServerName<'static>) {
-        self.look(name, |server| server.tls12 = None);
+        self.with_entry(name, |server| server.tls12 = None);
     }
 
     fn insert_tls13_ticket(&self, name: ServerName<'static>, value: Tls13ClientSessionValue) {
@@ -163,7 +167,7 @@ impl ClientSessionStore for TicketsAt {
     }
 
     fn take_tls13_ticket(&self, name: &ServerName<'static>) -> Option<Tls13ClientSessionValue> {
-        self.look(name, |server| {
+        self.with_entry(name, |server| {
             server.drop_stale();
             server.tls13.pop_back()
         })?

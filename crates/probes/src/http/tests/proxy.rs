@@ -90,7 +90,7 @@ fn socks_opens_a_way_to_plain_and_secured_targets() {
     assert_failed(
         &ask_http(http),
         Reason::Unreachable,
-        "a name and a password",
+        "a user name and password",
     );
     let authority = Authority::new();
     let (chain, key) = authority.leaf(|_| {});

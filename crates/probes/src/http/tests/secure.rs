@@ -211,11 +211,15 @@ fn the_time_of_a_certificate_counts() {
         params.not_after = (now - 10 * DAY).into();
     });
     let outcome = ask_with(chain, &key, authority.tls());
-    assert_failed(&outcome, Reason::CertExpired, "CN=shop ended 2");
+    assert_failed(&outcome, Reason::CertExpired, "CN=shop expired on 2");
     assert!(outcome.cert_expiry.is_some());
     let (chain, key) = authority.leaf(|params| params.not_before = (now + 5 * DAY).into());
     let outcome = ask_with(chain, &key, authority.tls());
-    assert_failed(&outcome, Reason::CertNotYetValid, "CN=shop begins 2");
+    assert_failed(
+        &outcome,
+        Reason::CertNotYetValid,
+        "CN=shop is not valid before 2",
+    );
     let (chain, key) = authority.leaf(|params| params.not_after = (now + 5 * DAY).into());
     let mut http = https(serve_tls(server(chain, &key)).0, authority.tls());
     http.expect.cert_valid_for = Some(7 * DAY);
@@ -248,7 +252,7 @@ fn an_unknown_authority_is_told_from_a_missing_intermediate() {
     let key = KeyPair::generate().unwrap();
     let alone = named("lonely").self_signed(&key).unwrap();
     let outcome = ask_with(vec![alone.der().clone()], &key, trusted.tls());
-    assert_failed(&outcome, Reason::CertUntrusted, "CN=lonely signed itself");
+    assert_failed(&outcome, Reason::CertUntrusted, "CN=lonely is self-signed");
     let under_middle = named("shop").signed_by(&key, &strange.middle).unwrap();
     let chain = vec![under_middle.der().clone(), strange.middle_der.clone()];
     let outcome = ask_with(chain, &key, trusted.tls());
@@ -288,7 +292,7 @@ fn a_self_made_certificate_passes_once_it_is_trusted_itself() {
     let cert = params.self_signed(&key).unwrap();
     let (address, _) = serve_tls(server(vec![cert.der().clone()], &key));
     let outcome = ask_http(https(address, Authority::new().tls()));
-    assert_failed(&outcome, Reason::CertUntrusted, "CN=self signed itself");
+    assert_failed(&outcome, Reason::CertUntrusted, "CN=self is self-signed");
     let file = NamedTempFile::new().unwrap();
     std::fs::write(file.path(), cert.pem()).unwrap();
     let mut tls = Tls {

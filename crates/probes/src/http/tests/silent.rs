@@ -41,7 +41,7 @@ fn a_full_backlog_times_out_in_connect() {
     assert_failed(
         &outcome,
         Reason::Timeout(Phase::Connect),
-        &format!("no answer from {address}"),
+        &format!("no response from {address}"),
     );
 }
 

@@ -1,8 +1,6 @@
-//! What this machine's own files say of names: `hosts`, `resolv.conf` and `nsswitch.conf`.
+//! The system's resolver configuration: `hosts`, `resolv.conf` and `nsswitch.conf`.
 //!
-//! Read as resolv.conf(5) and nsswitch.conf(5) say, with the limits of the C library. [`Files`]
-//! notices when one of them changes, appears or is replaced. Start reading at [`Machine::read`].
-//! Does not know what a name server answers.
+//! Parsing follows resolv.conf(5) and nsswitch.conf(5), with the limits of the C library.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
@@ -13,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use resolv_conf::{Config, ScopedIp};
 
-/// The C library asks no more servers than these.
+/// The C library uses at most this many servers.
 const SERVERS_MAX: usize = 3;
-/// A server that has been silent for so long is dead rather than slow.
+/// A server that has not responded for this long is considered dead rather than slow.
 const DEAD_AFTER: Duration = Duration::from_secs(30);
 
-/// Where the files lie, and which port name servers have.
+/// The directory of the files, and the port of the name servers.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
     pub(crate) folder: PathBuf,
@@ -34,7 +32,7 @@ impl Default for Files {
     }
 }
 
-/// What tells one content of the files from another without reading them.
+/// Detects changes to the files without reading them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stamp([Option<FileStamp>; 3]);
 
@@ -50,7 +48,7 @@ impl Files {
         }))
     }
 
-    /// A file's text; what is no UTF-8 in it spoils only its own line.
+    /// Reads a file. Invalid UTF-8 affects only its own line.
     fn text(&self, name: &str, is_complete: &mut bool) -> String {
         let bytes = std::fs::read(self.folder.join(Path::new(name)));
         *is_complete &= !bytes
@@ -61,32 +59,32 @@ impl Files {
     }
 }
 
-/// The machine's way from names to addresses.
+/// The parsed configuration.
 #[derive(Debug)]
-pub(crate) struct Machine {
+pub(crate) struct SystemConfig {
     hosts: HashMap<Box<str>, Vec<SocketAddr>>,
     /// Name servers in their order.
     pub(crate) servers: Vec<Server>,
-    /// Whether `resolv.conf` names any: without, the one on this machine is asked.
+    /// Whether `resolv.conf` lists a server. If not, localhost is queried.
     pub(crate) names_servers: bool,
     search: Vec<String>,
     dots: usize,
     /// The longest wait for one server.
     pub(crate) timeout: Duration,
-    /// So often all servers are asked in turn.
+    /// How often the list of servers is tried.
     pub(crate) attempts: usize,
     pub(crate) rotate: bool,
-    /// Ask over TCP only.
+    /// Whether only TCP is used.
     pub(crate) by_tcp: bool,
-    /// Name servers are asked at all.
-    pub(crate) asks: bool,
-    /// They are asked before the hosts file.
-    pub(crate) asks_first: bool,
+    /// Whether name servers are used.
+    pub(crate) uses_dns: bool,
+    /// Whether name servers take precedence over the hosts file.
+    pub(crate) is_dns_first: bool,
     /// No file was missed because of a transient error.
     pub(crate) is_complete: bool,
 }
 
-/// A name server, and since when it has not answered.
+/// A name server, and since when it has not responded.
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) address: SocketAddr,
@@ -101,7 +99,7 @@ impl Server {
         }
     }
 
-    pub(crate) fn heard(&self, is_heard: bool) {
+    pub(crate) fn record_response(&self, is_heard: bool) {
         let mut since = self.lock();
         *since = match (is_heard, *since) {
             (true, _) => None,
@@ -109,7 +107,7 @@ impl Server {
         };
     }
 
-    /// Silent for so long that the next one speaks for it.
+    /// Whether it has been unresponsive for so long that the next server's NXDOMAIN is trusted.
     pub(crate) fn is_dead(&self) -> bool {
         self.lock()
             .is_some_and(|since| since.elapsed() > DEAD_AFTER)
@@ -122,10 +120,10 @@ impl Server {
     }
 }
 
-impl Machine {
+impl SystemConfig {
     pub(crate) fn read(files: &Files) -> Self {
         let mut is_complete = true;
-        // A line that can't be read is passed over, as the C library does.
+        // Like the C library, skip lines that cannot be parsed.
         let mut text = files.text("resolv.conf", &mut is_complete);
         for (variable, key) in [("LOCALDOMAIN", "search"), ("RES_OPTIONS", "options")] {
             if let Ok(value) = std::env::var(variable) {
@@ -142,7 +140,8 @@ impl Machine {
             let local = SocketAddr::from((Ipv4Addr::LOCALHOST, files.port));
             servers.push(Server::new(local));
         }
-        let (uses_hosts, asks, asks_first) = order(&files.text("nsswitch.conf", &mut is_complete));
+        let (uses_hosts, uses_dns, is_dns_first) =
+            order(&files.text("nsswitch.conf", &mut is_complete));
         let hosts = if uses_hosts {
             hosts(&files.text("hosts", &mut is_complete))
         } else {
@@ -158,14 +157,14 @@ impl Machine {
             attempts: config.attempts.clamp(1, 5) as usize,
             rotate: config.rotate,
             by_tcp: config.use_vc,
-            asks,
-            asks_first,
+            uses_dns,
+            is_dns_first,
             is_complete,
         }
     }
 
-    /// One name server, whatever the files say; `by_tcp`: never by datagrams.
-    pub(crate) fn asking((server, by_tcp): (SocketAddr, bool)) -> Self {
+    /// A configuration with one name server that ignores the system's files.
+    pub(crate) fn with_server((server, by_tcp): (SocketAddr, bool)) -> Self {
         Self {
             hosts: HashMap::new(),
             servers: vec![Server::new(server)],
@@ -176,13 +175,13 @@ impl Machine {
             attempts: 2,
             rotate: false,
             by_tcp,
-            asks: true,
+            uses_dns: true,
             is_complete: true,
-            asks_first: false,
+            is_dns_first: false,
         }
     }
 
-    /// The addresses that the hosts file gives a name.
+    /// The addresses of `name` in the hosts file.
     pub(crate) fn host(&self, name: &str) -> Option<&[SocketAddr]> {
         let name = name.strip_suffix('.').unwrap_or(name);
         if let Some(found) = self.hosts.get(name) {
@@ -193,7 +192,7 @@ impl Machine {
         found.flatten().map(Vec::as_slice)
     }
 
-    /// The full names that `name` may stand for, in the order in which they are asked for.
+    /// The fully qualified candidates for `name`, in query order.
     pub(crate) fn full_names(&self, name: &str) -> Vec<String> {
         if name.ends_with('.') {
             return vec![name.to_owned()];
@@ -215,8 +214,7 @@ impl Machine {
     }
 }
 
-/// `search` or `domain`, whichever came last; without either what follows the first dot of the
-/// host's own name.
+/// The last `search` or `domain` line, or else the domain of the host's own name.
 fn search(config: &Config) -> Vec<String> {
     let mut domains: Vec<String> = config
         .get_last_search_or_domain()
@@ -231,7 +229,7 @@ fn search(config: &Config) -> Vec<String> {
     domains
 }
 
-/// Where a server is asked; a link-local one only over its own interface.
+/// The address of a server. A link-local address includes its interface.
 fn place(server: &ScopedIp, port: u16) -> SocketAddr {
     match server {
         ScopedIp::V4(ip) => (*ip, port).into(),
@@ -251,7 +249,7 @@ fn zone_index(zone: &str) -> Option<u32> {
     zone.parse().ok().or_else(number)
 }
 
-/// An address as the machine's own functions read it, with a zone if it has one.
+/// Parses an IP address with an optional zone.
 pub(crate) fn parse_ip(text: &str) -> Option<SocketAddr> {
     if let Some((ip, zone)) = text.split_once('%') {
         let scope = zone_index(zone)?;
@@ -280,7 +278,7 @@ fn hosts(text: &str) -> HashMap<Box<str>, Vec<SocketAddr>> {
     hosts
 }
 
-/// Whether the hosts file is used, whether name servers are, and whether those come first.
+/// Whether the hosts file is used, whether name servers are used, and whether they come first.
 fn order(switch: &str) -> (bool, bool, bool) {
     let lines = switch.lines().map(|line| line.split('#').next());
     let mut lines = lines.flatten().map(str::trim);
@@ -300,39 +298,39 @@ fn order(switch: &str) -> (bool, bool, bool) {
 mod tests {
     use super::*;
 
-    fn machine(resolv: &str, hosts: &str, switch: &str) -> Machine {
+    fn system(resolv: &str, hosts: &str, switch: &str) -> SystemConfig {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text);
         write("resolv.conf", resolv).unwrap();
         write("hosts", hosts).unwrap();
         write("nsswitch.conf", switch).unwrap();
-        Machine::read(&Files {
+        SystemConfig::read(&Files {
             folder: folder.path().into(),
             port: 53,
         })
     }
 
     #[test]
-    fn names_are_completed_as_resolv_conf_says() {
-        let of = |resolv: &str, name: &str| machine(resolv, "", "").full_names(name).join(" ");
+    fn names_are_expanded_with_the_search_list() {
+        let of = |resolv: &str, name: &str| system(resolv, "", "").full_names(name).join(" ");
         let both = "domain old.test\nsearch a.test b.test.\n";
         assert_eq!(of(both, "db"), "db.a.test. db.b.test. db.");
         assert_eq!(of(both, "db.x"), "db.x. db.x.a.test. db.x.b.test.");
         assert_eq!(of(both, "db.x."), "db.x.");
-        // As in a pod of Kubernetes.
+        // The configuration of a Kubernetes pod.
         let five = "search ns.svc.cluster.local\noptions ndots:5 timeout:2 attempts:3 rotate\n";
         assert_eq!(of(five, "api.x"), "api.x.ns.svc.cluster.local. api.x.");
         assert_eq!(of("search a.test\ndomain b.test\n", "db"), "db.b.test. db.");
         assert_eq!(of("search .\n", "db"), "db.");
-        let read = machine(five, "", "");
+        let read = system(five, "", "");
         assert_eq!((read.timeout.as_secs(), read.attempts), (2, 3));
         assert!(read.rotate);
     }
 
     #[test]
-    fn servers_stand_in_their_order_and_without_any_this_machine_is_asked() {
+    fn servers_keep_their_order_and_default_to_localhost() {
         let of = |resolv: &str| {
-            let read = machine(resolv, "", "");
+            let read = system(resolv, "", "");
             let all = read.servers.iter().map(|server| server.address.to_string());
             (all.collect::<Vec<_>>().join(" "), read.names_servers)
         };
@@ -348,16 +346,16 @@ mod tests {
     #[test]
     fn the_hosts_file_gives_all_addresses_of_a_name_in_any_case() {
         let hosts = "\u{feff}10.0.0.1 Shop my_shop # 10.0.0.9 other\n::1 shop\nrubbish x\n";
-        let read = machine("", hosts, "hosts: files dns\n");
+        let read = system("", hosts, "hosts: files dns\n");
         let shop = read.host("shop").unwrap();
         assert_eq!(shop.len(), 2);
         assert_eq!(read.host("SHOP.").unwrap(), shop);
         assert!(read.host("my_shop").is_some() && read.host("other").is_none());
-        assert!(machine("", hosts, "hosts: dns\n").host("shop").is_none());
+        assert!(system("", hosts, "hosts: dns\n").host("shop").is_none());
     }
 
     #[test]
-    fn the_name_service_switch_says_who_is_asked() {
+    fn nsswitch_selects_and_orders_the_sources() {
         let fedora = "passwd: files\nhosts: files myhostname resolve [!UNAVAIL=return] dns\n";
         assert_eq!(order(fedora), (true, true, false));
         assert_eq!(order("hosts:\tdns files\n"), (true, true, true));
