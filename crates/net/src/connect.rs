@@ -25,7 +25,7 @@ use crate::options::Close;
 use crate::options::Family;
 use crate::proxy::Proxy;
 use crate::reach::reach;
-use crate::resolver::Names;
+use crate::resolver::Resolver;
 use crate::tls::error::{RENEGOTIATION, tls_error};
 use crate::tls::{self, TlsStream, TlsTarget};
 use crate::trace::ProbeError;
@@ -50,7 +50,7 @@ pub struct ConnectOptions {
     /// The proxy through which the target is reached.
     pub proxy: Option<Box<Proxy>>,
     /// The target's own resolver, used instead of the system's.
-    pub names: Option<Arc<Names>>,
+    pub names: Option<Arc<Resolver>>,
 }
 
 impl ConnectOptions {
@@ -75,7 +75,7 @@ pub struct Connector<'a> {
     /// The target's options.
     pub options: &'a ConnectOptions,
     /// The system's resolver.
-    pub system_names: &'a Names,
+    pub system_names: &'a Resolver,
     /// Records phases and addresses, so that a timeout can name its phase.
     pub trace: &'a Trace,
     /// The check's deadline.
@@ -85,7 +85,7 @@ pub struct Connector<'a> {
 impl Connector<'_> {
     /// The resolver for this target.
     #[must_use]
-    pub fn names(&self) -> &Names {
+    pub fn names(&self) -> &Resolver {
         self.options.names.as_deref().unwrap_or(self.system_names)
     }
 
@@ -131,7 +131,7 @@ pub async fn connect(
 }
 
 /// Connects, runs `negotiate` in plain text and starts TLS. A repeated handshake repeats all steps.
-pub async fn upgraded(
+pub async fn connect_and_upgrade(
     connector: &Connector<'_>,
     endpoint: &Endpoint,
     secure: &TlsTarget,

@@ -11,7 +11,7 @@ use health::{Phase, Reason};
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use crate::connect::{Connector, Socket, connect_directly, io_error, upgraded};
+use crate::connect::{Connector, Socket, connect_and_upgrade, connect_directly, io_error};
 use crate::endpoint::{Endpoint, Host, endpoint_of};
 use crate::socks;
 use crate::tls::TlsTarget;
@@ -82,7 +82,7 @@ impl Proxy {
             Protocol::Socks(login) => socks::negotiate(socket, target, login.as_ref()).await,
         };
         if let Some(secure) = secure {
-            return upgraded(connector, &self.endpoint, secure, negotiate).await;
+            return connect_and_upgrade(connector, &self.endpoint, secure, negotiate).await;
         }
         let mut socket = connect_directly(connector, &self.endpoint, None, true).await?;
         if matches!(self.protocol, Protocol::Socks(_)) {

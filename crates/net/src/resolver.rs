@@ -30,7 +30,7 @@ use history::LookupHistory;
 use servers::LookupError;
 use system::{Stamp, SystemConfig};
 
-pub use exchange::{belongs, exchange, request};
+pub use exchange::{exchange, is_response_to, request};
 pub(super) use system::Files;
 
 /// How often the files are checked for changes.
@@ -38,7 +38,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A caching resolver.
 #[derive(Default)]
-pub struct Names {
+pub struct Resolver {
     files: Files,
     system: ArcSwapOption<SystemConfig>,
     last_checked: Mutex<Option<(Instant, Stamp)>>,
@@ -54,20 +54,20 @@ type ServerAddress = (SocketAddr, bool);
 
 /// The resolvers for name servers that individual targets specify.
 #[derive(Default)]
-pub struct Resolvers(Mutex<BTreeMap<ServerAddress, Weak<Names>>>);
+pub struct Resolvers(Mutex<BTreeMap<ServerAddress, Weak<Resolver>>>);
 
 impl Resolvers {
     /// Returns the resolver for this server. It is dropped with the last target that uses it.
-    pub fn of(&self, resolver: ServerAddress) -> Arc<Names> {
+    pub fn get(&self, resolver: ServerAddress) -> Arc<Resolver> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(names) = known.get(&resolver).and_then(Weak::upgrade) {
             return names;
         }
         known.retain(|_, names| names.strong_count() > 0);
-        let names = Arc::new(Names {
+        let names = Arc::new(Resolver {
             system: ArcSwapOption::from_pointee(SystemConfig::with_server(resolver)),
             is_fixed: true,
-            ..Names::default()
+            ..Resolver::default()
         });
         known.insert(resolver, Arc::downgrade(&names));
         names
@@ -85,7 +85,7 @@ pub struct Addresses {
     pub(crate) note: Option<Arc<str>>,
 }
 
-impl Names {
+impl Resolver {
     /// Reads the files from a directory other than `/etc`.
     #[cfg(any(test, feature = "testing"))]
     pub(crate) fn of(files: Files) -> Self {
@@ -174,7 +174,7 @@ impl Names {
     }
 
     /// Whether the hosts file maps `name` to `ip`.
-    pub fn is_written(&self, name: &str, ip: IpAddr) -> bool {
+    pub fn is_in_hosts_file(&self, name: &str, ip: IpAddr) -> bool {
         let system = self.system();
         let written = system.host(name);
         written.is_some_and(|list| list.iter().any(|at| at.ip() == ip))

@@ -35,14 +35,14 @@ pub use error::RENEGOTIATION;
 use fallback::Offer;
 use options::TlsVersion;
 pub(crate) use setup::client_config;
-pub use setup::{Alpn, Setup, Setups, TlsOptions, read_pem};
+pub use setup::{Alpn, TlsConfig, TlsConfigs, TlsOptions, read_pem};
 pub use stream::TlsStream;
 
 /// The TLS settings of one target.
 #[derive(Clone)]
 pub struct TlsTarget {
     /// The configuration shared with other targets.
-    pub setup: Arc<Setup>,
+    pub setup: Arc<TlsConfig>,
     /// The name that is sent through SNI and verified.
     pub name: ServerName<'static>,
     /// How long the certificate must remain valid.

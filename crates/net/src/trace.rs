@@ -59,12 +59,12 @@ impl ProbeError {
         }
         // Avoids the repetition in "refused: connection refused".
         let is_obvious = matches!(finding, Finding::Failed(Reason::Refused | Reason::Reset));
-        let words = if is_obvious {
+        let text = if is_obvious {
             None
         } else {
             Some(describe(error))
         };
-        let parts = [address.map(|a| a.to_string()), words];
+        let parts = [address.map(|a| a.to_string()), text];
         let detail: Vec<String> = parts.into_iter().flatten().collect();
         Self {
             finding,
@@ -125,16 +125,16 @@ fn has_source_for(to: SocketAddr) -> bool {
 
 /// The error's message without "(os error 111)".
 fn describe(error: &io::Error) -> String {
-    let mut words = error.to_string();
-    if let Some(at) = words.find(" (os error") {
-        words.truncate(at);
+    let mut text = error.to_string();
+    if let Some(at) = text.find(" (os error") {
+        text.truncate(at);
     }
-    words.to_lowercase()
+    text.to_lowercase()
 }
 
 /// The details of a connection that later checks may reuse.
 #[derive(Clone, Debug)]
-pub struct Kept {
+pub struct PeerDetails {
     fallback: Option<Arc<TlsFallback>>,
     address: Option<SocketAddr>,
     own: bool,
@@ -233,17 +233,17 @@ impl Trace {
     }
 
     /// Appends a remark to the outcome's detail.
-    pub fn note(&self, words: &str) {
+    pub fn note(&self, text: &str) {
         let mut notes = self.notes.borrow_mut();
         if !notes.is_empty() {
             notes.push_str("; ");
         }
-        notes.push_str(words);
+        notes.push_str(text);
     }
 
     /// Records unexpected data, for the detail of a timeout.
-    pub fn hears(&self, words: impl FnOnce() -> String) {
-        self.unexpected.replace(words());
+    pub fn record_unexpected(&self, text: impl FnOnce() -> String) {
+        self.unexpected.replace(text());
     }
 
     /// Ends the current phase and starts `phase`.
@@ -264,7 +264,7 @@ impl Trace {
     }
 
     /// Excludes the time since the last change, because the target had already responded.
-    pub fn waive(&self) {
+    pub fn exclude_elapsed(&self) {
         self.since.set(Instant::now());
     }
 
@@ -298,8 +298,8 @@ impl Trace {
     }
 
     /// The details to store with a connection that is kept open.
-    pub fn way(&self) -> Kept {
-        Kept {
+    pub fn peer(&self) -> PeerDetails {
+        PeerDetails {
             fallback: self.fallback(),
             address: self.address.get(),
             own: self.own.get(),
@@ -308,11 +308,11 @@ impl Trace {
     }
 
     /// Restores the details of a reused connection.
-    pub fn reusing(&self, way: Kept) {
-        self.address.set(way.address);
-        self.own.set(way.own);
-        self.certified(way.expiry);
-        self.set_fallback(way.fallback);
+    pub fn reuse_peer(&self, peer: PeerDetails) {
+        self.address.set(peer.address);
+        self.own.set(peer.own);
+        self.certified(peer.expiry);
+        self.set_fallback(peer.fallback);
     }
 
     /// Records the parameters of a connection that uses OpenSSL.
@@ -327,7 +327,7 @@ impl Trace {
     }
 
     /// Records the HTTP status.
-    pub fn answered(&self, status: u16) {
+    pub fn record_status(&self, status: u16) {
         self.status.set(Some(status));
     }
 
@@ -369,7 +369,7 @@ impl Trace {
 
     /// Fails if the check took more than `most` milliseconds, and names the slowest phase. 0 means
     /// no limit.
-    pub fn took_at_most(&self, most: u32) -> Result<(), ProbeError> {
+    pub fn check_latency(&self, most: u32) -> Result<(), ProbeError> {
         if most == 0 {
             return Ok(());
         }
@@ -465,12 +465,12 @@ mod tests {
         assert!(!trace.is_local());
         trace.connected_from(from("192.0.2.7"));
         assert!(trace.is_local());
-        let kept = trace.way();
+        let kept = trace.peer();
         // A redirect to another host, then a later check over the first connection.
         trace.connecting("192.0.2.9:80".parse().unwrap());
         assert!(!trace.is_local());
         let next = Trace::start();
-        next.reusing(kept);
+        next.reuse_peer(kept);
         assert!(next.is_local());
     }
 

@@ -149,7 +149,7 @@ impl Endpoint {
         for value in headers.chain(&self.redacted) {
             secrets.add(value.expose());
         }
-        if let Proxy::At(proxy) = &self.route.proxy
+        if let Proxy::Url(proxy) = &self.route.proxy
             && let Ok(url) = proxy.expose().parse()
         {
             secrets.add_url(&url);

@@ -241,7 +241,7 @@ impl Probing<'_> {
         let found = names.resolve(name, family, deadline).await?;
         // Our resolver always adds ::1 for "localhost". The exporter uses only the hosts file.
         let mut ips = found.list.iter().map(SocketAddr::ip);
-        let is_listed = |ip: &IpAddr| !ip.is_loopback() || names.is_written(name, *ip);
+        let is_listed = |ip: &IpAddr| !ip.is_loopback() || names.is_in_hosts_file(name, *ip);
         let ip = ips.clone().find(is_listed).or_else(|| ips.next());
         ip.ok_or_else(|| format!("{name} has no address").into())
     }

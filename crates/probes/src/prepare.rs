@@ -168,7 +168,7 @@ impl Preparer<'_> {
         tls: &Tls,
         host: &Host,
         valid_for: Option<Duration>,
-        speech: Alpn,
+        alpn: Alpn,
     ) -> Option<TlsTarget> {
         let ca = match &tls.ca_file {
             Some(path) => Some(self.file(path)?),
@@ -191,11 +191,11 @@ impl Preparer<'_> {
             Some(client) => Some((self.file(&client.0)?, self.file(&client.1)?)),
             None => None,
         };
-        let setup = self.shared.tls.of(TlsOptions {
+        let setup = self.shared.tls.get(TlsOptions {
             ca,
             client,
             verify: tls.verify,
-            ..TlsOptions::usual(speech)
+            ..TlsOptions::new(alpn)
         });
         let setup = setup.map_err(|error| {
             let place = tls

@@ -22,9 +22,9 @@ use crate::{Prepared, PreparedKind, ProbeKind};
 /// State shared by all probes of a process: name cache, trusted roots, TLS sessions, patterns.
 #[derive(Default)]
 pub struct Shared {
-    pub(crate) names: resolver::Names,
+    pub(crate) names: resolver::Resolver,
     pub(crate) resolvers: resolver::Resolvers,
-    pub(crate) tls: tls::Setups,
+    pub(crate) tls: tls::TlsConfigs,
     pub(crate) patterns: Mutex<Patterns>,
     pub(crate) programs: Programs,
     pub(crate) capacity: Capacity,

@@ -8,7 +8,7 @@ use base::Duration;
 use config_reader::check::Check;
 use config_reader::decode::{Decoder, Fields, narrow};
 use config_reader::expand::expand_env;
-use net::resolver::query::{Question, Record};
+use net::resolver::query::{Record, RecordResolver};
 use probes::dns::config::dns_name;
 
 use super::{ListedTarget, Listing, Poll, SourceKind, Update};
@@ -30,7 +30,7 @@ impl SourceKind for DnsSd {
     const REFRESH: Duration = Duration::from_secs(30);
     const HAS_SECRETS: bool = false;
 
-    type State = Question;
+    type State = RecordResolver;
 
     fn parse(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Self> {
         let names = fields.require(decoder, "names").take("names");
@@ -56,7 +56,7 @@ impl SourceKind for DnsSd {
         })
     }
 
-    async fn fetch(&self, resolver: &mut Question, _: Poll) -> Update {
+    async fn fetch(&self, resolver: &mut RecordResolver, _: Poll) -> Update {
         let (mut found, mut error) = (BTreeSet::new(), None);
         for name in &self.names {
             match self.query(resolver, name).await {
@@ -71,9 +71,13 @@ impl SourceKind for DnsSd {
 }
 
 impl DnsSd {
-    async fn query(&self, resolver: &Question, name: &str) -> Result<Vec<ListedTarget>, String> {
+    async fn query(
+        &self,
+        resolver: &RecordResolver,
+        name: &str,
+    ) -> Result<Vec<ListedTarget>, String> {
         let name = expand_env(name)?;
-        let records = resolver.ask(&name, self.record_type, TIMEOUT).await;
+        let records = resolver.query(&name, self.record_type, TIMEOUT).await;
         let records = records.map_err(|error| format!("{name}: {error}"))?;
         let targets = records.iter().filter_map(|record| self.target(record));
         Ok(targets

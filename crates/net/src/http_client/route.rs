@@ -44,7 +44,7 @@ pub fn route(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Route
 
 fn proxy_of(text: &str) -> Result<Proxy, String> {
     if text == "none" {
-        return Ok(Proxy::Nobody);
+        return Ok(Proxy::None);
     }
     const SCHEMES: [&str; 4] = ["http", "https", "socks5", "socks5h"];
     let url = Url::parse(text).ok();
@@ -52,7 +52,7 @@ fn proxy_of(text: &str) -> Result<Proxy, String> {
     // The error omits the value, which may contain a password.
     let message = "the proxy must be 'none' or a URL that starts with http://, https://, socks5:// or \
          socks5h://";
-    url.map(|_| Proxy::At(Secret::new(text)))
+    url.map(|_| Proxy::Url(Secret::new(text)))
         .ok_or_else(|| message.to_owned())
 }
 
@@ -70,21 +70,21 @@ pub struct Route {
 pub enum Proxy {
     /// The proxy from the environment, if any.
     #[default]
-    Usual,
+    FromEnvironment,
     /// No proxy.
-    Nobody,
+    None,
     /// A URL, which may contain a password.
-    At(Secret),
+    Url(Secret),
 }
 
 impl Route {
     /// The proxy for `url`, if any.
     pub(crate) fn proxy_for(&self, url: &Url) -> Option<Intercept> {
         let matcher = match &self.proxy {
-            Proxy::Nobody => return None,
-            Proxy::Usual if is_loopback(url) => return None,
-            Proxy::Usual => Matcher::from_env(),
-            Proxy::At(proxy) => Matcher::builder().all(proxy.expose()).build(),
+            Proxy::None => return None,
+            Proxy::FromEnvironment if is_loopback(url) => return None,
+            Proxy::FromEnvironment => Matcher::from_env(),
+            Proxy::Url(proxy) => Matcher::builder().all(proxy.expose()).build(),
         };
         matcher.intercept(&url.as_str().parse().ok()?)
     }
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn an_http_proxy_forwards_http_and_tunnels_https() {
         let route = |proxy: &str| Route {
-            proxy: Proxy::At(Secret::new(proxy)),
+            proxy: Proxy::Url(Secret::new(proxy)),
             tls: None,
         };
         let plain: Url = "http://hooks.example/x".parse().unwrap();
@@ -197,7 +197,7 @@ mod tests {
         let by_socks = route("socks5://10.0.0.1:1080").proxy_for(&plain).unwrap();
         assert!(!forwards_requests(&by_socks, &plain));
         let nobody = Route {
-            proxy: Proxy::Nobody,
+            proxy: Proxy::None,
             tls: None,
         };
         assert!(nobody.proxy_for(&secured).is_none());

@@ -56,7 +56,7 @@ async fn over_udp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Re
         let length = socket.recv(&mut room).await?;
         // A response to a different query is late or forged.
         if let Ok(answer) = Message::from_vec(&room[..length])
-            && belongs(&answer, request)
+            && is_response_to(&answer, request)
         {
             return Ok(answer);
         }
@@ -82,7 +82,7 @@ pub async fn over_stream(
     let mut answer = vec![0; length.into()];
     stream.read_exact(&mut answer).await?;
     let answer = Message::from_vec(&answer).map_err(io::Error::other)?;
-    if belongs(&answer, request) {
+    if is_response_to(&answer, request) {
         Ok(answer)
     } else {
         Err(io::Error::other("the response does not match the query"))
@@ -90,7 +90,7 @@ pub async fn over_stream(
 }
 
 /// Whether the response matches the request. Some servers omit the question from errors.
-pub fn belongs(answer: &Message, request: &Message) -> bool {
+pub fn is_response_to(answer: &Message, request: &Message) -> bool {
     answer.metadata.id == request.metadata.id
         && answer.metadata.message_type == MessageType::Response
         && (answer.queries == request.queries || answer.queries.is_empty())

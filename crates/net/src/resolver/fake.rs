@@ -17,7 +17,7 @@ use hickory_proto::rr::rdata::{A, AAAA, CNAME};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tempfile::TempDir;
 
-use super::{Files, Names};
+use super::{Files, Resolver};
 
 /// How a server responds to a query.
 #[derive(Clone, Debug)]
@@ -35,14 +35,14 @@ pub(super) enum Behavior {
 pub(super) type Zone = Arc<Mutex<HashMap<&'static str, Behavior>>>;
 
 /// Name servers on 127.0.0.1, 127.0.0.2 and so on, with one port, and the files that list them.
-pub struct Net {
+pub struct FakeDns {
     pub(super) files: TempDir,
     pub(super) port: u16,
     pub(super) zones: Vec<Zone>,
     pub(super) asked: Arc<AtomicUsize>,
 }
 
-impl Net {
+impl FakeDns {
     pub(super) fn new(servers: usize) -> Self {
         let asked = Arc::new(AtomicUsize::new(0));
         let zones: Vec<Zone> = (0..servers).map(|_| Zone::default()).collect();
@@ -68,7 +68,7 @@ impl Net {
     }
 
     /// One server with these records.
-    pub fn knowing(names: &[(&'static str, &[&str])]) -> Self {
+    pub fn with_records(names: &[(&'static str, &[&str])]) -> Self {
         let net = Self::new(1);
         for (name, ips) in names {
             net.set(0, name, give(ips));
@@ -93,8 +93,8 @@ impl Net {
     }
 
     /// A resolver that uses these servers.
-    pub fn names(&self) -> Names {
-        Names::of(Files {
+    pub fn names(&self) -> Resolver {
+        Resolver::of(Files {
             folder: self.files.path().into(),
             port: self.port,
         })

@@ -7,7 +7,7 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use tokio::time::timeout;
 
-use super::Names;
+use super::Resolver;
 use super::exchange::exchange;
 
 /// The target of a DNS record.
@@ -21,16 +21,16 @@ pub struct Record {
 
 /// Looks up records without caching them.
 #[derive(Default)]
-pub struct Question {
-    names: Names,
+pub struct RecordResolver {
+    names: Resolver,
 }
 
-impl Question {
+impl RecordResolver {
     /// Returns the records of `name`, using the search list. A nonexistent name has none.
     ///
     /// # Errors
     /// If no name server returns a usable response.
-    pub async fn ask(
+    pub async fn query(
         &self,
         name: &str,
         kind: &str,

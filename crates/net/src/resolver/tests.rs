@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use health::{Doubt, Finding, Reason};
 
-use super::Names;
-use super::fake::{Behavior, Net, give};
+use super::Resolver;
+use super::fake::{Behavior, FakeDns, give};
 use crate::options::Family;
 use crate::trace::ProbeError;
 
@@ -18,14 +18,14 @@ fn run<T>(future: impl Future<Output = T>) -> T {
     runtime.block_on(future)
 }
 
-fn resolve(names: &Names, name: &str, family: Family) -> Result<String, ProbeError> {
+fn resolve(names: &Resolver, name: &str, family: Family) -> Result<String, ProbeError> {
     let until = Instant::now() + Duration::from_millis(900);
     let found = run(names.resolve(name, family, until))?;
     let ips = found.list.iter().map(|at| at.ip().to_string());
     Ok(ips.collect::<Vec<_>>().join(" "))
 }
 
-fn any(names: &Names, name: &str) -> Result<String, ProbeError> {
+fn any(names: &Resolver, name: &str) -> Result<String, ProbeError> {
     resolve(names, name, Family::Any)
 }
 
@@ -45,7 +45,7 @@ const INCONCLUSIVE: Finding = Finding::Inconclusive(Doubt::NameServer);
 
 #[test]
 fn names_are_found_however_they_are_written() {
-    let net = Net::new(1);
+    let net = FakeDns::new(1);
     net.write("hosts", "10.0.0.1 my_shop\n10.0.0.2 web.test\n");
     net.set(0, "web_1.compose.test.", give(&["10.0.0.3"]));
     net.set(0, "web.test.", give(&["10.0.0.4"]));
@@ -79,7 +79,7 @@ fn names_are_found_however_they_are_written() {
 
 #[test]
 fn the_family_decides_which_addresses_are_used_and_which_come_first() {
-    let net = Net::knowing(&[
+    let net = FakeDns::with_records(&[
         ("both.test.", &["10.0.0.1", "fd00::1"]),
         ("four.test.", &["10.0.0.4"]),
     ]);
@@ -105,7 +105,7 @@ fn the_family_decides_which_addresses_are_used_and_which_come_first() {
 
 #[test]
 fn files_are_reloaded_even_if_created_after_startup() {
-    let net = Net::new(2);
+    let net = FakeDns::new(2);
     std::fs::remove_file(net.files.path().join("resolv.conf")).unwrap();
     net.set(0, "shop.test.", Behavior::Silence);
     net.set(1, "shop.test.", give(&["10.0.0.2"]));
@@ -125,7 +125,7 @@ fn files_are_reloaded_even_if_created_after_startup() {
 
 #[test]
 fn nxdomain_from_the_second_server_is_ignored_if_the_first_times_out() {
-    let net = Net::new(2);
+    let net = FakeDns::new(2);
     let names = net.names();
     net.set(0, "shop.test.", give(&["10.0.0.1"]));
     assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.1"));
@@ -148,7 +148,7 @@ fn nxdomain_from_the_second_server_is_ignored_if_the_first_times_out() {
 
 #[test]
 fn a_search_list_never_turns_a_failing_server_into_no_such_name() {
-    let net = Net::new(1);
+    let net = FakeDns::new(1);
     net.write("resolv.conf", "search corp.test\nnameserver 127.0.0.1\n");
     let names = net.names();
     net.set(0, "db.corp.test.", give(&["10.0.0.1"]));
@@ -167,7 +167,7 @@ fn a_search_list_never_turns_a_failing_server_into_no_such_name() {
 
 #[test]
 fn the_last_known_addresses_are_used_while_the_servers_fail() {
-    let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
+    let net = FakeDns::with_records(&[("shop.test.", &["10.0.0.1"])]);
     let names = net.names();
     assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.1"));
     net.set(0, "shop.test.", Behavior::Silence);
@@ -181,7 +181,7 @@ fn the_last_known_addresses_are_used_while_the_servers_fail() {
 
 #[test]
 fn concurrent_lookups_share_one_query() {
-    let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
+    let net = FakeDns::with_records(&[("shop.test.", &["10.0.0.1"])]);
     let names = net.names();
     let until = Instant::now() + Duration::from_secs(5);
     run(async {
@@ -200,7 +200,7 @@ fn concurrent_lookups_share_one_query() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn an_unreadable_hosts_file_is_not_taken_for_an_empty_one() {
-    let net = Net::new(1);
+    let net = FakeDns::new(1);
     let hosts = net.files.path().join("hosts");
     let _ = std::fs::remove_file(&hosts);
     // Reading it at offset 0 fails with EIO.

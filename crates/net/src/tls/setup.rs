@@ -18,7 +18,7 @@ use super::tickets::Tickets;
 use super::{fallback, signature};
 
 /// The client configuration and session cache for one set of [`TlsOptions`].
-pub struct Setup {
+pub struct TlsConfig {
     pub(super) config: ClientConfig,
     pub(super) verifier: Arc<Verifier>,
     pub(super) tickets: Arc<Tickets>,
@@ -31,7 +31,7 @@ pub struct Setup {
 /// A client certificate chain and its private key.
 pub(super) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-impl Setup {
+impl TlsConfig {
     pub(super) fn openssl(&self) -> Result<&SslContext, ErrorStack> {
         if let Some(context) = self.openssl.get() {
             return Ok(context);
@@ -47,14 +47,14 @@ pub enum Alpn {
     /// HTTP/1.1.
     Http,
     /// HTTP/2 and HTTP/1.1.
-    AnyHttp,
+    Http1And2,
     /// HTTP/2.
     Grpc,
     /// None.
-    Own,
+    None,
 }
 
-/// The options that identify a [`Setup`].
+/// The options that identify a [`TlsConfig`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TlsOptions {
     /// PEM certificates to trust instead of the system's.
@@ -71,7 +71,7 @@ pub struct TlsOptions {
 
 impl TlsOptions {
     /// Verification against the system's roots, without a client certificate.
-    pub const fn usual(alpn: Alpn) -> Self {
+    pub const fn new(alpn: Alpn) -> Self {
         Self {
             ca: None,
             client: None,
@@ -84,14 +84,14 @@ impl TlsOptions {
 
 /// The setups in use, and the system's roots, which are loaded on first use.
 #[derive(Default)]
-pub struct Setups {
-    cache: Mutex<HashMap<TlsOptions, Weak<Setup>>>,
+pub struct TlsConfigs {
+    cache: Mutex<HashMap<TlsOptions, Weak<TlsConfig>>>,
     roots: OnceLock<Arc<ArcSwap<Roots>>>,
 }
 
-impl Setups {
+impl TlsConfigs {
     /// Returns the shared setup for `options`, creating it if necessary.
-    pub fn of(&self, options: TlsOptions) -> Result<Arc<Setup>, String> {
+    pub fn get(&self, options: TlsOptions) -> Result<Arc<TlsConfig>, String> {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(setup) = cache.get(&options).and_then(Weak::upgrade) {
             return Ok(setup);
@@ -111,7 +111,7 @@ impl Setups {
         }
     }
 
-    fn build(&self, options: &TlsOptions) -> Result<Setup, String> {
+    fn build(&self, options: &TlsOptions) -> Result<TlsConfig, String> {
         let roots = match &options.ca {
             _ if !options.verify => None,
             Some(pem) => Some(Arc::new(ArcSwap::from_pointee(custom_roots(pem)?))),
@@ -139,11 +139,11 @@ impl Setups {
         };
         config.alpn_protocols = match options.alpn {
             Alpn::Http => vec![b"http/1.1".to_vec()],
-            Alpn::AnyHttp => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+            Alpn::Http1And2 => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
             Alpn::Grpc => vec![b"h2".to_vec()],
-            Alpn::Own => Vec::new(),
+            Alpn::None => Vec::new(),
         };
-        Ok(Setup {
+        Ok(TlsConfig {
             config,
             verifier,
             tickets: Arc::default(),
@@ -162,9 +162,9 @@ pub(crate) fn client_config(tls: &Tls) -> Result<Arc<ClientConfig>, String> {
         ca: tls.ca_file.as_deref().map(read_pem).transpose()?,
         client: client.transpose()?,
         verify: tls.verify,
-        ..TlsOptions::usual(Alpn::Http)
+        ..TlsOptions::new(Alpn::Http)
     };
-    Ok(Arc::new(Setups::default().build(&options)?.config))
+    Ok(Arc::new(TlsConfigs::default().build(&options)?.config))
 }
 
 /// Reads a file named in the config, after expanding variables in its path.

@@ -58,7 +58,7 @@ impl SinkKind for Mail {
     fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
         let (decoder, at) = (&mut *parser.decoder, node.at);
         let route = parser.route.take().unwrap_or_default();
-        if route.proxy != Proxy::Usual {
+        if route.proxy != Proxy::FromEnvironment {
             decoder.error(parser.at, "'mail' does not support 'proxy'");
         }
         let mut fields = decoder.fields("'mail'", node)?;

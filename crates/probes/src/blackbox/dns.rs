@@ -56,7 +56,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<boo
     let endpoint = probing
         .resolve(&target, module.ip.0, Some(DURATION))
         .await?;
-    let secure = || probing.secure(&module.tls, &host_name(&target), Alpn::Own);
+    let secure = || probing.secure(&module.tls, &host_name(&target), Alpn::None);
     let options = probing.options(endpoint, module.over_tls.then(secure).transpose()?);
     let timings = Timings(gauges, Trace::start());
     let request = request(question, module.is_recursive);

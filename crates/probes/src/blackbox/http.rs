@@ -115,7 +115,7 @@ impl Client for Prober<'_> {
         let is_tls = url.scheme() == "https";
         let alpn = match module.no_http2 {
             true => Alpn::Http,
-            false => Alpn::AnyHttp,
+            false => Alpn::Http1And2,
         };
         let secure = || probing.secure(&module.tls, &server_name(request, url), alpn);
         let mut options = probing.options(endpoint.clone(), is_tls.then(secure).transpose()?);

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use health::Finding;
-use net::resolver::fake::Net;
+use net::resolver::fake::FakeDns;
 
 use super::{ProbeRequest, modules, probe};
 use crate::dialogue::Step;
@@ -117,7 +117,7 @@ fn dialogue_results_agree() {
 
 #[test]
 fn dns_results_agree() {
-    let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
+    let net = FakeDns::with_records(&[("shop.test.", &["10.0.0.1"])]);
     let garbage = serve(|mut it| drop(it.write_all(b"\0\x02no"))).to_string();
     for (server, name, transport, expected) in [
         (net.server().to_string(), "shop.test", Transport::Udp, true),

@@ -55,7 +55,7 @@ impl Probing<'_> {
         let name = name.trim_matches(['[', ']']).trim_end_matches('.');
         let name = ServerName::try_from(name.to_owned());
         Ok(TlsTarget {
-            setup: self.shared.tls.of(TlsOptions {
+            setup: self.shared.tls.get(TlsOptions {
                 ca,
                 client,
                 verify: !tls.skips_verification,

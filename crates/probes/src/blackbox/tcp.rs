@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use net::connect::{Socket, upgraded};
+use net::connect::{Socket, connect_and_upgrade};
 use net::endpoint::parse_address;
 use net::tls::Alpn;
 use net::trace::{ProbeError, Trace};
@@ -33,7 +33,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &TcpModule) -> Result<boo
         "" => host_name(&target),
         name => name.to_owned(),
     };
-    let secure = || probing.secure(&module.tls, &name, Alpn::Own);
+    let secure = || probing.secure(&module.tls, &name, Alpn::None);
     let options = probing.options(endpoint, module.uses_tls.then(secure).transpose()?);
     let trace = Trace::start();
     let run = probing.run(&options, &trace);
@@ -48,7 +48,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &TcpModule) -> Result<boo
     let (plain, rest) = module.dialogue.split_at(upgrade.map_or(0, |at| at + 1));
     let mut socket = if upgrade.is_some() {
         let negotiate = async |socket: &mut Socket| dialogue(socket, plain).await;
-        upgraded(&run, &options.endpoint, &secure()?, negotiate).await?
+        connect_and_upgrade(&run, &options.endpoint, &secure()?, negotiate).await?
     } else {
         connect(&run).await?
     };

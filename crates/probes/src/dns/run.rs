@@ -8,7 +8,7 @@ use health::{Phase, Reason};
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::RecordType;
 use net::connect::{allowed, connect, io_error};
-use net::resolver::exchange::{belongs, send};
+use net::resolver::exchange::{is_response_to, send};
 use net::trace::ProbeError;
 use tokio::time::timeout;
 
@@ -116,7 +116,7 @@ async fn over_stream(run: &Run<'_>, request: &Message) -> Result<Message, ProbeE
             && let Some(message) = rest.get(..usize::from(u16::from_be_bytes(*length)))
         {
             let response = Message::from_vec(message).ok();
-            let response = response.filter(|response| belongs(response, request));
+            let response = response.filter(|response| is_response_to(response, request));
             socket.close(run.options.close);
             let wrong = "the response is malformed or does not match the query";
             return response.ok_or_else(|| ProbeError::new(Reason::Unexpected, wrong));

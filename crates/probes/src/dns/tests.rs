@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use health::{Outcome, Phase, Reason};
-use net::resolver::fake::Net;
+use net::resolver::fake::FakeDns;
 
 use super::{Dns, Transport};
 use crate::Probe;
@@ -19,7 +19,7 @@ fn query(server: &str, name: &str, change: impl FnOnce(&mut Dns)) -> Outcome {
 
 #[test]
 fn records_are_compared_with_what_is_expected() {
-    let net = Net::knowing(&[("shop.test.", &["10.0.0.1", "10.0.0.2"])]);
+    let net = FakeDns::with_records(&[("shop.test.", &["10.0.0.1", "10.0.0.2"])]);
     let at = &*net.server();
     let found = |change: fn(&mut Dns)| query(at, "shop.test", change);
     let list = |texts: &[&str]| texts.iter().map(|&text| text.into()).collect::<Box<[_]>>();
@@ -61,7 +61,7 @@ fn records_are_compared_with_what_is_expected() {
 
 #[test]
 fn absent_passes_for_a_missing_name() {
-    let net = Net::knowing(&[("shop.test.", &["10.0.0.1"])]);
+    let net = FakeDns::with_records(&[("shop.test.", &["10.0.0.1"])]);
     let at = &*net.server();
     assert_failed(
         &query(at, "nobody.test", |_| {}),

@@ -62,7 +62,7 @@ pub(crate) async fn http1(
         if phase == Phase::Processing && response.status() != 0 {
             phase = Phase::Transfer;
             run.enter(phase);
-            run.trace.answered(response.status());
+            run.trace.record_status(response.status());
         }
         if is_done {
             return Ok(());
@@ -114,7 +114,7 @@ async fn drain(
         Ok(())
     };
     timeout(DRAIN_TIMEOUT, rest).await.unwrap_or_else(|_| {
-        run.trace.waive();
+        run.trace.exclude_elapsed();
         Ok(())
     })
 }

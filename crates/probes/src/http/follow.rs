@@ -68,7 +68,7 @@ impl Client for Check<'_> {
     /// True if the check passes with this response; an error if it fails.
     async fn is_final(&mut self, response: &Arc<Response>) -> Result<bool, ProbeError> {
         let (expected, status) = (&self.http.status, response.status());
-        self.run.trace.answered(status);
+        self.run.trace.record_status(status);
         let contains = |&(from, to): &(u16, u16)| (from..=to).contains(&status);
         let is_last =
             !is_redirect(status) || expected.iter().any(contains) && location(response).is_none();
@@ -120,7 +120,7 @@ fn secure_for(run: &Run<'_>, host: &Host) -> Option<TlsTarget> {
             ..secure.clone()
         }),
         None => Some(TlsTarget {
-            setup: run.shared.tls.of(TlsOptions::usual(Alpn::Http)).ok()?,
+            setup: run.shared.tls.get(TlsOptions::new(Alpn::Http)).ok()?,
             name,
             valid_for: None,
             min_version: None,

@@ -113,7 +113,7 @@ async fn send(
     }
     let reply = reply.await.map_err(h2_error)?;
     run.enter(Phase::Transfer);
-    run.trace.answered(reply.status().as_u16());
+    run.trace.record_status(reply.status().as_u16());
     let mut is_done = response.feed(&as_http_1(&reply))?;
     let mut stream = reply.into_body();
     while !is_done {

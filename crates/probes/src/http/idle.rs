@@ -26,7 +26,7 @@ pub(crate) struct Idle {
 pub(crate) struct Connection {
     pub(crate) socket: Socket,
     pub(crate) opened: Instant,
-    pub(crate) peer: trace::Kept,
+    pub(crate) peer: trace::PeerDetails,
 }
 
 impl Idle {

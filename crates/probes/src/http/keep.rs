@@ -44,7 +44,7 @@ pub(crate) async fn reuse(
     if !is_certificate_valid(run, &kept) {
         return None;
     }
-    run.trace.reusing(kept.peer);
+    run.trace.reuse_peer(kept.peer);
     let mut old = pin!(async {
         let mut response = Response::new(http.read_options());
         let result = send_and_keep(run, http, (kept.socket, kept.opened), &mut response).await;

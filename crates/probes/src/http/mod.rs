@@ -274,6 +274,6 @@ impl ProbeKind for Http {
                 "'cert_valid_for' requires a certificate, but http:// has none; use https://";
             return Err(ProbeError::new(Reason::CertInvalid, detail));
         }
-        run.trace.took_at_most(prepared.slowest)
+        run.trace.check_latency(prepared.slowest)
     }
 }

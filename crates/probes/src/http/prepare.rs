@@ -8,7 +8,7 @@ use net::connect::ConnectOptions;
 use net::endpoint::endpoint_of;
 use net::options;
 use net::proxy::{Proxy, basic};
-use net::resolver::Names;
+use net::resolver::Resolver;
 use net::tls::Alpn;
 use net::tls::options::Tls;
 use url::Url;
@@ -58,7 +58,7 @@ impl Preparer<'_> {
         let starts_secure = url.scheme() == "https";
         let is_custom = http.tls != Tls::default() || http.expect.cert_valid_for.is_some();
         let alpn = if http.http2 {
-            Alpn::AnyHttp
+            Alpn::Http1And2
         } else {
             Alpn::Http
         };
@@ -208,7 +208,7 @@ impl Preparer<'_> {
             .ok()
     }
 
-    fn resolver(&mut self, written: &str) -> Option<Arc<Names>> {
+    fn resolver(&mut self, written: &str) -> Option<Arc<Resolver>> {
         if !self.is_trusted {
             // A custom resolver would bypass the address restrictions.
             self.error("targets created through the API cannot use 'resolver'".to_owned());
@@ -216,7 +216,7 @@ impl Preparer<'_> {
         }
         let resolver = options::resolver(&self.expanded(written)?);
         let resolver = resolver.map_err(|error| self.error(format!("'resolver': {error}")));
-        Some(self.shared.resolvers.of(resolver.ok()?))
+        Some(self.shared.resolvers.get(resolver.ok()?))
     }
 
     fn auth(&mut self, auth: Option<&Auth>, url: Option<&Url>) -> Option<String> {

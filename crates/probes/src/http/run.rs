@@ -59,7 +59,7 @@ async fn request(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeError> {
     if http.redirects > 0 && redirect::is_redirect(response.status()) {
         return Box::pin(follow::check(run, http, response)).await;
     }
-    run.trace.answered(response.status());
+    run.trace.record_status(response.status());
     check_status(&http.status, response.status())?;
     match &http.conditions {
         Some(conditions) => Box::pin(conditions.check(run, &Arc::new(response))).await,
@@ -103,7 +103,7 @@ pub(crate) async fn send_and_keep(
     exchange::http1(run, &mut socket, &http.request, response).await?;
     match run.idle {
         Some((idle, slot, owner)) if http.keep_alive && response.is_reusable() => {
-            let peer = run.trace.way();
+            let peer = run.trace.peer();
             idle.keep(
                 slot,
                 owner,

@@ -49,7 +49,7 @@ pub(crate) async fn run(run: &Run<'_>, icmp: &PreparedIcmp) -> Result<(), ProbeE
             let count = u32::try_from(pinger.round_trips().count()).unwrap_or(u32::MAX);
             if icmp.packets > 1 && count > 0 {
                 // The intervals between requests are not latency.
-                run.trace.waive();
+                run.trace.exclude_elapsed();
                 run.trace
                     .took(pinger.round_trips().sum::<Duration>() / count);
             }

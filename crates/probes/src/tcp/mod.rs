@@ -137,7 +137,7 @@ impl ProbeKind for Tcp {
         let tls = self
             .tls
             .as_ref()
-            .map(|tls| (tls, self.cert_valid_for, Alpn::Own));
+            .map(|tls| (tls, self.cert_valid_for, Alpn::None));
         let mut options = preparer.options(endpoint?, self.family, tls)?;
         // Mail servers log clients that end a STARTTLS session with a reset.
         options.close = self.starttls.map_or(self.close, |_| Close::Fin);

@@ -108,7 +108,7 @@ async fn expect<M: Matcher>(
         if !is_closed {
             socket.acknowledge();
             run.trace
-                .hears(|| format!("no match of {pattern}{}", received(buffer)));
+                .record_unexpected(|| format!("no match of {pattern}{}", received(buffer)));
             run.enter(Phase::Transfer);
         }
     }

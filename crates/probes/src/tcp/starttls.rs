@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 
 use health::{Phase, Reason};
-use net::connect::{Socket, io_error, upgraded};
+use net::connect::{Socket, connect_and_upgrade, io_error};
 use net::tls::TlsTarget;
 use net::trace::ProbeError;
 
@@ -28,7 +28,7 @@ pub(crate) async fn secured(
         run.enter(Phase::Tls);
         negotiate(socket, protocol).await
     };
-    upgraded(run, &run.options.endpoint, secure, agree).await
+    connect_and_upgrade(run, &run.options.endpoint, secure, agree).await
 }
 
 async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeError> {

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use health::{Finding, Reason};
-use net::resolver::fake::Net;
+use net::resolver::fake::FakeDns;
 
 use crate::http::Http;
 use crate::tests::servers::{ask_http, ask_prepared, assert_failed, hear, ok, prepared, serve};
@@ -20,7 +20,7 @@ fn ask(addresses: &[&str], served: &str) -> health::Outcome {
             let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
         }
     });
-    let net = Net::knowing(&[("shop.test.", addresses)]);
+    let net = FakeDns::with_records(&[("shop.test.", addresses)]);
     let shared = Shared {
         names: net.names(),
         ..Shared::new()
@@ -58,7 +58,7 @@ fn a_target_may_have_a_name_server_of_its_own() {
         hear(&mut stream);
         let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
     });
-    let net = Net::knowing(&[("inner.test.", &["127.0.0.1"])]);
+    let net = FakeDns::with_records(&[("inner.test.", &["127.0.0.1"])]);
     let mut http = Http::get(&format!("http://inner.test:{}/", address.port()));
     for way in ["", "tcp://"] {
         http.resolver = Some(format!("{way}{}", net.server()).into());
