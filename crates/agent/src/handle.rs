@@ -1,7 +1,7 @@
-//! The node as API and page see it: what they may read without asking, and what they may ask.
+//! The node's interface for the API, the UI and discovery.
 //!
-//! Reading takes no lock and sends no message. Asking goes through the driver's one queue and
-//! comes back through a one-shot channel. Does not know HTTP.
+//! Reads use shared snapshots and never wait for the driver. Requests go through the driver's queue
+//! and return their result on a one-shot channel.
 
 pub(crate) mod applied;
 pub mod events;
@@ -45,40 +45,40 @@ pub use inbox::Inbox;
 /// The capacity of the driver's queue, in messages.
 pub(crate) const QUEUE_CAPACITY: usize = 8_192;
 
-/// Everything that API and page hold of the node.
+/// The state that the driver publishes, and the queue for requests to it.
 #[derive(Debug)]
 pub struct NodeHandle {
-    /// What everyone sees.
+    /// The latest snapshot of all targets and members.
     pub view: ArcSwap<View>,
-    /// What changes with every outcome.
+    /// Recent check results of the targets that this node checks.
     pub statistics: Statistics,
-    /// What the node counts about itself.
+    /// The node's own metrics.
     pub meters: Meters,
-    /// The last changes of state.
+    /// Recent state changes.
     pub events: Events,
     /// Monotonic and wall time.
     pub clock: Clock,
-    /// Who this node is.
+    /// This node's name, zone and address.
     pub identity: Identity,
     /// The part of the config that the API needs; changes with a reload.
     pub settings: ArcSwap<Settings>,
-    /// The first beat of checks has begun.
+    /// Set once checks have started, and cleared during a handover.
     pub ready: AtomicBool,
-    /// How far the node has come at its start, and when its loop last turned.
+    /// Startup progress and stall detection.
     pub liveness: LivenessMonitor,
-    /// Where log lines go, if what is dropped of them is to be told.
+    /// The log queue, for counting dropped lines.
     pub log: Option<Log>,
-    /// Who started this process and wants to know how the node is.
+    /// The connection to the service manager.
     pub supervisor: Supervisor,
-    /// Who makes the probes that `/probe` asks for.
+    /// Runs the probes for `/probe`.
     pub exporter: Exporter,
-    /// The process is about to end: streams should.
+    /// Set at shutdown, to end open streams.
     pub stopping: tokio::sync::watch::Sender<bool>,
-    /// What owners warn of, by target.
+    /// Active warnings by target.
     warnings: RwLock<HashMap<Arc<str>, Arc<[Warning]>>>,
-    /// What holds alerts back, and how it stands with each sink.
+    /// Silences, maintenance windows and the status of each sink.
     pub board: ArcSwap<Board>,
-    /// How targets were in the last months.
+    /// The uptime history.
     pub history: HistoryHandle,
     /// Heartbeats that wait for the driver.
     pub(crate) heartbeats: Arc<Inbox>,
@@ -88,18 +88,18 @@ pub struct NodeHandle {
     requests: Box<dyn RequestQueue>,
 }
 
-/// Who this node is; fixed until it ends.
+/// The node's identity, which is fixed for the life of the process.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// Unique in the cluster.
     pub name: Arc<str>,
     /// The cluster's label; empty without one.
     pub label: Box<str>,
-    /// Where it stands.
+    /// The failure domain.
     pub zone: Arc<str>,
-    /// How large its share is.
+    /// The node's relative share of the targets.
     pub weight: u32,
-    /// Where its API listens.
+    /// The API's listen address.
     pub address: SocketAddr,
     /// Milliseconds since the epoch at boot.
     pub incarnation: i64,
@@ -108,26 +108,25 @@ pub struct Identity {
 /// The part of the config that the API needs.
 #[derive(Debug, Default)]
 pub struct Settings {
-    /// What a writer must show; without one every write is refused.
+    /// The token for writes. Without one, all writes are refused.
     pub token: Option<Secret>,
-    /// What readers must show; without it everybody may read.
+    /// The credentials for reads. Without them, reads are open.
     pub readers: Option<Readers>,
-    /// What the port answers with, if it speaks TLS.
+    /// The TLS settings of the API port.
     pub secured: Option<Secured>,
-    /// Ranges that API-made targets may lie in although they are denied by default.
+    /// Ranges that are denied by default but allowed for targets created through the API.
     pub allow_targets: Vec<IpNet>,
-    /// What `/metrics` says of targets.
+    /// Which per-target series `/metrics` exports.
     pub metrics: Metrics,
-    /// How `/probe` asks.
+    /// The modules for `/probe`.
     pub modules: Option<Arc<Modules>>,
-    /// Where people find the page; where it listens without one.
+    /// The external URL of the UI. Defaults to the listen address.
     pub url: Option<Arc<str>>,
     /// Whether programs are run for `exec` targets.
     pub runs_programs: bool,
 }
 
 impl Settings {
-    /// What `config` says.
     pub(crate) fn of(config: &Config) -> Self {
         let api = &config.api;
         Self {
@@ -143,28 +142,28 @@ impl Settings {
     }
 }
 
-/// A question or a wish that only the driver can answer.
+/// A request to the driver.
 #[derive(Debug)]
 pub enum NodeRequest {
     /// Define a target through the API.
     Put(Definition, oneshot::Sender<Result<Answer, Vec<String>>>),
-    /// Take an API-made target away.
+    /// Delete a target that was created through the API.
     Delete(Arc<str>, oneshot::Sender<Answer>),
-    /// Give all targets to others.
+    /// Hand over all targets to other nodes.
     Drain(oneshot::Sender<Answer>),
-    /// Hand over, say farewell and end.
+    /// Hand over all targets, leave the cluster and exit.
     Leave(oneshot::Sender<Answer>),
-    /// Take a dead member out for good.
+    /// Remove a dead member permanently.
     Forget(Arc<str>, oneshot::Sender<Answer>),
-    /// What the owner of a target knows of it.
+    /// Fetch a target's details from its owner.
     Account(Arc<str>, oneshot::Sender<AccountResult>),
     /// Silence alerts, or change or end a silence.
     Silence(Box<Silence>, oneshot::Sender<Answer>),
     /// Heartbeats wait in this inbox.
     Heartbeats(Arc<Inbox>),
-    /// Send a test to a sink; `None` when there is none of this name.
+    /// Send a test notification. The result is `None` if the sink does not exist.
     Test(Arc<str>, oneshot::Sender<Option<alerting::Answer>>),
-    /// Read all that is on disk, for a backup.
+    /// Take a snapshot of the store for a backup.
     Backup(oneshot::Sender<Snapshot>),
     /// Send a message to the node with this name.
     Post(Arc<str>, Vec<u8>),
@@ -172,16 +171,16 @@ pub enum NodeRequest {
     Reload(Cause, oneshot::Sender<Result<Diff, Vec<ConfigError>>>),
 }
 
-/// What the owner of a target knows of it, or why that can't be said.
+/// A target's details from its owner, or the reason why they are unavailable.
 pub type AccountResult = Result<Box<Account>, Missing>;
 
-/// Puts an [`NodeRequest`] into the driver's queue; `false` when it is full or gone.
+/// The sending end of the driver's queue.
 pub trait RequestQueue: Send + Sync + std::fmt::Debug {
-    /// Puts it, without waiting.
+    /// Queues a request without waiting. Returns `false` if the queue is full or closed.
     fn try_send(&self, request: NodeRequest) -> bool;
 }
 
-/// Why an [`NodeRequest`] had no answer. Nothing was changed, or nobody knows.
+/// Why a [`NodeRequest`] got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// The queue is full.
@@ -190,11 +189,11 @@ pub enum RequestError {
     /// The node is stopping.
     #[error("the node is stopping")]
     Stopping,
-    /// The disk does not take writes.
-    #[error("the store file can't be written (disk full?); nothing is promised until it can")]
+    /// The store file is not writable.
+    #[error("cannot write the store file (disk full?); writes are refused until the disk recovers")]
     Disk,
-    /// The answer did not come in time: the write may or may not be done.
-    #[error("no answer within 5 s; the disk may be slow, and the write may still happen")]
+    /// The request timed out, so a write may or may not have been applied.
+    #[error("timed out after 5 s; the disk may be slow, and the write may still be applied")]
     Timeout,
 }
 
@@ -213,8 +212,8 @@ impl NodeContext for NodeHandle {
 }
 
 impl NodeHandle {
-    /// An owner warns of this, and of nothing else, from now on.
-    pub fn warned(&self, target: Arc<str>, warnings: Arc<[Warning]>) {
+    /// Replaces a target's warnings.
+    pub fn set_warnings(&self, target: Arc<str>, warnings: Arc<[Warning]>) {
         let mut all = self
             .warnings
             .write()
@@ -225,13 +224,13 @@ impl NodeHandle {
         };
     }
 
-    /// What the owner of a target warns of.
+    /// Returns a target's active warnings.
     pub fn warnings(&self, target: &str) -> Arc<[Warning]> {
         let all = self.warnings.read().unwrap_or_else(PoisonError::into_inner);
         all.get(target).cloned().unwrap_or_default()
     }
 
-    /// A front of an empty node whose driver takes `asks`.
+    /// Creates the handle of an empty node.
     pub fn new(
         clock: Clock,
         identity: Identity,
@@ -262,19 +261,19 @@ impl NodeHandle {
         }
     }
 
-    /// Whether the node checks: it has begun to, and its loop turns.
+    /// Whether checks have started and the event loop is running.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.ready.load(Relaxed) && self.liveness() == Liveness::Running
     }
 
-    /// Whether the node is alive, or how far it has come at its start.
+    /// Returns the startup progress or the state of the event loop.
     #[must_use]
     pub fn liveness(&self) -> Liveness {
         self.liveness.read(self.clock.now())
     }
 
-    /// Defines a target; answered once it is on disk.
+    /// Creates or replaces a target. Completes once the change is on disk.
     pub async fn put(
         &self,
         definition: Definition,
@@ -283,36 +282,36 @@ impl NodeHandle {
             .await
     }
 
-    /// Takes an API-made target away; answered once the disk knows.
+    /// Deletes a target that was created through the API. Completes once the change is on disk.
     pub async fn delete(&self, name: &str) -> Result<Answer, RequestError> {
         self.request(|reply| NodeRequest::Delete(name.into(), reply))
             .await
     }
 
-    /// Gives all targets to others.
+    /// Hands over all targets to other nodes.
     pub async fn drain(&self) -> Result<Answer, RequestError> {
         self.request(NodeRequest::Drain).await
     }
 
-    /// Hands over, says farewell and ends.
+    /// Hands over all targets, leaves the cluster and exits.
     pub async fn leave(&self) -> Result<Answer, RequestError> {
         self.request(NodeRequest::Leave).await
     }
 
-    /// Takes a dead member out for good.
+    /// Removes a dead member permanently.
     pub async fn forget(&self, name: &str) -> Result<Answer, RequestError> {
         self.request(|reply| NodeRequest::Forget(name.into(), reply))
             .await
     }
 
-    /// What the owner of a target knows of it; within half a second wherever the owner is, as long
-    /// as this node's own queue moves.
+    /// Fetches a target's details from its owner. Takes at most half a second unless this node's
+    /// own queue is stalled.
     pub async fn account(&self, name: &str) -> Result<AccountResult, RequestError> {
         self.request(|reply| NodeRequest::Account(name.into(), reply))
             .await
     }
 
-    /// Silences alerts; answered once another node has it, too.
+    /// Stores a silence. Completes once another node has stored it too.
     pub async fn silence(&self, silence: Silence) -> Result<Answer, RequestError> {
         self.request(|reply| NodeRequest::Silence(Box::new(silence), reply))
             .await
@@ -333,12 +332,12 @@ impl NodeHandle {
         self.response(answer)
     }
 
-    /// All that is on disk at a moment after this was asked.
+    /// Returns a snapshot of the store that includes all earlier writes.
     pub async fn backup(&self) -> Result<Snapshot, RequestError> {
         self.request(NodeRequest::Backup).await
     }
 
-    /// Sends a test to a sink; `None` when there is none of this name.
+    /// Sends a test notification. Returns `None` if the sink does not exist.
     pub async fn test_alert(&self, sink: &str) -> Result<Option<alerting::Answer>, RequestError> {
         let (reply, answer) = oneshot::channel();
         if !self
@@ -351,7 +350,7 @@ impl NodeHandle {
         answer.await.map_err(|_| RequestError::Stopping)
     }
 
-    /// Where people find the page, without a slash at its end.
+    /// The UI's base URL, without a trailing slash.
     #[must_use]
     pub fn page(&self) -> Arc<str> {
         if let Some(url) = &self.settings.load().url {
@@ -368,7 +367,7 @@ impl NodeHandle {
         }
     }
 
-    /// The path under which people find the page, behind a proxy: `/checks`, or nothing.
+    /// The UI's path prefix behind a reverse proxy, such as `/checks`; empty without one.
     #[must_use]
     pub fn prefix(&self) -> String {
         let settings = self.settings.load();
@@ -381,8 +380,8 @@ impl NodeHandle {
         }
     }
 
-    /// Reads the config file again; the old one stays in force on any fault. `is_forced`: what it
-    /// says is to take effect on all nodes, changed or not.
+    /// Reloads the config file. On any error, the previous config stays in effect. With
+    /// `is_forced`, the file takes effect on all nodes even if it has not changed.
     pub async fn reload(
         &self,
         is_forced: bool,
@@ -424,14 +423,13 @@ impl NodeHandle {
         }
     }
 
-    /// How long ago `row` was checked so that the outcome could tell; `None` if not yet.
+    /// The age of the last conclusive check of `row`, if there was one.
     #[must_use]
     pub fn age(&self, row: &Row, now: Time) -> Option<Duration> {
         self.checked_at(row, now).map(|at| now.since(at))
     }
 
-    /// When `row` was last checked so that the outcome could tell: by this node, or as its owner
-    /// promises.
+    /// The time of the last conclusive check of `row`, as measured here or reported by its owner.
     #[must_use]
     pub fn checked_at(&self, row: &Row, now: Time) -> Option<Time> {
         if self.is_checked_here(row) {
@@ -440,14 +438,14 @@ impl NodeHandle {
         self.view.load().freshness(row, now)?.checked
     }
 
-    /// Whether this node is `row`'s owner: only then its figures are the target's.
+    /// Whether this node owns `row`. Only the owner's statistics describe the target.
     #[must_use]
     pub fn is_checked_here(&self, row: &Row) -> bool {
         let view = self.view.load();
         view.fleet().is_none() || view.owners(row.slot).next() == Some(&self.identity.name)
     }
 
-    /// Whether a maintenance window of the config is open over `row`.
+    /// Whether an active maintenance window covers `row`.
     #[must_use]
     pub fn is_maintained(&self, row: &Row, now: Wall) -> bool {
         let board = self.board.load();
@@ -461,8 +459,7 @@ impl NodeHandle {
         open.any(|window| window.covers(&subject, Kind::Outage, now, patterns))
     }
 
-    /// Whether `row`'s last conclusive check is older than it should be, or there was none in the
-    /// time in which there should have been one.
+    /// Whether the next conclusive check of `row` is overdue.
     #[must_use]
     pub fn is_stale(&self, row: &Row, now: Time) -> bool {
         let view = self.view.load();

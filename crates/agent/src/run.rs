@@ -1,8 +1,8 @@
-//! One node in the foreground: answers at once, opens everything in order, then waits for a signal.
+//! Runs a node in the foreground: startup, signal handling and shutdown.
 //!
-//! Threads: the driver, one probe worker per core, the disk, and this one, which listens to signals
-//! and serves the API. Whatever may take long at a start (a large config, a slow disk, a silent name
-//! server) happens on another thread than this: `run/boot.rs`, `run/join.rs`.
+//! The main thread handles signals and serves the API from the start. Anything that may be slow
+//! during startup (a large config, the disk, DNS) runs on other threads: see `run/boot.rs` and
+//! `run/join.rs`.
 
 mod boot;
 mod join;
@@ -37,32 +37,32 @@ use signals::Signals;
 
 pub use signals::EarlySignals;
 
-/// How long a node that hands over may take until it has ended by itself.
+/// How long shutdown waits for the handover.
 const LEAVE_WITHIN: Duration = Duration::from_secs(7);
 
-/// Where the store file lies unless somebody says otherwise, in the working directory.
+/// The default data directory, relative to the working directory.
 pub const DATA_DIR: &str = "roundsman-data";
 
-/// What the command line says; each overrides the config.
+/// Command-line options. Each overrides the config file.
 #[derive(Clone, Debug, Default)]
 pub struct RunOptions {
     /// The config file; without one the node checks itself.
     pub config: Option<PathBuf>,
-    /// Where the store file lies. Default [`DATA_DIR`].
+    /// The data directory. Defaults to [`DATA_DIR`].
     pub data_dir: Option<PathBuf>,
-    /// Where the API listens.
+    /// The API's listen address.
     pub listen: Option<SocketAddr>,
-    /// Where the cluster port listens.
+    /// The cluster port's listen address.
     pub cluster_listen: Option<SocketAddr>,
-    /// Where other nodes may be found; goes before the config.
+    /// Addresses of other nodes.
     pub join: Vec<Address>,
     /// The node's name.
     pub node: Option<String>,
-    /// The newest wire version to speak; the newest of this build unless said.
+    /// The highest wire version to use. Defaults to the highest that this build supports.
     pub wire: Option<u8>,
-    /// Signals that came before this.
+    /// Signals received before the node started.
     pub signals: EarlySignals,
-    /// Where log lines go; what it drops is counted in `/metrics`.
+    /// The log queue, whose dropped lines are counted in `/metrics`.
     pub log: Option<Log>,
 }
 
@@ -72,61 +72,57 @@ impl RunOptions {
     }
 }
 
-/// Why a node did not run, or ended before it was asked to.
+/// Why a node failed to start or exited unexpectedly.
 #[derive(Debug, Error)]
 pub enum RunError {
-    /// The config has mistakes; exit 2.
-    #[error("{} mistakes in the config", .0.len())]
+    /// The config is invalid (exit status 2).
+    #[error("the config has {} errors", .0.len())]
     Config(Vec<ConfigError>),
-    /// The node can't have its name or zone; exit 2.
-    #[error("{0}; another name is given with --node")]
+    /// The node's name or zone is invalid (exit status 2).
+    #[error("{0}; set another name with --node")]
     Name(String),
-    /// The cluster port would be open to strangers; exit 2.
+    /// The cluster port would be reachable without authentication (exit status 2).
     #[error(
-        "cluster.listen is {0}, but there is no cluster key: make one with `roundsman keygen` and name its file in cluster.key_file, or use a loopback address such as 127.0.0.1:7718"
+        "cluster.listen is {0}, but there is no cluster key: create one with `roundsman \
+             keygen` and set cluster.key_file, or use a loopback address such as \
+             127.0.0.1:7718"
     )]
     Open(SocketAddr),
-    /// Others are to be found, but could not find this node; exit 2.
+    /// Join addresses are set without a cluster address (exit status 2).
     #[error(
-        "there are nodes to join, but no cluster.listen (or --cluster-listen): name the address that they know this node by"
+        "joining a cluster requires cluster.listen (or --cluster-listen): set it to the \
+             address at which other nodes reach this node"
     )]
-    Unlistening,
-    /// Other nodes can't reach an address that stands for all.
+    MissingListen,
+    /// The cluster address is a wildcard address.
     #[error(
-        "cluster.listen is {0}, which other nodes can't call: name the address that they know this node by"
+        "cluster.listen is {0}, which other nodes cannot connect to: set it to the \
+             address at which they reach this node"
     )]
-    Unnamed(SocketAddr),
-    /// The cluster port can't be opened.
+    WildcardListen(SocketAddr),
+    /// The cluster port cannot be opened.
     #[error(transparent)]
     Cluster(#[from] transport::OpenError),
     /// Another live node has this node's name.
     #[error(
-        "the name '{name}' is taken: a live node at {at} has it, this one is at {mine}; give one of them another with --node"
+        "the name '{name}' is taken by a live node at {at} (this node is at {mine}); \
+             rename one of them with --node"
     )]
     NameTaken {
         /// The name.
         name: Arc<str>,
-        /// Where this node is.
+        /// This node's address.
         mine: SocketAddr,
-        /// Where the other is.
+        /// The other node's address.
         at: SocketAddr,
     },
-    /// The store file can't be used.
+    /// The store file cannot be used.
     #[error(transparent)]
     Disk(#[from] OpenError),
-    /// A port can't be bound.
-    #[error("can't listen on {address} for {what}: {source}; choose another with {way_out}")]
-    Listen {
-        /// For what.
-        what: &'static str,
-        /// Where.
-        address: SocketAddr,
-        /// How another is chosen.
-        way_out: &'static str,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// Anything that only a broken machine does.
+    /// The API port cannot be bound.
+    #[error("cannot listen on {0} for the API: {1}; choose another address with --listen")]
+    Listen(SocketAddr, #[source] std::io::Error),
+    /// An operating system failure or an internal error.
     #[error("{0}")]
     Machine(String),
 }
@@ -134,28 +130,27 @@ pub enum RunError {
 /// Runs a node until SIGTERM or SIGINT.
 ///
 /// # Errors
-/// When it can't start, or ended before it was asked to.
+/// If the node cannot start or exits unexpectedly.
 pub fn run(options: RunOptions) -> Result<(), RunError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| RunError::Machine(format!("can't start the runtime: {error}")))?;
+        .map_err(cannot_start("the runtime"))?;
     let end = runtime.block_on(serve(options));
-    // What is still open (a stream of events, a slow reader, a name that is looked up) does not hold
-    // up the exit.
+    // Open event streams, slow clients and DNS lookups must not delay the exit.
     runtime.shutdown_timeout(Duration::from_millis(100));
     end
 }
 
 async fn serve(options: RunOptions) -> Result<(), RunError> {
-    // First of all: a signal that comes while files are read must neither end the process nor wait.
+    // This comes first, so that a signal during the config read is neither fatal nor delayed.
     let mut signals = Signals::listen(&options.signals)?;
     let (queue, messages) = sync_channel(QUEUE_CAPACITY);
     let path = options.config.clone();
     let reading = tokio::task::spawn_blocking(move || config::begin(path.as_deref()));
     let (config, rest) = tokio::select! {
         read = reading => read
-            .map_err(|_| RunError::Machine("reading the config panicked; please report this".into()))?
+            .map_err(|_| RunError::Machine("internal error while reading the config; please report this".into()))?
             .map_err(RunError::Config)?,
         () = signals.wait_for_end(&queue) => return Ok(()),
     };
@@ -193,12 +188,15 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     };
     handle.supervisor.stops();
     if ended.is_none() && matches!(handle.liveness(), Liveness::Loading(..)) {
-        // Nothing was checked yet, and the store file can be left at any moment.
-        tracing::info!("stopped while loading");
+        // Nothing has been checked yet, and the store file is crash-safe.
+        tracing::info!(event = "node_stopped", "stopped while loading");
         return Ok(());
     }
     if ended.is_none() && is_clustered {
-        tracing::info!("handing over to the other nodes; a second signal ends at once");
+        tracing::info!(
+            event = "node_leaving",
+            "handing over targets to other nodes; send a second signal to exit immediately"
+        );
         ended = tokio::select! {
             () = signals.wait_for_end(&queue) => None,
             () = leave(&queue) => None,
@@ -208,59 +206,63 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     handle.stopping.send_replace(true);
     if ended.is_none() {
         let stopping = async {
-            insist(&queue, || Message::Stop).await;
+            send(&queue, || Message::Stop).await;
             driver.await
         };
         let stopped = tokio::time::timeout(Duration::from_millis(1_500), stopping).await;
         ended = stopped.ok();
     }
-    // Answers that are under way get a moment to end.
+    // Give responses in progress a moment to complete.
     let _ = tokio::time::timeout(Duration::from_millis(300), server).await;
-    tracing::info!("stopped");
+    tracing::info!(event = "node_stopped", "stopped");
     ended.unwrap_or(Ok(()))
 }
 
-/// Starts the driver's thread; the future is how it ended.
+fn cannot_start(what: &str) -> impl Fn(std::io::Error) -> RunError {
+    move |error| RunError::Machine(format!("cannot start {what}: {error}"))
+}
+
+/// Starts the driver thread and returns a future for its result.
 fn start(
     boot: Boot,
     messages: Receiver<Message>,
 ) -> Result<impl Future<Output = Result<(), RunError>>, RunError> {
-    let (lives, ended) = oneshot::channel::<()>();
+    let (running, ended) = oneshot::channel::<()>();
     let thread = std::thread::Builder::new().name("driver".into());
     let thread = thread
         .spawn(move || {
-            // Dropped at the end, however that comes.
-            let _lives = lives;
+            // Dropped when the thread ends, even by a panic.
+            let _lives = running;
             boot.run(&messages)
         })
-        .map_err(|error| RunError::Machine(format!("can't start the driver: {error}")))?;
+        .map_err(cannot_start("the driver thread"))?;
     Ok(async move {
         let _ = ended.await;
         let panicked = |_| {
-            let why = "the driver ended by itself; please report this";
+            let why = "internal error: the driver thread panicked; please report this";
             Err(RunError::Machine(why.into()))
         };
         thread.join().unwrap_or_else(panicked)
     })
 }
 
-/// Has the node hand everything over; returns when that has taken too long.
+/// Starts the handover and returns only when it has timed out.
 async fn leave(queue: &SyncSender<Message>) {
-    let asked = async {
-        insist(queue, || Message::Leave).await;
+    let handover = async {
+        send(queue, || Message::Leave).await;
         std::future::pending::<()>().await;
     };
-    let _ = tokio::time::timeout(LEAVE_WITHIN, asked).await;
+    let _ = tokio::time::timeout(LEAVE_WITHIN, handover).await;
 }
 
-/// Puts a message into the driver's queue, however full that is.
-async fn insist(queue: &SyncSender<Message>, message: fn() -> Message) {
+/// Queues a message for the driver, retrying while the queue is full.
+async fn send(queue: &SyncSender<Message>, message: fn() -> Message) {
     while let Err(TrySendError::Full(_)) = queue.try_send(message()) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// The config with what the command line says instead, if a node can work with that.
+/// Applies the command-line options to the config and validates the result.
 fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunError> {
     if let Some(listen) = options.listen {
         config.api.listen = listen;
@@ -275,15 +277,15 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
     }
     check(&config)?;
     if config.cluster.listen.is_none() && !config.cluster.join.is_empty() {
-        return Err(RunError::Unlistening);
+        return Err(RunError::MissingListen);
     }
     Ok(config)
 }
 
-/// Whether a node can run with what `config` says of its cluster, whatever the command line adds.
+/// Validates the cluster settings that do not depend on command-line options.
 ///
 /// # Errors
-/// When `run` would refuse it.
+/// If `run` would reject them.
 pub fn check(config: &Config) -> Result<(), RunError> {
     let cluster = &config.cluster;
     if let Some(open) = cluster
@@ -293,7 +295,7 @@ pub fn check(config: &Config) -> Result<(), RunError> {
         return Err(RunError::Open(open));
     }
     if let Some(unnamed) = cluster.listen.filter(|at| at.ip().is_unspecified()) {
-        return Err(RunError::Unnamed(unnamed));
+        return Err(RunError::WildcardListen(unnamed));
     }
     match cluster.listen {
         Some(_) => config::check_seat(&config.node).map_err(RunError::Name),
@@ -304,12 +306,7 @@ pub fn check(config: &Config) -> Result<(), RunError> {
 async fn listen(address: SocketAddr) -> Result<TcpListener, RunError> {
     TcpListener::bind(address)
         .await
-        .map_err(|source| RunError::Listen {
-            what: "the API",
-            address,
-            way_out: "--listen",
-            source,
-        })
+        .map_err(|source| RunError::Listen(address, source))
 }
 
 fn handle(

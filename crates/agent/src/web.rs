@@ -1,6 +1,4 @@
-//! API and page as one service: which path leads where, who is let in, and what every answer carries.
-//!
-//! Start reading at [`router`]. Does not know what is answered.
+//! The HTTP server: routing and middleware for the API and the web UI. Start reading at [`router`].
 
 pub mod api;
 mod auth;
@@ -15,19 +13,18 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::{self, HeaderValue};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 
 use crate::handle::NodeHandle;
 use api::{AppState, ErrorText, Problem};
 
 pub use server::serve;
 
-/// API and page over `front`, with up to 512 streams of events.
+/// Builds the router for the API and the UI, with a limit of 512 event streams.
 pub fn router(handle: Arc<NodeHandle>) -> Router {
     router_with(handle, 512)
 }
 
-/// API and page over `front`, with so many streams of events at a time.
 fn router_with(handle: Arc<NodeHandle>, streams: usize) -> Router {
     let app = Arc::new(AppState::new(handle, streams));
     let mut router = Router::new();
@@ -35,16 +32,16 @@ fn router_with(handle: Arc<NodeHandle>, streams: usize) -> Router {
         router = router.route(path, methods);
     }
     router
-        .fallback(nothing_here)
+        .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .layer(from_fn_with_state(Arc::clone(&app), loading::gate))
         .layer(from_fn_with_state(Arc::clone(&app), auth::admit))
-        .layer(from_fn(in_alertmanagers_words))
+        .layer(from_fn(alertmanager_errors))
         .layer(map_response(harden))
         .with_state(app)
 }
 
-/// Whether a person asks, with a browser.
+/// Whether the client is a browser.
 fn accepts_html(request: &Request) -> bool {
     request
         .headers()
@@ -53,37 +50,34 @@ fn accepts_html(request: &Request) -> bool {
         .is_some_and(|accept| accept.contains("text/html"))
 }
 
-async fn nothing_here(State(app): State<Arc<AppState>>, request: Request) -> Response {
+async fn not_found(State(app): State<Arc<AppState>>, request: Request) -> Response {
     if accepts_html(&request) {
-        return ui::not_found(&app, "There is no such page.");
+        return ui::not_found(&app, "This page does not exist.");
     }
-    Problem::not_found(format!(
-        "nothing is served at '{}'; /openapi.json lists what is",
-        request.uri().path()
-    ))
-    .into_answer()
+    let path = request.uri().path();
+    Problem::not_found(format!("no route matches '{path}'; see /openapi.json")).into_response()
 }
 
 async fn wrong_method(request: Request) -> Problem {
     Problem::new(
         axum::http::StatusCode::METHOD_NOT_ALLOWED,
         format!(
-            "{} is not done at '{}'; see the Allow header",
+            "method {} is not allowed for '{}'; see the Allow header",
             request.method(),
             request.uri().path()
         ),
     )
 }
 
-/// Alertmanager's clients read errors as texts in JSON, and nothing else; they say that they do.
-async fn in_alertmanagers_words(request: Request, next: Next) -> Response {
+/// Rewrites errors as JSON strings for Alertmanager clients, which accept only `application/json`.
+async fn alertmanager_errors(request: Request, next: Next) -> Response {
     let is_its_path = request.uri().path().starts_with("/api/v2/");
     let accepted = request.headers().get(header::ACCEPT);
     let is_its_client = accepted.is_some_and(|accepted| accepted == "application/json");
     let mut response = next.run(request).await;
-    let said = response.extensions_mut().remove::<ErrorText>();
-    if let Some(ErrorText(said)) = said.filter(|_| is_its_path && is_its_client) {
-        *response.body_mut() = Body::from(serde_json::Value::from(said).to_string());
+    let text = response.extensions_mut().remove::<ErrorText>();
+    if let Some(ErrorText(text)) = text.filter(|_| is_its_path && is_its_client) {
+        *response.body_mut() = Body::from(serde_json::Value::from(text).to_string());
         let kind = HeaderValue::from_static("application/json");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
         response.headers_mut().remove(header::CONTENT_LENGTH);
@@ -91,7 +85,7 @@ async fn in_alertmanagers_words(request: Request, next: Next) -> Response {
     response
 }
 
-/// What every answer carries: browsers must not guess types, and nothing is cached unsaid.
+/// Disables content sniffing, and caching unless the handler has allowed it.
 async fn harden(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(

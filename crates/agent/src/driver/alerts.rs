@@ -1,4 +1,4 @@
-//! Alerts between the node, which decides, and the courier, which sends.
+//! Passes the node's notifications to the dispatcher, and the alerting config to both.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::{Driver, Message};
 
-/// How often the maintenance windows that come next are looked up: far more are known ahead.
+/// How often upcoming maintenance windows are computed. Each plan reaches much further ahead.
 const LOOK_UP_EVERY: Duration = Duration::from_mins(10);
 
 impl Driver {
@@ -36,10 +36,10 @@ impl Driver {
             .alerting()
             .plan(self.handle.clock.wall(), is_new);
         plan.elsewhere.clone_from(&self.sections.elsewhere);
-        self.give(Input::Alerting(plan.into()));
+        self.feed(Input::Alerting(plan.into()));
     }
 
-    /// Windows come and go while the config stays.
+    /// Refreshes the plan, because recurring windows change while the config does not.
     pub(super) fn look_up_windows(&mut self) {
         let has_windows = !self.dispatcher.alerting().windows.is_empty();
         if has_windows && self.handle.clock.now() >= self.plan_at {
@@ -61,7 +61,7 @@ impl Driver {
 
     pub(super) fn alert(&self, alert: Box<Alert>) {
         let (id, queue) = (alert.id, self.queue.clone());
-        // A full queue holds up the thread of alerts, never a check.
+        // A full queue blocks only the delivery's thread, never a check.
         let done = move |answer| drop(queue.send(Message::Alerted(id, answer)));
         self.dispatcher.send(alert, done);
     }

@@ -1,4 +1,4 @@
-//! Sends the node's messages, and calls dead man's switches. Start reading at [`Dispatcher`].
+//! Delivers notifications and calls dead man's switches. Start reading at [`Dispatcher`].
 //!
 //! Each delivery has its own thread and timeout, so a slow sink, template or file delays no check
 //! and no other sink. Every message gets exactly one result.
@@ -24,7 +24,7 @@ const THREADS_MAX: usize = 2_048;
 const RETRY: Duration = Duration::from_secs(10);
 
 /// A message and the receiver of its result.
-struct Parcel {
+struct Delivery {
     message: Box<Message>,
     done: Done,
 }
@@ -34,20 +34,20 @@ type Done = Box<dyn FnOnce(Answer) + Send>;
 /// The thread that sends alerts.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
-    parcels: UnboundedSender<Parcel>,
-    ways: Arc<ArcSwap<Alerting>>,
+    deliveries: UnboundedSender<Delivery>,
+    config: Arc<ArcSwap<Alerting>>,
 }
 
 impl Dispatcher {
-    /// Starts the thread; it ends with the courier.
+    /// Starts the thread, which ends when the dispatcher is dropped.
     pub(crate) fn start(handle: &Arc<NodeHandle>) -> std::io::Result<Self> {
         // The node limits the messages in flight, which bounds this queue.
-        let (parcels, inbox) = unbounded_channel();
-        let ways = Arc::new(ArcSwap::from_pointee(Alerting::default()));
-        let office = Office {
+        let (deliveries, inbox) = unbounded_channel();
+        let config = Arc::new(ArcSwap::from_pointee(Alerting::default()));
+        let worker = Worker {
             handle: Arc::clone(handle),
-            ways: Arc::clone(&ways),
-            postman: Arc::new(HttpClient::new()),
+            config: Arc::clone(&config),
+            client: Arc::new(HttpClient::new()),
         };
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -55,41 +55,41 @@ impl Dispatcher {
             .max_blocking_threads(THREADS_MAX)
             .build()?;
         let thread = std::thread::Builder::new().name("alerts".into());
-        thread.spawn(move || runtime.block_on(Arc::new(office).work(inbox)))?;
-        Ok(Self { parcels, ways })
+        thread.spawn(move || runtime.block_on(Arc::new(worker).work(inbox)))?;
+        Ok(Self { deliveries, config })
     }
 
-    /// Takes another config.
+    /// Replaces the config.
     pub(crate) fn configure(&self, alerting: Alerting) {
-        self.ways.store(Arc::new(alerting));
+        self.config.store(Arc::new(alerting));
     }
 
     /// The config in effect.
     pub(crate) fn alerting(&self) -> Arc<Alerting> {
-        self.ways.load_full()
+        self.config.load_full()
     }
 
-    /// Sends a message; `done` hears of it in any case.
+    /// Sends a message. `done` is always called with the result.
     pub(crate) fn send(&self, message: Box<Message>, done: impl FnOnce(Answer) + Send + 'static) {
         let done = Box::new(done);
-        // The thread ends with this process alone.
-        let _ = self.parcels.send(Parcel { message, done });
+        // The thread outlives `self`, so this cannot fail.
+        let _ = self.deliveries.send(Delivery { message, done });
     }
 
-    /// Sends somebody's test to a sink; `None` when there is no such sink.
+    /// Sends a test notification. Replies `None` if the sink does not exist.
     pub(crate) fn test(&self, sink: &str, now: Wall, reply: oneshot::Sender<Option<Answer>>) {
-        let known = self.ways.load();
+        let known = self.config.load();
         let Some(way) = known.sinks.iter().find(|way| *way.sink.name == *sink) else {
             let _ = reply.send(None);
             return;
         };
         let test = test_message(sink, now);
         let over = way.channel.keeps_open().then(|| recovery_of(&test));
-        let parcels = self.parcels.clone();
+        let deliveries = self.deliveries.clone();
         let done = move |answer| {
             if let Some(over) = over.filter(|_| matches!(answer, Answer::Heard | Answer::Lost(_))) {
                 let (message, done) = (Box::new(over), Box::new(|_| ()));
-                let _ = parcels.send(Parcel { message, done });
+                let _ = deliveries.send(Delivery { message, done });
             }
             let _ = reply.send(Some(answer));
         };
@@ -97,10 +97,10 @@ impl Dispatcher {
     }
 }
 
-struct Office {
+struct Worker {
     handle: Arc<NodeHandle>,
-    ways: Arc<ArcSwap<Alerting>>,
-    postman: Arc<HttpClient>,
+    config: Arc<ArcSwap<Alerting>>,
+    client: Arc<HttpClient>,
 }
 
 /// Runs a delivery on its own thread. `done` gets a result even after a timeout or a panic.
@@ -138,41 +138,41 @@ impl Call {
     }
 }
 
-impl Office {
-    async fn work(self: Arc<Self>, mut inbox: UnboundedReceiver<Parcel>) {
+impl Worker {
+    async fn work(self: Arc<Self>, mut inbox: UnboundedReceiver<Delivery>) {
         let mut calls = BTreeMap::new();
         let mut second = tokio::time::interval(Duration::from_secs(1));
         second.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             tokio::select! {
-                parcel = inbox.recv() => match parcel {
-                    Some(Parcel { message, done }) => self.deliver(*message, done),
+                delivery = inbox.recv() => match delivery {
+                    Some(Delivery { message, done }) => self.deliver(*message, done),
                     None => return,
                 },
-                now = second.tick() => self.call_while_well(now, &mut calls),
+                now = second.tick() => self.call_switches(now, &mut calls),
             }
         }
     }
 
     fn deliver(self: &Arc<Self>, message: Message, done: Done) {
-        let ways = self.ways.load();
-        let way = ways
+        let config = self.config.load();
+        let way = config
             .sinks
             .iter()
             .find(|way| way.sink.name == message.sink)
             .cloned();
         let timeout = way.as_ref().map_or(Duration::MAX, |way| way.sink.deadline);
-        let (origin, postman) = (self.origin(), Arc::clone(&self.postman));
-        let (office, message) = (Arc::clone(self), Arc::new(message));
+        let (origin, client) = (self.origin(), Arc::clone(&self.client));
+        let (worker, message) = (Arc::clone(self), Arc::new(message));
         let sent = Arc::clone(&message);
         let delivery = async move {
             match way {
-                Some(way) => way.channel.deliver(&sent, &origin, &postman).await,
+                Some(way) => way.channel.deliver(&sent, &origin, &client).await,
                 None => Answer::Refused("the sink is no longer configured".into()),
             }
         };
         dispatch(delivery, timeout, move |answer| {
-            office.note(&message, &answer);
+            worker.record(&message, &answer);
             done(answer);
         });
     }
@@ -185,7 +185,7 @@ impl Office {
         }
     }
 
-    fn note(&self, message: &Message, answer: &Answer) {
+    fn record(&self, message: &Message, answer: &Answer) {
         let sink = &*message.sink;
         let count = message.items.len();
         let (result, why) = match answer {
@@ -198,8 +198,11 @@ impl Office {
         };
         self.handle.meters.alerted(sink, result);
         match why {
-            None => tracing::info!(sink, count, act = ?message.act, "alert delivered"),
+            None => {
+                tracing::info!(event = "notification_delivered", sink, count, act = ?message.act, "alert delivered")
+            }
             Some(why) if matches!(answer, Answer::Rejected(_)) => tracing::error!(
+                event = "notification_rejected",
                 sink,
                 count,
                 result,
@@ -207,6 +210,7 @@ impl Office {
                 "alert rejected by the sink"
             ),
             Some(why) => tracing::warn!(
+                event = "notification_failed",
                 sink,
                 count,
                 result,
@@ -216,25 +220,26 @@ impl Office {
         }
     }
 
-    /// Dead man's switches: called by one node, while it sees the cluster and no sink fails.
-    fn call_while_well(self: &Arc<Self>, now: Instant, calls: &mut BTreeMap<Arc<str>, Call>) {
-        let ways = self.ways.load();
+    /// Calls the dead man's switches that are assigned to this node, while it is ready and no sink
+    /// is failing.
+    fn call_switches(self: &Arc<Self>, now: Instant, calls: &mut BTreeMap<Arc<str>, Call>) {
+        let config = self.config.load();
         let board = self.handle.board.load();
-        let is_well =
+        let is_healthy =
             board.sinks.iter().all(|sink| sink.failure.is_none()) && self.handle.is_ready();
-        calls.retain(|name, _| ways.sinks.iter().any(|way| way.sink.name == *name));
-        for way in &ways.sinks {
+        calls.retain(|name, _| config.sinks.iter().any(|way| way.sink.name == *name));
+        for way in &config.sinks {
             let Some(every) = way.every else {
                 continue;
             };
-            let standing = board.sinks.iter().find(|s| s.name == way.sink.name);
-            let is_mine = standing.is_some_and(|standing| {
-                let sender = standing.sender.as_deref();
+            let status = board.sinks.iter().find(|s| s.name == way.sink.name);
+            let is_mine = status.is_some_and(|status| {
+                let sender = status.sender.as_deref();
                 self.handle.view.load().fleet().is_none()
                     || sender == Some(&*self.handle.identity.name)
             });
             let last = calls.get_mut(&way.sink.name);
-            if is_mine && is_well && last.is_none_or(|last| last.is_due(now, every)) {
+            if is_mine && is_healthy && last.is_none_or(|last| last.is_due(now, every)) {
                 let (reply, result) = oneshot::channel();
                 calls.insert(
                     Arc::clone(&way.sink.name),

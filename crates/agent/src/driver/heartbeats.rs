@@ -12,7 +12,7 @@ impl Driver {
         for (target, waiting) in self.handle.heartbeats.take() {
             for (heartbeat, reply) in waiting {
                 let request = self.wait_for(Reply::Other(reply));
-                self.give(Input::Heartbeat(
+                self.feed(Input::Heartbeat(
                     request,
                     target.clone(),
                     Box::new(heartbeat),
@@ -25,14 +25,14 @@ impl Driver {
     pub(super) fn report_refusals(&mut self) {
         let refused = self.handle.meters.api_refused.get();
         if std::mem::replace(&mut self.api_refused, refused) != refused {
-            self.give(Input::RequestsRefused);
+            self.feed(Input::RequestsRefused);
         }
     }
 
     /// Completes the check of a `push` target in this turn, without a worker.
-    pub(super) fn job_checked(&mut self, check: Check, outcome: Outcome) {
+    pub(super) fn complete_push_check(&mut self, check: Check, outcome: Outcome) {
         let now = self.handle.clock.now();
-        self.unable.push(Finished {
+        self.completed_locally.push(Finished {
             check,
             started: now,
             finished: now,

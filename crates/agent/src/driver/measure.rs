@@ -1,6 +1,4 @@
-//! What the driver measures of itself and its node, each second.
-//!
-//! Does not know who reads it.
+//! Updates the metrics that describe the driver and its node.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -14,7 +12,7 @@ impl Driver {
     pub(super) fn measure(&mut self) {
         self.count_dropped();
         let tally = self.node.tally();
-        self.shortage.look(self.handle.clock.now(), &tally);
+        self.shortage.observe(self.handle.clock.now(), &tally);
         let meters = &self.handle.meters;
         meters.skipped.set(tally.skipped);
         meters.queue_in_flight.set(u64::from(tally.in_flight));
@@ -36,7 +34,7 @@ impl Driver {
             .set(u64::from(disk.is_failing.load(Relaxed)));
     }
 
-    /// What the node could not read is counted with what the transport dropped.
+    /// Adds the packets that the node could not decode to those that the transport dropped.
     pub(super) fn count_dropped(&mut self) {
         let dropped = self.node.dropped();
         let before = std::mem::replace(&mut self.dropped, dropped);
@@ -64,8 +62,9 @@ impl Driver {
         for ((reason, meter), count) in reasons.zip(counts) {
             if meter.get() == 0 && count > 0 {
                 tracing::warn!(
+                    event = "peer_message_ignored",
                     reason,
-                    "something that a member said was not taken; counted, and not said again"
+                    "ignored a message from another node; further ones are only counted in the metrics"
                 );
             }
             meter.set(count);

@@ -1,8 +1,7 @@
-//! What workers need of a target, compiled when it is defined.
+//! Compiles each target for the probe workers when it is defined.
 //!
-//! Most is done at once. What reads files is done on a thread of its own, because a file may take long
-//! or never answer: a check that comes meanwhile is held until it is ready. Does not know how a
-//! definition is compiled.
+//! Targets that read files are compiled on a separate thread, because a read may be slow or hang.
+//! Their checks are held until the result arrives.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -14,18 +13,18 @@ use probes::{Finished, Job, Prepared, Shared};
 
 use super::{Driver, Message};
 
-/// A compiled target, or why this node can't probe it.
-pub(crate) type Outfit = Result<Arc<Prepared>, Arc<str>>;
+/// A compiled target, or the reason why this node cannot probe it.
+pub(crate) type Compiled = Result<Arc<Prepared>, Arc<str>>;
 
 /// A target that is checked here.
 pub(super) struct Defined {
     pub(super) definition: Arc<Definition>,
     source: Source,
-    /// None until its files are read.
-    outfit: Option<Outfit>,
+    /// `None` until its files are read.
+    compiled: Option<Compiled>,
     /// Its files are being read.
     is_reading: bool,
-    /// Checks that came before that.
+    /// Checks that became due before the files were read.
     held: Vec<Check>,
 }
 
@@ -35,9 +34,10 @@ pub(super) struct Preparer(Option<Sender<(Slot, Arc<Definition>)>>);
 
 impl Driver {
     pub(super) fn define(&mut self, slot: Slot, definition: Arc<Definition>, source: Source) {
-        // How it is checked stands in the config file, and whoever writes to the API can't say so.
-        let is_found = crate::handle::found_by(&definition).is_some();
-        let source = if is_found { Source::File } else { source };
+        // A discovered target's probe comes from the config file, so it is trusted like one. API
+        // clients cannot set this label.
+        let is_discovered = crate::handle::found_by(&definition).is_some();
+        let source = if is_discovered { Source::File } else { source };
         let known = self.defined.remove(&slot);
         let is_same =
             |old: &Definition| old.name == definition.name && old.probe == definition.probe;
@@ -51,26 +51,30 @@ impl Driver {
         let mut defined = Defined {
             definition,
             source,
-            outfit: None,
+            compiled: None,
             is_reading: false,
             held: Vec::new(),
         };
         self.prepare(slot, &mut defined);
         self.defined.insert(slot, defined);
-        // The node takes a check of what was defined before for what it is.
+        // The node recognizes results that belong to the previous definition.
         for check in known.into_iter().flat_map(|known| known.held) {
             self.probe(check);
         }
         self.handle.liveness.count();
     }
 
-    /// Takes a target out; checks of it that were held end undone.
+    /// Removes a target. Its held checks end as inconclusive.
     pub(super) fn undefine(&mut self, slot: Slot) {
         let Some(known) = self.defined.remove(&slot) else {
             return;
         };
         for check in known.held {
-            self.give_back(check, known.definition.timeout, &"it was taken away".into());
+            self.abandon(
+                check,
+                known.definition.timeout,
+                &"the target was removed".into(),
+            );
         }
     }
 
@@ -80,7 +84,7 @@ impl Driver {
             .get_mut(&check.slot)
             .expect("the node defines a slot before it checks it");
         let timeout = defined.definition.timeout;
-        match &defined.outfit {
+        match &defined.compiled {
             None => defined.held.push(check),
             Some(Ok(prepared)) => {
                 let prepared = Arc::clone(prepared);
@@ -92,18 +96,18 @@ impl Driver {
             }
             Some(Err(why)) => {
                 let why = Arc::clone(why);
-                self.give_back(check, timeout, &why);
+                self.abandon(check, timeout, &why);
                 self.try_again(check.slot);
             }
         }
     }
 
-    /// A check that can't be made ends at once.
-    fn give_back(&mut self, check: Check, timeout: Duration, why: &Arc<str>) {
+    /// Completes a check that cannot run as inconclusive.
+    fn abandon(&mut self, check: Check, timeout: Duration, why: &Arc<str>) {
         let now = self.handle.clock.now();
         let mut outcome = Outcome::new(Finding::Inconclusive(Doubt::Unable));
         outcome.detail = Some(Arc::clone(why));
-        self.unable.push(Finished {
+        self.completed_locally.push(Finished {
             check,
             started: now,
             finished: now,
@@ -114,28 +118,28 @@ impl Driver {
         });
     }
 
-    /// What workers need of a target made through the API.
-    pub(super) fn outfit(&self, definition: &Definition) -> Outfit {
-        outfit(
+    /// Compiles a target that was created through the API.
+    pub(super) fn compile(&self, definition: &Definition) -> Compiled {
+        compile(
             definition,
             Trust::Api(Arc::clone(&self.guard)),
             &self.shared,
         )
     }
 
-    /// Prepares a target. If that takes files, what it had counts until they are read.
+    /// Compiles a target. If that needs files, the previous result is used until they are read.
     fn prepare(&mut self, slot: Slot, defined: &mut Defined) {
         if defined.reads_files() && self.prepare_later(slot, &defined.definition) {
             defined.is_reading = true;
             return;
         }
         defined.take(match defined.source {
-            Source::Api => self.outfit(&defined.definition),
-            Source::File => outfit(&defined.definition, Trust::File, &self.shared),
+            Source::Api => self.compile(&defined.definition),
+            Source::File => compile(&defined.definition, Trust::File, &self.shared),
         });
     }
 
-    /// A file that was missing may be there by now.
+    /// Compiles the target again, because a missing file may exist by now.
     fn try_again(&mut self, slot: Slot) {
         let Some(mut defined) = self.defined.remove(&slot) else {
             return;
@@ -146,7 +150,7 @@ impl Driver {
         self.defined.insert(slot, defined);
     }
 
-    /// Hands a target to the thread that reads files, if the machine gives one.
+    /// Passes a target to the thread that reads files. Returns `false` if the thread cannot start.
     fn prepare_later(&mut self, slot: Slot, definition: &Arc<Definition>) -> bool {
         let mut job = (slot, Arc::clone(definition));
         if let Some(preparer) = &self.preparer.0 {
@@ -159,9 +163,9 @@ impl Driver {
         let (shared, queue) = (Arc::clone(&self.shared), self.queue.clone());
         let work = move || {
             for (slot, definition) in jobs {
-                let outfit = outfit(&definition, Trust::File, &shared);
+                let compiled = compile(&definition, Trust::File, &shared);
                 if queue
-                    .send(Message::Prepared(slot, definition, outfit))
+                    .send(Message::Prepared(slot, definition, compiled))
                     .is_err()
                 {
                     return;
@@ -172,14 +176,19 @@ impl Driver {
         if thread.spawn(work).is_err() {
             return false;
         }
-        preparer.send(job).expect("its thread has just begun");
+        preparer.send(job).expect("the thread has just started");
         self.preparer.0 = Some(preparer);
         true
     }
 
     /// The files of a target were read.
-    pub(super) fn prepared(&mut self, slot: Slot, definition: &Arc<Definition>, outfit: Outfit) {
-        // It may have been taken away or defined anew meanwhile.
+    pub(super) fn prepared(
+        &mut self,
+        slot: Slot,
+        definition: &Arc<Definition>,
+        compiled: Compiled,
+    ) {
+        // The target may have been removed or redefined in the meantime.
         let Some(defined) = self
             .defined
             .get_mut(&slot)
@@ -187,14 +196,14 @@ impl Driver {
         else {
             return;
         };
-        defined.take(outfit);
+        defined.take(compiled);
         for check in std::mem::take(&mut defined.held) {
             self.probe(check);
         }
     }
 
-    /// Prepares anew what depends on files, the environment or `api.allow_targets`: a secret may
-    /// have been rotated, a range opened or closed.
+    /// Recompiles the targets that depend on files, the environment or `api.allow_targets`, any of
+    /// which may have changed.
     pub(super) fn refresh_outside(&mut self) {
         let mut defined = std::mem::take(&mut self.defined);
         for (&slot, one) in &mut defined {
@@ -207,24 +216,27 @@ impl Driver {
 }
 
 impl Defined {
-    /// A target made through the API may not read any.
+    /// Targets created through the API are not allowed to read files.
     fn reads_files(&self) -> bool {
         self.source == Source::File && probes::Probe::of(&self.definition).reads_files()
     }
 
-    fn take(&mut self, outfit: Outfit) {
+    fn take(&mut self, compiled: Compiled) {
         self.is_reading = false;
-        let known = self.outfit.as_ref().and_then(|known| known.as_ref().err());
-        if let Err(error) = &outfit
+        let known = self
+            .compiled
+            .as_ref()
+            .and_then(|known| known.as_ref().err());
+        if let Err(error) = &compiled
             && Some(error) != known
         {
-            tracing::warn!(name = &*self.definition.name, %error, "can't probe");
+            tracing::warn!(event = "probe_unusable", name = &*self.definition.name, %error, "cannot probe the target");
         }
-        self.outfit = Some(outfit);
+        self.compiled = Some(compiled);
     }
 }
 
-fn outfit(definition: &Definition, trust: Trust, shared: &Shared) -> Outfit {
+fn compile(definition: &Definition, trust: Trust, shared: &Shared) -> Compiled {
     let prepared = probes::prepare(definition, trust, shared);
     prepared
         .map(Arc::new)

@@ -1,8 +1,7 @@
-//! A new content of the config file, taken in while checks go on.
+//! Reloads the config file while checks continue.
 //!
-//! It is read on a thread of its own, [`Message::Reloaded`] brings it, the node takes it in, and
-//! whoever asked for it hears what changed. A file that is wrong or empty takes nothing away. Does
-//! not know what a config means.
+//! A separate thread reads the file and returns it in [`Message::Reloaded`]. An invalid or empty
+//! file changes nothing.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,24 +14,18 @@ use transport::{Address, Keyring};
 use super::{Driver, LocalFile, Message, guard};
 use crate::handle::Settings;
 
-/// Settings of the cluster that hold until the process ends; `None` where the command line says
-/// it, whatever the file does.
+/// Settings that change only with a restart. `None` means that a flag overrides the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RestartSettings {
-    /// Where the cluster port listens, if it does.
     pub(crate) listen: Option<Option<SocketAddr>>,
-    /// Where others may be.
     pub(crate) join: Option<Vec<Address>>,
-    /// The label.
     pub(crate) label: Box<str>,
-    /// The node's name.
     pub(crate) name: Option<Arc<str>>,
-    /// Where the API listens.
     pub(crate) api: Option<SocketAddr>,
 }
 
 impl RestartSettings {
-    /// The keys of the file that now say something else.
+    /// The `cluster` keys whose values in `file` differ from those in effect.
     fn changed(&self, file: &config::Cluster) -> Vec<&'static str> {
         let listen = self.listen.is_some_and(|listen| listen != file.listen);
         let join = self.join.as_ref().is_some_and(|join| *join != file.join);
@@ -49,7 +42,7 @@ impl RestartSettings {
 }
 
 impl Driver {
-    /// Reads the config file on a thread of its own: a large one takes long, checks do not wait.
+    /// Reads the config file on a separate thread, so that a large file delays no check.
     pub(super) fn reload(&mut self, cause: Cause) {
         if cause != Cause::Wanted {
             self.handle.supervisor.reloads();
@@ -76,19 +69,19 @@ impl Driver {
         let shared = Arc::clone(&self.shared);
         let reader = std::thread::Builder::new().name("reload".into());
         let read = move || {
-            // Whatever happens in here, the driver must hear that the reading is over.
-            // One that is empty on purpose may stay so.
+            // The driver must get a result even after a panic. An intentionally empty config may
+            // stay empty.
             let read = || match path.is_dir() {
                 true => config::load_unless_emptied(&path),
                 false => config::load(&path),
             };
             let loaded = std::panic::catch_unwind(read);
             shared.renew();
-            let loaded = loaded.unwrap_or_else(|_| Err(vec![blame(&path, READER_PANICKED)]));
+            let loaded = loaded.unwrap_or_else(|_| Err(vec![file_error(&path, READER_PANICKED)]));
             drop(queue.send(Message::Reloaded(loaded.map(Box::new))));
         };
         if let Err(error) = reader.spawn(read) {
-            tracing::error!(%error, "can't start a thread to reload the config");
+            tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
             self.is_reloading = false;
             self.handle.supervisor.has_reloaded();
         }
@@ -104,14 +97,15 @@ impl Driver {
         if cause == Cause::Wanted {
             self.is_reloading = false;
             if let Ok(mut config) = outcome {
-                // Nobody has asked for changes to take effect: only what has been read before.
-                self.give(Input::Load(config.take_file(cause)));
+                // No reload was requested, so the node applies only content that it has read
+                // before.
+                self.feed(Input::Load(config.take_file(cause)));
             }
             return;
         }
         match self.unless_emptied(outcome) {
             Ok(mut config) => {
-                self.name_what_needs_a_restart(&config);
+                self.warn_about_restart_settings(&config);
                 let file = config.take_file(cause);
                 let settings = Settings::of(&config);
                 let runs_programs = settings.runs_programs;
@@ -123,28 +117,29 @@ impl Driver {
                     self.shared.allow_programs(runs_programs);
                 }
                 self.refresh_outside();
-                self.give(Input::Load(file));
+                self.feed(Input::Load(file));
                 self.apply_sections();
             }
-            Err(faults) => {
+            Err(errors) => {
                 self.is_reloading = false;
                 self.handle.meters.reload_ok.set(0);
                 self.handle.supervisor.has_reloaded();
-                for fault in &faults {
-                    tracing::error!("{fault}");
+                for error in &errors {
+                    tracing::error!(event = "config_error", "{error}");
                 }
                 tracing::error!(
-                    faults = faults.len(),
-                    "the config was not reloaded; the old one stays in force"
+                    event = "config_reload_failed",
+                    faults = errors.len(),
+                    "the config was not reloaded; the previous config stays in effect"
                 );
                 for reply in self.reloading.drain(..) {
-                    let _ = reply.send(Err(faults.clone()));
+                    let _ = reply.send(Err(errors.clone()));
                 }
             }
         }
     }
 
-    /// A file that says nothing at all takes nothing away: it is being written, or was lost.
+    /// Rejects a blank file, which is probably being written or was lost.
     fn unless_emptied(
         &self,
         outcome: Result<Box<Config>, Vec<ConfigError>>,
@@ -153,49 +148,57 @@ impl Driver {
         let has_some = rows.any(|row| row.source == Source::File);
         match (&self.config_path, outcome) {
             (Some(path), Ok(config)) if config.is_blank && has_some => {
-                Err(vec![blame(path, config::EMPTIED)])
+                Err(vec![file_error(path, config::EMPTIED)])
             }
             (_, outcome) => outcome,
         }
     }
 
-    /// Says which changes of the file this process can't take in.
-    fn name_what_needs_a_restart(&self, config: &Config) {
-        let identity = &self.handle.identity;
-        let node = &config.node;
-        if self.config_path.is_some()
-            && (node.zone != identity.zone || node.weight != identity.weight)
-        {
-            tracing::warn!("node.zone and node.weight take effect after a restart");
+    /// Logs the changed settings that need a restart.
+    fn warn_about_restart_settings(&self, config: &Config) {
+        if self.config_path.is_none() {
+            return;
         }
-        let name = self.fixed.name.as_ref();
-        if self.config_path.is_some() && name.is_some_and(|name| *name != node.name) {
+        let (identity, node) = (&self.handle.identity, &config.node);
+        if node.zone != identity.zone || node.weight != identity.weight {
             tracing::warn!(
+                event = "restart_required",
+                "node.zone and node.weight take effect after a restart"
+            );
+        }
+        if self
+            .fixed
+            .name
+            .as_ref()
+            .is_some_and(|name| *name != node.name)
+        {
+            tracing::warn!(
+                event = "restart_required",
                 now = &*identity.name,
                 file = &*node.name,
                 "node.name takes effect after a restart"
             );
         }
-        let api = self.fixed.api;
-        if self.config_path.is_some() && api.is_some_and(|api| api != config.api.listen) {
-            tracing::warn!(now = %identity.address, file = %config.api.listen, "api.listen takes effect after a restart");
+        if self.fixed.api.is_some_and(|api| api != config.api.listen) {
+            tracing::warn!(event = "restart_required", now = %identity.address, file = %config.api.listen, "api.listen takes effect after a restart");
         }
-        let changed = self.fixed.changed(&config.cluster);
-        if self.config_path.is_some() && !changed.is_empty() {
+        let keys = self.fixed.changed(&config.cluster).join(", ");
+        if !keys.is_empty() {
             tracing::warn!(
-                keys = changed.join(", "),
-                "these take effect after a restart"
+                event = "restart_required",
+                keys,
+                "these settings take effect after a restart"
             );
         }
     }
 
-    /// Takes the cluster's keys as the file names them now.
+    /// Applies the cluster keys of the reloaded file.
     fn rekey(&self, keyring: Keyring) {
         let Some(transport) = self.cluster.as_ref().filter(|_| self.config_path.is_some()) else {
             return;
         };
         if let Err(error) = transport.rekey(keyring) {
-            tracing::warn!(%error, "the cluster's keys stay as they were");
+            tracing::warn!(event = "cluster_rekey_failed", %error, "cannot apply the new cluster keys; the previous keys stay in use");
         }
     }
 
@@ -214,10 +217,11 @@ impl Driver {
             ("removed", &diff.removed),
         ] {
             for name in names.iter().take(100) {
-                tracing::debug!(%name, "{what}");
+                tracing::debug!(event = "config_target_changed", %name, "target {what}");
             }
         }
         tracing::info!(
+            event = "config_loaded",
             added = diff.added.len(),
             changed = diff.changed.len(),
             removed = diff.removed.len(),
@@ -230,10 +234,10 @@ impl Driver {
     }
 }
 
-const READER_PANICKED: &str = "reading it panicked; please report this";
+const READER_PANICKED: &str = "internal error while reading the config; please report this";
 
-/// A fault of the whole file.
-fn blame(path: &std::path::Path, message: &str) -> ConfigError {
+/// An error that concerns the whole file.
+fn file_error(path: &std::path::Path, message: &str) -> ConfigError {
     ConfigError {
         file: path.display().to_string().into(),
         line: 1,
@@ -247,7 +251,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_the_cluster_that_changed_are_named_unless_the_command_line_says_them() {
+    fn changed_cluster_keys_are_listed_unless_a_flag_overrides_them() {
         let address = |text: &str| text.parse::<SocketAddr>().unwrap();
         let file = config::Cluster {
             listen: Some(address("127.0.0.1:7718")),

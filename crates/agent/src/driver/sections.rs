@@ -1,7 +1,7 @@
 //! Applies the cluster's `alerts`, `maintenance` and `discover` with this node's secrets.
 //!
 //! Items of this node's file were resolved when it was read. Those of other nodes are resolved on a
-//! separate thread, because they may name files. Does not know which revision is in effect.
+//! separate thread, because they may refer to files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -94,6 +94,7 @@ impl Sections {
         if before != after {
             let changes = Changes::between(before, after, after);
             tracing::info!(
+                event = "config_section_applied",
                 section = &*name,
                 added = changes.added.join(", "),
                 changed = changes.changed.join(", "),
@@ -176,7 +177,7 @@ impl Sections {
         match thread.spawn(|| foreign.into_iter().map(resolve).collect()) {
             Ok(thread) => self.resolver = Some(thread),
             Err(error) => {
-                tracing::error!(%error, "cannot start a thread to apply the cluster's config")
+                tracing::error!(event = "config_section_failed", %error, "cannot start a thread to apply the cluster's config")
             }
         }
     }
@@ -253,7 +254,7 @@ impl Driver {
             applied.lists.store(Arc::new(assignment.lists));
         }
         self.take_alerting(assignment.alerting, assignment.elsewhere);
-        self.give(Input::Unusable(assignment.unusable));
+        self.feed(Input::Unusable(assignment.unusable));
     }
 }
 
@@ -264,6 +265,7 @@ fn log_availability(section: &str, name: &str, before: Option<Availability>, now
             .is_none_or(|before| !before.nodes.is_empty())
     {
         tracing::error!(
+            event = "config_item_unusable",
             section,
             name,
             error = now.error,
@@ -273,12 +275,18 @@ fn log_availability(section: &str, name: &str, before: Option<Availability>, now
     if before.and_then(|before| before.error) != now.error {
         match &now.error {
             Some(error) => tracing::warn!(
+                event = "config_item_skipped",
                 section,
                 name,
                 error,
                 "this node cannot use a config item and leaves it to other nodes"
             ),
-            None => tracing::info!(section, name, "this node can use the config item again"),
+            None => tracing::info!(
+                event = "config_item_usable",
+                section,
+                name,
+                "this node can use the config item again"
+            ),
         }
     }
 }

@@ -1,63 +1,56 @@
-//! When checks are skipped because no more may run at once: said with the limit that is behind it.
-//!
-//! Does not know which checks, or how many may run: it is told.
+//! Logs a warning when checks are skipped because of the file descriptor limit.
 
 use base::{Duration, Time};
 use health::Tally;
 
-/// How long nothing more is said.
-const SILENCE: Duration = Duration::from_secs(3_600);
+/// The minimum time between two warnings.
+const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// What the process may have open, and what follows from it.
+/// The file descriptor limit and the number of concurrent checks that it allows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Capacity {
-    /// File descriptors of the process at most.
     pub(crate) descriptors: usize,
-    /// Checks at once at most.
     pub(crate) in_flight: u32,
 }
 
-/// Notices when room is what is lacking.
+/// Detects checks that were skipped for lack of capacity.
 #[derive(Debug)]
 pub(super) struct Shortage {
-    room: Capacity,
+    capacity: Capacity,
     skipped: u64,
     silent_until: Time,
 }
 
 impl Shortage {
-    pub(super) const fn new(room: Capacity) -> Self {
+    pub(super) const fn new(capacity: Capacity) -> Self {
         Self {
-            room,
+            capacity,
             skipped: 0,
             silent_until: Time::ZERO,
         }
     }
 
-    /// Looks at the counts of now, and says so when checks were skipped while no room was left.
-    pub(super) fn look(&mut self, now: Time, tally: &Tally) {
-        if self.is_news(now, tally) {
-            let Capacity {
-                descriptors,
-                in_flight,
-            } = self.room;
+    /// Warns if checks were skipped since the last call while the node was at capacity.
+    pub(super) fn observe(&mut self, now: Time, tally: &Tally) {
+        if self.should_warn(now, tally) {
             tracing::warn!(
-                descriptors,
-                in_flight,
+                event = "checks_skipped",
+                descriptors = self.capacity.descriptors,
+                in_flight = self.capacity.in_flight,
                 skipped = tally.skipped,
-                "checks are skipped: no more than these may run at once under the limit on file descriptors; raise it (ulimit -n), shorten timeouts, or add a node. Not said again for an hour"
+                "checks are skipped because the file descriptor limit allows no more concurrent checks; raise the limit (ulimit -n), shorten timeouts or add a node (logged at most once an hour)"
             );
         }
     }
 
-    fn is_news(&mut self, now: Time, tally: &Tally) -> bool {
+    fn should_warn(&mut self, now: Time, tally: &Tally) -> bool {
         let before = std::mem::replace(&mut self.skipped, tally.skipped);
-        let is_full = tally.in_flight >= self.room.in_flight && tally.waiting > 0;
+        let is_full = tally.in_flight >= self.capacity.in_flight && tally.waiting > 0;
         let is_short = tally.skipped > before && is_full;
         if !is_short || now < self.silent_until {
             return false;
         }
-        self.silent_until = now + SILENCE;
+        self.silent_until = now + LOG_INTERVAL;
         true
     }
 }
@@ -76,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn skipping_for_want_of_room_is_said_once_an_hour_and_other_skipping_never() {
+    fn only_skips_at_capacity_are_logged_and_at_most_once_an_hour() {
         let mut shortage = Shortage::new(Capacity {
             descriptors: 64,
             in_flight: 4,
@@ -84,14 +77,18 @@ mod tests {
         let second = |n: u64| Time(n * 1_000_000);
         let steps = [
             (1, tally(4, 9, 0), false, "nothing is skipped"),
-            (2, tally(2, 0, 5), false, "skipped, and there is room"),
-            (3, tally(4, 9, 6), true, "skipped, and no room"),
-            (4, tally(4, 9, 7), false, "said already"),
+            (2, tally(2, 0, 5), false, "skipped below capacity"),
+            (3, tally(4, 9, 6), true, "skipped at capacity"),
+            (4, tally(4, 9, 7), false, "already logged"),
             (3_700, tally(4, 9, 7), false, "nothing more is skipped"),
             (3_701, tally(4, 9, 8), true, "an hour later"),
         ];
-        for (at, tally, is_news, what) in steps {
-            assert_eq!(shortage.is_news(second(at), &tally), is_news, "{what}");
+        for (at, tally, should_warn, what) in steps {
+            assert_eq!(
+                shortage.should_warn(second(at), &tally),
+                should_warn,
+                "{what}"
+            );
         }
     }
 }

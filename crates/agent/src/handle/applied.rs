@@ -38,7 +38,7 @@ pub(crate) struct Lists {
     pub(crate) all: Option<Vec<Arc<str>>>,
 }
 
-/// The list by which a target was found.
+/// The name of the discovery source that found a target.
 pub(crate) fn found_by(definition: &Definition) -> Option<&str> {
     let mut labels = definition.labels.iter();
     labels.find_map(|(key, value)| (**key == *FOUND_BY).then_some(&**value))

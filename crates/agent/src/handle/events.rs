@@ -1,8 +1,7 @@
-//! The last changes of state, kept so that a reader who was away can resume.
+//! A bounded log of recent state changes, from which a reconnecting client can resume.
 //!
-//! A bounded log, not a bus: the driver appends, readers come back with the last id they saw.
-//! An id is `origin-seq` of the write that carried the change, so it outlives a restart.
-//! A reader whose place is no longer in the log is told that there is a gap.
+//! An event's id is the `origin-seq` of the write that carried the change, so it survives a
+//! restart. A client whose position is no longer in the log is notified of the gap.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,7 +11,7 @@ use health::Event;
 use tokio::sync::watch;
 
 /// How many changes are kept.
-pub const KEPT: usize = 8_192;
+pub const CAPACITY: usize = 8_192;
 
 /// The log.
 #[derive(Debug)]
@@ -29,16 +28,16 @@ struct Log {
     complete_after: u64,
 }
 
-/// What came after a reader's place.
+/// The events after a client's position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventBatch {
-    /// Some changes after the place are no longer known.
+    /// Some events after the position are no longer in the log.
     pub gap: bool,
-    /// Whose numbers these are.
+    /// The origin of the sequence numbers.
     pub origin: Origin,
     /// The changes, oldest first.
     pub events: Vec<Arc<Event>>,
-    /// The place of a reader who has read them.
+    /// The position after these events.
     pub newest: Version,
 }
 
@@ -52,8 +51,8 @@ impl Default for Events {
 }
 
 impl Events {
-    /// Starts the log of `origin` with what the disk still knows, oldest first; what lies at or
-    /// below `complete_after` may have holes.
+    /// Initializes the log with the stored events, oldest first. Events up to `complete_after` may
+    /// be incomplete.
     pub fn restore(&self, origin: Origin, complete_after: u64, events: Vec<Event>) {
         let mut log = self.lock();
         log.origin = origin;
@@ -72,22 +71,22 @@ impl Events {
         self.last.send_replace(seq);
     }
 
-    /// The place of a reader who has seen everything until now, be it nothing.
+    /// The position at the end of the log, which exists even if the log is empty.
     #[must_use]
     pub fn newest(&self) -> Version {
-        self.lock().place()
+        self.lock().position()
     }
 
-    /// What came after `place`; everything that is kept without one.
+    /// Returns the events after `position`, or all events without one.
     #[must_use]
-    pub fn after(&self, place: Option<Version>) -> EventBatch {
+    pub fn after(&self, position: Option<Version>) -> EventBatch {
         let log = self.lock();
-        let (from, gap) = match place {
+        let (from, gap) = match position {
             None => (0, false),
-            Some(place) if place.origin != log.origin => (0, true),
-            // Ahead of us: the store went back in time since, and what was seen then is no more.
-            Some(place) if place.seq > log.newest() => (0, true),
-            Some(place) => (place.seq, place.seq < log.complete_after),
+            Some(position) if position.origin != log.origin => (0, true),
+            // The store was rolled back, so the events that the client saw no longer exist.
+            Some(position) if position.seq > log.newest() => (0, true),
+            Some(position) => (position.seq, position.seq < log.complete_after),
         };
         let first = log.kept.partition_point(|e| e.transition.seq <= from);
         let events = log.kept.range(first..).cloned().collect();
@@ -95,7 +94,7 @@ impl Events {
             gap,
             origin: log.origin,
             events,
-            newest: log.place(),
+            newest: log.position(),
         }
     }
 
@@ -108,7 +107,7 @@ impl Events {
     fn lock(&self) -> MutexGuard<'_, Log> {
         self.log
             .lock()
-            .expect("nobody panics while holding the log")
+            .expect("no thread panics while holding the lock")
     }
 }
 
@@ -119,7 +118,7 @@ impl Log {
         last.max(self.complete_after)
     }
 
-    fn place(&self) -> Version {
+    fn position(&self) -> Version {
         Version {
             origin: self.origin,
             seq: self.newest(),
@@ -127,7 +126,7 @@ impl Log {
     }
 
     fn trim(&mut self) {
-        while self.kept.len() > KEPT {
+        while self.kept.len() > CAPACITY {
             if let Some(gone) = self.kept.pop_front() {
                 self.complete_after = self.complete_after.max(gone.transition.seq);
             }
@@ -177,8 +176,8 @@ mod tests {
         }
     }
 
-    fn seqs(later: &EventBatch) -> Vec<u64> {
-        later.events.iter().map(|e| e.transition.seq).collect()
+    fn seqs(batch: &EventBatch) -> Vec<u64> {
+        batch.events.iter().map(|e| e.transition.seq).collect()
     }
 
     #[test]
@@ -186,19 +185,19 @@ mod tests {
         let events = Events::default();
         events.restore(HERE, 0, Vec::new());
         (1..=5).for_each(|seq| events.push(event(seq)));
-        let later = events.after(Some(Version {
+        let batch = events.after(Some(Version {
             origin: HERE,
             seq: 3,
         }));
-        assert_eq!((later.gap, seqs(&later)), (false, vec![4, 5]));
+        assert_eq!((batch.gap, seqs(&batch)), (false, vec![4, 5]));
         assert_eq!(seqs(&events.after(None)), [1, 2, 3, 4, 5]);
     }
 
     #[test]
-    fn a_reader_who_was_away_too_long_is_told_of_the_gap() {
+    fn a_position_older_than_the_log_is_a_gap() {
         let events = Events::default();
         events.restore(HERE, 0, Vec::new());
-        (1..=KEPT as u64 + 10).for_each(|seq| events.push(event(seq)));
+        (1..=CAPACITY as u64 + 10).for_each(|seq| events.push(event(seq)));
         assert!(
             events
                 .after(Some(Version {
@@ -215,21 +214,21 @@ mod tests {
                 }))
                 .gap
         );
-        assert_eq!(events.after(None).events.len(), KEPT);
+        assert_eq!(events.after(None).events.len(), CAPACITY);
     }
 
-    /// Whoever waits for the first event has a place, too: after a restart it misses none.
+    /// A client that waits for its first event must not miss it across a restart.
     #[test]
-    fn a_reader_who_has_seen_nothing_resumes_there() {
+    fn a_reader_without_events_has_a_position() {
         let events = Events::default();
         events.restore(HERE, 8, vec![event(3)]);
-        let place = events.newest();
-        assert_eq!(place.seq, 8);
+        let position = events.newest();
+        assert_eq!(position.seq, 8);
         let again = Events::default();
         again.restore(HERE, 8, vec![event(3), event(9)]);
-        let later = again.after(Some(place));
-        assert_eq!((later.gap, seqs(&later)), (false, vec![9]));
-        assert_eq!(later.newest, again.newest());
+        let batch = again.after(Some(position));
+        assert_eq!((batch.gap, seqs(&batch)), (false, vec![9]));
+        assert_eq!(batch.newest, again.newest());
     }
 
     #[test]
@@ -266,11 +265,11 @@ mod tests {
     fn an_id_ahead_of_the_log_is_a_gap() {
         let events = Events::default();
         events.restore(HERE, 0, vec![event(3), event(5)]);
-        let later = events.after(Some(Version {
+        let batch = events.after(Some(Version {
             origin: HERE,
             seq: 6,
         }));
-        assert_eq!((later.gap, seqs(&later)), (true, vec![3, 5]));
+        assert_eq!((batch.gap, seqs(&batch)), (true, vec![3, 5]));
     }
 
     #[test]

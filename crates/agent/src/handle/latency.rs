@@ -171,7 +171,7 @@ pub(crate) fn receive(handle: &NodeHandle, from: &Arc<str>, bytes: &[u8]) -> boo
         _ => return false,
     };
     if let Err(error) = handled {
-        tracing::debug!(%from, %error, "dropped a malformed latency message");
+        tracing::debug!(event = "latency_message_malformed", %from, %error, "dropped a malformed latency message");
     }
     true
 }

@@ -1,7 +1,5 @@
-//! What may take long at a start, on the driver's own thread: the rest of a long config, the store
-//! file, and the node that takes both in.
-//!
-//! Does not know signals or HTTP.
+//! The slow part of startup, which runs on the driver thread: reading the rest of a large config,
+//! opening the store file and creating the node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,17 +14,17 @@ use probes::{Shared, Workers};
 use transport::Transport;
 
 use super::limits::Limits;
-use super::{RunError, RunOptions, join};
+use super::{RunError, RunOptions, cannot_start, join};
 use crate::driver::{
     Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts, RestartSettings,
 };
 use crate::handle::NodeHandle;
 use crate::storage::disk::{self, Disk};
 
-/// What a node is made of once its API answers.
+/// The inputs of startup, once the API is listening.
 pub(super) struct Boot {
     pub(super) config: Config,
-    /// What of the config is not read yet.
+    /// The part of the config that has not been read yet.
     pub(super) rest: Option<Rest>,
     pub(super) options: RunOptions,
     pub(super) limits: Limits,
@@ -50,11 +48,11 @@ impl Boot {
         let opened = disk::open(&data_dir)?;
         let transport = transport(&self.config, &self.handle, &self.queue)?;
         let mine = transport.as_ref().map_or(address, Transport::address);
-        // Who keeps the targets is the node: they must not lie here, too, for as long as it runs.
+        // Move the targets into the node, so that no second copy stays in memory.
         let count = self.config.targets.len();
         let file = self.config.take_file(health::Cause::Asked);
         let driver = self.driver(file, transport, opened)?;
-        tracing::info!(
+        tracing::info!(event = "node_started",
             node = &*self.handle.identity.name,
             page = format!("{}/", self.handle.page()),
             targets = count,
@@ -68,15 +66,16 @@ impl Boot {
         }
     }
 
-    /// All of a long config.
+    /// Reads the rest of a large config.
     fn read(&self, rest: &Rest) -> Result<Config, RunError> {
-        let pulse = &self.handle.liveness;
-        pulse.expect(rest.targets_expected());
+        let liveness = &self.handle.liveness;
+        liveness.expect(rest.targets_expected());
         tracing::info!(
+            event = "config_loading",
             page = format!("{}/", self.handle.page()),
-            "loading a long config; the page says how far it is"
+            "loading a large config; the web UI shows the progress"
         );
-        rest.read(&|| pulse.count()).map_err(RunError::Config)
+        rest.read(&|| liveness.count()).map_err(RunError::Config)
     }
 
     fn driver(
@@ -93,7 +92,7 @@ impl Boot {
             calendar: health::Calendar(config_reader::cron::runs_around),
             patterns: health::alerting::Patterns(notify::pattern_matches),
             fresh_origin: Origin(entropy(handle.clock)),
-            cluster: self.seat(listen),
+            cluster: self.cluster_config(listen),
             probes: probes::PROBE_KINDS,
             ..health::Config::default()
         })
@@ -102,34 +101,27 @@ impl Boot {
         let (to_driver, from_disk) = (queue.clone(), queue.clone());
         let sink = move |finished| drop(to_driver.send(Message::Finished(finished)));
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let workers =
-            Workers::start(cores, &shared, handle.clock, limits.idle, sink).map_err(|error| {
-                RunError::Machine(format!("can't start the probe workers: {error}"))
-            })?;
+        let workers = Workers::start(cores, &shared, handle.clock, limits.idle, sink)
+            .map_err(cannot_start("the probe workers"))?;
         let disk = Disk::start(store, move |batch| {
             drop(from_disk.send(Message::Persisted(batch)))
         });
         let file = if self.options.config.is_some() || is_clustered {
             file
         } else {
-            vec![itself(handle)].into()
+            vec![self_check(handle)].into()
         };
-        let dispatcher = Dispatcher::start(handle).map_err(|error| {
-            RunError::Machine(format!("can't start the thread of alerts: {error}"))
-        })?;
-        crate::discover::start(handle).map_err(|error| {
-            RunError::Machine(format!("can't start the thread of discovery: {error}"))
-        })?;
+        let dispatcher =
+            Dispatcher::start(handle).map_err(cannot_start("the notification thread"))?;
+        crate::discover::start(handle).map_err(cannot_start("the discovery thread"))?;
         let (to_driver, seed) = (queue.clone(), entropy(handle.clock));
-        // A message that finds no room is said again: by the next period, or by who asks.
+        // A message that a full queue drops is repeated in the next period or by the requester.
         let post = move |to, bytes| drop(to_driver.try_send(Message::Post(to, bytes)));
         let data_dir = self.options.data_dir();
-        let around: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
-        let memory = &handle.history;
-        let started = memory.start(&data_dir, handle.clock, around, (seed, Box::new(post)));
-        started.map_err(|error| {
-            RunError::Machine(format!("can't start the thread of the history: {error}"))
-        })?;
+        let context: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
+        let history = &handle.history;
+        let started = history.start(&data_dir, handle.clock, context, (seed, Box::new(post)));
+        started.map_err(cannot_start("the history thread"))?;
         let parts = Parts {
             node,
             handle: Arc::clone(handle),
@@ -142,7 +134,7 @@ impl Boot {
             local: LocalFile::of(&self.config),
             config_path: self.options.config.clone(),
             fixed: self.fixed(),
-            room: Capacity {
+            capacity: Capacity {
                 descriptors: limits.descriptors,
                 in_flight: limits.in_flight,
             },
@@ -150,8 +142,8 @@ impl Boot {
         Ok(Driver::new(parts, records, file))
     }
 
-    /// This node's place among others, with its cluster address; without one it is alone.
-    fn seat(&self, listen: Option<SocketAddr>) -> ClusterConfig {
+    /// The node's cluster settings. Without a cluster address, it runs alone.
+    fn cluster_config(&self, listen: Option<SocketAddr>) -> ClusterConfig {
         let (config, clock) = (&self.config, self.handle.clock);
         let join = &config.cluster.join;
         ClusterConfig {
@@ -169,7 +161,6 @@ impl Boot {
         }
     }
 
-    /// What the file said of the cluster, where the command line does not.
     fn fixed(&self) -> RestartSettings {
         let (cluster, options) = (&self.config.cluster, &self.options);
         RestartSettings {
@@ -185,7 +176,7 @@ impl Boot {
     }
 }
 
-/// The way to other nodes, if there is to be one.
+/// Opens the cluster port, if one is configured.
 fn transport(
     config: &Config,
     handle: &Arc<NodeHandle>,
@@ -208,15 +199,15 @@ fn transport(
                 TrySendError::Full(Message::Arrived(arrival))
                 | TrySendError::Disconnected(Message::Arrived(arrival)) => arrival,
                 TrySendError::Full(_) | TrySendError::Disconnected(_) => {
-                    unreachable!("what was sent comes back")
+                    unreachable!("`try_send` returns the message that it was given")
                 }
             })
     };
     Ok(Some(Transport::open(settings, sink)?))
 }
 
-/// The target of a node without a config: its own health page.
-fn itself(handle: &NodeHandle) -> Arc<Definition> {
+/// The only target of a node without a config: its own health endpoint.
+fn self_check(handle: &NodeHandle) -> Arc<Definition> {
     let address = handle.identity.address;
     Arc::new(Definition {
         name: "roundsman itself".into(),
@@ -233,7 +224,7 @@ fn itself(handle: &NodeHandle) -> Arc<Definition> {
     })
 }
 
-/// A random number: the standard library's hash keys are the machine's entropy, without unsafe.
+/// Returns a random number, using the standard library's randomly seeded hash keys.
 fn entropy(clock: Clock) -> u64 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(clock.wall().0)

@@ -1,25 +1,25 @@
-//! How the process's file descriptors are shared out.
+//! Divides the process's file descriptors among its components.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors of the cluster's port at most: strangers, callers and lines to others.
+/// The most descriptors that the cluster port uses, for inbound and outbound connections.
 const CLUSTER: u64 = 580;
 
-/// What each part may have open.
+/// The descriptor budget of each component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Limits {
-    /// What they were made from.
+    /// The total.
     pub(super) descriptors: usize,
     /// Connections to the API.
     pub(super) connections: usize,
-    /// Checks under way.
+    /// Concurrent checks.
     pub(super) in_flight: u32,
     /// Idle connections of targets with `keep_alive`.
     pub(super) idle: usize,
 }
 
 impl Limits {
-    /// Raises the soft limit on descriptors to the hard one and shares them out.
+    /// Raises the soft descriptor limit to the hard limit and divides it.
     pub(super) fn take(is_clustered: bool) -> Self {
         let limit = getrlimit(Resource::Nofile);
         let raised = Rlimit {
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn descriptors_are_never_promised_twice() {
+    fn the_budgets_fit_the_limit() {
         for descriptors in [128, 256, 1_024, 20_000, 1 << 20] {
             let Limits {
                 connections,

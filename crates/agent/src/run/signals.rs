@@ -1,4 +1,4 @@
-//! SIGHUP, SIGTERM and SIGINT, from the first moment of the process on.
+//! Handles SIGHUP, SIGTERM and SIGINT from the start of the process.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -13,22 +13,23 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::RunError;
 use crate::driver::Message;
 
-/// How soon a message is tried again that found the driver's queue full.
-const AGAIN: Duration = Duration::from_millis(50);
+/// The retry interval while the driver's queue is full.
+const RETRY: Duration = Duration::from_millis(50);
 
-/// Signals that come before anybody can act on them: kept, instead of ending the process.
+/// Records signals that arrive before the node can handle them, so that they do not kill the
+/// process.
 ///
-/// Made first of all in `main`, where it is not known yet whether this process becomes a node.
+/// `main` creates this first, before it knows whether the subcommand runs a node.
 #[derive(Clone, Debug, Default)]
 pub struct EarlySignals {
-    /// This process is no node: signals do what they do to any program.
+    /// The process is not a node, so signals have their default effect.
     is_ordinary: Arc<AtomicBool>,
     hangup: Arc<AtomicBool>,
     end: Arc<AtomicBool>,
 }
 
 impl EarlySignals {
-    /// Keeps signals from now on. On a machine that refuses, they end the process as always.
+    /// Starts recording signals. If registration fails, they keep their default effect.
     #[must_use]
     pub fn keep() -> Self {
         let early = Self::default();
@@ -37,18 +38,18 @@ impl EarlySignals {
             (SIGTERM, &early.end),
             (SIGINT, &early.end),
         ];
-        for (signal, came) in kept {
-            let _ = flag::register(signal, Arc::clone(came));
+        for (signal, received) in kept {
+            let _ = flag::register(signal, Arc::clone(received));
             let _ = flag::register_conditional_default(signal, Arc::clone(&early.is_ordinary));
         }
         early
     }
 
-    /// This process is no node: whatever came meanwhile takes effect, and so does what comes.
+    /// Restores the default effect of signals, including those already recorded.
     pub fn let_go(&self) {
         self.is_ordinary.store(true, Relaxed);
-        for (signal, came) in [(SIGHUP, &self.hangup), (SIGTERM, &self.end)] {
-            if came.load(Relaxed) {
+        for (signal, received) in [(SIGHUP, &self.hangup), (SIGTERM, &self.end)] {
+            if received.load(Relaxed) {
                 let _ = signal_hook::low_level::emulate_default_handler(signal);
             }
         }
@@ -57,7 +58,7 @@ impl EarlySignals {
 
 /// The signals that a node listens to.
 pub(super) struct Signals {
-    /// What had come before this listened.
+    /// Signals that were recorded before the listeners existed.
     has_hung_up: bool,
     has_ended: bool,
     hangup: Signal,
@@ -69,7 +70,7 @@ impl Signals {
     pub(super) fn listen(early: &EarlySignals) -> Result<Self, RunError> {
         let listen = |kind| {
             signal(kind)
-                .map_err(|error| RunError::Machine(format!("can't listen for signals: {error}")))
+                .map_err(|error| RunError::Machine(format!("cannot listen for signals: {error}")))
         };
         let (hangup, terminate, interrupt) = (
             listen(SignalKind::hangup())?,
@@ -77,7 +78,7 @@ impl Signals {
             listen(SignalKind::interrupt())?,
         );
         Ok(Self {
-            // Read last, so that none falls between the two.
+            // Read these after the listeners exist, so that no signal is missed.
             has_hung_up: early.hangup.load(Relaxed),
             has_ended: early.end.load(Relaxed),
             hangup,
@@ -93,13 +94,13 @@ impl Signals {
         }
         let mut reloads = std::mem::take(&mut self.has_hung_up);
         loop {
-            // A reload that was asked for is not dropped when the queue is full for a moment.
+            // Retry a reload while the queue is full.
             reloads = reloads && queue.try_send(Message::Reload).is_err();
             tokio::select! {
                 _ = self.hangup.recv() => reloads = true,
                 _ = self.terminate.recv() => return,
                 _ = self.interrupt.recv() => return,
-                () = tokio::time::sleep(AGAIN), if reloads => {}
+                () = tokio::time::sleep(RETRY), if reloads => {}
             }
         }
     }

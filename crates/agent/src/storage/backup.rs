@@ -1,9 +1,8 @@
-//! A backup: the store and the history as one stream of bytes that is whole or refused.
+//! The backup format: the store and the history in one checksummed stream.
 //!
-//! A line that names the format, then each record as two lengths with their bytes, then an end that
-//! holds how many there were and the SHA-256 of all before it. So a download that broke off, a disk
-//! that filled up and a byte that flipped are all told from a whole one. Does not know what a record
-//! means, nor where it comes from.
+//! A header line names the format. Each record follows as a length-prefixed key and value. The
+//! trailer holds the record count and the SHA-256 of everything before it, which detects truncation
+//! and corruption.
 
 use std::io::{self, ErrorKind, Read, Write};
 
@@ -13,9 +12,9 @@ use thiserror::Error;
 const HEAD: &[u8] = b"roundsman backup ";
 /// The format of this version's backups; one with a higher number is refused.
 const FORMAT: u32 = 2;
-/// Instead of a key's length: no record follows.
+/// The key length that marks the trailer.
 const END: u32 = u32::MAX;
-/// No key is so long: what says so is damaged.
+/// A longer key indicates corruption.
 const KEY_MAX: u32 = 1 << 20;
 
 /// A key with its value.
@@ -39,33 +38,35 @@ pub(crate) fn history_offset(key: &[u8]) -> Option<u64> {
     ))
 }
 
-/// Why a backup can't be used.
+/// Why a backup cannot be used.
 #[derive(Debug, Error)]
 pub enum InvalidBackup {
-    /// It begins otherwise.
-    #[error("it is not a backup that `roundsman backup` wrote")]
+    /// The header is missing.
+    #[error("not a backup written by `roundsman backup`")]
     Foreign,
     /// A newer version wrote it.
     #[error(
-        "it has format {0}, and this version reads up to {FORMAT}: restore it with the roundsman that wrote it, or a newer one"
+        "the backup has format {0}, but this version reads up to format {FORMAT}; restore \
+             it with the version that wrote it or a newer one"
     )]
     Newer(u32),
-    /// It ends too soon, or its sum is another.
+    /// The backup is truncated or its checksum does not match.
     #[error(
-        "it is cut short or damaged after {0} records: nothing of it was used; take another copy, or another backup"
+        "the backup is truncated or damaged after {0} records and was not used; use \
+             another copy or another backup"
     )]
     Damaged(u64),
-    /// It can't be read.
+    /// The backup cannot be read.
     #[error(transparent)]
     Unreadable(#[from] io::Error),
 }
 
-/// Writes `records` to `out`; how many there were.
+/// Writes `records` to `out` and returns their number.
 ///
 /// # Errors
-/// When a record can't be read, or `out` takes no more. What was written then is no whole backup.
+/// If reading a record or writing fails. The output is then incomplete.
 pub fn write(records: impl Iterator<Item = io::Result<Pair>>, out: impl Write) -> io::Result<u64> {
-    let mut out = Summed::new(out);
+    let mut out = Hashing::new(out);
     out.write_all(HEAD)?;
     out.write_all(format!("{FORMAT}\n").as_bytes())?;
     let mut count = 0_u64;
@@ -86,34 +87,34 @@ pub fn write(records: impl Iterator<Item = io::Result<Pair>>, out: impl Write) -
     Ok(count)
 }
 
-/// Reads a backup to its end. What `take` was given may be used once this has returned without an
-/// error, and not before; how many records there were.
+/// Passes each record to `take` and returns their number. The records are verified only once this
+/// function returns `Ok`.
 ///
 /// # Errors
-/// When it is not a whole backup of a format that this version knows, or `take` fails.
+/// If the backup is incomplete or has an unknown format, or if `take` fails.
 pub fn read<E: From<InvalidBackup>>(
     from: impl Read,
     mut take: impl FnMut(Pair) -> Result<(), E>,
 ) -> Result<u64, E> {
-    let mut from = Summed::new(from);
-    begin(&mut from)?;
+    let mut from = Hashing::new(from);
+    read_header(&mut from)?;
     let mut count = 0;
-    while let Some(pair) = next(&mut from).map_err(|error| broken(error, count))? {
+    while let Some(pair) = next(&mut from).map_err(|error| read_error(error, count))? {
         take(pair)?;
         count += 1;
     }
-    end(from, count).map_err(|error| broken(error, count))?;
+    read_trailer(from, count).map_err(|error| read_error(error, count))?;
     Ok(count)
 }
 
-fn broken(error: io::Error, count: u64) -> InvalidBackup {
+fn read_error(error: io::Error, count: u64) -> InvalidBackup {
     match error.kind() {
         ErrorKind::UnexpectedEof | ErrorKind::InvalidData => InvalidBackup::Damaged(count),
         _ => InvalidBackup::Unreadable(error),
     }
 }
 
-fn begin(from: &mut impl Read) -> Result<(), InvalidBackup> {
+fn read_header(from: &mut impl Read) -> Result<(), InvalidBackup> {
     let mut head = [0; HEAD.len()];
     match from.read_exact(&mut head) {
         Ok(()) if head == HEAD => {}
@@ -124,7 +125,7 @@ fn begin(from: &mut impl Read) -> Result<(), InvalidBackup> {
     loop {
         let mut digit = [0];
         from.read_exact(&mut digit)
-            .map_err(|error| broken(error, 0))?;
+            .map_err(|error| read_error(error, 0))?;
         match digit[0] {
             b'\n' if format > FORMAT => return Err(InvalidBackup::Newer(format)),
             b'\n' => return Ok(()),
@@ -154,7 +155,7 @@ fn number(from: &mut impl Read) -> io::Result<u32> {
     Ok(u32::from_be_bytes(number))
 }
 
-/// Takes memory only for what is there: a damaged length names up to 4 GiB.
+/// Allocates only as data arrives, because a corrupt length can be up to 4 GiB.
 fn bytes(from: &mut impl Read, length: u32) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(u64::from(length)).read_to_end(&mut bytes)?;
@@ -164,7 +165,7 @@ fn bytes(from: &mut impl Read, length: u32) -> io::Result<Vec<u8>> {
     }
 }
 
-fn end(mut from: Summed<impl Read>, count: u64) -> io::Result<()> {
+fn read_trailer(mut from: Hashing<impl Read>, count: u64) -> io::Result<()> {
     let mut counted = [0; 8];
     from.read_exact(&mut counted)?;
     let expected = from.sum.finish();
@@ -177,20 +178,20 @@ fn end(mut from: Summed<impl Read>, count: u64) -> io::Result<()> {
     }
 }
 
-/// Sums up what passes through.
-struct Summed<T> {
+/// Hashes the bytes that pass through.
+struct Hashing<T> {
     inner: T,
     sum: Context,
 }
 
-impl<T> Summed<T> {
+impl<T> Hashing<T> {
     fn new(inner: T) -> Self {
         let sum = Context::new(&SHA256);
         Self { inner, sum }
     }
 }
 
-impl<T: Read> Read for Summed<T> {
+impl<T: Read> Read for Hashing<T> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let length = self.inner.read(into)?;
         self.sum.update(&into[..length]);
@@ -198,7 +199,7 @@ impl<T: Read> Read for Summed<T> {
     }
 }
 
-impl<T: Write> Write for Summed<T> {
+impl<T: Write> Write for Hashing<T> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let length = self.inner.write(bytes)?;
         self.sum.update(&bytes[..length]);
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read() {
+    fn records_round_trip() {
         assert_eq!(back(&written()).unwrap(), pairs());
     }
 
@@ -247,7 +248,6 @@ mod tests {
         assert_eq!(back(&bytes).unwrap(), [(b"k".to_vec(), b"v".to_vec())]);
     }
 
-    /// Broken by: the sum is not compared.
     #[test]
     fn a_backup_that_lost_or_changed_any_byte_is_refused() {
         let whole = written();
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_and_a_strange_file_are_told_apart() {
+    fn a_newer_format_is_distinguished_from_an_unrelated_file() {
         let newer = [HEAD, b"3\nwhatever"].concat();
         assert!(matches!(back(&newer), Err(InvalidBackup::Newer(3))));
         let strange = back(b"targets: [{ name: a, tcp: 10.0.0.1:1 }]");

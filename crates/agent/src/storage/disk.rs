@@ -1,11 +1,9 @@
-//! The store file: one embedded database (redb) that a crash at any byte leaves readable.
+//! The store file: a crash-safe embedded database (redb) with a writer thread.
 //!
-//! A thread of its own groups what has come meanwhile into one commit, and says so once the
-//! commit is synced. Whoever writes never waits: what the disk has not taken yet is the last word
-//! on each key, so that it is bounded by the number of targets. Every open runs the recovery path and checks the
-//! whole file. When the disk fails, checking goes on: the failure is said once, API writes are
-//! refused, and the writes are tried again every second. Start reading at [`Disk`]; the file itself is
-//! `disk/file.rs`. Does not know what a record means.
+//! The thread groups pending writes into one commit and reports when it is synced. Callers never
+//! wait. Only the latest value of each key is queued, so the queue is bounded by the number of
+//! targets. If the disk fails, checks continue, API writes are refused, and the commit is retried
+//! every second. Start reading at [`Disk`]; `disk/file.rs` opens and verifies the file.
 
 mod backend;
 mod file;
@@ -34,9 +32,13 @@ pub use snapshot::{Snapshot, at_rest};
 
 /// How soon a failed commit is tried again.
 const RETRY: Duration = Duration::from_secs(1);
-/// How long the first batch waits for company before a commit.
+/// How long a commit waits for further batches.
 const GROUP: Duration = Duration::from_millis(4);
-/// The store file with its writing thread.
+/// The consequences of a store file that is not writable.
+const DEGRADED: &str =
+    "checks continue, API writes are refused, and a restart would lose newer changes";
+
+/// The store file with its writer thread.
 #[derive(Debug)]
 pub struct Disk {
     inbox: Arc<Inbox>,
@@ -44,7 +46,7 @@ pub struct Disk {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What waits for the disk, and who waits for it.
+/// The writer thread's queue.
 #[derive(Debug, Default)]
 struct Inbox {
     waiting: Mutex<Waiting>,
@@ -53,16 +55,16 @@ struct Inbox {
 
 #[derive(Debug, Default)]
 struct Waiting {
-    /// The last word on each key.
+    /// The latest value of each key.
     writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// The newest batch among them.
     last: Batch,
-    /// Who wants to read all that is on disk once these writes are.
+    /// Snapshot requests to serve after these writes.
     readers: Vec<oneshot::Sender<Snapshot>>,
     is_closed: bool,
 }
 
-/// What others may know of the disk.
+/// The writer thread's status.
 #[derive(Debug, Default)]
 pub struct DiskState {
     /// The last commit failed, and none has succeeded since.
@@ -72,9 +74,9 @@ pub struct DiskState {
 }
 
 impl Disk {
-    /// Starts the writing thread; `synced` is told of the newest batch that is down, in order.
+    /// Starts the writer thread, which calls `synced` with the newest committed batch, in order.
     ///
-    /// A store that can't be written yet is tried again every second.
+    /// If the store is not writable yet, the thread retries every second.
     pub fn start(store: Store, synced: impl Fn(Batch) + Send + 'static) -> Self {
         let inbox = Arc::new(Inbox::default());
         let state = Arc::new(DiskState::default());
@@ -98,7 +100,7 @@ impl Disk {
         }
     }
 
-    /// Hands a batch over; never waits.
+    /// Queues a batch without waiting.
     pub fn write(&self, batch: Batch, writes: Vec<Write>) {
         let mut waiting = self.inbox.lock();
         waiting.last = batch;
@@ -111,24 +113,25 @@ impl Disk {
         self.inbox.arrived.notify_one();
     }
 
-    /// Gives all records as they are once everything that was handed over before is down. A reader
-    /// that is dropped has found a disk that fails.
+    /// Requests a snapshot that includes all earlier writes. If the disk is failing, `reader` is
+    /// dropped.
     pub fn snapshot(&self, reader: oneshot::Sender<Snapshot>) {
         self.inbox.lock().readers.push(reader);
         self.inbox.arrived.notify_one();
     }
 
-    /// What others may know of the disk.
+    /// Returns the writer thread's status.
     #[must_use]
     pub fn state(&self) -> &DiskState {
         &self.state
     }
 
-    /// A write has taken far too long: it counts as failed until one succeeds.
-    pub(crate) fn hangs(&self) {
+    /// Marks the disk as failing after a write has timed out, until a commit succeeds.
+    pub(crate) fn mark_hung(&self) {
         if !self.state.is_failing.swap(true, Relaxed) {
             tracing::error!(
-                "the store file can't be written: the disk does not answer; checking goes on, API writes are refused, a restart would forget what came since"
+                event = "store_write_failed",
+                "cannot write the store file: the disk is not responding; {DEGRADED}"
             );
         }
     }
@@ -148,7 +151,7 @@ impl Inbox {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
         self.waiting
             .lock()
-            .expect("nobody panics while holding the inbox")
+            .expect("no thread panics while holding the lock")
     }
 
     /// Waits until there is more than `seen`, the inbox is closed, or `most` has passed.
@@ -159,7 +162,7 @@ impl Inbox {
         let waited = self
             .arrived
             .wait_timeout_while(self.lock(), most, nothing_new);
-        drop(waited.expect("nobody panics while holding the inbox"));
+        drop(waited.expect("no thread panics while holding the lock"));
     }
 }
 
@@ -171,7 +174,7 @@ struct Writer {
     pending: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// When the last commit failed, if it did.
     failed_at: Option<Instant>,
-    /// How long after that the next is tried.
+    /// The delay before the next attempt.
     pause: Duration,
 }
 
@@ -189,8 +192,9 @@ impl Writer {
                 continue;
             }
             self.commit();
-            self.show(readers);
-            // A failing disk must not hide an outage: readers go on, and API writes are refused.
+            self.serve_snapshots(readers);
+            // Report even a failed commit, so that a failing disk cannot hide an outage from
+            // readers.
             synced(seen);
             if is_closed {
                 return;
@@ -198,7 +202,7 @@ impl Writer {
         }
     }
 
-    /// Takes what waits: `true` when nothing more will come, and who wants to read.
+    /// Takes the queued writes. Returns whether the queue is closed, and the snapshot requests.
     fn take(&mut self, seen: &mut Batch) -> (bool, Vec<oneshot::Sender<Snapshot>>) {
         let mut waiting = self.inbox.lock();
         *seen = waiting.last;
@@ -206,8 +210,8 @@ impl Writer {
         (waiting.is_closed, std::mem::take(&mut waiting.readers))
     }
 
-    /// Gives readers what is on disk, unless something should be that is not.
-    fn show(&self, readers: Vec<oneshot::Sender<Snapshot>>) {
+    /// Serves snapshot requests, unless writes are still pending.
+    fn serve_snapshots(&self, readers: Vec<oneshot::Sender<Snapshot>>) {
         let whole = self.store.database.as_ref();
         let Some(database) = whole.filter(|_| self.pending.is_empty()) else {
             return;
@@ -215,7 +219,9 @@ impl Writer {
         for reader in readers {
             match Snapshot::of(database) {
                 Ok(snapshot) => drop(reader.send(snapshot)),
-                Err(error) => tracing::error!(%error, "the store file can't be read for a backup"),
+                Err(error) => {
+                    tracing::error!(event = "backup_failed", %error, "cannot read the store file for a backup")
+                }
             }
         }
     }
@@ -227,23 +233,27 @@ impl Writer {
             return;
         }
         let began = Instant::now();
-        // The database asserts its invariants: on a disk that lies an assertion is a finding.
+        // The database may panic on corrupt data, which is treated as an error.
         let tried = catch_unwind(AssertUnwindSafe(|| self.try_commit()));
-        let tried = tried.unwrap_or_else(|_| Err(redb::Error::Corrupted("it panicked".into())));
+        let tried =
+            tried.unwrap_or_else(|_| Err(redb::Error::Corrupted("the database panicked".into())));
         self.failed_at = tried.is_err().then(Instant::now);
-        // A large file that is written anew in vain must not keep the disk busy.
+        // Back off, so that failing rewrites of a large file do not saturate the disk.
         self.pause = RETRY.max(began.elapsed() * 10);
         match tried {
             Ok(()) => {
                 self.pending.clear();
                 if self.state.is_failing.swap(false, Relaxed) {
-                    tracing::info!("the store file can be written again");
+                    tracing::info!(
+                        event = "store_recovered",
+                        "the store file is writable again"
+                    );
                 }
                 self.count();
             }
             Err(error) => {
                 if !self.state.is_failing.swap(true, Relaxed) {
-                    tracing::error!(%error, "the store file can't be written; checking goes on, API writes are refused, a restart would forget what came since");
+                    tracing::error!(event = "store_write_failed", %error, "cannot write the store file; {DEGRADED}");
                 }
             }
         }
@@ -252,7 +262,7 @@ impl Writer {
     fn try_commit(&mut self) -> Result<(), redb::Error> {
         let database = match self.store.database.take() {
             Some(database) => database,
-            None if self.store.syncs.has_failed.load(Relaxed) => self.store.renew()?,
+            None if self.store.syncs.has_failed.load(Relaxed) => self.store.rewrite()?,
             None => self.store.reopen()?,
         };
         let mut write = database.begin_write()?;
@@ -317,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_there_after_a_restart_and_the_last_word_counts() {
+    fn the_last_write_of_each_key_survives_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         let gone = Write::Remove(Key::Status("b".into()));
         write_and_close(
@@ -334,28 +344,28 @@ mod tests {
     }
 
     #[test]
-    fn every_batch_is_said_to_be_synced_in_order() {
+    fn batches_are_reported_in_order() {
         let directory = tempfile::tempdir().unwrap();
         let (database, _) = open(directory.path()).unwrap();
-        let (tell, told) = std::sync::mpsc::channel();
-        let disk = Disk::start(database, move |batch| tell.send(batch).unwrap());
+        let (sender, synced) = std::sync::mpsc::channel();
+        let disk = Disk::start(database, move |batch| sender.send(batch).unwrap());
         (1..=50).for_each(|n| disk.write(Batch(n), vec![set("a", "x")]));
         let state = Arc::clone(&disk.state);
         drop(disk);
-        let heard: Vec<Batch> = told.into_iter().collect();
-        assert!(heard.is_sorted());
-        assert_eq!(heard.last(), Some(&Batch(50)));
+        let batches: Vec<Batch> = synced.into_iter().collect();
+        assert!(batches.is_sorted());
+        assert_eq!(batches.last(), Some(&Batch(50)));
         assert_eq!(state.records.get(), 1);
     }
 
-    /// What a process that starts now would read, whatever another has open.
+    /// The number of records that a newly started process would read.
     fn on_disk(path: &Path) -> usize {
         let elsewhere = tempfile::tempdir().unwrap();
         std::fs::copy(path, elsewhere.path().join("store.redb")).unwrap();
         read(elsewhere.path()).len()
     }
 
-    /// Broken by opening the old file again after a sync that failed, as after any other failure.
+    /// Reopening the old file is not enough after a failed sync.
     #[test]
     fn after_a_sync_that_failed_all_is_written_to_a_new_file() {
         use std::os::unix::fs::MetadataExt;
@@ -387,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_ended_before_it_had_written_the_file_anew_does_so_after_its_restart() {
+    fn an_interrupted_rewrite_is_repeated_after_a_restart() {
         let directory = tempfile::tempdir().unwrap();
         write_and_close(directory.path(), vec![vec![set("a", "1")]]);
         let new = directory.path().join("store.redb.new");
@@ -404,19 +414,19 @@ mod tests {
     }
 
     #[test]
-    fn whoever_writes_never_waits_even_if_nobody_hears_that_it_is_synced() {
+    fn writes_do_not_block_while_the_callback_does() {
         let directory = tempfile::tempdir().unwrap();
         let (database, _) = open(directory.path()).unwrap();
-        let (tell, told) = std::sync::mpsc::sync_channel(0);
+        let (sender, synced) = std::sync::mpsc::sync_channel(0);
         let disk = Disk::start(database, move |batch| {
-            let _ = tell.send(batch);
+            let _ = sender.send(batch);
         });
-        // With a bounded queue to the disk this stood still: each side waited for the other.
+        // A bounded queue would deadlock here.
         for n in 1..=20_000 {
             disk.write(Batch(n), vec![set(&format!("t{}", n % 10), "x")]);
         }
-        while told.recv().unwrap() < Batch(20_000) {}
-        drop(told);
+        while synced.recv().unwrap() < Batch(20_000) {}
+        drop(synced);
         drop(disk);
         assert_eq!(read(directory.path()).len(), 10);
     }
@@ -462,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_cut_short_or_scribbled_over_is_refused_or_read_right_but_never_replaced() {
+    fn a_damaged_file_is_refused_or_read_correctly_but_never_replaced() {
         let directory = tempfile::tempdir().unwrap();
         let records = (0..300)
             .map(|i| set(&format!("t{i}"), "some value"))
@@ -532,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_process_is_told_that_the_file_is_in_use() {
+    fn a_file_in_use_cannot_be_opened() {
         let directory = tempfile::tempdir().unwrap();
         let _first = open(directory.path()).unwrap();
         assert!(matches!(open(directory.path()), Err(OpenError::InUse(_))));

@@ -77,7 +77,7 @@ impl HistoryHandle {
         &self,
         directory: &Path,
         clock: Clock,
-        around: Weak<dyn NodeContext>,
+        context: Weak<dyn NodeContext>,
         (seed, post): (u64, Post),
     ) -> io::Result<()> {
         let inbox = Arc::clone(self.inbox.get_or_init(|| Arc::new(Inbox::new(clock))));
@@ -89,7 +89,7 @@ impl HistoryHandle {
         let thread = std::thread::Builder::new().name("history".into());
         // The thread opens the file, so that a stalled disk does not delay the start.
         thread.spawn(move || {
-            Worker::new(&directory, clock.wall(), (seed, post)).run(&inbox, &around, &progress)
+            Worker::new(&directory, clock.wall(), (seed, post)).run(&inbox, &context, &progress)
         })?;
         Ok(())
     }
@@ -103,9 +103,9 @@ impl HistoryHandle {
     }
 
     /// Hands over a message from a peer.
-    pub fn heard(&self, from: Arc<str>, bytes: Vec<u8>) {
+    pub fn receive(&self, from: Arc<str>, bytes: Vec<u8>) {
         if let Some(inbox) = self.inbox.get() {
-            inbox.heard(from, bytes);
+            inbox.receive(from, bytes);
         }
     }
 
@@ -178,10 +178,13 @@ impl HistoryHandle {
             };
             let batch = match all.silent.contains(me) {
                 true => HistoryResponse::default(),
-                false => self.ask(question).await.unwrap_or_else(|| HistoryResponse {
-                    pasts: Vec::new(),
-                    silent: vec![Arc::clone(me)],
-                }),
+                false => self
+                    .query(question)
+                    .await
+                    .unwrap_or_else(|| HistoryResponse {
+                        pasts: Vec::new(),
+                        silent: vec![Arc::clone(me)],
+                    }),
             };
             all.silent.extend(batch.silent);
             let mut pasts = batch.pasts.into_iter();
@@ -208,13 +211,13 @@ impl HistoryHandle {
         all
     }
 
-    async fn ask(&self, question: Question) -> Option<HistoryResponse> {
-        let response = self.inbox.get()?.ask(question);
-        let recalled = tokio::time::timeout(READ_TIMEOUT, response)
+    async fn query(&self, question: Question) -> Option<HistoryResponse> {
+        let response = self.inbox.get()?.query(question);
+        let response = tokio::time::timeout(READ_TIMEOUT, response)
             .await
             .ok()?
             .ok()?;
-        Some(Arc::unwrap_or_clone(recalled))
+        Some(Arc::unwrap_or_clone(response))
     }
 }
 

@@ -1,6 +1,4 @@
-//! Whether the node is alive: how far it has come at its start, and when its loop last turned.
-//!
-//! The driver writes, `/healthz`, `/readyz` and the page read. Does not know HTTP.
+//! Tracks startup progress and detects a stalled event loop, for `/healthz`, `/readyz` and the UI.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -8,64 +6,64 @@ use std::sync::atomic::Ordering::Relaxed;
 use base::{Duration, Time};
 use transport::traffic::Meter;
 
-/// A loop that wakes every second and has not for so long stands still.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// A loop that takes in targets turns once all are there; each gives it so much longer.
+/// The loop wakes at least every second, so it is stalled after this long without a turn.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The extra time allowed per target while the loop loads a config.
 const PER_TARGET: Duration = Duration::from_micros(100);
 
-/// Written by the driver, read by whoever asks.
+/// Written by the driver and read by any thread.
 #[derive(Debug, Default)]
 pub struct LivenessMonitor {
-    /// The start is over.
+    /// Startup is complete.
     is_running: AtomicBool,
-    /// Steps of the start that are done: one when a target is read, one when it is taken in.
+    /// Completed startup steps. Each target takes two: parsing and loading.
     done: Meter,
-    /// Targets that are expected; 0 while nobody knows.
+    /// The expected number of targets; 0 if unknown.
     expected: Meter,
-    /// When the loop last turned, and until when nobody worries, in microseconds.
+    /// The time of the last turn and the deadline for the next, in microseconds.
     turned: Meter,
-    calm_until: Meter,
+    deadline: Meter,
 }
 
-/// What a [`LivenessMonitor`] says.
+/// The state of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
-    /// The node starts: so many targets are loaded, of so many if that is known.
+    /// The node is starting: the number of targets loaded, and the total if known.
     Loading(u64, Option<u64>),
-    /// It works.
+    /// The event loop is running.
     Running,
-    /// Its loop has not turned for so long: nothing is checked.
+    /// The event loop has been stalled for this long, so no checks are running.
     Stalled(Duration),
 }
 
 impl LivenessMonitor {
-    /// So many targets will be loaded.
+    /// Sets the number of targets that startup will load.
     pub(crate) fn expect(&self, targets: usize) {
         self.expected.set(targets as u64);
     }
 
-    /// A target was read, or taken in.
+    /// Counts a target that was parsed or loaded.
     pub(crate) fn count(&self) {
         if !self.is_running.load(Relaxed) {
             self.done.add(1);
         }
     }
 
-    /// The loop turned.
+    /// Records a turn of the event loop.
     pub fn turn(&self, now: Time) {
         self.turned.set(now.0);
-        self.calm_until.set((now + PATIENCE).0);
+        self.deadline.set((now + STALL_TIMEOUT).0);
         self.is_running.store(true, Relaxed);
     }
 
-    /// The loop takes in so many targets before it turns again.
-    pub(crate) fn take_in(&self, now: Time, targets: usize) {
+    /// Extends the deadline for a turn that loads this many targets.
+    pub(crate) fn extend_deadline(&self, now: Time, targets: usize) {
         let targets = u32::try_from(targets).unwrap_or(u32::MAX);
-        self.calm_until
-            .set((now + PATIENCE + PER_TARGET * targets).0);
+        self.deadline
+            .set((now + STALL_TIMEOUT + PER_TARGET * targets).0);
     }
 
-    /// How the node is.
+    /// Returns the current state.
     #[must_use]
     pub fn read(&self, now: Time) -> Liveness {
         if !self.is_running.load(Relaxed) {
@@ -73,7 +71,7 @@ impl LivenessMonitor {
             let loaded = self.done.get() / 2;
             return Liveness::Loading(loaded, (expected > 0).then_some(expected.max(loaded)));
         }
-        if now.0 <= self.calm_until.get() {
+        if now.0 <= self.deadline.get() {
             return Liveness::Running;
         }
         Liveness::Stalled(now.since(Time(self.turned.get())))
@@ -87,7 +85,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_target_is_loaded_once_it_is_read_and_taken_in() {
+    fn each_target_takes_two_startup_steps() {
         let liveness = LivenessMonitor::default();
         assert_eq!(liveness.read(Time(0)), Liveness::Loading(0, None));
         liveness.expect(10);
@@ -98,14 +96,17 @@ mod tests {
     }
 
     #[test]
-    fn a_loop_that_does_not_turn_stands_still_unless_it_has_much_to_take_in() {
+    fn a_loop_without_turns_is_stalled_unless_it_loads_many_targets() {
         let liveness = LivenessMonitor::default();
         let start = Time(7_000_000);
         liveness.turn(start);
-        assert_eq!(liveness.read(start + PATIENCE), Liveness::Running);
-        let late = start + PATIENCE + SECOND;
-        assert_eq!(liveness.read(late), Liveness::Stalled(PATIENCE + SECOND));
-        liveness.take_in(start, 1_000_000);
+        assert_eq!(liveness.read(start + STALL_TIMEOUT), Liveness::Running);
+        let late = start + STALL_TIMEOUT + SECOND;
+        assert_eq!(
+            liveness.read(late),
+            Liveness::Stalled(STALL_TIMEOUT + SECOND)
+        );
+        liveness.extend_deadline(start, 1_000_000);
         assert_eq!(liveness.read(late), Liveness::Running);
         let later = start + SECOND * 120;
         assert_eq!(liveness.read(later), Liveness::Stalled(SECOND * 120));

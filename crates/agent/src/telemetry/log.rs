@@ -1,19 +1,19 @@
-//! Log lines on their way out: a bounded queue with a writer thread of its own.
+//! A bounded queue of log lines with its own writer thread.
 //!
-//! Whoever reads standard error may stand still (a paused terminal, a full pipe, a hung disk); checks
-//! must not wait for it. What finds no room is dropped and counted, and said once the reader is
-//! back. Does not know what a line says or where it goes.
+//! Standard error can block (a paused terminal, a full pipe, a hung disk), and checks must not wait
+//! for it. Lines that do not fit are dropped and counted, and the count is logged once output
+//! resumes.
 
 use std::io::{self, ErrorKind, Write};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Bytes of lines that wait at most; the writer holds as much again.
-const ROOM: usize = 1 << 20;
-/// How long to wait for a reader that takes nothing just now and does not let the writer wait.
+/// The queue's capacity in bytes. The writer may hold the same amount again.
+const CAPACITY: usize = 1 << 20;
+/// The retry delay when non-blocking output is full.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Where lines are put; clones share one queue.
+/// The sending end of the queue. Clones share one queue.
 #[derive(Clone, Debug)]
 pub struct Log(Arc<Queue>);
 
@@ -28,16 +28,16 @@ struct Waiting {
     bytes: Vec<u8>,
     /// Lines that were dropped since the start.
     dropped: u64,
-    /// Those that were said to be.
-    said: u64,
+    /// Dropped lines that have been reported.
+    reported: u64,
     is_writing: bool,
 }
 
 impl Log {
-    /// Starts the thread that writes to `out` whatever is put in from now on.
+    /// Starts the thread that writes queued lines to `out`.
     ///
     /// # Errors
-    /// When the machine gives no thread.
+    /// If the thread cannot be started.
     pub fn start(out: impl Write + Send + 'static) -> io::Result<Self> {
         let log = Self(Arc::default());
         let queue = Arc::clone(&log.0);
@@ -46,10 +46,10 @@ impl Log {
         Ok(log)
     }
 
-    /// Puts one line in, or counts it as dropped; never waits for the reader.
+    /// Queues one line or counts it as dropped. Never waits for the output.
     pub fn put(&self, line: &[u8]) {
         let mut waiting = self.0.lock();
-        if waiting.bytes.len() + line.len() > ROOM {
+        if waiting.bytes.len() + line.len() > CAPACITY {
             waiting.dropped += 1;
             return;
         }
@@ -64,18 +64,18 @@ impl Log {
         self.0.lock().dropped
     }
 
-    /// Waits until all is written, but no longer than `most`.
-    pub fn flush(&self, most: Duration) {
+    /// Waits until the queue is written, for at most `timeout`.
+    pub fn flush(&self, timeout: Duration) {
         let unwritten = |waiting: &mut Waiting| waiting.is_writing || !waiting.bytes.is_empty();
         let waited = self
             .0
             .changed
-            .wait_timeout_while(self.0.lock(), most, unwritten);
+            .wait_timeout_while(self.0.lock(), timeout, unwritten);
         drop(waited);
     }
 }
 
-/// Each call is one line, as the formatter of log lines makes them.
+/// The log formatter writes exactly one line per call.
 impl Write for Log {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.put(line);
@@ -88,7 +88,7 @@ impl Write for Log {
 }
 
 impl Queue {
-    /// A thread that panics while it logs must not take the log with it.
+    /// Ignores poisoning, so that logging survives a panic in another thread.
     fn lock(&self) -> MutexGuard<'_, Waiting> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -97,19 +97,20 @@ impl Queue {
         let mut lines = Vec::new();
         loop {
             let dropped = self.take(&mut lines);
-            write_patiently(&mut out, &lines);
+            write_blocking(&mut out, &lines);
             lines.clear();
             if dropped > 0 {
-                // Whoever took the lines above reads again. This one goes the way of all others.
+                // The output works again, so this line can be queued like any other.
                 tracing::warn!(
+                    event = "log_lines_dropped",
                     lines = dropped,
-                    "log lines were dropped: nobody took what was written to standard error"
+                    "log lines were dropped because standard error was blocked"
                 );
             }
         }
     }
 
-    /// Waits for lines; how many were dropped after them and not said to be.
+    /// Waits for lines, and returns the number of dropped lines that are not reported yet.
     fn take(&self, lines: &mut Vec<u8>) -> u64 {
         let mut waiting = self.lock();
         waiting.is_writing = false;
@@ -120,14 +121,14 @@ impl Queue {
         }
         waiting.is_writing = true;
         std::mem::swap(&mut waiting.bytes, lines);
-        let dropped = waiting.dropped - waiting.said;
-        waiting.said = waiting.dropped;
+        let dropped = waiting.dropped - waiting.reported;
+        waiting.reported = waiting.dropped;
         dropped
     }
 }
 
-/// Writes everything, however long that takes; what can't be written at all is given up.
-fn write_patiently(out: &mut impl Write, mut bytes: &[u8]) {
+/// Writes all bytes without a timeout, and gives up only on an error.
+fn write_blocking(out: &mut impl Write, mut bytes: &[u8]) {
     while !bytes.is_empty() {
         match out.write(bytes) {
             Ok(0) => return,
@@ -147,7 +148,7 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(60);
 
-    /// Somebody who reads only while the gate is open.
+    /// An output that blocks until the gate is opened.
     #[derive(Clone, Default)]
     struct Reader {
         read: Arc<Mutex<Vec<u8>>>,
@@ -171,7 +172,7 @@ mod tests {
             let is_shut = |open: &mut bool| !*open;
             let open = self.gate.0.lock().unwrap();
             drop(self.gate.1.wait_while(open, is_shut).unwrap());
-            // A pipe takes a part.
+            // A pipe accepts partial writes.
             let part = bytes.len().min(4_096);
             self.read.lock().unwrap().extend_from_slice(&bytes[..part]);
             Ok(part)
@@ -183,11 +184,11 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_stands_still_holds_up_nobody_and_every_line_is_read_or_counted() {
+    fn blocked_output_blocks_no_caller_and_every_line_is_written_or_counted() {
         let reader = Reader::default();
         let log = Log::start(reader.clone()).unwrap();
         let line = [&[b'x'; 99][..], b"\n"].concat();
-        let lines = 4 * ROOM / line.len();
+        let lines = 4 * CAPACITY / line.len();
         (0..lines).for_each(|_| log.put(&line));
         let dropped = usize::try_from(log.dropped()).unwrap();
         assert!(dropped > lines / 4, "{dropped} of {lines}");
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_put_in_is_written_in_order_once_it_is_flushed() {
+    fn flush_writes_all_lines_in_order() {
         let reader = Reader::default();
         reader.open();
         let log = Log::start(reader.clone()).unwrap();

@@ -1,6 +1,4 @@
-//! What the node counts about itself, for `/metrics`.
-//!
-//! Plain atomics with a fixed set of names; per-target figures are in `figures`.
+//! The node's own counters and gauges for `/metrics`. Per-target values are in `statistics.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,9 +7,9 @@ use base::Duration;
 use health::{Finding, State};
 use transport::traffic::{Meter, Traffic};
 
-/// Why the node did not take what a member said: a newer version of the packets, none of them, its
-/// own id, watermarks of too many owners, too many members, a name that a living member bears, too many
-/// questions for accounts, accounts that nobody waits for, too many lives of nodes.
+/// The reasons for ignoring a peer's message: a newer wire version, a malformed packet, this node's
+/// own id, too many watermark owners, too many members, a live member's name, too many detail
+/// requests, an unexpected detail response, and too many origins.
 pub const IGNORED: [&str; 9] = [
     "newer",
     "unreadable",
@@ -24,16 +22,17 @@ pub const IGNORED: [&str; 9] = [
     "origins",
 ];
 
-/// All that a node counts.
+/// The node's metrics.
 #[derive(Debug, Default)]
 pub struct Meters {
     /// Checks that passed.
     pub passed: Meter,
     /// Checks that failed.
     pub failed: Meter,
-    /// Checks that could not tell.
+    /// Inconclusive checks.
     pub inconclusive: Meter,
-    /// Beats that were skipped: too late, no room, or the last check still running.
+    /// Scheduled checks that were skipped: too late, no capacity, or the previous one still
+    /// running.
     pub skipped: Meter,
     /// Changes of state, by the state after; in the order of [`State::ALL`].
     pub transitions: [Meter; 4],
@@ -41,9 +40,9 @@ pub struct Meters {
     pub lag: Lag,
     /// Messages that wait for the driver.
     pub queue_driver: Meter,
-    /// Checks that are due and wait for room.
+    /// Due checks that wait for capacity.
     pub queue_waiting: Meter,
-    /// Checks under way.
+    /// Checks in progress.
     pub queue_in_flight: Meter,
     /// Writes that wait for the disk.
     pub queue_disk: Meter,
@@ -51,42 +50,42 @@ pub struct Meters {
     pub queue_streams_in: Meter,
     /// Bytes that wait for streams to other nodes.
     pub queue_streams_out: Meter,
-    /// What goes over the cluster port.
+    /// Traffic on the cluster port.
     pub traffic: Arc<Traffic>,
-    /// What members said and this node did not take, in the order of [`IGNORED`].
+    /// Ignored peer messages, in the order of [`IGNORED`].
     pub ignored: [Meter; IGNORED.len()],
     /// Seconds since the epoch of the last reload that took effect; 0 before the first.
     pub reloaded_at: Meter,
     /// 1 after a reload that took effect, 0 after one that did not.
     pub reload_ok: Meter,
-    /// Connections to the API that were turned away because too many were open.
+    /// API connections that were refused because of the connection limit.
     pub api_refused: Meter,
-    /// Log lines that nobody took and that were dropped.
+    /// Log lines that were dropped because the output was blocked.
     pub log_dropped: Meter,
-    /// 1 while the store file can't be written.
+    /// 1 while the store file is not writable.
     pub store_failing: Meter,
     /// Records of the store file that this version could not read at boot.
     pub store_unreadable: Meter,
     /// Records in the store file.
     pub store_records: Meter,
-    /// Seconds of checks that the memory of months had no time to take in.
+    /// Batches of check results that were dropped because the history queue was full.
     pub history_dropped: Meter,
-    /// Alerts by sink and what became of them.
+    /// Notifications by sink and result.
     alerts: Mutex<BTreeMap<Box<str>, [u64; ALERTED.len()]>>,
-    /// Lists of targets that this node follows.
+    /// The discovery sources that this node polls.
     lists: Mutex<BTreeMap<Arc<str>, DiscoveryMeters>>,
 }
 
-/// How a list of targets is doing.
+/// The status of a discovery source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiscoveryMeters {
-    /// It could be read the last time.
+    /// Whether the last read succeeded.
     pub is_readable: bool,
-    /// How many targets it had when it could be read last.
+    /// The number of targets in the last successful read.
     pub targets: usize,
 }
 
-/// What becomes of an alert: it was heard, refused, perhaps heard, or is wanted later.
+/// The values of the `result` label of notifications.
 pub const ALERTED: [&str; 6] = [
     "heard",
     "refused",
@@ -97,7 +96,7 @@ pub const ALERTED: [&str; 6] = [
 ];
 
 impl Meters {
-    /// Counts an outcome as it was judged.
+    /// Counts a check by its finding.
     pub fn judged(&self, finding: Finding) {
         match finding {
             Finding::Passed => self.passed.add(1),
@@ -106,7 +105,7 @@ impl Meters {
         }
     }
 
-    /// These sinks are shown from now on, also while nothing was sent to them.
+    /// Registers sinks, so that their counters are exported before the first notification.
     pub(crate) fn has_sinks<'a>(&self, names: impl Iterator<Item = &'a str>) {
         let mut alerts = self.alerts.lock().unwrap_or_else(PoisonError::into_inner);
         for name in names {
@@ -114,7 +113,7 @@ impl Meters {
         }
     }
 
-    /// Counts an alert by what became of it, one of [`ALERTED`].
+    /// Counts a notification. `result` is one of [`ALERTED`].
     pub(crate) fn alerted(&self, sink: &str, result: &str) {
         let mut alerts = self.alerts.lock().unwrap_or_else(PoisonError::into_inner);
         let counts = alerts.entry(sink.into()).or_default();
@@ -129,7 +128,7 @@ impl Meters {
         alerts.clone()
     }
 
-    /// The lists of targets that this node follows, by name.
+    /// The discovery sources that this node polls, by name.
     pub fn lists(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, DiscoveryMeters>> {
         self.lists.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -169,7 +168,7 @@ impl Lag {
         self.micros.add(micros);
     }
 
-    /// The buckets as Prometheus wants them: bound in seconds and how many were at most that late.
+    /// The cumulative buckets: the upper bound in seconds and the count.
     pub fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
         let mut below = 0;
         Self::BOUNDS
@@ -181,7 +180,7 @@ impl Lag {
             })
     }
 
-    /// How many were counted.
+    /// The number of observations.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count.get()
@@ -199,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lag_buckets_are_cumulative_and_what_is_later_is_in_none() {
+    fn lag_buckets_are_cumulative_and_exclude_larger_values() {
         let lag = Lag::default();
         for millis in [0, 1, 3, 70, 9_000] {
             lag.observe(Duration::from_millis(millis));

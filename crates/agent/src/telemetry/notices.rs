@@ -1,92 +1,114 @@
-//! What the node decides and hears, as log lines that explain a run.
+//! Logs the node's state changes and decisions. The node limits their rate.
 //!
-//! `cargo xtask timeline` merges them over all nodes; the simulator writes the same messages and
-//! fields. The node bounds how many come. Does not know why anything was decided.
+//! `cargo xtask timeline` merges these events across nodes and depends on their names and fields.
 
 use std::sync::Arc;
 
 use base::Duration;
 use health::{Event, Finding, Notice};
 
-/// A target changed its state.
+/// Logs a target's state change.
 pub(crate) fn transition(event: &Event) {
     let transition = &event.transition;
     tracing::info!(
-        target: "roundsman",
-        name = &*event.target,
-        number = transition.number,
-        from = transition.from.name(),
-        to = transition.to.name(),
-        reason = transition.reason.words(),
-        detail = event.detail.as_deref().unwrap_or(""),
-        seen_only_by = event.seen_only_by.as_deref(),
-        "transition"
-    );
+    target: "roundsman", event = "target_state_changed",
+            name = &*event.target,
+            number = transition.number,
+            from = transition.from.name(),
+            to = transition.to.name(),
+            reason = transition.reason.words(),
+            detail = event.detail.as_deref().unwrap_or(""),
+            seen_only_by = event.seen_only_by.as_deref(),
+            "target changed state"
+        );
 }
 
-/// Tells people what a node decided, or heard of others.
-pub(crate) fn say(notice: &Notice) {
+/// Logs a notice from the node.
+pub(crate) fn log(notice: &Notice) {
     match notice {
         Notice::Accused { member, by } => {
-            tracing::debug!(member = &**member, by = &**by, "does not answer");
+            tracing::debug!(
+                event = "member_unresponsive",
+                member = &**member,
+                by = &**by,
+                "member did not respond"
+            );
         }
         Notice::Member {
             member,
             state,
             incarnation,
-        } => tracing::info!(member = &**member, state, incarnation, "member"),
+        } => tracing::info!(
+            event = "member_state_changed",
+            member = &**member,
+            state,
+            incarnation,
+            "member changed state"
+        ),
         Notice::MassLoss { lost, of } => tracing::warn!(
+            event = "partition_suspected",
             lost,
             of,
-            "many members vanished at once: rather a broken network than so many broken nodes"
+            "many members became unreachable at once; a network partition is likely"
         ),
-        Notice::CopiedDisk { name, address } => tracing::warn!(
+        Notice::CopiedDisk { name, address } => tracing::warn!(event = "node_id_changed",
             name = &**name,
             %address,
-            "the data directory was written by another node, or this one has moved: it takes an id of its own"
+            "the data directory was written by another node, or this node has moved; \
+                 using a new node id"
         ),
         Notice::TooNew {
             from,
             version,
             ours,
-        } => tracing::warn!(
+        } => tracing::warn!(event = "wire_version_unsupported",
             %from,
             version,
             ours,
-            "packets of a newer wire version are refused: upgrade this node, or start the other with --wire-version {ours}"
+            "rejecting packets of a newer wire version; upgrade this node, or start the \
+                 other with --wire-version {ours}"
         ),
         Notice::Unread(target) => tracing::warn!(
+            event = "target_unsupported",
             target = &**target,
-            "this target was defined by a newer release and is left to other nodes: upgrade this one"
+            "this target was defined by a newer release and is left to other nodes; \
+                 upgrade this node"
         ),
-        Notice::Renamed(why) => tracing::info!(why, "this node writes under another origin"),
+        Notice::Renamed(why) => tracing::info!(
+            event = "origin_changed",
+            why,
+            "this node now writes under a new origin"
+        ),
         Notice::Revision {
             revision,
             by,
             complete: true,
         } => tracing::info!(
+            event = "config_revision_applied",
             revision,
             by = &**by,
-            "the config file's revision took effect"
+            "config revision took effect"
         ),
         Notice::Revision {
             revision,
             by,
             complete: false,
         } => tracing::warn!(
+            event = "config_revision_incomplete",
             revision,
             by = &**by,
-            "the config file's revision is used as it stands: the rest of it did not come"
+            "applying an incomplete config revision because the rest did not arrive"
         ),
         Notice::Asked {
             target,
             vote_round,
             of,
         } => tracing::info!(
+            event = "vote_requested",
             name = &**target,
             case = vote_round,
             of = of.join(" "),
-            "asks others what they see"
+            "requested votes from other nodes"
         ),
         Notice::Opinion {
             target,
@@ -94,11 +116,12 @@ pub(crate) fn say(notice: &Notice) {
             to,
             finding,
         } => tracing::info!(
+            event = "vote_sent",
             name = &**target,
             case = vote_round,
             to = &**to,
             finding = found(*finding),
-            "said what it sees"
+            "sent a vote"
         ),
         Notice::Ruled {
             target,
@@ -106,11 +129,12 @@ pub(crate) fn say(notice: &Notice) {
             ruling,
             votes,
         } => tracing::info!(
+            event = "vote_decided",
             name = &**target,
             case = vote_round,
             ruling,
             votes = health::votes_in_words(votes),
-            "ruled"
+            "vote decided"
         ),
         Notice::Lacking {
             members,
@@ -118,12 +142,20 @@ pub(crate) fn say(notice: &Notice) {
             unmet,
         } => lacking(*members, silent, *unmet),
         Notice::Isolation { span } => tracing::warn!(
+            event = "node_isolated",
             seconds = span.as_secs(),
-            "nothing that this node checks answers here, and others see it answer: they have its targets until it sees again"
+            "node is isolated from its targets; peers check them until connectivity returns"
         ),
-        Notice::Sees => tracing::info!("this node sees targets answer again"),
+        Notice::Sees => tracing::info!(
+            event = "node_isolation_ended",
+            "node can reach its targets again"
+        ),
         Notice::Collapsed { target } => {
-            tracing::info!(name = &**target, "made one of several statuses");
+            tracing::info!(
+                event = "statuses_merged",
+                name = &**target,
+                "merged concurrent statuses"
+            );
         }
         Notice::Moved {
             is_taken,
@@ -143,20 +175,24 @@ pub(crate) fn say(notice: &Notice) {
             age,
             except,
         } => tracing::trace!(
+            event = "watermark_advanced",
             interval_ms = interval.as_millis(),
             age_ms = age.as_millis(),
             except,
-            "promises"
+            "watermark advanced"
         ),
         Notice::Untold { count } => {
             tracing::info!(
+                event = "vote_logs_suppressed",
                 count,
-                "more questions and answers than are told in a second"
+                "vote log lines were suppressed by the rate limit"
             );
         }
-        Notice::Apart { at } => tracing::warn!(
+        Notice::Apart { at } => tracing::warn!(event = "foreign_cluster",
             %at,
-            "another cluster is where a node of this one was; they stay apart (name the address in cluster.join of a new node to join them, or set cluster.label)"
+            "a former member's address now belongs to another cluster; the clusters stay \
+                 separate (to merge them, add the address to cluster.join of a new node; \
+                 otherwise set cluster.label)"
         ),
         Notice::File {
             part,
@@ -164,52 +200,89 @@ pub(crate) fn say(notice: &Notice) {
             by,
             holders,
         } => tracing::warn!(
+            event = "config_not_in_effect",
             part = &**part,
             by = &**by,
             holders = holders.join(" "),
-            "what this node's config file says is not in effect; give all nodes the same file, or run `roundsman reload --force` here"
+            "this node's config file is not in effect; deploy the same file to all nodes, \
+                 or run `roundsman reload --force` on this node"
         ),
         Notice::File { part, .. } => {
-            tracing::info!(part = &**part, "this node's config file is in effect");
+            tracing::info!(
+                event = "config_in_effect",
+                part = &**part,
+                "this node's config file is in effect"
+            );
         }
     }
 }
 
-/// Outages stay unconfirmed because too few members answer.
+/// Logs that too few members respond to confirm outages.
 fn lacking(members: usize, silent: &[Arc<str>], unmet: usize) {
     let first = silent.first().map_or("NAME", |name| name);
     if unmet > 0 {
         tracing::warn!(
+            event = "quorum_unavailable",
             members,
             unmet,
-            "outages can't be confirmed: nobody has ever answered at the addresses in cluster.join; start those nodes, give this one the key file that they have, or take them out of the config"
+            "cannot confirm outages: no node has ever responded at the addresses in \
+                 cluster.join; start those nodes, give this node their key file, or remove \
+                 the addresses"
         );
     } else {
         tracing::warn!(
+            event = "quorum_unavailable",
             members,
             silent = silent.join(" "),
-            "outages can't be confirmed: too few members answer. If one is gone for good, say so: roundsman forget {first}"
+            "cannot confirm outages: too few members respond; if one is permanently gone, \
+                 run: roundsman forget {first}"
         );
     }
 }
 
-/// Targets have another owner.
+/// Logs a change of ownership.
 fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>]) {
     let first = first.join(" ");
     if is_taken {
-        tracing::info!(count, other, why, first, "took over");
+        tracing::info!(
+            event = "targets_acquired",
+            count,
+            other,
+            why,
+            first,
+            "took over targets"
+        );
     } else {
-        tracing::info!(count, other, why, first, "handed over");
+        tracing::info!(
+            event = "targets_released",
+            count,
+            other,
+            why,
+            first,
+            "handed over targets"
+        );
     }
 }
 
-/// An owner's watermark is late, or in time again.
+/// Logs that an owner's results became stale or fresh again.
 fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool) {
     let (interval_ms, age_ms) = (interval.as_millis(), age.as_millis());
     if is_late {
-        tracing::warn!(owner, interval_ms, age_ms, "stale");
+        tracing::warn!(
+            event = "results_stale",
+            owner,
+            interval_ms,
+            age_ms,
+            "an owner's results are stale"
+        );
     } else {
-        tracing::info!(owner, interval_ms, age_ms, "fresh again");
+        tracing::info!(
+            event = "results_fresh",
+            owner,
+            interval_ms,
+            age_ms,
+            "an owner's results are fresh again"
+        );
     }
 }
 
@@ -217,6 +290,6 @@ fn found(finding: Finding) -> String {
     match finding {
         Finding::Passed => "passed".to_owned(),
         Finding::Failed(reason) => format!("failed: {}", reason.words()),
-        Finding::Inconclusive(doubt) => format!("can't tell: {}", doubt.words()),
+        Finding::Inconclusive(doubt) => format!("inconclusive: {}", doubt.words()),
     }
 }

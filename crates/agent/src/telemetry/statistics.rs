@@ -1,9 +1,8 @@
-//! The figures of owned targets: what changes with every outcome.
+//! The latest check results of the targets that this node checks.
 //!
-//! Atomics beside the view, only for targets that are checked here. One writer (the driver), any
-//! number of readers (API, page, metrics), no lock: a reader may see one figure newer than another.
-//! Each target also keeps its last [`RECENT`] outcomes; they are gone after a restart.
-//! Does not know names or states.
+//! These change with every check, so they are kept in atomics outside the view. The driver is the
+//! only writer and readers take no lock, so a reader may see fields from different checks. The last
+//! [`RECENT`] results of each target are kept in memory only.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
@@ -18,38 +17,38 @@ use health::{Doubt, Finding, Findings, Outcome, Past, Phases, Reason, TlsFallbac
 pub const RECENT: usize = 24;
 const PAGE: usize = 256;
 
-/// The figures of all slots that are checked; a place for each slot, in pages that never move.
+/// The statistics of all checked slots, in pages that never move.
 #[derive(Debug)]
 pub struct Statistics {
     pages: ArcSwap<Vec<Page>>,
 }
 
-type Page = Arc<[ArcSwapOption<Figure>; PAGE]>;
+type Page = Arc<[ArcSwapOption<Entry>; PAGE]>;
 
-/// One target's figures, read at one moment.
+/// A copy of one target's statistics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reading {
-    /// When the last outcome that could tell came in.
+    /// The time of the last conclusive result.
     pub checked_at: Option<Time>,
-    /// The last outcome of all, inconclusive ones too.
+    /// The last result, even if inconclusive.
     pub last: Option<Past>,
     /// Its phases.
     pub phases: Phases,
-    /// What differs from check to check; `None` when passed.
+    /// The error detail; `None` if the check passed.
     pub detail: Option<Arc<str>>,
-    /// The address that was asked.
+    /// The address that was probed.
     pub address: Option<IpAddr>,
-    /// The status of an HTTP answer.
+    /// The HTTP response status.
     pub http_status: Option<u16>,
-    /// When the certificate ends.
+    /// The certificate's expiry time.
     pub cert_expiry: Option<Wall>,
     /// Set if the last check needed the OpenSSL fallback.
     pub tls_fallback: Option<Arc<TlsFallback>>,
 }
 
 #[derive(Debug, Default)]
-struct Figure {
-    /// Since when it is asked here.
+struct Entry {
+    /// When this node started checking the target.
     since: Time,
     checked_at: AtomicU64,
     written: AtomicU32,
@@ -71,8 +70,7 @@ impl Default for Statistics {
 }
 
 impl Statistics {
-    /// Makes room for `slot`, which is asked from `now` on, or forgets what it held for an earlier
-    /// target.
+    /// Initializes `slot` for a target that is checked from `now` on, discarding earlier results.
     pub fn clear(&self, slot: Slot, now: Time) {
         if slot.index() / PAGE >= self.pages.load().len() {
             let mut more = (*self.pages.load_full()).clone();
@@ -82,42 +80,40 @@ impl Statistics {
             self.pages.store(Arc::new(more));
         }
         let pages = self.pages.load();
-        let figure = Figure {
+        let entry = Entry {
             since: now,
-            ..Figure::default()
+            ..Entry::default()
         };
-        pages[slot.index() / PAGE][slot.index() % PAGE].store(Some(Arc::new(figure)));
+        pages[slot.index() / PAGE][slot.index() % PAGE].store(Some(Arc::new(entry)));
     }
 
-    /// What is in `slot` is not checked here any more: it has no figures.
+    /// Discards the statistics of a slot that is no longer checked here.
     pub fn forget(&self, slot: Slot) {
         if let Some(page) = self.pages.load().get(slot.index() / PAGE) {
             page[slot.index() % PAGE].store(None);
         }
     }
 
-    /// What a slot holds; looked at for each outcome.
-    fn with<T>(&self, slot: Slot, look: impl FnOnce(&Figure) -> T) -> Option<T> {
+    fn with<T>(&self, slot: Slot, look: impl FnOnce(&Entry) -> T) -> Option<T> {
         let pages = self.pages.load();
-        let figure = pages.get(slot.index() / PAGE)?[slot.index() % PAGE].load();
-        figure.as_deref().map(look)
+        let entry = pages.get(slot.index() / PAGE)?[slot.index() % PAGE].load();
+        entry.as_deref().map(look)
     }
 
-    /// Writes down an outcome that came in at `at`, by the wall clock at `wall`, and was judged as
-    /// `finding`.
+    /// Records a result that arrived at `at` (`wall` by the wall clock).
     ///
-    /// Only the driver calls this. A slot without room is left alone.
+    /// Only the driver calls this. Slots that are not initialized are ignored.
     pub fn record(&self, slot: Slot, at: Time, wall: Wall, finding: Finding, outcome: &Outcome) {
-        self.with(slot, |figure| figure.record(at, wall, finding, outcome));
+        self.with(slot, |entry| entry.record(at, wall, finding, outcome));
     }
 
-    /// The figures of `slot` now; empty for one that was never checked.
+    /// The current statistics of `slot`; empty if it was never checked.
     #[must_use]
     pub fn read(&self, slot: Slot) -> Reading {
-        self.with(slot, Figure::read).unwrap_or_default()
+        self.with(slot, Entry::read).unwrap_or_default()
     }
 
-    /// All of `slot` that an account of its target holds.
+    /// The statistics of `slot` in the form that is sent to other nodes.
     #[must_use]
     pub fn findings(&self, slot: Slot) -> Findings {
         let recent = self.recent(slot);
@@ -136,28 +132,28 @@ impl Statistics {
         }
     }
 
-    /// Since when `slot` is asked here.
+    /// When this node started checking `slot`.
     #[must_use]
     pub fn since(&self, slot: Slot) -> Option<Time> {
-        self.with(slot, |figure| figure.since)
+        self.with(slot, |entry| entry.since)
     }
 
-    /// When the last outcome of `slot` that could tell came in.
+    /// The time of the last conclusive result of `slot`.
     #[must_use]
     pub fn checked_at(&self, slot: Slot) -> Option<Time> {
-        let at = self.with(slot, |figure| figure.checked_at.load(Relaxed))?;
+        let at = self.with(slot, |entry| entry.checked_at.load(Relaxed))?;
         (at > 0).then_some(Time(at))
     }
 
     /// The last outcomes of `slot`, oldest first.
     #[must_use]
     pub fn recent(&self, slot: Slot) -> Vec<Past> {
-        self.with(slot, Figure::recent).unwrap_or_default()
+        self.with(slot, Entry::recent).unwrap_or_default()
     }
 }
 
 impl From<&Findings> for Reading {
-    /// What another node found, of which it is not said when on this node's clock.
+    /// Converts another node's results, which have no time on this node's clock.
     fn from(findings: &Findings) -> Self {
         Self {
             checked_at: None,
@@ -172,9 +168,9 @@ impl From<&Findings> for Reading {
     }
 }
 
-impl Figure {
+impl Entry {
     fn record(&self, at: Time, wall: Wall, finding: Finding, outcome: &Outcome) {
-        // Who waits for a heartbeat has looked.
+        // Waiting for a heartbeat counts as a conclusive check.
         let is_seen = match finding {
             Finding::Passed | Finding::Failed(_) => true,
             Finding::Inconclusive(doubt) => doubt == Doubt::Waiting,
@@ -301,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_checked_here_any_more_has_no_figures_and_takes_none() {
+    fn a_forgotten_slot_has_no_statistics_and_records_none() {
         let statistics = Statistics::default();
         statistics.clear(Slot(600), Time::ZERO);
         let passed = outcome(Finding::Passed, 7);

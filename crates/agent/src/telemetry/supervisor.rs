@@ -1,8 +1,7 @@
-//! Tells whoever supervises this process how the node is: systemd, or what speaks like it.
+//! Sends `sd_notify` messages to systemd or a compatible service manager.
 //!
-//! Each message is one datagram to the socket that `NOTIFY_SOCKET` names; without it nothing is
-//! said. A supervisor that does not read delays the node by [`PATIENCE`] at most. When the node says what is
-//! in `run/report.rs`. Does not know nodes.
+//! Each message is one datagram to `NOTIFY_SOCKET`; without that variable, nothing is sent.
+//! `run/report.rs` decides what to send.
 
 use std::ffi::OsStr;
 use std::io;
@@ -14,28 +13,26 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use base::Duration;
 
-#[cfg(target_os = "linux")]
+/// How long a service manager that does not read can block the sender.
+const SEND_TIMEOUT: Duration = Duration::from_millis(100);
+/// The longest interval between reports of a running node.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The status of a stopping node.
+const STOPPING: &str = "stopping; other nodes, if any, take over its targets first";
 
-/// How long a supervisor that reads nothing may hold up whoever speaks to it.
-const PATIENCE: Duration = Duration::from_millis(100);
-/// How often a running node is looked at, at least.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// What it is told of a node that stops.
-const STOPPING: &str = "stopping; where there are other nodes, they take over first";
-
-/// The way to the supervisor, if there is one.
+/// The connection to the service manager, if there is one.
 #[derive(Debug, Default)]
 pub struct Supervisor {
-    line: Option<(UnixDatagram, SocketAddr)>,
-    /// It ends this process when it hears nothing for so long.
+    socket: Option<(UnixDatagram, SocketAddr)>,
+    /// The service manager kills the process after this long without a ping.
     watchdog: Option<Duration>,
-    /// It was told that the config is read again, and not yet that this is over.
+    /// `RELOADING=1` was sent, and the matching `READY=1` was not yet.
     is_reloading: AtomicBool,
     is_stopping: AtomicBool,
 }
 
 impl Supervisor {
-    /// The one that started this process, as its environment says.
+    /// Connects to the service manager that the environment specifies.
     #[must_use]
     pub fn of_this_process() -> Self {
         let Some(address) = std::env::var_os("NOTIFY_SOCKET").filter(|a| !a.is_empty()) else {
@@ -46,66 +43,66 @@ impl Supervisor {
         let is_meant = number("WATCHDOG_PID").is_none_or(|id| id == u64::from(std::process::id()));
         let watchdog = number("WATCHDOG_USEC").filter(|&span| is_meant && span > 0);
         match connect(&address) {
-            Ok(line) => Self {
-                line: Some(line),
+            Ok(socket) => Self {
+                socket: Some(socket),
                 watchdog: watchdog.map(Duration::from_micros),
                 ..Self::default()
             },
             Err(error) => {
-                tracing::warn!(%error, socket = %address.display(), "can't tell the service manager how the node is: NOTIFY_SOCKET is a path or begins with @");
+                tracing::warn!(event = "sd_notify_unavailable", %error, socket = %address.display(), "cannot notify the service manager: NOTIFY_SOCKET must be an absolute path or start with @");
                 Self::default()
             }
         }
     }
 
-    /// The config is read again; [`Self::has_reloaded`] ends it.
+    /// Reports that a reload has started; [`Self::has_reloaded`] reports its end.
     pub(crate) fn reloads(&self) {
         self.is_reloading.store(true, Relaxed);
-        // systemd 253 and later compare this with when they asked.
+        // systemd 253 and later compare this with the time of their reload request.
         let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
         let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000;
-        self.tell(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
+        self.send(&format!("RELOADING=1\nMONOTONIC_USEC={micros}"));
     }
 
-    /// The config was read, or refused. At the start, when nobody was told, it says nothing.
+    /// Reports that a reload has succeeded or failed. Sends nothing for the initial load.
     pub(crate) fn has_reloaded(&self) {
         if self.is_reloading.swap(false, Relaxed) {
-            self.tell("READY=1");
+            self.send("READY=1");
         }
     }
 
-    /// The node hands over, or ends.
+    /// Reports that shutdown has started.
     pub(crate) fn stops(&self) {
         self.is_stopping.store(true, Relaxed);
-        self.tell(&format!("STOPPING=1\nSTATUS={STOPPING}"));
+        self.send(&format!("STOPPING=1\nSTATUS={STOPPING}"));
     }
 
-    /// Whether anybody wants to know.
-    pub(crate) const fn listens(&self) -> bool {
-        self.line.is_some()
+    /// Whether there is a service manager.
+    pub(crate) const fn is_connected(&self) -> bool {
+        self.socket.is_some()
     }
 
-    /// What it was told, if the node stops.
-    pub(crate) fn told_to_stop(&self) -> Option<&'static str> {
+    /// The status to report, if the node is stopping.
+    pub(crate) fn stopping_status(&self) -> Option<&'static str> {
         self.is_stopping.load(Relaxed).then_some(STOPPING)
     }
 
-    /// Says this; `false` if it could not be said.
-    pub(crate) fn tell(&self, message: &str) -> bool {
-        let Some((socket, address)) = &self.line else {
+    /// Sends a message. Returns `false` if that failed.
+    pub(crate) fn send(&self, message: &str) -> bool {
+        let Some((socket, address)) = &self.socket else {
             return true;
         };
         let sent = socket.send_to_addr(message.as_bytes(), address);
         if let Err(error) = &sent {
-            tracing::debug!(%error, message, "the service manager did not take a message");
+            tracing::debug!(event = "sd_notify_failed", %error, message, "cannot send a message to the service manager");
         }
         sent.is_ok()
     }
 
-    /// How long until the next look at a running node: three fit into the watchdog's time.
+    /// The interval between reports: at most a third of the watchdog timeout.
     pub(crate) fn pause(&self) -> Duration {
         self.watchdog
-            .map_or(LOOK_EVERY, |span| LOOK_EVERY.min(span / 3))
+            .map_or(REPORT_INTERVAL, |span| REPORT_INTERVAL.min(span / 3))
     }
 }
 
@@ -117,7 +114,7 @@ fn connect(address: &OsStr) -> io::Result<(UnixDatagram, SocketAddr)> {
         _ => return Err(io::ErrorKind::Unsupported.into()),
     };
     let socket = UnixDatagram::unbound()?;
-    socket.set_write_timeout(Some(PATIENCE))?;
+    socket.set_write_timeout(Some(SEND_TIMEOUT))?;
     Ok((socket, address))
 }
 

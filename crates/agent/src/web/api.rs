@@ -1,9 +1,7 @@
-//! The HTTP API of one node: JSON for programs, Prometheus text, server-sent events.
+//! The HTTP API: JSON resources, Prometheus metrics and server-sent events.
 //!
-//! Reads take the node's view and figures as they are and wait for nobody; writes and `explain`
-//! go through the driver's queue. Start reading at `routes`; `openapi.json` describes every route
-//! and is held to it by `tests/web`.
-//! Does not know how a verdict is reached, what is on disk, nor how connections are served.
+//! Reads use the node's published state. Writes and `explain` go through the driver's queue. Start
+//! reading at `routes`. `openapi.json` describes every route, and `tests/web` checks it.
 
 pub(crate) mod access;
 mod alerts;
@@ -36,7 +34,7 @@ use tokio::sync::Semaphore;
 
 use crate::handle::NodeHandle;
 
-pub(crate) use alerts::{quiet as held_back, quiet_in_a_word, warnings};
+pub(crate) use alerts::{quiet as suppression, suppression_label, warnings};
 pub(crate) use definition::to_json as definition_to_json;
 pub(crate) use detail::{Change, TargetDetails, missing};
 pub(crate) use failure::{error_of, failure};
@@ -50,26 +48,25 @@ pub(crate) use targets::{Name, name_of};
 /// The description of the API, OpenAPI 3.1.
 pub const OPENAPI: &str = include_str!("api/openapi.json");
 
-/// What every handler holds: the node's front, and the overview that is kept for a moment.
+/// The state shared by all handlers.
 #[derive(Debug)]
 pub(crate) struct AppState {
     pub(crate) handle: Arc<NodeHandle>,
-    overview: overview::Kept,
-    /// Room for streams of events.
+    overview: overview::OverviewCache,
+    /// Limits concurrent event streams.
     streams: Arc<Semaphore>,
 }
 
 impl AppState {
-    /// Over `front`, with so many streams of events at a time.
     pub(crate) fn new(handle: Arc<NodeHandle>, streams: usize) -> Self {
         Self {
             handle,
-            overview: overview::Kept::default(),
+            overview: overview::OverviewCache::default(),
             streams: Arc::new(Semaphore::new(streams)),
         }
     }
 
-    /// What holds for all targets together, from this view or a recent one.
+    /// Returns the cached or recomputed overview of all targets.
     pub(crate) fn overview(&self, freshness: Freshness) -> Arc<Overview> {
         self.overview.get(&self.handle, freshness)
     }
@@ -114,7 +111,7 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
     ]
 }
 
-/// The paths of the API, those of the page left out.
+/// The paths of the API, excluding the UI.
 #[must_use]
 pub fn paths() -> Vec<&'static str> {
     routes().into_iter().map(|(path, _)| path).collect()

@@ -1,14 +1,13 @@
-//! Who may read: everybody, unless `api.read` asks for a token or for a name with its password.
+//! Read authentication, which `api.read` enables.
 //!
-//! `/healthz` and `/readyz` answer everybody, for who asks them has no secrets. So does what is
-//! marked as public: `/status` and its badges.
+//! `/healthz`, `/readyz`, `/status` and the badges of public targets never require it.
 
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use config::Readers;
 
 use crate::handle::NodeHandle;
@@ -16,7 +15,7 @@ use crate::web::api::access::may_read;
 use crate::web::api::{AppState, Problem};
 use crate::web::ui::{is_asset, public_name};
 
-/// Lets a request in, or says what it lacks.
+/// Rejects reads without valid credentials.
 pub(super) async fn admit(
     State(app): State<Arc<AppState>>,
     request: Request,
@@ -28,17 +27,17 @@ pub(super) async fn admit(
     let is_open = is_open(&app.handle, request.uri().path());
     match &settings.readers {
         Some(readers) if reads && !is_open && !may_read(readers, &settings, request.headers()) => {
-            refuse(readers).into_answer()
+            refuse(readers).into_response()
         }
         _ => next.run(request).await,
     }
 }
 
-/// What answers everybody: signs of life, and what is marked as public.
+/// Whether a path is exempt from read authentication.
 fn is_open(handle: &NodeHandle, path: &str) -> bool {
     match path {
         "/healthz" | "/readyz" | "/status" => true,
-        // A heartbeat shows what its target wants to see.
+        // Heartbeats are authorized with their target's token.
         _ if path.starts_with("/v1/push/") => true,
         _ if is_asset(path) => true,
         _ => badge_of(path).is_some_and(|name| {
@@ -49,7 +48,7 @@ fn is_open(handle: &NodeHandle, path: &str) -> bool {
     }
 }
 
-/// The target whose badge a path means.
+/// The target name in a badge path.
 fn badge_of(path: &str) -> Option<String> {
     let name = path
         .strip_prefix("/v1/targets/")?
@@ -59,15 +58,15 @@ fn badge_of(path: &str) -> Option<String> {
 }
 
 fn refuse(readers: &Readers) -> Problem {
-    let (detail, way) = match readers.basic {
+    let (detail, challenge) = match readers.basic {
         Some(_) => (
-            "reading needs a name and its password, or a token",
+            "reads require basic authentication or a token",
             "Basic realm=\"roundsman\", charset=\"UTF-8\"",
         ),
         None => (
-            "reading needs the header 'Authorization: Bearer TOKEN'",
+            "reads require the header 'Authorization: Bearer TOKEN'",
             "Bearer realm=\"roundsman\"",
         ),
     };
-    Problem::new(StatusCode::UNAUTHORIZED, detail).with("www-authenticate", way)
+    Problem::new(StatusCode::UNAUTHORIZED, detail).with("www-authenticate", challenge)
 }

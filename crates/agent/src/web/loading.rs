@@ -1,4 +1,4 @@
-//! What everybody hears while the node loads.
+//! Responds with 503 while the node is loading.
 
 use std::sync::Arc;
 
@@ -12,26 +12,25 @@ use crate::web::api::AppState;
 use crate::web::api::liveness::{loading, unavailable};
 use crate::web::ui;
 
-/// Whoever asks while the node loads is told so: an answer without targets would be taken for one
-/// without trouble.
+/// Rejects requests during startup, because an empty target list would look like a healthy one.
 pub(super) async fn gate(
     State(app): State<Arc<AppState>>,
     request: Request,
     next: Next,
 ) -> Response {
-    let life = app.handle.liveness();
+    let liveness = app.handle.liveness();
     let path = request.uri().path();
     let is_open = matches!(path, "/healthz" | "/readyz" | "/openapi.json");
-    if !matches!(life, Liveness::Loading(..)) || is_open || path.starts_with("/static/") {
+    if !matches!(liveness, Liveness::Loading(..)) || is_open || path.starts_with("/static/") {
         return next.run(request).await;
     }
-    let mut answer = match super::accepts_html(&request) {
-        // Everybody may read it: not even a count of targets belongs there.
+    let mut response = match super::accepts_html(&request) {
+        // This page is public, so it must not reveal the number of targets.
         true if path == "/status" => unavailable("loading".to_owned()).into_response(),
-        true => ui::loading(&app, &loading(life)),
-        false => unavailable(loading(life)).into_response(),
+        true => ui::loading(&app, &loading(liveness)),
+        false => unavailable(loading(liveness)).into_response(),
     };
     let soon = HeaderValue::from_static("1");
-    answer.headers_mut().insert(header::REFRESH, soon);
-    answer
+    response.headers_mut().insert(header::REFRESH, soon);
+    response
 }

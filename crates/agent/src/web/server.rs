@@ -1,7 +1,4 @@
-//! Connections of API and page: accepted, bounded, ended.
-//!
-//! hyper speaks HTTP/1.1; what is ours is the bound on how many are open, the limits on slow
-//! clients and the end within a second once the node stops.
+//! Accepts HTTP connections, limits their number, times out slow clients and shuts down gracefully.
 
 mod write_timeout;
 
@@ -26,11 +23,11 @@ use super::router_with;
 use crate::handle::NodeHandle;
 use write_timeout::WriteTimeout;
 
-/// How long the head of a request may take, and how long a connection may wait for the next one.
+/// The timeout for request headers and for idle connections.
 const HEAD_WAIT: Duration = Duration::from_secs(10);
-/// How long answers may go on once the node stops.
+/// How long responses may continue after shutdown starts.
 const GRACE: Duration = Duration::from_secs(1);
-/// How long to wait after an accept that failed, as without descriptors.
+/// The delay after a failed accept, for example when descriptors run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
@@ -39,13 +36,12 @@ const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     {\"type\":\"about:blank\",\"title\":\"Service Unavailable\",\"status\":503,\
     \"detail\":\"too many connections are open; close some or try again\"}";
 
-/// Serves API and page on `listener` until the front says that the node is stopping, then lets
-/// answers under way end for at most a second. More than `max_connections` at a time are
-/// answered with 503 and counted.
+/// Serves the API and the UI until the node stops, then waits at most a second for responses in
+/// progress. Connections beyond `max_connections` get a 503 response and are counted.
 pub async fn serve(listener: TcpListener, handle: Arc<NodeHandle>, max_connections: usize) {
-    // Streams of events stay open for hours: they never take the room that a question needs.
+    // Event streams stay open for hours, so they may use only half of the connections.
     let router = router_with(Arc::clone(&handle), (max_connections / 2).clamp(1, 4_096));
-    let room = Arc::new(Semaphore::new(max_connections.min(Semaphore::MAX_PERMITS)));
+    let permits = Arc::new(Semaphore::new(max_connections.min(Semaphore::MAX_PERMITS)));
     let mut connections = tokio::task::JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -54,20 +50,20 @@ pub async fn serve(listener: TcpListener, handle: Arc<NodeHandle>, max_connectio
         };
         while connections.try_join_next().is_some() {}
         match accepted {
-            Ok((stream, _)) => match Arc::clone(&room).try_acquire_owned() {
+            Ok((stream, _)) => match Arc::clone(&permits).try_acquire_owned() {
                 Ok(permit) => {
-                    connections.spawn(converse(
+                    connections.spawn(handle_connection(
                         stream,
                         router.clone(),
                         Arc::clone(&handle),
                         permit,
                     ));
                 }
-                Err(_) => turn_away(&stream, &handle),
+                Err(_) => refuse(&stream, &handle),
             },
             Err(error) => {
                 handle.meters.api_refused.add(1);
-                tracing::warn!(%error, "API connection not accepted");
+                tracing::warn!(event = "api_accept_failed", %error, "cannot accept an API connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -75,64 +71,77 @@ pub async fn serve(listener: TcpListener, handle: Arc<NodeHandle>, max_connectio
     drop(listener);
     let all_ended = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(GRACE, all_ended).await.is_err() {
-        tracing::info!("API connections cut off after {GRACE:?}");
+        tracing::info!(
+            event = "api_connections_aborted",
+            "closing API connections that are still open after {GRACE:?}"
+        );
     }
 }
 
 /// Returns once the node is stopping.
 async fn stopped(handle: &NodeHandle) {
-    // The sender lives in the front, so this ends only by the value.
+    // The handle owns the sender, so the channel cannot close.
     let mut stopping = handle.stopping.subscribe();
     drop(stopping.wait_for(|&is| is).await);
 }
 
-fn turn_away(stream: &TcpStream, handle: &NodeHandle) {
+fn refuse(stream: &TcpStream, handle: &NodeHandle) {
     handle.meters.api_refused.add(1);
-    // Said if it fits the socket's buffer; a client that can't even take that is just closed.
-    let _unsaid = stream.try_write(TOO_MANY);
+    // Best effort: if the response does not fit the socket buffer, the connection is just closed.
+    let _ = stream.try_write(TOO_MANY);
 }
 
-async fn converse(
+async fn handle_connection(
     stream: TcpStream,
     router: Router,
     handle: Arc<NodeHandle>,
     permit: OwnedSemaphorePermit,
 ) {
-    let _slower = stream.set_nodelay(true);
+    let _ = stream.set_nodelay(true);
     let secured = handle.settings.load().secured.clone();
     let Some(secured) = secured else {
-        return speak(WriteTimeout::new(stream), router, handle, permit).await;
+        return serve_http(WriteTimeout::new(stream), router, handle, permit).await;
     };
-    // The first byte of TLS is 22; a letter is HTTP from somebody who wrote http:// by mistake.
+    // A TLS handshake starts with byte 22. A letter means that the client used http://.
     let mut first = [0];
     let begun = tokio::time::timeout(HEAD_WAIT, stream.peek(&mut first)).await;
     if matches!(begun, Ok(Ok(1))) && first[0].is_ascii_alphabetic() {
-        // What is left unread would take the answer with it.
-        let _read = stream.try_read(&mut [0; 8_192]);
-        let _unsaid = stream.try_write(SPEAKS_TLS);
+        // Unread input would cause a reset, which discards the response.
+        let _ = stream.try_read(&mut [0; 8_192]);
+        let _ = stream.try_write(HTTPS_REQUIRED);
         return;
     }
     let acceptor = TlsAcceptor::from(secured.0);
-    let shaken = tokio::time::timeout(HEAD_WAIT, acceptor.accept(WriteTimeout::new(stream))).await;
-    match shaken {
-        Ok(Ok(stream)) => speak(stream, router, handle, permit).await,
-        Ok(Err(error)) => tracing::debug!(%error, "no TLS with a client of the API"),
-        Err(_) => tracing::debug!("no TLS in time with a client of the API"),
+    let handshake =
+        tokio::time::timeout(HEAD_WAIT, acceptor.accept(WriteTimeout::new(stream))).await;
+    match handshake {
+        Ok(Ok(stream)) => serve_http(stream, router, handle, permit).await,
+        Ok(Err(error)) => {
+            tracing::debug!(event = "api_tls_failed", %error, "TLS handshake with an API client failed")
+        }
+        Err(_) => tracing::debug!(
+            event = "api_tls_failed",
+            "TLS handshake with an API client timed out"
+        ),
     }
 }
 
-const SPEAKS_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
+const HTTPS_REQUIRED: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
     content-type: text/plain\r\nconnection: close\r\n\r\n\
-    this port speaks https\n";
+this port requires https\n";
 
-async fn speak<S>(stream: S, router: Router, handle: Arc<NodeHandle>, permit: OwnedSemaphorePermit)
-where
+async fn serve_http<S>(
+    stream: S,
+    router: Router,
+    handle: Arc<NodeHandle>,
+    permit: OwnedSemaphorePermit,
+) where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let known = Arc::clone(&handle);
     let permit = Arc::new(permit);
     let service = service_fn(move |request| {
-        let request = without(&known.prefix(), request);
+        let request = strip_prefix(&known.prefix(), request);
         let is_heartbeat = request.uri().path().starts_with("/v1/push/");
         let mut response: Responding = Box::pin(router.clone().oneshot(request));
         if is_heartbeat {
@@ -153,7 +162,7 @@ where
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "API connection ended");
+        tracing::debug!(event = "api_connection_failed", %error, "API connection failed");
     }
 }
 
@@ -169,8 +178,8 @@ fn detach(response: Responding, permit: Arc<OwnedSemaphorePermit>) -> Responding
     Box::pin(async move { task.await.unwrap_or_else(failed) })
 }
 
-/// A proxy may pass the path on as people typed it, or without what leads to this node.
-fn without(
+/// Removes the external URL's path prefix, unless the proxy has already done so.
+fn strip_prefix(
     prefix: &str,
     mut request: Request<hyper::body::Incoming>,
 ) -> Request<hyper::body::Incoming> {

@@ -1,9 +1,8 @@
-//! The page: every target at a glance, and one target in full.
+//! The web UI. Start reading at `routes`.
 //!
-//! Rendered here and usable without JavaScript; a small script keeps it live by fetching the
-//! same address with `fragment=1` and changing only what differs. Nothing is inline, so that the
-//! content security policy can forbid everything that is not ours. Start reading at `routes`.
-//! Does not know JSON; what it shows it reads as the API does.
+//! Pages are rendered on the server and work without JavaScript. A small script keeps them current
+//! by fetching the same URL with `fragment=1` and patching the differences. Nothing is inline,
+//! which allows a strict content security policy.
 
 mod assets;
 mod detail;
@@ -52,51 +51,34 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
     ]
 }
 
-/// An answer for people who asked for what is not there.
+/// The 404 page.
 pub(crate) fn not_found(app: &AppState, why: &str) -> Response {
-    trouble(app, StatusCode::NOT_FOUND, "Not found", why)
+    error_page(app, StatusCode::NOT_FOUND, "Not found", why)
 }
 
-/// What people see while the node loads; the browser asks again by itself.
-pub(crate) fn loading(app: &AppState, how_far: &str) -> Response {
-    let content = html! {
-        section.empty {
-            h1 { "This node is starting" }
-            p { (how_far) }
-        }
-    };
-    let frame = Frame {
-        app,
-        title: "Loading".to_owned(),
-        is_live: false,
-    };
-    (
-        StatusCode::SERVICE_UNAVAILABLE,
-        answer(&app.handle, frame.around(&content)),
-    )
-        .into_response()
+/// The page shown during startup. The browser reloads it automatically.
+pub(crate) fn loading(app: &AppState, progress: &str) -> Response {
+    let content = html! { h1 { "This node is starting" } p { (progress) } };
+    message_page(app, StatusCode::SERVICE_UNAVAILABLE, "Loading", &content)
 }
 
-/// A page that says what went wrong, and the way back.
-fn trouble(app: &AppState, status: StatusCode, title: &str, why: &str) -> Response {
-    let content = html! {
-        section.empty {
-            h1 { (title) }
-            p { (why) }
-            p { a href="/" { "All targets" } }
-        }
-    };
+fn error_page(app: &AppState, status: StatusCode, title: &str, why: &str) -> Response {
+    let content = html! { h1 { (title) } p { (why) } p { a href="/" { "All targets" } } };
+    message_page(app, status, title, &content)
+}
+
+fn message_page(app: &AppState, status: StatusCode, title: &str, content: &Markup) -> Response {
     let frame = Frame {
         app,
         title: title.to_owned(),
         is_live: false,
     };
-    let markup = frame.around(&content);
-    (status, answer(&app.handle, markup)).into_response()
+    let markup = frame.around(&html! { section.empty { (content) } });
+    (status, respond(&app.handle, markup)).into_response()
 }
 
-/// `markup` as an answer that runs nothing but our own script, with its links as a proxy needs them.
-fn answer(handle: &NodeHandle, markup: Markup) -> Response {
+/// Builds an HTML response with the security headers and the external path prefix.
+fn respond(handle: &NodeHandle, markup: Markup) -> Response {
     html_response(with_prefix(handle, markup).into())
 }
 
@@ -104,7 +86,7 @@ fn with_prefix(handle: &NodeHandle, markup: Markup) -> String {
     let mut text = markup.into_string();
     let prefix = handle.prefix();
     if !prefix.is_empty() {
-        // Text of users can't look like these: its quotes are escaped.
+        // User text cannot match these patterns, because its quotes are escaped.
         for attribute in ["href", "src", "action"] {
             text = text.replace(
                 &format!("{attribute}=\"/"),

@@ -179,15 +179,12 @@ async fn a_token_that_no_node_can_have_given_is_refused_at_once_with_the_way_out
         (format!("{origin}-{number}-{fingerprint}0"), "another label"),
         (
             format!("{origin}-{}-{fingerprint}", u64::MAX),
-            "nobody has written so much",
+            "too far ahead",
         ),
-        (
-            format!("{:016x}-{}", 7, u64::MAX),
-            "nobody has written so much",
-        ),
+        (format!("{:016x}-{}", 7, u64::MAX), "too far ahead"),
         (format!("{origin}-{}9", u64::MAX), "unchanged"),
-        ("9".repeat(5_000), "longer than any"),
-        ("%E2%98%95".repeat(400), "longer than any"),
+        ("9".repeat(5_000), "too long"),
+        ("%E2%98%95".repeat(400), "too long"),
     ];
     for (token, part) in bad {
         let detail = refused(
@@ -220,7 +217,7 @@ async fn a_version_that_does_not_come_is_a_time_out_that_says_what_is_missing() 
         (
             format!("{:016x}-1-{fingerprint}", 7),
             Value::Null,
-            "nothing from there",
+            "no write from that origin",
         ),
     ];
     for (token, seen, part) in cases {
@@ -451,16 +448,16 @@ async fn a_warning_is_seen_beside_the_state() {
         .to_owned();
     let second = Duration::from_secs(1);
     let slow = Warning::Slow(Wall(0), second, second / 2);
-    handle.warned(name.as_str().into(), [slow].into());
+    handle.set_warnings(name.as_str().into(), [slow].into());
     let router = web::router(handle.clone());
     let path = "/v1/targets/{name}/explain";
     let explained = format!("/v1/targets/{name}/explain");
     let said = read(&router, path, &explained).await;
-    let text = "it is slow since 1970-01-01T00:00:00.000Z: 1.00 s where 500ms are allowed";
+    let text = "slow since 1970-01-01T00:00:00.000Z: 1.00 s (limit: 500ms)";
     assert_eq!(said["warnings"], json!([{ "kind": "slow", "text": text }]));
     let page = get(&router, &format!("/targets/{name}")).await;
-    assert!(page.text.contains("1.00 s where 500ms"), "{}", page.text);
-    handle.warned(name.into(), [].into());
+    assert!(page.text.contains("1.00 s (limit: 500ms)"), "{}", page.text);
+    handle.set_warnings(name.into(), [].into());
     let said = read(&router, path, &explained).await;
     assert_eq!(said["warnings"], json!([]));
 }

@@ -192,7 +192,7 @@ fn a_target_is_silenced_by_hand() {
         format!("document.querySelector('.hush output').textContent.startsWith('{text}')")
     };
     browser.eval(&click("silence"));
-    browser.until(&says("writes need the node"));
+    browser.until(&says("writes require the node"));
     let token = fake::TOKEN;
     browser.eval(&format!(
         "document.querySelector('.hush [name=token]').value = '{token}'"

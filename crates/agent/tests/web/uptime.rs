@@ -84,7 +84,7 @@ pub(crate) fn remember_a_year(handle: &Arc<NodeHandle>) {
             }
         }
         let message = Message::Cells(records).encode();
-        handle.history.heard("bob".into(), message);
+        handle.history.receive("bob".into(), message);
     }
 }
 

@@ -136,7 +136,7 @@ impl Fleet {
                     continue;
                 };
                 let fields = &line["fields"];
-                if fields["message"] != "transition" {
+                if fields["event"] != "target_state_changed" {
                     continue;
                 }
                 let text = |key: &str| fields[key].as_str().unwrap_or_default().to_owned();

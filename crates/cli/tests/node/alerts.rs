@@ -186,7 +186,7 @@ fn silences_acknowledgements_and_tests_go_through_the_command_line() {
     ask(&["silence", "end", id]);
     node.wait("t1 is told after the silence", || judge.of("t1").0 == 1);
     ask(&["ack", "t1", "--by", "eve"]);
-    assert!(ask(&["explain", "t1"]).contains("eve has it in hand"));
+    assert!(ask(&["explain", "t1"]).contains("acknowledged by eve"));
 }
 
 /// An Alertmanager with nobody behind it.

@@ -297,7 +297,7 @@ fn tokens_that_no_node_can_have_given_are_refused_with_a_way_out() {
                     "{token}"
                 );
                 let detail = said.body["detail"].as_str().expect("a detail");
-                assert!(detail.contains("as an answer gave it"), "{detail}");
+                assert!(detail.contains("from an earlier response"), "{detail}");
             }
         }
         let path = format!("/v1/targets/made?min_version={version}");

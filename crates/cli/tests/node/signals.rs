@@ -101,8 +101,5 @@ fn a_second_node_on_the_same_port_or_directory_says_what_to_do() {
         .expect("it runs");
     assert_eq!(output.status.code(), Some(1));
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(
-        said.contains("give each node a --data-dir of its own"),
-        "{said}"
-    );
+    assert!(said.contains("give each node its own --data-dir"), "{said}");
 }

@@ -328,9 +328,7 @@ fn a_config_that_was_rolled_back_on_one_node_is_not_taken_and_a_reload_of_it_is(
     fleet.nodes[1].spawn();
     fleet.nodes[1].wait_ready();
     fleet.nodes[1].wait("it says so", || {
-        fleet.nodes[1]
-            .log()
-            .contains("config file says is not in effect")
+        fleet.nodes[1].log().contains("config_not_in_effect")
     });
     assert!(fleet.nodes.iter().all(|n| count(n) == 5));
     // A log rotation, say: the file is as this node read it last.

@@ -54,7 +54,7 @@ fn a_supervisor_hears_when_the_node_is_ready_lives_reloads_and_stops() {
     hear(&socket, "RELOADING=1");
     hear(&socket, "READY=1");
     let status = hear(&socket, "STATUS=");
-    assert!(status.contains("config file has mistakes"), "{status}");
+    assert!(status.contains("config file has errors"), "{status}");
 
     node.signal("TERM");
     hear(&socket, "STOPPING=1");

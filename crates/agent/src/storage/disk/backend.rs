@@ -1,7 +1,4 @@
-//! What the database reads and writes: the file itself, watched, or a copy over it that lives in
-//! memory.
-//!
-//! Does not know what a record is.
+//! Storage backends for the database: the file with sync monitoring, and an in-memory overlay.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -16,10 +13,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use redb::backends::FileBackend;
 use redb::{BackendError, DatabaseError, StorageBackend};
 
-/// What a file's syncs have come to.
+/// The results of a file's syncs.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
-    /// One has failed: what was written before it may be lost although later ones succeed.
+    /// After a failed sync, earlier writes may be lost even if later syncs succeed.
     pub(super) has_failed: AtomicBool,
     /// How many shall fail, for tests.
     #[cfg(test)]
@@ -116,14 +113,14 @@ impl StorageBackend for Watched {
 const BLOCK: usize = 4_096;
 type Block = Box<[u8; BLOCK]>;
 
-/// A file that is only read; what is written stays in memory.
+/// A read-only file whose writes are kept in memory.
 ///
-/// The database repairs itself while it opens, and for that it must write. So a file can be read that
-/// can't be written, or shall not be.
+/// The database writes while it opens a file, to repair it. The overlay lets it open a file that
+/// cannot or must not be modified.
 #[derive(Debug)]
 pub(super) struct Overlay {
     file: File,
-    /// What of the file counts: beyond it are zeros, once it was cut shorter.
+    /// The valid length of the file after truncations. Bytes beyond it read as zeros.
     from_file: AtomicU64,
     len: AtomicU64,
     written: Mutex<BTreeMap<u64, Block>>,
@@ -154,7 +151,7 @@ impl Overlay {
     }
 }
 
-/// The parts of `length` bytes from `offset` on by block: which, where in it, and how many.
+/// Splits a byte range into parts of (block number, offset in the block, length).
 fn parts(offset: u64, length: usize) -> impl Iterator<Item = (u64, usize, usize)> {
     let end = offset + length as u64;
     let mut at = offset;

@@ -1,6 +1,4 @@
-//! The store file as a database: opened, checked, read whole, written anew.
-//!
-//! Does not know when anything is written.
+//! Opens, verifies, reads and rewrites the store file. Every open checks the whole file.
 
 use std::fs::{File, OpenOptions};
 use std::io::ErrorKind;
@@ -15,77 +13,79 @@ use redb::{Database, ReadableDatabase, ReadableTable, ReadableTableMetadata, Tab
 use thiserror::Error;
 
 use super::backend::{Overlay, Syncs, Watched};
-use super::loss;
+use super::{DEGRADED, loss};
 
 pub(super) const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("records");
 pub(super) const ABOUT: TableDefinition<'_, &str, u64> = TableDefinition::new("about");
 /// The format of our records; a file with a higher number is left alone.
 pub(super) const FORMAT: u64 = 1;
-/// What the database may keep in memory.
+/// The size of the database's page cache.
 const CACHE_BYTES: usize = 4 << 20;
-/// Records that one transaction takes when the file is written anew: they wait in memory.
+/// The number of records per transaction in a rewrite, which bounds its memory use.
 pub(super) const AT_ONCE: usize = 10_000;
 
-/// Why the store file can't be used. The file was not replaced.
+/// Why the store file cannot be used. The file is never replaced.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// The directory can't be made.
-    #[error("can't make the data directory {path}: {source}; choose another with --data-dir")]
+    /// The data directory cannot be created.
+    #[error("cannot create the data directory {path}: {source}; choose another with --data-dir")]
     Directory {
-        /// Which directory.
+        /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
     /// Another process has it open.
-    #[error("{0} is in use by another process; give each node a --data-dir of its own")]
+    #[error("{0} is in use by another process; give each node its own --data-dir")]
     InUse(PathBuf),
     /// A newer version wrote it.
     #[error(
-        "{path} has format {found}, this version reads up to {FORMAT}; it was left as it is. Upgrade roundsman, or start with another --data-dir"
+        "{path} has format {found}, but this version reads up to format {FORMAT}; the \
+             file is unchanged. Upgrade roundsman or use another --data-dir"
     )]
     Newer {
-        /// Which file.
+        /// The store file.
         path: PathBuf,
         /// Its format.
         found: u64,
     },
-    /// It is damaged, or not ours.
+    /// The file is damaged or is not a store file.
     #[error(
-        "{path} is damaged or not a store file ({why}); it was not replaced. Restore it from a backup, or move it away to start with nothing"
+        "{path} is damaged or not a store file ({why}); it was not replaced. Restore it \
+             from a backup, or move it away to start with an empty store"
     )]
     Corrupt {
-        /// Which file.
+        /// The store file.
         path: PathBuf,
-        /// What the database said.
+        /// The database's error.
         why: String,
     },
-    /// It can't be read or written.
-    #[error("can't open {path}: {why}")]
+    /// The file cannot be read or written.
+    #[error("cannot open {path}: {why}")]
     Unreadable {
-        /// Which file.
+        /// The store file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         why: String,
     },
 }
 
-/// The store file, open.
+/// The open store file.
 #[derive(Debug)]
 pub struct Store {
     pub(super) path: PathBuf,
-    /// None while it can't be written: a database that could not write must be opened anew.
+    /// `None` after a failed write, because the database must then be reopened.
     pub(super) database: Option<Database>,
     pub(super) syncs: Arc<Syncs>,
 }
 
-/// Opens `directory/store.redb`, makes it if it is not there, and reads all records.
+/// Opens or creates `directory/store.redb` and reads all records.
 ///
-/// A disk that can be read but not written, because it is full or was taken back to read-only, gives
-/// what it holds: the node checks on, and the writer tries again.
+/// On a full or read-only disk, the records are still returned. The node then runs checks while the
+/// writer retries.
 ///
 /// # Errors
-/// When the file can't be used. It was not replaced.
+/// If the file cannot be used. It is never replaced.
 pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
     std::fs::create_dir_all(directory).map_err(|source| OpenError::Directory {
         path: directory.to_owned(),
@@ -93,12 +93,12 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
     })?;
     let path = path_in(directory);
     if let Some(how) = loss::detect(&path)? {
-        tracing::error!(
+        tracing::error!(event = "store_lost",
             path = %path.display(),
             "the store file is {how} in a data directory that has been used; creating a new one. Silences, statuses and targets created through the API are lost unless other nodes have them or a backup is restored"
         );
     }
-    // The database asserts its invariants; on damaged bytes an assertion is a finding, not a bug.
+    // The database may panic on a corrupt file. That is reported as an error, without a backtrace.
     let quiet = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
     let opened = catch_unwind(AssertUnwindSafe(|| open_checked(&path)));
@@ -106,7 +106,7 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
     opened.unwrap_or_else(|_| {
         Err(OpenError::Corrupt {
             path,
-            why: "its structure contradicts itself".into(),
+            why: "inconsistent internal structure".into(),
         })
     })
 }
@@ -127,32 +127,32 @@ fn open_checked(path: &Path) -> Result<(Store, Vec<Record>), OpenError> {
         database: None,
         syncs: Arc::default(),
     };
-    // A process that ended while it wrote the file anew did not trust it.
-    let is_doubtful = store.new_path().exists();
-    store.syncs.has_failed.store(is_doubtful, Relaxed);
+    // An unfinished rewrite means that the previous process did not trust the file.
+    let is_suspect = store.new_path().exists();
+    store.syncs.has_failed.store(is_suspect, Relaxed);
     let (database, records) = match store.open().and_then(checked) {
         Ok((database, records)) => (Some(database), records),
         Err(error) if is_unwritable(&error) => {
-            let readable = store.open_aside().and_then(checked);
+            let readable = store.open_read_only().and_then(checked);
             let (_, records) = readable.map_err(|_| explain(path, &error))?;
-            tracing::error!(%error, path = %path.display(), "the store file can't be written: the node starts with what it holds; API writes are refused, a restart would forget what comes");
+            tracing::error!(event = "store_write_failed", %error, path = %path.display(), "cannot write the store file; starting with its current content; {DEGRADED}");
             (None, records)
         }
         Err(error) => return Err(explain(path, &error)),
     };
     if let Some(database) = database {
-        // API-made targets may hold passwords: the file is its owner's alone.
+        // Targets created through the API may contain passwords.
         let owner_only = std::fs::Permissions::from_mode(0o600);
         if let Err(error) = std::fs::set_permissions(path, owner_only) {
-            tracing::warn!(%error, path = %path.display(), "can't make the store file private");
+            tracing::warn!(event = "store_permissions_failed", %error, path = %path.display(), "cannot restrict the permissions of the store file");
         }
         loss::mark_created(path);
-        store.database = (!is_doubtful).then_some(database);
+        store.database = (!is_suspect).then_some(database);
     }
     Ok((store, records))
 }
 
-/// Whether the disk takes no writes, while it may well be read.
+/// Whether the error affects only writes.
 fn is_unwritable(error: &redb::Error) -> bool {
     let redb::Error::Io(error) = error else {
         return false;
@@ -166,10 +166,10 @@ fn is_unwritable(error: &redb::Error) -> bool {
     )
 }
 
-/// The database with its records, if it is whole and of a format that this version reads.
+/// Verifies the database's integrity and format, and reads its records.
 fn checked(mut database: Database) -> Result<(Database, Vec<Record>), redb::Error> {
     if !database.check_integrity()? {
-        tracing::warn!("the store file was repaired");
+        tracing::warn!(event = "store_repaired", "the store file was repaired");
     }
     match format_of(&database)? {
         Some(found) if found > FORMAT => {
@@ -189,7 +189,7 @@ impl Store {
         self.open_at(&self.path)
     }
 
-    /// Opens the file again after a failure; it may never have had room for its first page.
+    /// Reopens the file after a failure, and initializes it if the disk was too full for that.
     pub(super) fn reopen(&self) -> Result<Database, redb::Error> {
         let database = self.open()?;
         if format_of(&database)?.is_none() {
@@ -205,24 +205,21 @@ impl Store {
         Ok(builder().create_with_backend(file)?)
     }
 
-    /// Opens what the file holds without writing to it; what is written is lost.
-    fn open_aside(&self) -> Result<Database, redb::Error> {
+    /// Opens the file without modifying it. Writes stay in memory.
+    fn open_read_only(&self) -> Result<Database, redb::Error> {
         let overlay = Overlay::new(File::open(&self.path)?)?;
         Ok(builder().create_with_backend(overlay)?)
     }
 
-    /// Writes all that the file holds to a new one, which takes its place.
+    /// Copies all records to a new file, which replaces the old one.
     ///
-    /// After a sync that failed, the kernel may have dropped what it could not write, and calls the
-    /// next sync a success. What was synced before is safe, and what came since is still held by the
-    /// writer; only the file's own pages can't be trusted any more.
-    pub(super) fn renew(&self) -> Result<Database, redb::Error> {
+    /// After a failed sync, the kernel may drop the dirty pages and report the next sync as
+    /// successful. Earlier commits are safe and the writer still holds the later writes, but the
+    /// file's cached pages can no longer be trusted.
+    pub(super) fn rewrite(&self) -> Result<Database, redb::Error> {
         let new_path = self.new_path();
-        let old = self.open_aside()?;
-        match std::fs::remove_file(&new_path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-            Ok(()) | Err(_) => {}
-        }
+        let old = self.open_read_only()?;
+        remove_if_exists(&new_path)?;
         self.syncs.has_failed.store(false, Relaxed);
         let renewed = self.copy(&old, &new_path);
         if renewed.is_err() {
@@ -250,14 +247,24 @@ impl Store {
             write.commit()?;
         }
         std::fs::rename(new_path, &self.path)?;
-        // The new name is on disk once its directory is.
-        let directory = self.path.parent().expect("the store file lies in one");
+        // A rename is durable only after the directory is synced.
+        let directory = self
+            .path
+            .parent()
+            .expect("the store file has a parent directory");
         File::open(directory)?.sync_all()?;
         Ok(new)
     }
 
     pub(super) fn new_path(&self) -> PathBuf {
         self.path.with_extension("redb.new")
+    }
+}
+
+pub(super) fn remove_if_exists(path: &Path) -> std::io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
     }
 }
 

@@ -1,9 +1,7 @@
-//! A backup becomes the store and the history of a stopped node: all of it, or nothing changes.
-//!
-//! Does not know how a backup is written.
+//! Restores the store and the history of a stopped node from a backup.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, ErrorKind};
+use std::io::{self, BufReader};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,72 +11,71 @@ use health::Key;
 use redb::Database;
 use thiserror::Error;
 
-use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in};
+use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in, remove_if_exists};
 use crate::storage::backup::{self, InvalidBackup, Pair};
 use crate::storage::history;
 
-/// What came of it.
+/// The result of a restore.
 #[derive(Debug)]
 pub struct Restored {
     /// How many records the backup held.
     pub records: u64,
-    /// Where the file lies that was there before.
+    /// The new path of the previous store file.
     pub former: Option<PathBuf>,
 }
 
 /// Why nothing was restored. The data directory holds what it held before.
 #[derive(Debug, Error)]
 pub enum RestoreError {
-    /// The backup is no good.
+    /// The backup is invalid.
     #[error("{0}: {1}")]
     InvalidBackup(PathBuf, InvalidBackup),
-    /// A node runs there.
-    #[error(
-        "{0} is in use: stop its node first, or name the directory of another one with --data-dir"
-    )]
+    /// A running node uses the directory.
+    #[error("{0} is in use: stop its node first, or choose another directory with --data-dir")]
     InUse(PathBuf),
-    /// There is something to lose.
+    /// The directory already contains data.
     #[error(
-        "{path} is there already, with {what}; --force puts the backup in its place and keeps it under another name"
+        "{path} already exists and contains {what}; use --force to replace it (the \
+             current file is kept under another name)"
     )]
     Occupied {
         /// The store file.
         path: PathBuf,
-        /// What it holds.
+        /// A description of its content.
         what: String,
     },
-    /// The directory can't be used.
+    /// The directory cannot be used.
     #[error(transparent)]
     Directory(OpenError),
-    /// The new file can't be written.
-    #[error("can't write {path}: {why}; nothing was changed")]
+    /// The new file cannot be written.
+    #[error("cannot write {path}: {why}; nothing was changed")]
     Unwritable {
-        /// Which file.
+        /// The new file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         why: String,
     },
 }
 
-/// Makes the backup `from` the store file of `directory`. What is there already stays, unless
-/// `is_forced`; then it is kept beside it.
+/// Restores the backup `from` into `directory`. An existing store is replaced only if `is_forced`,
+/// and is then kept under another name.
 ///
 /// # Errors
-/// When the backup is not whole, a node uses the directory, or there is something to lose.
+/// If the backup is invalid, a node uses the directory, or the directory already contains data.
 pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restored, RestoreError> {
-    // Read once before anything is touched: whoever mistakes a file hears of that first.
-    let unusable = |error| RestoreError::InvalidBackup(from.to_owned(), error);
+    // Verify the backup before changing anything, so that a wrong file is the first error reported.
+    let invalid = |error| RestoreError::InvalidBackup(from.to_owned(), error);
     let read = || {
         File::open(from)
             .map(BufReader::new)
             .map_err(InvalidBackup::from)
     };
     let whole = read().and_then(|file| backup::read(file, |_| Ok::<_, InvalidBackup>(())));
-    whole.map_err(unusable)?;
+    whole.map_err(invalid)?;
 
     let path = path_in(directory);
     let was_there = path.exists();
-    // Held until the end: a node that starts meanwhile finds the directory in use.
+    // Hold the lock until the end, so that no node can start in the meantime.
     let held = hold(directory, is_forced)?;
     let new = path.with_extension("redb.restored");
     let unwritable = |why: String| RestoreError::Unwritable {
@@ -87,7 +84,7 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
     };
     let history = directory.join(history::FILE);
     let new_history = history.with_extension("restored");
-    let filled = fill(&new, &new_history, read().map_err(unusable)?);
+    let filled = fill(&new, &new_history, read().map_err(invalid)?);
     let records = filled.map_err(|error| {
         drop(fs::remove_file(&new));
         drop(fs::remove_file(&new_history));
@@ -104,7 +101,7 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
     Ok(Restored { records, former })
 }
 
-/// The directory's store file, open, so that nobody else can open it.
+/// Locks the directory by opening its store file.
 fn hold(directory: &Path, is_forced: bool) -> Result<Option<Store>, RestoreError> {
     let path = path_in(directory);
     let occupied = |what: String| RestoreError::Occupied {
@@ -116,20 +113,16 @@ fn hold(directory: &Path, is_forced: bool) -> Result<Option<Store>, RestoreError
         Ok((_, records)) => Err(occupied(format!("{} records", records.len()))),
         Err(OpenError::InUse(path)) => Err(RestoreError::InUse(path)),
         Err(OpenError::Corrupt { .. } | OpenError::Newer { .. }) if is_forced => Ok(None),
-        Err(OpenError::Corrupt { .. }) => Err(occupied("damage".to_owned())),
-        Err(OpenError::Newer { .. }) => Err(occupied("what a newer version wrote".to_owned())),
+        Err(OpenError::Corrupt { .. }) => Err(occupied("damaged data".to_owned())),
+        Err(OpenError::Newer { .. }) => Err(occupied("data from a newer version".to_owned())),
         Err(other) => Err(RestoreError::Directory(other)),
     }
 }
 
 /// Writes the backup to a new store file and, if it has history, a new history file.
 fn fill(new: &Path, new_history: &Path, from: BufReader<File>) -> Result<u64, redb::Error> {
-    for path in [new, new_history] {
-        match fs::remove_file(path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-            Ok(()) | Err(_) => {}
-        }
-    }
+    remove_if_exists(new)?;
+    remove_if_exists(new_history)?;
     let history = File::create(new_history)?;
     history.set_permissions(fs::Permissions::from_mode(0o600))?;
     let store = Store {
@@ -163,7 +156,7 @@ fn fill(new: &Path, new_history: &Path, from: BufReader<File>) -> Result<u64, re
     Ok(count)
 }
 
-/// Numbers that readers have seen since the backup must not come again for something else.
+/// Switches to a new origin, so that versions issued since the backup are not reused.
 fn renumbered((key, value): Pair, origin: Origin) -> Pair {
     if key != Key::Origin.to_bytes() {
         return (key, value);
@@ -172,7 +165,7 @@ fn renumbered((key, value): Pair, origin: Origin) -> Pair {
     (key, counted.unwrap_or(value))
 }
 
-/// The database's error, or the backup's as one.
+/// A database error, or a backup error converted to one.
 struct Failed(redb::Error);
 
 impl From<InvalidBackup> for Failed {
@@ -196,15 +189,15 @@ fn insert(database: &Database, pairs: &mut Vec<Pair>) -> Result<(), Failed> {
     try_insert().map_err(Failed)
 }
 
-/// Puts the new file in the place of the old one, which keeps another name.
+/// Replaces the old file with the new one and keeps the old one under another name.
 fn place(
     new: &Path,
     path: &Path,
     was_there: bool,
     unfinished: &str,
 ) -> io::Result<Option<PathBuf>> {
-    let directory = path.parent().expect("the store file lies in one");
-    // Who restores is often root, and the node is not: the file is the directory's owner's.
+    let directory = path.parent().expect("the file has a parent directory");
+    // A restore often runs as root while the node does not, so use the directory's owner.
     let owner = fs::metadata(directory)?;
     if fs::metadata(new)?.uid() != owner.uid() {
         chown(new, Some(owner.uid()), Some(owner.gid()))?;
@@ -212,10 +205,10 @@ fn place(
     let former = path.with_added_extension("former");
     if was_there {
         drop(fs::remove_file(&former));
-        // A second name, so that at no moment there is none under the first.
+        // Link instead of renaming, so that `path` exists at all times.
         fs::hard_link(path, &former).or_else(|_| fs::copy(path, &former).map(drop))?;
     }
-    // What an unfinished renewal of the old file left says nothing of this one.
+    // An unfinished rewrite of the old file does not apply to the new one.
     drop(fs::remove_file(path.with_added_extension(unfinished)));
     fs::rename(new, path)?;
     File::open(directory)?.sync_all()?;

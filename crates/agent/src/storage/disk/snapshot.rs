@@ -1,6 +1,4 @@
-//! The store file as it was at one commit, for a backup while the node writes on.
-//!
-//! Does not know who wants it, or what a record means.
+//! A consistent snapshot of the store file, for a backup while the node keeps writing.
 
 use std::io;
 use std::path::Path;
@@ -10,7 +8,7 @@ use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable};
 use super::file::{OpenError, RECORDS, Store, open, path_in};
 use crate::storage::backup::{Pair, Piece, history_record};
 
-/// All records as they were at one commit. As long as it lives, the file keeps what they take.
+/// All records as of one commit. The file cannot reuse their pages until this is dropped.
 pub struct Snapshot(ReadOnlyTable<&'static [u8], &'static [u8]>);
 
 impl std::fmt::Debug for Snapshot {
@@ -27,7 +25,7 @@ impl Snapshot {
     /// Writes the records and the history as a backup, and returns its number of records.
     ///
     /// # Errors
-    /// When the file can't be read any more, or `out` takes nothing.
+    /// If reading the file or writing to `out` fails.
     pub fn write(
         &self,
         history: impl Iterator<Item = io::Result<Piece>>,
@@ -45,11 +43,11 @@ impl Snapshot {
     }
 }
 
-/// What the data directory of a node that does not run holds, with the file that it is read from;
-/// `None` when there is no store file.
+/// Opens the store of a stopped node and takes a snapshot. Returns `None` if there is no store
+/// file.
 ///
 /// # Errors
-/// When a node uses it, or the file is damaged.
+/// If a node uses the file or it is damaged.
 pub fn at_rest(directory: &Path) -> Result<Option<(Store, Snapshot)>, OpenError> {
     if !path_in(directory).exists() {
         return Ok(None);
@@ -57,7 +55,7 @@ pub fn at_rest(directory: &Path) -> Result<Option<(Store, Snapshot)>, OpenError>
     let (store, _) = open(directory)?;
     let snapshot = match &store.database {
         Some(database) => Snapshot::of(database).map_err(|error| error.to_string()),
-        None => Err("it can't be written".to_owned()),
+        None => Err("the file is not writable".to_owned()),
     };
     let snapshot = snapshot.map_err(|why| OpenError::Unreadable {
         path: path_in(directory),

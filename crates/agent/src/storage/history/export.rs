@@ -65,7 +65,7 @@ impl HistoryHandle {
             .find(|result| result.silent.is_empty())
             .unwrap_or_else(read);
         if !result.silent.is_empty() {
-            tracing::warn!(nodes = ?result.silent, "nodes did not respond; the history of their targets is marked partial in the backup");
+            tracing::warn!(event = "backup_partial", nodes = ?result.silent, "nodes did not respond; the history of their targets is marked partial in the backup");
         }
         result.pasts
     }

@@ -1,6 +1,4 @@
-//! The history file in the data directory: reads, writes, and what to do with other formats.
-//!
-//! Does not know what the bytes mean.
+//! Reads and writes the history file, and migrates older formats.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read};
@@ -22,24 +20,24 @@ const LOG_EVERY: Duration = Duration::from_mins(10);
 
 /// Opens the history, and returns whether [`finish_migration`] is due once all of it is written.
 pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
-    let mut sheet = Sheet::open(path);
-    let open = |sheet: Sheet| History::new(Box::new(sheet), wall, seed);
-    let beside = || Sheet::open(&path.with_extension(MIGRATING));
-    let replacement = match Format::of(&mut sheet) {
+    let mut pages = HistoryFile::open(path);
+    let open = |pages: HistoryFile| History::new(Box::new(pages), wall, seed);
+    let beside = || HistoryFile::open(&path.with_extension(MIGRATING));
+    let replacement = match Format::of(&mut pages) {
         // The first write follows the creation at once, so an empty file was truncated.
-        Ok(Format::Current) if sheet.file.is_some() && sheet.size() == 0 => sheet,
-        Ok(Format::Current) => return (open(sheet), false),
+        Ok(Format::Current) if pages.file.is_some() && pages.size() == 0 => pages,
+        Ok(Format::Current) => return (open(pages), false),
         Ok(Format::One) => {
             let mut history = open(beside());
-            let is_whole = history.import(&mut sheet).is_ok();
+            let is_whole = history.import(&mut pages).is_ok();
             if !is_whole {
-                tracing::error!(path = %path.display(), "cannot convert all of the history file; check the disk and restart the node");
+                tracing::error!(event = "history_migration_failed", path = %path.display(), "cannot convert all of the history file; check the disk and restart the node");
             }
             return (history, is_whole);
         }
         Ok(Format::Unknown) if fs::rename(path, path.with_extension("other")).is_ok() => {
-            tracing::warn!(path = %path.display(), "the history file has an unknown format and was renamed to history.other");
-            Sheet::open(path)
+            tracing::warn!(event = "history_format_unknown", path = %path.display(), "the history file has an unknown format and was renamed to history.other");
+            HistoryFile::open(path)
         }
         // A file that cannot be read now must not be overwritten.
         Ok(Format::Unknown) | Err(Broken) => beside(),
@@ -57,10 +55,10 @@ pub(super) fn finish_migration(path: &Path) {
         .and_then(|()| fs::rename(&new, path))
     {
         Ok(()) => {
-            tracing::info!(path = %path.display(), "the history file was converted to format 2")
+            tracing::info!(event = "history_migrated", path = %path.display(), "the history file was converted to format 2")
         }
         Err(error) => {
-            tracing::error!(%error, path = %path.display(), "cannot replace the history file with its conversion")
+            tracing::error!(event = "history_migration_failed", %error, path = %path.display(), "cannot replace the history file with its conversion")
         }
     }
 }
@@ -86,14 +84,14 @@ pub fn at_rest(directory: &Path) -> io::Result<impl Iterator<Item = io::Result<P
 
 /// A file that is opened for writing by the first write that succeeds in doing so.
 #[derive(Debug)]
-struct Sheet {
+struct HistoryFile {
     path: PathBuf,
     file: Option<File>,
     is_writable: bool,
     logged_at: Option<Instant>,
 }
 
-impl Sheet {
+impl HistoryFile {
     fn open(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
@@ -120,13 +118,13 @@ impl Sheet {
     fn failed(&mut self, error: &io::Error) -> Broken {
         if self.logged_at.is_none_or(|at| at.elapsed() > LOG_EVERY) {
             self.logged_at = Some(Instant::now());
-            tracing::error!(%error, path = %self.path.display(), "cannot read or write the history file; new history is kept in memory; check the disk");
+            tracing::error!(event = "history_io_failed", %error, path = %self.path.display(), "cannot read or write the history file; new history is kept in memory; check the disk");
         }
         Broken
     }
 }
 
-impl Pages for Sheet {
+impl Pages for HistoryFile {
     fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken> {
         let mut done = 0;
         while done < into.len() {
@@ -165,9 +163,11 @@ mod tests {
     fn written_bytes_survive_and_the_rest_reads_as_zeros() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(FILE);
-        Sheet::open(&path).write(5_000_000, b"cell").unwrap();
+        HistoryFile::open(&path).write(5_000_000, b"cell").unwrap();
         let mut bytes = [7; 8];
-        Sheet::open(&path).read(5_000_000, &mut bytes).unwrap();
+        HistoryFile::open(&path)
+            .read(5_000_000, &mut bytes)
+            .unwrap();
         assert_eq!(&bytes, b"cell\0\0\0\0");
     }
 

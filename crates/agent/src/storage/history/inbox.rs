@@ -1,7 +1,7 @@
 //! The queues of the history thread: check results, replication and reads, each with its own limit.
 //!
-//! Check results always go first and the other two take turns, so readers can neither fill the queue
-//! of recording nor delay it by more than one read. Does not know what a command does.
+//! Check results always go first and the other two take turns, so readers can neither fill the
+//! recording queue nor delay it by more than one read.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::SyncSender;
@@ -17,13 +17,13 @@ use crate::storage::backup::Piece;
 
 /// Check results that may wait: a minute at 10,000 checks a second.
 const NOTES_MAX: usize = 600_000;
-/// Different reads that may wait. Equal ones share a place.
+/// The limit on distinct queued reads. Identical reads share an entry.
 const READS_MAX: usize = 256;
 /// Commands and peer messages that may wait, and the bytes of those messages.
 const OTHERS_MAX: usize = 4_096;
 const BYTES_MAX: usize = 32 << 20;
 
-/// Everyone who waits for the same read.
+/// The clients that wait for the same read.
 pub(super) type Readers = Vec<oneshot::Sender<Arc<HistoryResponse>>>;
 
 #[derive(Debug)]
@@ -81,8 +81,8 @@ impl Inbox {
         Ok(())
     }
 
-    /// Drops the message if there is no room. Its sender repeats it or reports a partial result.
-    pub(super) fn heard(&self, from: Arc<str>, bytes: Vec<u8>) {
+    /// Drops the message if its queue is full. The sender repeats it or reports a partial result.
+    pub(super) fn receive(&self, from: Arc<str>, bytes: Vec<u8>) {
         let queues = &mut *self.lock();
         let (queue, max) = match Message::is_read(&bytes) {
             true => (&mut queues.reads, READS_MAX),
@@ -106,8 +106,8 @@ impl Inbox {
         self.arrived.notify_one();
     }
 
-    /// Queues a read. The receiver fails at once if there is no room.
-    pub(super) fn ask(&self, question: Question) -> oneshot::Receiver<Arc<HistoryResponse>> {
+    /// Queues a read. The receiver fails immediately if the queue is full.
+    pub(super) fn query(&self, question: Question) -> oneshot::Receiver<Arc<HistoryResponse>> {
         let (reply, response) = oneshot::channel();
         let reads = &mut self.lock().reads;
         let equal = reads.iter_mut().find_map(|read| match read {
@@ -171,11 +171,11 @@ mod tests {
     fn a_flood_of_reads_neither_displaces_nor_delays_recording_and_replication() {
         let inbox = Inbox::new(Clock::start());
         for name in 0..5_000 {
-            drop(inbox.ask(question(name)));
-            inbox.heard("b".into(), Message::Ask(1, Vec::new(), vec![name]).encode());
+            drop(inbox.query(question(name)));
+            inbox.receive("b".into(), Message::Ask(1, Vec::new(), vec![name]).encode());
         }
         assert_eq!(inbox.lock().reads.len(), READS_MAX);
-        inbox.heard("b".into(), Message::Cells(Vec::new()).encode());
+        inbox.receive("b".into(), Message::Cells(Vec::new()).encode());
         assert_eq!(inbox.note(vec![Note::Dropped]), Ok(()));
         let [first, _, third] = [(); 3].map(|()| inbox.take(Duration::ZERO).1);
         assert!(matches!(first, Some(Command::Notes(_))));
@@ -185,7 +185,7 @@ mod tests {
     #[test]
     fn equal_reads_are_served_together() {
         let inbox = Inbox::new(Clock::start());
-        let waiting: Vec<_> = (0..1_000).map(|_| inbox.ask(question(1))).collect();
+        let waiting: Vec<_> = (0..1_000).map(|_| inbox.query(question(1))).collect();
         let (_, command) = inbox.take(Duration::ZERO);
         assert!(
             matches!(command, Some(Command::Ask(_, readers)) if readers.len() == waiting.len())

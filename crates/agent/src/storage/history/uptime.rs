@@ -1,11 +1,11 @@
-//! What a target's past adds up to, in numbers and in words.
+//! Computes and formats uptime from a target's history.
 
 use base::{Duration, Wall};
 use health::history::{Cell, Past, Ring, Sum};
 
 use super::slice;
 
-/// How a target was in a window that ends now.
+/// A target's uptime over a window that ends now.
 #[derive(Clone, Debug)]
 pub(crate) struct Uptime {
     /// When the first period of the window begins.
@@ -20,7 +20,7 @@ pub(crate) struct Uptime {
 }
 
 impl Uptime {
-    /// The windows that page and command line show.
+    /// The windows that the UI and the CLI show.
     pub(crate) const WINDOWS: [(&'static str, Duration); 6] = [
         ("1h", Duration::from_hours(1)),
         ("24h", Duration::from_hours(24)),
@@ -30,7 +30,7 @@ impl Uptime {
         ("365d", Duration::from_hours(365 * 24)),
     ];
 
-    /// The last `over` of a past that holds their periods.
+    /// Summarizes the last `over` of `past`.
     pub(crate) fn of(past: &Past, over: Duration, now: Wall) -> Self {
         let (ring, first, last) = slice(over, now);
         let cells = past.range((ring, first)..=(ring, last));
@@ -51,16 +51,16 @@ impl Uptime {
         Duration::from_millis(self.sum.down_ms)
     }
 
-    /// How much of the window nobody saw, or was not to count.
+    /// The part of the window that was not observed or is excluded.
     pub(crate) fn unseen(&self) -> Duration {
         let window = self.until.0.saturating_sub(self.from.0);
         let window = Duration::from_millis(u64::try_from(window).unwrap_or(0));
         window.saturating_sub(self.up() + self.down())
     }
 
-    /// How much of what was seen it was up, in percent; `None` when nothing was.
+    /// The uptime as a percentage of the observed time; `None` if nothing was observed.
     ///
-    /// Cut, never rounded: 100 is said only where there was no outage at all.
+    /// The value is truncated, so that it is 100 only if there was no downtime.
     pub(crate) fn percent(&self) -> Option<f64> {
         percent(self.sum.up_ms, self.sum.down_ms)
     }
@@ -104,7 +104,7 @@ fn percent(up: u64, down: u64) -> Option<f64> {
     Some(parts as f64 / 10_000.0)
 }
 
-/// "100 %", "99.998 %", "97.2 %": as many digits as it takes to tell it from 100.
+/// Formats a percentage with enough digits to distinguish it from 100: "99.998 %", "97.2 %".
 #[must_use]
 pub fn percent_in_words(percent: f64) -> String {
     let missing = 100.0 - percent;
@@ -116,12 +116,12 @@ pub fn percent_in_words(percent: f64) -> String {
         _ => 1,
     };
     let scale = 10_f64.powi(digits);
-    // A little more than was cut already, so that the cut does not take another digit.
+    // The epsilon keeps floating-point error from lowering the last digit.
     let cut = (percent * scale + 1e-6).floor() / scale;
     format!("{cut:.*} %", digits as usize)
 }
 
-/// What one period says of itself.
+/// The uptime percentage of one period.
 pub(crate) fn cell_percent(cell: &Cell) -> Option<f64> {
     percent(cell.up_ms.into(), cell.down_ms.into())
 }
@@ -143,7 +143,7 @@ mod tests {
 
     /// cdnjs #381, uptime-kuma #1705: "100 %" though there was an outage.
     #[test]
-    fn a_hundred_percent_is_said_only_without_any_outage() {
+    fn uptime_is_100_percent_only_without_any_outage() {
         let day = Duration::from_hours(24 * 30);
         let whole = Uptime::of(&up_and_down(Ring::Days, 86_400_000, 0), day, NOW);
         assert_eq!(
@@ -167,7 +167,7 @@ mod tests {
 
     /// pangolin #3007: a month of green for an instance that was two days old.
     #[test]
-    fn a_new_target_has_the_uptime_of_its_life_and_says_how_short_that_was() {
+    fn time_before_a_target_existed_is_unobserved() {
         let month = Duration::from_hours(24 * 30);
         let young = Uptime::of(&up_and_down(Ring::Days, 540_000, 60_000), month, NOW);
         assert_eq!(young.percent(), Some(90.0));
@@ -178,7 +178,7 @@ mod tests {
 
     /// kuvasz #219: an outage that began before the window counted whole.
     #[test]
-    fn only_the_part_of_an_outage_that_lies_in_the_window_counts() {
+    fn only_the_part_of_an_outage_inside_the_window_counts() {
         let mut past = Past::new();
         let hour = Ring::Hours.period_at(NOW);
         for at in hour - 100..=hour {

@@ -67,21 +67,21 @@ impl Worker {
     pub(super) fn run(
         mut self,
         inbox: &Inbox,
-        around: &Weak<dyn NodeContext>,
+        context: &Weak<dyn NodeContext>,
         progress: &ArcSwap<Progress>,
     ) {
         let mut wake_at = Time::ZERO;
         loop {
             let (at, command) = inbox.take(wake_at.since(inbox.clock.now()));
             (self.now, self.wall) = at;
-            let Some(around) = around.upgrade() else {
+            let Some(context) = context.upgrade() else {
                 return;
             };
             match command {
                 Some(command) => self.execute(command),
-                None => self.give(Input::Tick),
+                None => self.feed(Input::Tick),
             }
-            let is_current = self.lay_out(&*around);
+            let is_current = self.lay_out(&*context);
             self.maintain_file();
             let tally = self.history.tally();
             let before = progress.swap(Arc::new(Progress {
@@ -103,31 +103,32 @@ impl Worker {
 
     fn execute(&mut self, command: Command) {
         match command {
-            Command::Notes(notes) => self.give(Input::Notes(notes)),
-            Command::Heard(from, bytes) => self.give(Input::Heard(from, bytes)),
+            Command::Notes(notes) => self.feed(Input::Notes(notes)),
+            Command::Heard(from, bytes) => self.feed(Input::Heard(from, bytes)),
             Command::Ask(_, readers) if readers.iter().all(|reader| reader.is_closed()) => {}
             Command::Ask(question, readers) => {
                 self.last_number += 1;
                 self.readers.insert(self.last_number, readers);
-                self.give(Input::Ask(Question {
+                self.feed(Input::Ask(Question {
                     number: self.last_number,
                     ..question
                 }));
             }
-            Command::Checkpoint => self.give(Input::Checkpoint),
+            Command::Checkpoint => self.feed(Input::Checkpoint),
             Command::Export(mut export, reply) => {
                 let piece = self.history.export(&mut export);
                 let _ = reply.send((export, piece));
             }
             Command::Leave => {
                 (self.is_leaving, self.layout_at) = (true, Time::ZERO);
-                self.give(Input::Checkpoint);
+                self.feed(Input::Checkpoint);
             }
             Command::Stop(done) => {
-                self.give(Input::Checkpoint);
+                self.feed(Input::Checkpoint);
                 let blocks = self.history.tally().unwritten;
                 if blocks > 0 {
                     tracing::error!(
+                        event = "history_unwritten",
                         blocks,
                         "recent history could not be written before the shutdown"
                     );
@@ -138,15 +139,15 @@ impl Worker {
         }
     }
 
-    fn give(&mut self, input: Input) {
+    fn feed(&mut self, input: Input) {
         self.history.handle(self.now, self.wall, input);
         while let Some(output) = self.history.poll() {
             match output {
                 Output::Send(peer, bytes) => (self.post)(peer, bytes),
                 Output::Told(number, pasts, silent) => {
-                    let recalled = Arc::new(HistoryResponse { pasts, silent });
+                    let response = Arc::new(HistoryResponse { pasts, silent });
                     for reader in self.readers.remove(&number).unwrap_or_default() {
-                        let _ = reader.send(Arc::clone(&recalled));
+                        let _ = reader.send(Arc::clone(&response));
                     }
                 }
             }
@@ -154,8 +155,8 @@ impl Worker {
     }
 
     /// Passes on the members and replicas of a new view. Returns `false` if that has to wait.
-    fn lay_out(&mut self, around: &dyn NodeContext) -> bool {
-        let (is_checking, view, me) = (around.is_checking(), around.view(), around.name());
+    fn lay_out(&mut self, context: &dyn NodeContext) -> bool {
+        let (is_checking, view, me) = (context.is_checking(), context.view(), context.name());
         if self.laid_out.0.as_ptr() == Arc::as_ptr(&view) && self.laid_out.1 == is_checking {
             return true;
         }
@@ -174,7 +175,7 @@ impl Worker {
         let targets = view
             .rows(None)
             .map(|row| (name_of(row.name()), view.owners(row.slot)));
-        self.give(Input::Layout(Layout::new(me, peers, is_joined, targets)));
+        self.feed(Input::Layout(Layout::new(me, peers, is_joined, targets)));
         true
     }
 
@@ -185,7 +186,7 @@ impl Worker {
         }
         if self.now >= self.verify_at {
             self.verify_at = self.now + VERIFY_EVERY;
-            self.give(Input::Verify);
+            self.feed(Input::Verify);
         }
         if self.now >= self.sync_at && self.syncing.as_ref().is_none_or(JoinHandle::is_finished) {
             self.sync_at = self.now + SYNC_EVERY;
@@ -201,28 +202,35 @@ impl Worker {
     fn report(&self, before: Tally, after: Tally) {
         let path = self.path.display();
         if after.damaged > before.damaged {
-            tracing::error!(%path, blocks = after.damaged - before.damaged, "the history file is damaged; all other blocks remain in use; check the disk");
+            tracing::error!(event = "history_damaged", %path, blocks = after.damaged - before.damaged, "the history file is damaged; all other blocks remain in use; check the disk");
         }
         match (before.has_gap, after.has_gap) {
             (false, true) => {
-                tracing::warn!(%path, "history is missing; uptime is marked partial until a peer or a backup replaces it")
+                tracing::warn!(event = "history_missing", %path, "history is missing; uptime is marked partial until a peer or a backup replaces it")
             }
-            (true, false) => tracing::info!(%path, "missing history was copied from peers"),
+            (true, false) => {
+                tracing::info!(event = "history_restored", %path, "missing history was copied from peers")
+            }
             _ => {}
         }
         if before.unwritten > 0 && after.unwritten == 0 {
-            tracing::info!(%path, "the history file is writable again");
+            tracing::info!(event = "history_recovered", %path, "the history file is writable again");
         }
         if after.is_ready && !before.is_ready && after.incoming > 0 {
             tracing::warn!(
+                event = "history_copy_timeout",
                 targets = after.incoming,
                 "copying history from peers timed out; the node reports ready and keeps copying"
             );
         }
         match after.clock_offset_ms {
             offset if offset == before.clock_offset_ms => {}
-            0 => tracing::info!("history is recorded by this node's clock again"),
+            0 => tracing::info!(
+                event = "clock_skew_resolved",
+                "history is recorded by this node's clock again"
+            ),
             offset => tracing::warn!(
+                event = "clock_skew",
                 ahead_seconds = -offset / 1_000,
                 "this node's clock disagrees with most nodes; history uses their time; check NTP"
             ),
@@ -232,6 +240,6 @@ impl Worker {
 
 fn sync(path: &Path) {
     if let Err(error) = File::open(path).and_then(|file| file.sync_data()) {
-        tracing::warn!(%error, path = %path.display(), "cannot sync the history file");
+        tracing::warn!(event = "history_sync_failed", %error, path = %path.display(), "cannot sync the history file");
     }
 }

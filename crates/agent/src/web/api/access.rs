@@ -1,40 +1,42 @@
-//! What a request shows of who asks: a token, or a name with its password.
+//! Checks a request's credentials: a bearer token or basic authentication.
 //!
-//! Writes show the writers' token, which also reads.
+//! The write token also grants read access.
 
 use axum::http::{HeaderMap, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use config::Readers;
 
-use super::writes::is_same;
+use super::writes::constant_time_eq;
 use crate::handle::Settings;
 
 /// The token in the header, if there is one.
-pub(super) fn shown_token(headers: &HeaderMap) -> Option<&str> {
-    let shown = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, token) = shown.split_once(' ')?;
+pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let credentials = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, token) = credentials.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// Whether a request shows the writers' token.
+/// Whether a request carries the write token.
 pub(super) fn has_writers_token(settings: &Settings, headers: &HeaderMap) -> bool {
-    let shown = shown_token(headers).unwrap_or_default().as_bytes();
+    let credentials = bearer_token(headers).unwrap_or_default().as_bytes();
     let token = settings.token.as_ref();
-    token.is_some_and(|token| is_same(shown, token.expose().as_bytes()))
+    token.is_some_and(|token| constant_time_eq(credentials, token.expose().as_bytes()))
 }
 
-/// Whether a request shows what readers must.
+/// Whether a request carries valid read credentials.
 pub(crate) fn may_read(readers: &Readers, settings: &Settings, headers: &HeaderMap) -> bool {
-    let shown = headers.get(header::AUTHORIZATION);
-    let Some((scheme, shown)) = shown.and_then(|value| value.to_str().ok()?.split_once(' ')) else {
+    let credentials = headers.get(header::AUTHORIZATION);
+    let Some((scheme, credentials)) =
+        credentials.and_then(|value| value.to_str().ok()?.split_once(' '))
+    else {
         return false;
     };
-    let shown = shown.trim();
+    let credentials = credentials.trim();
     if scheme.eq_ignore_ascii_case("bearer") {
         let known = [&readers.token, &settings.token].into_iter().flatten();
         return known.fold(false, |is, token| {
-            is | is_same(shown.as_bytes(), token.expose().as_bytes())
+            is | constant_time_eq(credentials.as_bytes(), token.expose().as_bytes())
         });
     }
     let Some((user, password)) = readers
@@ -45,8 +47,8 @@ pub(crate) fn may_read(readers: &Readers, settings: &Settings, headers: &HeaderM
         return false;
     };
     let expected = [user.as_bytes(), b":", password.expose().as_bytes()].concat();
-    let given = STANDARD.decode(shown).unwrap_or_default();
-    is_same(&given, &expected)
+    let credentials = STANDARD.decode(credentials).unwrap_or_default();
+    constant_time_eq(&credentials, &expected)
 }
 
 #[cfg(test)]
@@ -55,7 +57,7 @@ mod tests {
     use config_reader::secret::Secret;
 
     #[test]
-    fn readers_show_the_token_or_their_name_with_its_password() {
+    fn readers_authenticate_with_a_token_or_a_password() {
         let settings = Settings {
             token: Some(Secret::new("writer")),
             ..Settings::default()
@@ -64,9 +66,9 @@ mod tests {
             token: Some(Secret::new("reader")),
             basic: Some(("ops".to_owned(), Secret::new("pä:ss"))),
         };
-        let reads = |shown: &str| {
+        let reads = |credentials: &str| {
             let mut headers = HeaderMap::new();
-            headers.insert(header::AUTHORIZATION, shown.parse().unwrap());
+            headers.insert(header::AUTHORIZATION, credentials.parse().unwrap());
             may_read(&readers, &settings, &headers)
         };
         let basic = |text: &str| format!("Basic {}", STANDARD.encode(text));

@@ -1,4 +1,4 @@
-//! Sinks and how it stands with them, tests of sinks, and who has an outage in hand.
+//! Sink status, test notifications and acknowledgements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use notify::format_duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::silences::{fresh_id, keep, to_json};
+use super::silences::{fresh_id, store, to_json};
 use super::targets::{Name, name_of};
 use super::writes::{authorize, read};
 use super::{AppState, Problem, Query};
 use crate::handle::NodeHandle;
 
-/// Whoever has an outage in hand and forgets it is reminded after this.
-const IN_HAND: Duration = Duration::from_hours(7 * 24);
+/// How long an acknowledgement lasts, so that a forgotten outage is notified again.
+const ACK_DURATION: Duration = Duration::from_hours(7 * 24);
 
-/// Of each maintenance window so many openings are listed.
+/// The most occurrences listed per maintenance window.
 const OPENINGS: usize = 3;
 
 /// A target with more failed ancestors is not searched for a cycle, and not shown as dependent.
@@ -47,13 +47,13 @@ pub(super) async fn board(
     });
     let silences = board.quiet.silences.values();
     Ok(Json(json!({
-        "sinks": board.sinks.iter().map(standing).collect::<Vec<Value>>(),
-        "windows": windows.map(|window| held(window)).collect::<Vec<Value>>(),
+        "sinks": board.sinks.iter().map(sink_json).collect::<Vec<Value>>(),
+        "windows": windows.map(|window| suppression_json(window)).collect::<Vec<Value>>(),
         "silences": silences.map(|silence| to_json(&app.handle, silence)).collect::<Vec<Value>>(),
     })))
 }
 
-fn standing(sink: &Standing) -> Value {
+fn sink_json(sink: &Standing) -> Value {
     let failure = sink.failure.as_ref();
     json!({
         "name": &*sink.name,
@@ -64,8 +64,8 @@ fn standing(sink: &Standing) -> Value {
     })
 }
 
-/// What holds alerts back, and until when in people's own time.
-fn held(silence: &Silence) -> Value {
+/// Describes a silence, acknowledgement or window. A window's end is shown in its time zone.
+fn suppression_json(silence: &Silence) -> Value {
     let (kind, zone) = match &silence.kind {
         Quieting::Silence => ("silence", None),
         Quieting::Acknowledgement(_) => ("acknowledgement", None),
@@ -73,7 +73,7 @@ fn held(silence: &Silence) -> Value {
     };
     let until = moment(silence.until, zone);
     let what = match kind {
-        "acknowledgement" => format!("{} has it in hand", silence.by),
+        "acknowledgement" => format!("acknowledged by {}", silence.by),
         _ => format!("in {kind} {} until {until}", silence.id),
     };
     json!({
@@ -97,7 +97,7 @@ fn moment(at: Wall, zone: Option<&str>) -> String {
     format!("{} {zone}", at.strftime("%Y-%m-%d %H:%M"))
 }
 
-/// What is wrong with a target beside its state.
+/// A target's warnings, which are independent of its state.
 pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
     let now = handle.clock.wall();
     let mut all: Vec<Value> = Vec::new();
@@ -106,7 +106,7 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
         .trouble(Kind::Flapping)
         .is_some()
     {
-        let text = "it flaps: it went down three times or more within ten minutes";
+        let text = "flapping: down at least three times in ten minutes";
         add(Kind::Flapping, text.to_owned());
     }
     for warning in &*handle.warnings(&row.definition.name) {
@@ -114,11 +114,11 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
             Warning::Certificate(ends, _) => {
                 let left = u64::try_from(ends.0 - now.0).unwrap_or(0);
                 let left = format_duration(Duration::from_millis(left));
-                add(Kind::Certificate, format!("its certificate ends in {left}"));
+                add(Kind::Certificate, format!("certificate expires in {left}"));
             }
             Warning::Slow(since, took, most) => {
                 let (took, since) = (latency(took), rfc3339(since));
-                let text = format!("it is slow since {since}: {took} where {most:?} are allowed");
+                let text = format!("slow since {since}: {took} (limit: {most:?})");
                 add(Kind::Slow, text);
             }
         }
@@ -126,7 +126,7 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
     all
 }
 
-/// What holds back alerts of a target now; `None` when nothing does.
+/// Why a target's alerts are currently suppressed, if they are.
 pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Value> {
     let now = handle.clock.wall();
     let board = handle.board.load();
@@ -135,23 +135,23 @@ pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Value> {
     }
     let subject = Subject::of_row(row, now, probes::PROBE_KINDS);
     match board.quiet.over(&subject, Kind::Outage, now) {
-        Some(silence) => Some(held(silence)),
-        None => explained(handle, row, &subject),
+        Some(silence) => Some(suppression_json(silence)),
+        None => dependency_json(handle, row, &subject),
     }
 }
 
-/// The same in a word, for a list.
-pub(crate) fn quiet_in_a_word(quiet: &Value) -> &'static str {
+/// A short label for the result of [`quiet`].
+pub(crate) fn suppression_label(quiet: &Value) -> &'static str {
     match quiet["kind"].as_str() {
         Some("window") => "in maintenance",
-        Some("acknowledgement") => "in hand",
+        Some("acknowledged") => "in hand",
         Some("dependency") => "dependent",
         _ => "silenced",
     }
 }
 
-/// An outage that is told only as what lies behind it.
-fn explained(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<Value> {
+/// Describes the suppression of an outage whose dependency is also down.
+fn dependency_json(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<Value> {
     subject.trouble(Kind::Outage)?;
     let view = handle.view.load();
     let mut parents = subject.depends_on.iter().filter_map(|name| view.get(name));
@@ -179,7 +179,7 @@ fn explained(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<Va
         "until": null,
         "by": "",
         "why": "",
-        "text": format!("it depends on {name}, which is down"),
+        "text": format!("depends on {name}, which is down"),
     }))
 }
 
@@ -193,27 +193,27 @@ pub(super) async fn test(
     authorize(&app.handle, &headers)?;
     let name = name_of(name)?;
     query.allow(&[], &[])?;
-    let unheard = |why: &str| {
-        let detail = format!("'{name}' did not hear it: {why}");
+    let failed = |why: &str| {
+        let detail = format!("delivery to '{name}' failed: {why}");
         Err(Problem::new(StatusCode::BAD_GATEWAY, detail))
     };
     match app.handle.test_alert(&name).await? {
-        None => Err(Problem::not_found(format!("no sink is named '{name}'"))),
+        None => Err(Problem::not_found(format!("there is no sink '{name}'"))),
         Some(Answer::Heard) => Ok(Json(json!({ "status": "heard" }))),
         Some(
             Answer::Refused(why)
             | Answer::Lost(why)
             | Answer::Rejected(why)
             | Answer::Partial(_, why),
-        ) => unheard(&why),
-        Some(Answer::Later(wait, why)) => unheard(&format!("{why}; it wants {wait:?} of peace")),
+        ) => failed(&why),
+        Some(Answer::Later(wait, why)) => failed(&format!("{why}; retry after {wait:?}")),
     }
 }
 
-/// Who has it in hand, and why.
+/// The body of an acknowledgement.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct InHand {
+struct Acknowledgement {
     by: String,
     why: String,
 }
@@ -231,22 +231,25 @@ pub(super) async fn acknowledge(
     let name = name_of(name)?;
     query.allow(&[], &[])?;
     let body = read(body).await?;
-    let given: Result<InHand, _> = match body.trim() {
-        "" => Ok(InHand::default()),
+    let given: Result<Acknowledgement, _> = match body.trim() {
+        "" => Ok(Acknowledgement::default()),
         text => serde_json::from_str(text),
     };
-    let given = given
-        .map_err(|why| Problem::bad_request(format!("the body is {{\"by\", \"why\"}}: {why}")))?;
+    let given = given.map_err(|why| {
+        Problem::bad_request(format!(
+            "the body must be a JSON object with optional \"by\" and \"why\": {why}"
+        ))
+    })?;
     let now = handle.clock.wall();
     let row = handle.view.load().get(&name).map(health::Row::open);
     let row = row.ok_or_else(|| Problem::no_target(&name))?;
     let subject = Subject::of_row(&row, now, probes::PROBE_KINDS);
     let Some(outage) = subject.trouble(Kind::Outage) else {
         let state = row.status.state.name();
-        let detail = format!("'{name}' is {state}: there is nothing to have in hand");
+        let detail = format!("'{name}' is {state}: there is no outage to acknowledge");
         return Err(Problem::new(StatusCode::CONFLICT, detail));
     };
-    let millis = i64::try_from(IN_HAND.as_millis()).expect("a week");
+    let millis = i64::try_from(ACK_DURATION.as_millis()).expect("a week");
     let silence = Silence {
         id: fresh_id(),
         of: [Matcher::equal("target", &name)].into(),
@@ -257,5 +260,5 @@ pub(super) async fn acknowledge(
         kind: Quieting::Acknowledgement(outage.began),
         updated: now,
     };
-    keep(handle, silence).await
+    store(handle, silence).await
 }

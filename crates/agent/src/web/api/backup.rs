@@ -1,7 +1,6 @@
-//! `GET /v1/backup`: all that is on this node's disk, as it was at one moment.
+//! `GET /v1/backup`: streams a consistent backup of the store and the history.
 //!
-//! Shows the token, like a write: the store holds what the config says of targets, passwords
-//! included. Read on a thread of its own and sent as fast as the client takes it.
+//! It requires the write token, because the store contains target definitions with their passwords.
 
 use std::convert::Infallible;
 use std::io::{self, BufWriter, Write};
@@ -18,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::writes::authorize;
 use super::{AppState, Problem, Query};
 
-/// Bytes of a piece, and how many of them wait for a slow client.
+/// The chunk size, and the number of chunks buffered for a slow client.
 const PIECE: usize = 64 << 10;
 const AHEAD: usize = 4;
 
@@ -36,10 +35,10 @@ pub(super) async fn backup(
         let out = BufWriter::with_capacity(PIECE, Pieces(sender));
         let view = app.handle.view.load_full();
         let history = app.handle.history.export(&app.handle.identity.name, &view);
-        // Without its end the client takes it for what it is: broken off.
+        // After an error the trailer is missing, so the client detects the truncation.
         match snapshot.write(history, out) {
-            Ok(records) => tracing::info!(records, "a backup was taken"),
-            Err(error) => tracing::warn!(%error, "a backup broke off"),
+            Ok(records) => tracing::info!(event = "backup_completed", records, "backup completed"),
+            Err(error) => tracing::warn!(event = "backup_failed", %error, "backup was interrupted"),
         }
     });
     let pieces = ReceiverStream::new(receiver).map(Ok::<_, Infallible>);
@@ -47,13 +46,13 @@ pub(super) async fn backup(
     Ok((kind, Body::from_stream(pieces)).into_response())
 }
 
-/// Where the thread that reads puts what the client is sent.
+/// Forwards written bytes to the response body.
 struct Pieces(mpsc::Sender<Bytes>);
 
 impl Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(Bytes::copy_from_slice(bytes));
-        sent.map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the client is gone"))?;
+        sent.map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected"))?;
         Ok(bytes.len())
     }
 

@@ -1,4 +1,4 @@
-//! A target as a small picture for other pages: its state, its uptime or its response time.
+//! SVG badges that show a target's state, uptime or latency.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::uptime::{of_one, over};
 use super::{AppState, Problem, Query};
 use crate::storage::history::{Uptime, percent_in_words};
 
-/// What is shown of a name at most: longer ones would be wider than the pages that they stand on.
+/// The longest label, in characters.
 const LETTERS: usize = 48;
 
 /// `GET /v1/targets/{name}/badge.svg`.
@@ -58,21 +58,21 @@ pub(super) async fn badge(
         }
         other => {
             return Err(Problem::bad_request(format!(
-                "'show' is state, uptime or latency, not '{other}'"
+                "'show' must be state, uptime or latency, not '{other}'"
             )));
         }
     };
     let window = query.get("over").filter(|_| what != "state");
     let label = query.get("label").map_or_else(
         || match window {
-            Some(window) => format!("{} {window}", cut(&name)),
-            None => cut(&name),
+            Some(window) => format!("{} {window}", truncate(&name)),
+            None => truncate(&name),
         },
-        cut,
+        truncate,
     );
     let headers = [
         (header::CONTENT_TYPE, "image/svg+xml; charset=utf-8"),
-        // Pages that show pictures through a cache of their own keep them for ever otherwise.
+        // Without this, image proxies cache the badge indefinitely.
         (header::CACHE_CONTROL, "no-cache, max-age=0"),
         (header::CONTENT_SECURITY_POLICY, "default-src 'none'"),
     ];
@@ -123,14 +123,14 @@ fn latency(uptime: &Uptime) -> (String, &'static str) {
     }
 }
 
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     match text.char_indices().nth(LETTERS) {
         None => text.to_owned(),
         Some(_) => text.chars().take(LETTERS - 1).chain(['…']).collect(),
     }
 }
 
-/// About how wide a text is; the picture then makes it exactly so.
+/// Estimates the width of a text. `textLength` then scales the text to exactly this width.
 fn width(text: &str) -> u32 {
     let wide = |c: char| match c {
         'i' | 'j' | 'l' | 'I' | '.' | ',' | ':' | ';' | '|' | '\'' | '!' | ' ' | '(' | ')' => 4,
@@ -167,14 +167,14 @@ mod tests {
 
     /// healthchecks #237 and #240, shields #1170: names that break the picture.
     #[test]
-    fn whatever_a_target_is_called_its_badge_is_a_picture_that_runs_nothing() {
+    fn target_names_are_escaped() {
         for name in [
             "<script>alert(1)</script>",
             "a & b",
             "\"onload=\"x",
             "läden ☕ 東京",
         ] {
-            let picture = draw(&cut(name), "up", GREEN).into_string();
+            let picture = draw(&truncate(name), "up", GREEN).into_string();
             assert!(!picture.contains("<script") && !picture.contains("\"onload=\""));
             assert!(picture.starts_with("<svg xmlns=") && picture.ends_with("</svg>"));
         }
@@ -183,7 +183,7 @@ mod tests {
     /// waffle #3155: a long title ran out of the badge.
     #[test]
     fn a_long_name_is_cut_and_fits_its_badge() {
-        let label = cut(&"long-name-".repeat(20));
+        let label = truncate(&"long-name-".repeat(20));
         assert_eq!(label.chars().count(), LETTERS);
         assert!(label.ends_with('…'));
         let picture = draw(&label, "up", GREEN).into_string();

@@ -1,18 +1,18 @@
-//! Definitions as JSON: the two places where the API meets the config's language.
+//! Converts target definitions from and to JSON.
 
 use config_reader::error::ConfigError;
 use health::Definition;
 use probes::target;
 use serde_json::Value;
 
-/// Reads the definition of target `name`; every mistake, not only the first.
+/// Parses the definition of target `name` and returns all errors.
 ///
-/// No variable of this node's environment is set for it: see `probe::prepare`.
+/// API clients must not read the node's environment, so no variable is defined.
 pub(super) fn parse(name: &str, body: &str) -> Result<Definition, Vec<ConfigError>> {
     target::parse_target(name, body, &|_| None)
 }
 
-/// A definition as a PUT takes it, secrets hidden.
+/// Formats a definition as `PUT` accepts it, with secrets hidden.
 pub(crate) fn to_json(definition: &Definition) -> Value {
     target::target_to_json(definition)
 }

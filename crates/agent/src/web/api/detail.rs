@@ -1,4 +1,4 @@
-//! One target in detail: what happened to it, where its counters stand, and why it is as it is.
+//! The `history` and `explain` routes of one target.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::{AppState, Problem, Query, definition};
 use crate::handle::{AccountResult, NodeHandle};
 use crate::telemetry::statistics::Reading;
 
-/// A transition and, where it is still known, what the outcome that made it said.
+/// A transition with its error detail, if that is still known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) transition: Transition,
@@ -28,7 +28,7 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// The change's reason in words.
+    /// The reason as a message.
     pub(crate) fn error(&self) -> Option<String> {
         failure(self.transition.reason, self.detail.as_deref())
     }
@@ -122,36 +122,35 @@ pub(super) async fn history(
     })))
 }
 
-/// The last outcomes of a target and who tells them: this node's own figures where it owns the
-/// target, else what the owner answers. Who is too busy to ask has none.
+/// Returns the owner's name and its recent results for a target.
 async fn outcomes(handle: &NodeHandle, row: &OpenRow) -> Result<(Arc<str>, Vec<Past>), Missing> {
     if handle.is_checked_here(row) {
         let by = Arc::clone(&handle.identity.name);
         return Ok((by, handle.statistics.recent(row.slot)));
     }
-    let told = handle.account(row.name()).await;
-    let account = told.unwrap_or(Err(Missing::TooMany))?;
+    let result = handle.account(row.name()).await;
+    let account = result.unwrap_or(Err(Missing::TooMany))?;
     Ok((account.by, account.findings.recent))
 }
 
-/// Who gave the account; this node itself on a node alone.
-fn teller<'a>(handle: &'a NodeHandle, account: &'a Account) -> &'a str {
+/// The node that provided the details.
+fn source_node<'a>(handle: &'a NodeHandle, account: &'a Account) -> &'a str {
     match &*account.by {
         "" => &handle.identity.name,
         by => by,
     }
 }
 
-/// Why the owner's part is missing, for people.
+/// Explains why the owner's details are unavailable.
 pub(crate) fn missing(why: &Missing) -> String {
     match why {
-        Missing::NoTarget => "there is no such target any more".to_owned(),
-        Missing::Unowned => "nobody who answers owns it".to_owned(),
-        Missing::Silent(owner) => format!("its owner {owner} did not answer within 500 ms"),
+        Missing::NoTarget => "the target no longer exists".to_owned(),
+        Missing::Unowned => "no reachable node owns the target".to_owned(),
+        Missing::Silent(owner) => format!("the owner {owner} did not respond within 500 ms"),
         Missing::Disowned(node) => {
-            format!("{node} was asked as its owner and is not: it is changing hands")
+            format!("{node} no longer owns the target; a handover is in progress")
         }
-        Missing::TooMany => "too many questions wait on this node; try again".to_owned(),
+        Missing::TooMany => "too many requests are pending on this node; try again".to_owned(),
     }
 }
 
@@ -161,7 +160,7 @@ fn since(query: &Query) -> Result<Option<Wall>, Problem> {
     };
     parse_rfc3339(text).map(Some).ok_or_else(|| {
         Problem::bad_request(format!(
-            "'since' is a moment as 2026-01-31T12:00:00Z, not '{text}'"
+            "'since' must be an RFC 3339 time such as 2026-01-31T12:00:00Z, not '{text}'"
         ))
     })
 }
@@ -187,13 +186,13 @@ pub(super) async fn explain(
     if handle.view.load().get(&name).is_none() {
         return Err(Problem::no_target(&name));
     }
-    let told = handle.account(&name).await?;
+    let result = handle.account(&name).await?;
     let details =
-        TargetDetails::tell(handle, &name, told).ok_or_else(|| Problem::no_target(&name))?;
+        TargetDetails::new(handle, &name, result).ok_or_else(|| Problem::no_target(&name))?;
     Ok(Json(details.to_json(handle)))
 }
 
-/// Everything about one target at one moment.
+/// A snapshot of everything known about one target.
 #[derive(Debug)]
 pub(crate) struct TargetDetails {
     pub(crate) row: OpenRow,
@@ -201,24 +200,23 @@ pub(crate) struct TargetDetails {
     pub(crate) recent: Vec<Past>,
     /// `None` when the owner's part is missing.
     pub(crate) counters: Option<Explanation>,
-    /// Who told it, or why nobody did.
+    /// The node that provided the details, or the reason why they are missing.
     pub(crate) by: Result<String, Missing>,
-    /// Who is left out of the order for now.
+    /// Nodes that are temporarily excluded from the ownership order.
     unable: Vec<Arc<str>>,
-    /// Who said of whom, among those that matter here, that it does not answer.
-    pub(crate) accusations: Vec<Accused>,
+    /// Reports of unresponsive members that may affect this target.
+    pub(crate) accusations: Vec<Accusation>,
     pub(crate) changes: Vec<Change>,
     pub(crate) now: Time,
     pub(crate) wall: Wall,
 }
 
 impl TargetDetails {
-    /// Puts together what is known of a target, the owner's part as it was `told` a moment ago;
-    /// `None` without such a target.
-    pub(crate) fn tell(handle: &NodeHandle, name: &str, told: AccountResult) -> Option<Self> {
+    /// Combines local state with the owner's details. Returns `None` if the target does not exist.
+    pub(crate) fn new(handle: &NodeHandle, name: &str, result: AccountResult) -> Option<Self> {
         let view = handle.view.load_full();
         let row = &view.get(name)?.open();
-        let account = told.as_ref().ok();
+        let account = result.as_ref().ok();
         let findings = account.map(|account| &account.findings);
         Some(Self {
             row: row.clone(),
@@ -227,8 +225,8 @@ impl TargetDetails {
             counters: account.map(|account| account.explanation),
             unable: account.map_or_else(Vec::new, |account| account.unable.clone()),
             accusations: accusations(handle, row),
-            by: match &told {
-                Ok(account) => Ok(teller(handle, account).to_owned()),
+            by: match &result {
+                Ok(account) => Ok(source_node(handle, account).to_owned()),
                 Err(why) => Err(why.clone()),
             },
             changes: transitions(handle, row),
@@ -242,7 +240,7 @@ impl TargetDetails {
         let next_due = counters.and_then(|c| c.next_due);
         let next_due = next_due.map(|at| whole_millis(at.since(self.now)));
         let recent: Vec<Value> = self.recent.iter().map(past_to_json).collect();
-        let accused: Vec<Value> = self.accusations.iter().map(Accused::to_json).collect();
+        let accused: Vec<Value> = self.accusations.iter().map(Accusation::to_json).collect();
         let changes: Vec<Value> = self.changes.iter().map(Change::to_json).collect();
         json!({
             "target": Target::read(handle, &self.row, &self.reading, self.now),
@@ -299,17 +297,20 @@ impl TargetDetails {
         }))
     }
 
-    /// Why the target is in its state, in one sentence for people.
+    /// Explains the target's state in one sentence.
     pub(crate) fn why(&self) -> String {
         let (status, rule) = (&self.row.status, self.row.definition.rule);
         let since = moment(status.since, self.is_of_today());
         let mut why = match status.state {
-            Condition::Paused => return format!("paused since {since}: its definition says so"),
+            Condition::Paused => return format!("paused since {since} by its definition"),
             Condition::Unknown if status.transition == 0 => {
                 "unknown: not enough checks yet".to_owned()
             }
             Condition::Unknown => {
-                format!("unknown since {since}: nobody could tell{}", self.cause())
+                format!(
+                    "unknown since {since}: no conclusive result{}",
+                    self.cause()
+                )
             }
             Condition::Up => {
                 let from = self.changes.last().map(|change| change.transition.from);
@@ -335,7 +336,7 @@ impl TargetDetails {
         };
         why.push_str(&self.pending());
         if self.row.votes.as_ref().is_some_and(|votes| votes.contested) {
-            why.push_str("; contested: most of those asked see it answer");
+            why.push_str("; contested: most of the voting nodes can reach it");
         }
         why
     }
@@ -347,7 +348,7 @@ impl TargetDetails {
             .unwrap_or_default()
     }
 
-    /// What would come next if the last outcomes went on.
+    /// Describes the progress towards the next state change.
     fn pending(&self) -> String {
         let rule = self.row.definition.rule;
         let (failures, successes) = self
@@ -356,13 +357,17 @@ impl TargetDetails {
             .map_or((0, 0), |c| (c.failures, c.successes));
         let mut pending = match self.row.status.state {
             Condition::Down if successes > 0 => {
-                format!("; {} since, {} bring it back", passed(successes), rule.rise)
+                format!(
+                    "; {} since, {} needed to recover",
+                    passed(successes),
+                    rule.rise
+                )
             }
             Condition::Up | Condition::Unknown if failures > 0 => {
                 let reason = self.last_failure().map(|words| format!(" ({words})"));
                 let reason = reason.unwrap_or_default();
                 format!(
-                    "; {} since{reason}, {} make it down",
+                    "; {} since{reason}, {} needed to mark it down",
                     failed(failures),
                     rule.fall
                 )
@@ -370,7 +375,7 @@ impl TargetDetails {
             _ => String::new(),
         };
         if let Some(Finding::Inconclusive(doubt)) = self.reading.last.map(|last| last.finding) {
-            pending.push_str("; the last check could not tell: ");
+            pending.push_str("; the last check was inconclusive: ");
             pending.push_str(doubt.words());
         }
         pending
@@ -384,31 +389,31 @@ impl TargetDetails {
         }
     }
 
-    /// Whether the last change is so young that the time alone says when.
+    /// Whether the last change was today (UTC), so that the date can be omitted.
     fn is_of_today(&self) -> bool {
         rfc3339(self.row.status.since)[..10] == rfc3339(self.wall)[..10]
     }
 }
 
-/// One node's word that another does not answer, as this node heard it.
+/// A report by one node that another did not respond.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Accused {
+pub(crate) struct Accusation {
     pub(crate) member: Arc<str>,
     pub(crate) by: Arc<str>,
     pub(crate) at: Wall,
-    /// It has answered since.
+    /// The member has responded since.
     pub(crate) is_back: bool,
 }
 
-impl Accused {
+impl Accusation {
     fn to_json(&self) -> Value {
         json!({ "member": &*self.member, "by": &*self.by, "at": rfc3339(self.at) })
     }
 }
 
-/// Accusations of those in the target's order, and of whoever is not alive: a target may have
-/// changed hands because of them.
-fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accused> {
+/// The reports about nodes in the target's ownership order and about members that are not alive.
+/// Either can explain a change of owner.
+fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accusation> {
     let view = handle.view.load();
     let Some(fleet) = view.fleet() else {
         return Vec::new();
@@ -421,7 +426,7 @@ fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accused> {
     let matters = |name: &Arc<str>| order.contains(&name) || !is_alive(name);
     let all = fleet.accusations.iter();
     all.filter(|accusation| matters(&accusation.member))
-        .map(|accusation| Accused {
+        .map(|accusation| Accusation {
             is_back: is_alive(&accusation.member),
             member: Arc::clone(&accusation.member),
             by: Arc::clone(&accusation.by),

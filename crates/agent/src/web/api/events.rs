@@ -1,8 +1,7 @@
-//! `GET /v1/events`: changes of state as server-sent events.
+//! `GET /v1/events`: state changes as server-sent events.
 //!
-//! Each stream is a task that reads the front's log after its own place, so a slow reader holds
-//! nobody up and is told of a gap if the log moved on without it. The number of streams is
-//! bounded by half of the number of connections.
+//! Each stream is a task that reads the event log from its own position. A slow client delays no
+//! other, and receives a `gap` event if it falls behind the log.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,24 +18,24 @@ use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::failure::{code, failure, told_by};
+use super::failure::{code, failure, with_sole_voter};
 use super::target::Labels;
 use super::{AppState, Problem, Query};
 use crate::handle::NodeHandle;
 use crate::handle::events::{EventBatch, parse_id};
 
-/// A comment this often keeps the connection from looking dead.
+/// The interval of keep-alive comments.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How many events wait for a slow reader before its task waits too.
 const AHEAD: usize = 16;
 
 /// Where a stream begins.
 enum Start {
-    /// With everything that is kept.
+    /// At the oldest event in the log.
     Backlog,
     /// After this id.
     After(Version),
-    /// With what happens from now on.
+    /// At the end of the log.
     Now,
 }
 
@@ -57,37 +56,37 @@ pub(super) async fn stream(
         None if follows => Start::Now,
         None => Start::Backlog,
     };
-    let room = Arc::clone(&app.streams).try_acquire_owned();
-    let room = room.map_err(|_| {
+    let permit = Arc::clone(&app.streams).try_acquire_owned();
+    let permit = permit.map_err(|_| {
         Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            "too many streams of events are open; close some or try again",
+            "too many event streams are open; close some or try again",
         )
     })?;
     let (sender, receiver) = mpsc::channel(AHEAD);
     let handle = Arc::clone(&app.handle);
-    // Now, not in the task: whoever has read the answer's head misses nothing from then on.
-    let (place, is_new) = match start {
+    // Read the position before responding, so that the client misses nothing after the headers.
+    let (position, is_new) = match start {
         Start::Backlog => (None, false),
         Start::After(id) => (Some(id), false),
         Start::Now => (Some(handle.events.newest()), true),
     };
     tokio::spawn(async move {
-        // The reader is gone: nothing to do about it.
-        let _gone = send(&handle, (place, is_new), follows, &sender).await;
-        drop(room);
+        // An error only means that the client has disconnected.
+        let _gone = send(&handle, (position, is_new), follows, &sender).await;
+        drop(permit);
     });
     let chunks = ReceiverStream::new(receiver).map(Ok::<_, Infallible>);
     let kind = [(header::CONTENT_TYPE, "text/event-stream")];
     Ok((kind, Body::from_stream(chunks)).into_response())
 }
 
-/// Of what came instead of an id, only the beginning is said back.
+/// Echoes only the start of an invalid id.
 fn no_id(text: &str) -> Problem {
     let shown = &text[..text.floor_char_boundary(40)];
     let dots = if shown.len() < text.len() { "..." } else { "" };
     Problem::bad_request(format!(
-        "'{shown}{dots}' is not the id of an event: ORIGIN-NUMBER"
+        "'{shown}{dots}' is not an event id (expected ORIGIN-NUMBER)"
     ))
 }
 
@@ -95,19 +94,19 @@ type Sent = Result<(), mpsc::error::SendError<Bytes>>;
 
 async fn send(
     handle: &NodeHandle,
-    (mut place, is_new): (Option<Version>, bool),
+    (mut position, is_new): (Option<Version>, bool),
     follows: bool,
     reader: &mpsc::Sender<Bytes>,
 ) -> Sent {
     let mut changed = handle.events.watch();
     let mut stopping = handle.stopping.subscribe();
-    // Whoever waits for its first event has a place as well, and keeps it over a restart.
-    let id = place.filter(|_| is_new).map(|id| format!("id: {id}\n"));
+    // Send the position now, so that a client without events can resume after a restart.
+    let id = position.filter(|_| is_new).map(|id| format!("id: {id}\n"));
     let head = format!("retry: 2000\n{}\n", id.unwrap_or_default());
     reader.send(head.into()).await?;
     loop {
         changed.mark_unchanged();
-        place = catch_up(handle, place, reader).await?;
+        position = catch_up(handle, position, reader).await?;
         if !follows || *stopping.borrow_and_update() {
             return Ok(());
         }
@@ -122,34 +121,34 @@ async fn send(
     }
 }
 
-fn id(later: &EventBatch, event: &Event) -> Version {
+fn id(batch: &EventBatch, event: &Event) -> Version {
     Version {
-        origin: later.origin,
+        origin: batch.origin,
         seq: event.transition.seq,
     }
 }
 
 async fn catch_up(
     handle: &NodeHandle,
-    place: Option<Version>,
+    position: Option<Version>,
     reader: &mpsc::Sender<Bytes>,
 ) -> Result<Option<Version>, mpsc::error::SendError<Bytes>> {
-    let later = handle.events.after(place);
-    if later.gap {
-        let after = place.map(|id| id.to_string());
-        let body = json!({ "after": after, "kept": later.events.len() });
-        // With events to follow, theirs are the places.
-        let is_last = later.events.is_empty();
-        let id = is_last.then(|| format!("id: {}\n", later.newest));
+    let batch = handle.events.after(position);
+    if batch.gap {
+        let after = position.map(|id| id.to_string());
+        let body = json!({ "after": after, "kept": batch.events.len() });
+        // If events follow, their ids advance the client's position.
+        let is_last = batch.events.is_empty();
+        let id = is_last.then(|| format!("id: {}\n", batch.newest));
         let id = id.unwrap_or_default();
         let gap = format!("{id}event: gap\ndata: {body}\n\n");
         reader.send(gap.into()).await?;
     }
-    for event in &later.events {
-        let id = id(&later, event);
+    for event in &batch.events {
+        let id = id(&batch, event);
         reader.send(transition(handle, id, event)).await?;
     }
-    Ok(Some(later.newest))
+    Ok(Some(batch.newest))
 }
 
 fn transition(handle: &NodeHandle, id: Version, event: &Event) -> Bytes {
@@ -164,7 +163,7 @@ fn transition(handle: &NodeHandle, id: Version, event: &Event) -> Bytes {
         "from": change.from.name(),
         "to": change.to.name(),
         "reason": code(change.reason),
-        "error": told_by(failure(change.reason, event.detail.as_deref()), event.seen_only_by.as_deref()),
+        "error": with_sole_voter(failure(change.reason, event.detail.as_deref()), event.seen_only_by.as_deref()),
         "group": definition.and_then(|d| d.group.as_deref()),
         "labels": definition.map_or(Labels(&[]), |d| Labels(&d.labels)),
     });

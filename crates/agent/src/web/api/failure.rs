@@ -1,11 +1,10 @@
-//! The words in which a target's trouble is told: one place for API, events and page.
+//! Formats a target's error for the API, events and the UI.
 
 use health::{Finding, Reason, Row, State};
 
 use crate::telemetry::statistics::Reading;
 
-/// "refused: 127.0.0.1:9": the reason's words and what was special this time; `None` without a
-/// reason.
+/// Joins a reason and its detail, as in "refused: 127.0.0.1:9". Returns `None` without a reason.
 pub(crate) fn failure(reason: Reason, detail: Option<&str>) -> Option<String> {
     if reason == Reason::None {
         return None;
@@ -19,8 +18,8 @@ pub(crate) fn failure(reason: Reason, detail: Option<&str>) -> Option<String> {
     })
 }
 
-/// The same for a `down` that rests on one node's word, because no other was left to ask.
-pub(crate) fn told_by(error: Option<String>, sole_voter: Option<&str>) -> Option<String> {
+/// Marks an error that only one node observed because no other could vote.
+pub(crate) fn with_sole_voter(error: Option<String>, sole_voter: Option<&str>) -> Option<String> {
     match (error, sole_voter) {
         (Some(error), Some(node)) => Some(format!("{error} (seen by {node} alone)")),
         (error, _) => error,
@@ -32,7 +31,7 @@ pub(crate) fn code(reason: Reason) -> Option<String> {
     (reason != Reason::None).then(|| reason.code())
 }
 
-/// Why `row` is in trouble: its last outcome if that failed, else its status if it is an outage.
+/// The error of `row`: from its last check if that failed, otherwise from its current outage.
 pub(crate) fn error_of(row: &Row, reading: &Reading) -> Option<String> {
     let votes = (row.state() == State::Down).then(|| row.votes()).flatten();
     let sole_voter = votes
@@ -46,5 +45,5 @@ pub(crate) fn error_of(row: &Row, reading: &Reading) -> Option<String> {
     } else {
         None
     };
-    told_by(error, sole_voter.map(|node| &**node))
+    with_sole_voter(error, sole_voter.map(|node| &**node))
 }

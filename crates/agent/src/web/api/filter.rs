@@ -1,4 +1,4 @@
-//! Which targets are meant: state, group, labels, free text. API and page use the same.
+//! Selects targets by state, group, labels and free text, for the API and the UI.
 
 use base::Time;
 use health::{Row, State, View};
@@ -7,7 +7,7 @@ use super::failure::error_of;
 use super::{Problem, Query};
 use crate::handle::NodeHandle;
 
-/// All that is given must hold; one that is empty holds for every target.
+/// A target must meet all conditions. The empty filter matches every target.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Filter {
     /// One of these; all when empty.
@@ -40,7 +40,7 @@ impl Filter {
         })
     }
 
-    /// Whether every target is meant.
+    /// Whether the filter matches every target.
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -57,7 +57,7 @@ impl Filter {
         rows.take(if can_match { usize::MAX } else { 0 })
     }
 
-    /// Whether `row` is meant.
+    /// Whether `row` meets all conditions.
     pub(crate) fn matches(&self, handle: &NodeHandle, row: &Row, now: Time) -> bool {
         (self.states.is_empty() || self.states.contains(&row.state()))
             && self
@@ -78,15 +78,15 @@ impl Filter {
 fn state(name: &str) -> Result<State, Problem> {
     State::from_name(name).ok_or_else(|| {
         Problem::bad_request(format!(
-            "'state' is a list of down, unknown, up and paused; '{name}' is none of them"
+            "'state' must be a list of down, unknown, up and paused, not '{name}'"
         ))
     })
 }
 
 fn label(text: &str) -> Result<(String, String), Problem> {
-    let (key, value) = text.split_once('=').ok_or_else(|| {
-        Problem::bad_request(format!("'label' is key=value, '{text}' has no '='"))
-    })?;
+    let (key, value) = text
+        .split_once('=')
+        .ok_or_else(|| Problem::bad_request(format!("'label' must be key=value, not '{text}'")))?;
     Ok((key.to_owned(), value.to_owned()))
 }
 

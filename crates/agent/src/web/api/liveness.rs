@@ -1,6 +1,4 @@
-//! Whether the node lives, whether it is ready, and how far it is with loading.
-//!
-//! Does not know how a node starts.
+//! `/healthz` and `/readyz`.
 
 use std::sync::Arc;
 
@@ -11,51 +9,52 @@ use base::Duration;
 use super::{AppState, Problem};
 use crate::telemetry::liveness::Liveness;
 
-/// How long a loop that seems to stand still may take to show that it was all of the process that
-/// stood still, and goes on.
+/// The time that a stalled loop gets to resume, in case the whole process was suspended.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// `GET /healthz`: the process answers, and its loop turns or loads.
+/// `GET /healthz`: the node is loading or its event loop is running.
 pub(super) async fn healthz(State(app): State<Arc<AppState>>) -> Result<String, Problem> {
-    match life(&app).await {
+    match liveness(&app).await {
         Liveness::Running => Ok("ok\n".to_owned()),
         Liveness::Loading(..) => Ok(format!("{}\n", loading(app.handle.liveness()))),
-        Liveness::Stalled(since) => Err(unavailable(still(since))),
+        Liveness::Stalled(since) => Err(unavailable(stalled(since))),
     }
 }
 
 /// `GET /readyz`: checks are running, and the node has its share of the history.
 pub(super) async fn readyz(State(app): State<Arc<AppState>>) -> Result<&'static str, Problem> {
-    let detail = match life(&app).await {
+    let detail = match liveness(&app).await {
         _ if *app.handle.stopping.borrow() => "the node is stopping".to_owned(),
         Liveness::Running if app.handle.is_ready() && !app.handle.history.is_ready() => {
             "the uptime history is being loaded or copied from other nodes".to_owned()
         }
         Liveness::Running if app.handle.is_ready() => return Ok("ok\n"),
-        Liveness::Running => "checks have not begun, or the node hands over".to_owned(),
-        Liveness::Stalled(since) => still(since),
-        life @ Liveness::Loading(..) => loading(life),
+        Liveness::Running => {
+            "checks have not started, or the node is handing over its targets".to_owned()
+        }
+        Liveness::Stalled(since) => stalled(since),
+        liveness @ Liveness::Loading(..) => loading(liveness),
     };
     Err(unavailable(detail))
 }
 
-async fn life(app: &AppState) -> Liveness {
-    let life = app.handle.liveness();
-    if !matches!(life, Liveness::Stalled(_)) {
-        return life;
+async fn liveness(app: &AppState) -> Liveness {
+    let liveness = app.handle.liveness();
+    if !matches!(liveness, Liveness::Stalled(_)) {
+        return liveness;
     }
     tokio::time::sleep(GRACE).await;
     app.handle.liveness()
 }
 
-fn still(since: Duration) -> String {
+fn stalled(since: Duration) -> String {
     let seconds = since.as_secs();
-    format!("the node's loop has stood still for {seconds} s: nothing is checked")
+    format!("no checks are running: the event loop has been stalled for {seconds} s")
 }
 
 /// "loading, 340,000 of 1,000,000 targets".
-pub(crate) fn loading(life: Liveness) -> String {
-    match life {
+pub(crate) fn loading(liveness: Liveness) -> String {
+    match liveness {
         Liveness::Loading(loaded, Some(of)) => {
             format!("loading, {} of {} targets", grouped(loaded), grouped(of))
         }
@@ -63,7 +62,7 @@ pub(crate) fn loading(life: Liveness) -> String {
     }
 }
 
-/// A count as people read it: "1,234".
+/// Formats a count with thousands separators: "1,234".
 fn grouped(count: u64) -> String {
     let digits = count.to_string();
     let groups = digits.as_bytes().rchunks(3).rev();
@@ -80,9 +79,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn how_far_it_is_reads_like_a_sentence() {
-        let said = loading(Liveness::Loading(340_000, Some(1_000_000)));
-        assert_eq!(said, "loading, 340,000 of 1,000,000 targets");
+    fn progress_is_formatted_with_separators() {
+        let text = loading(Liveness::Loading(340_000, Some(1_000_000)));
+        assert_eq!(text, "loading, 340,000 of 1,000,000 targets");
         assert_eq!(loading(Liveness::Loading(0, None)), "loading");
         assert_eq!([1, 999, 1_000].map(grouped), ["1", "999", "1,000"]);
     }

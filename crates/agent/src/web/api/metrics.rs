@@ -1,8 +1,7 @@
-//! `/metrics` in Prometheus' text format, written by hand.
+//! `/metrics` in the Prometheus text format. Start reading at [`Exposition`].
 //!
-//! A metrics registry would hold every per-target series a second time beside `figures`; this
-//! writes them straight from there, in chunks, so that 100,000 targets are neither copied nor
-//! joined into one text. Start reading at [`Exposition`].
+//! A metrics registry would duplicate every per-target series. This module streams them in chunks
+//! directly from the node's statistics instead.
 
 mod families;
 mod writer;
@@ -25,7 +24,7 @@ use writer::Writer;
 /// How many targets are written at once.
 const ROWS: usize = 256;
 
-/// `GET /metrics`. Query strings are let be: scrapers add their own.
+/// `GET /metrics`. The query string is ignored, because scrapers add their own parameters.
 pub(super) async fn exposition(State(app): State<Arc<AppState>>) -> Response {
     let chunks = Exposition::of(Arc::clone(&app.handle)).map(Ok::<_, Infallible>);
     let kind = [(
@@ -35,7 +34,7 @@ pub(super) async fn exposition(State(app): State<Arc<AppState>>) -> Response {
     (kind, Body::from_stream(tokio_stream::iter(chunks))).into_response()
 }
 
-/// The text, chunk by chunk: first what the node counts, then family by family, all targets.
+/// Yields the response in chunks: the node's metrics, then each per-target family.
 struct Exposition {
     handle: Arc<NodeHandle>,
     view: Arc<View>,

@@ -1,4 +1,4 @@
-//! The node itself: its counts and its members.
+//! Routes that describe the node: summary, members, config items and the OpenAPI document.
 
 use std::sync::Arc;
 
@@ -51,8 +51,7 @@ fn counts(counts: Counts) -> Value {
     })
 }
 
-/// How late checks started since the process did; a percentile is the bound of its bucket, and
-/// null beyond the last.
+/// The check lag since startup. A percentile is its bucket's upper bound, or null beyond the last.
 fn lag(lag: &Lag) -> Value {
     let count = lag.count();
     let percentile = |hundredths: u64| {

@@ -1,4 +1,4 @@
-//! What holds for all targets together: fresh, stale, by group.
+//! Aggregate counts over all targets, in total and by group.
 //!
 //! An overview costs a pass over all targets, so it is cached. Lists reuse it for a time that grows
 //! with the number of targets, which keeps its share of their cost constant.
@@ -11,29 +11,30 @@ use health::{Counts, View};
 
 use crate::handle::NodeHandle;
 
-/// How long an overview may be shown although targets were checked since.
-const KEPT_FOR: Duration = Duration::from_millis(250);
+/// The minimum cache lifetime.
+const MAX_AGE: Duration = Duration::from_millis(250);
 /// How long lists reuse an overview, per target: 5 s at 100,000 targets.
-const KEPT_PER_TARGET: Duration = Duration::from_micros(50);
+const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(50);
 
-/// All targets together, at one moment.
+/// The aggregate counts at one moment.
 #[derive(Debug)]
 pub(crate) struct Overview {
-    /// What it was made from.
+    /// The view that was counted.
     pub(crate) view: Arc<View>,
     /// When the pass ended. Counted from its start, a slow pass would expire at once.
     at: Time,
-    /// How many targets were checked too long ago.
+    /// Targets whose check is overdue.
     pub(crate) stale: usize,
-    /// How many targets fail without enough others to confirm it: `unknown`, and outages to people.
+    /// Failing targets without a quorum. Their state is `unknown`, but the UI shows them as
+    /// outages.
     pub(crate) unconfirmed: usize,
-    /// How many targets nobody who lives checks.
+    /// Targets that no live node checks.
     pub(crate) unowned: usize,
     /// By name; targets without a group last.
     pub(crate) groups: Vec<Group>,
 }
 
-/// The targets of one group together.
+/// The counts of one group.
 #[derive(Clone, Debug)]
 pub(crate) struct Group {
     /// `None` for the targets without one.
@@ -48,31 +49,34 @@ pub(crate) struct Group {
 pub(crate) enum Freshness {
     /// 250 ms, or longer above 5,000 targets, even if a target has changed its state since.
     Recent,
-    /// Made from the view of now; which targets are stale may be 250 ms old.
+    /// Computed from the current view. Only the stale counts may be up to 250 ms old.
     ThisView,
 }
 
 /// The last overview.
 #[derive(Debug, Default)]
-pub(super) struct Kept(Mutex<Option<Arc<Overview>>>);
+pub(super) struct OverviewCache(Mutex<Option<Arc<Overview>>>);
 
-impl Kept {
+impl OverviewCache {
     pub(super) fn get(&self, handle: &NodeHandle, freshness: Freshness) -> Arc<Overview> {
-        let mut kept = self.0.lock().expect("nobody panics while holding it");
+        let mut cached = self
+            .0
+            .lock()
+            .expect("no thread panics while holding the lock");
         let (view, now) = (handle.view.load_full(), handle.clock.now());
-        if let Some(last) = kept.as_ref()
+        if let Some(last) = cached.as_ref()
             && last.is_valid(&view, now, freshness)
         {
             return Arc::clone(last);
         }
         let made = Arc::new(Overview::of(handle, view, now));
-        *kept = Some(Arc::clone(&made));
+        *cached = Some(Arc::clone(&made));
         made
     }
 }
 
 impl Overview {
-    /// How many targets people are to take for outages.
+    /// The number of confirmed and unconfirmed outages.
     pub(crate) fn outages(&self) -> usize {
         self.view.counts().down + self.unconfirmed
     }
@@ -81,8 +85,8 @@ impl Overview {
         let age = now.since(self.at);
         let targets = self.view.len().min(view.len()) as u32;
         match freshness {
-            Freshness::Recent => age <= KEPT_FOR.max(KEPT_PER_TARGET * targets),
-            Freshness::ThisView => age <= KEPT_FOR && Arc::ptr_eq(&self.view, view),
+            Freshness::Recent => age <= MAX_AGE.max(MAX_AGE_PER_TARGET * targets),
+            Freshness::ThisView => age <= MAX_AGE && Arc::ptr_eq(&self.view, view),
         }
     }
 

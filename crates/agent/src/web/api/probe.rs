@@ -28,7 +28,7 @@ pub(super) async fn probe(
     let settings = app.handle.settings.load_full();
     let Some(modules) = &settings.modules else {
         let detail = "the config names no file of modules; see 'probe_modules'".to_owned();
-        return Problem::not_found(detail).into_answer();
+        return Problem::not_found(detail).into_response();
     };
     let query = query.unwrap_or_default();
     let parameter = |name: &str| {

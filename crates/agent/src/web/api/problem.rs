@@ -1,4 +1,4 @@
-//! An error as every client reads it: `application/problem+json` (RFC 9457).
+//! Error responses in the `application/problem+json` format (RFC 9457).
 
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderName, HeaderValue};
@@ -9,20 +9,20 @@ use serde::Serialize;
 use super::token::Missing;
 use crate::handle::RequestError;
 
-/// Why a request was not done. Unless the detail says otherwise, nothing was changed.
+/// Why a request failed. Unless the detail states otherwise, nothing was changed.
 #[derive(Debug)]
 pub(crate) struct Problem {
     status: StatusCode,
     detail: String,
-    errors: Vec<Mistake>,
+    errors: Vec<ValidationError>,
     missing: Option<Box<Missing>>,
-    /// Its name in lower case, and its value.
+    /// An extra response header: its lower-case name and its value.
     header: Option<(&'static str, &'static str)>,
 }
 
-/// One mistake in what was sent, or in a file.
+/// One validation error in a request body or a config file.
 #[derive(Debug, Serialize)]
-struct Mistake {
+struct ValidationError {
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<String>,
     line: Option<u32>,
@@ -30,7 +30,7 @@ struct Mistake {
     message: String,
 }
 
-/// The detail of a problem beside its answer, for who says it in other words.
+/// A response extension with the problem's detail, for middleware that reformats errors.
 #[derive(Clone, Debug)]
 pub(crate) struct ErrorText(pub(crate) String);
 
@@ -41,7 +41,7 @@ struct Body<'a> {
     status: u16,
     detail: &'a str,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    errors: &'a [Mistake],
+    errors: &'a [ValidationError],
     #[serde(skip_serializing_if = "Option::is_none")]
     missing: Option<&'a Missing>,
 }
@@ -70,22 +70,22 @@ impl Problem {
         Self::not_found(format!("there is no target '{name}'"))
     }
 
-    /// What was sent reads as JSON but is no definition.
-    pub(crate) fn faults(faults: &[ConfigError]) -> Self {
-        Self::mistakes(faults.iter().map(|fault| Mistake {
+    /// The body is valid JSON but not a valid definition.
+    pub(crate) fn invalid_body(errors: &[ConfigError]) -> Self {
+        Self::validation(errors.iter().map(|error| ValidationError {
             file: None,
-            ..Mistake::of(fault)
+            ..ValidationError::of(error)
         }))
     }
 
-    /// A file is wrong.
-    pub(crate) fn faults_in_files(faults: &[ConfigError]) -> Self {
-        Self::mistakes(faults.iter().map(Mistake::of))
+    /// The config file is invalid.
+    pub(crate) fn invalid_config(errors: &[ConfigError]) -> Self {
+        Self::validation(errors.iter().map(ValidationError::of))
     }
 
-    /// The node does not take the definition.
+    /// The node rejected the definition.
     pub(crate) fn refused(messages: Vec<String>) -> Self {
-        Self::mistakes(messages.into_iter().map(|message| Mistake {
+        Self::validation(messages.into_iter().map(|message| ValidationError {
             file: None,
             line: None,
             column: None,
@@ -93,11 +93,11 @@ impl Problem {
         }))
     }
 
-    fn mistakes(mistakes: impl Iterator<Item = Mistake>) -> Self {
-        let errors: Vec<Mistake> = mistakes.collect();
+    fn validation(validation: impl Iterator<Item = ValidationError>) -> Self {
+        let errors: Vec<ValidationError> = validation.collect();
         let detail = match errors.as_slice() {
             [one] => one.message.clone(),
-            several => format!("{} mistakes; nothing was changed", several.len()),
+            several => format!("{} errors; nothing was changed", several.len()),
         };
         Self {
             errors,
@@ -105,7 +105,7 @@ impl Problem {
         }
     }
 
-    /// The same with a header that says the way out.
+    /// Adds a response header.
     pub(crate) fn with(self, name: &'static str, value: &'static str) -> Self {
         Self {
             header: Some((name, value)),
@@ -113,7 +113,7 @@ impl Problem {
         }
     }
 
-    /// The same with what was waited for in vain.
+    /// Adds the version that the request waited for.
     pub(super) fn missing(self, missing: Missing) -> Self {
         Self {
             missing: Some(Box::new(missing)),
@@ -121,23 +121,19 @@ impl Problem {
         }
     }
 
-    /// What went wrong, for people.
+    /// The human-readable description.
     pub(crate) fn detail(&self) -> &str {
         &self.detail
     }
-
-    pub(crate) fn into_answer(self) -> Response {
-        self.into_response()
-    }
 }
 
-impl Mistake {
-    fn of(fault: &ConfigError) -> Self {
+impl ValidationError {
+    fn of(error: &ConfigError) -> Self {
         Self {
-            file: Some(fault.file.to_string()),
-            line: Some(fault.line),
-            column: Some(fault.column),
-            message: fault.message.clone(),
+            file: Some(error.file.to_string()),
+            line: Some(error.line),
+            column: Some(error.column),
+            message: error.message.clone(),
         }
     }
 }

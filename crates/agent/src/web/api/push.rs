@@ -1,7 +1,7 @@
 //! Receives the heartbeats of `push` targets.
 //!
-//! Every authorized request counts, whatever its query and body. `GET` is accepted because that is
-//! what `curl` sends by default. Start reading at [`push`]. Does not know when a heartbeat is due.
+//! Every authorized request counts, whatever its query and body. `GET` is accepted because `curl`
+//! sends it by default. Start reading at [`push`].
 
 mod excerpt;
 mod fields;
@@ -21,9 +21,9 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 
-use super::access::{has_writers_token, may_read, shown_token};
+use super::access::{bearer_token, has_writers_token, may_read};
 use super::targets::{Name, name_of};
-use super::writes::is_same;
+use super::writes::constant_time_eq;
 use super::{AppState, Problem, Query};
 use crate::handle::{NodeHandle, RequestError};
 use report::Report;
@@ -47,11 +47,11 @@ pub(super) async fn push(
     let handle = &*app.handle;
     let name = name_of(name)?;
     let (token, source) = expected(handle, &name, &headers)?;
-    let shown = query.get("token").or_else(|| shown_token(&headers));
+    let given = query.get("token").or_else(|| bearer_token(&headers));
     if let Some(token) = token {
-        authorize(handle, (&token, source), shown, &headers)?;
+        authorize(handle, (&token, source), given, &headers)?;
     }
-    let mut report = Report::new(shown);
+    let mut report = Report::new(given);
     let is_complete = receive(handle, &name, &query, body, &mut report).await;
     let (heartbeat, mut warnings) = report.heartbeat(&query);
     if !is_complete {
@@ -109,8 +109,7 @@ async fn read(body: &mut BodyDataStream, report: &mut Report) -> bool {
     }
 }
 
-/// What a heartbeat of this target must show, and who says so; `None` if that was shown or nothing
-/// is needed.
+/// The token that a heartbeat must carry, if any, and the source of the target's definition.
 fn expected(
     handle: &NodeHandle,
     name: &str,
@@ -129,13 +128,14 @@ fn expected(
         .map(|it| it.probe.push().ok_or(&it.probe))
     {
         Some(Ok(push)) => push,
-        // Who may not read learns nothing of what there is.
-        _ if !is_reader() => return Err(not_let_in()),
+        // Do not reveal which targets exist to clients without read access.
+        _ if !is_reader() => return Err(unauthorized()),
         None => return Err(Problem::no_target(name)),
         Some(Err(probe)) => {
             let kind = probes::kind_of(probe.tag());
             let detail = format!(
-                "'{name}' is asked by '{kind}' and sends no heartbeats; they are for targets with 'push'"
+                "'{name}' is checked by a '{kind}' probe; only 'push' targets accept \
+                     heartbeats"
             );
             return Err(Problem::new(StatusCode::CONFLICT, detail));
         }
@@ -144,14 +144,14 @@ fn expected(
     match &push.token {
         Some(token) => Ok((Some(token.clone()), source)),
         None if is_reader() || has_writers_token(&settings, headers) => Ok((None, source)),
-        None => Err(not_let_in()),
+        None => Err(unauthorized()),
     }
 }
 
 fn authorize(
     handle: &NodeHandle,
     (token, source): (&SecretSource, Source),
-    shown: Option<&str>,
+    given: Option<&str>,
     headers: &HeaderMap,
 ) -> Result<(), Problem> {
     if has_writers_token(&handle.settings.load(), headers) {
@@ -161,26 +161,28 @@ fn authorize(
         (Source::File, token) => {
             secret::resolve(token, &|name| std::env::var(name).ok()).map_err(|why| why.to_string())
         }
-        // Whoever made it through the API may not read this node's environment or files.
+        // API clients must not read this node's environment or files.
         (Source::Api, SecretSource::Text(text)) => expand(text, &|_| None)
             .map(|text| secret::Secret::new(&text))
             .map_err(|why| why.to_string()),
-        (Source::Api, SecretSource::File(_)) => Err("its token lies in a file".to_owned()),
+        (Source::Api, SecretSource::File(_)) => {
+            Err("targets created through the API cannot use a token file".to_owned())
+        }
     };
     let expected = expected.map_err(|why| {
         Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            format!("this node can't tell what the heartbeat must show: {why}"),
+            format!("this node cannot resolve the target's token: {why}"),
         )
     })?;
-    let shown = shown.unwrap_or_default();
-    match is_same(shown.as_bytes(), expected.expose().as_bytes()) {
+    let given = given.unwrap_or_default();
+    match constant_time_eq(given.as_bytes(), expected.expose().as_bytes()) {
         true => Ok(()),
-        false => Err(not_let_in()),
+        false => Err(unauthorized()),
     }
 }
 
-fn not_let_in() -> Problem {
+fn unauthorized() -> Problem {
     Problem::new(
         StatusCode::UNAUTHORIZED,
         "a heartbeat needs the target's token, in the header 'Authorization: Bearer TOKEN' or as '?token=TOKEN'",

@@ -1,4 +1,4 @@
-//! Query strings, read strictly: what is not known is refused with the nearest known name.
+//! Strict query string parsing. An unknown parameter is rejected with a suggestion.
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -6,8 +6,8 @@ use url::form_urlencoded;
 
 use super::Problem;
 
-/// Parameters of the contract that a node alone can't honour yet.
-const LATER: [&str; 1] = ["consistency"];
+/// Reserved parameters that are not implemented yet.
+const RESERVED: [&str; 1] = ["consistency"];
 
 /// The parameters of a request, decoded, in the order in which they were given.
 #[derive(Clone, Debug, Default)]
@@ -30,8 +30,7 @@ impl Query {
         )
     }
 
-    /// Refuses every parameter that is not in `known`, and those of `known` that are given twice
-    /// without being in `repeatable`.
+    /// Rejects unknown parameters, and repeated ones that are not in `repeatable`.
     pub(crate) fn allow(&self, known: &[&str], repeatable: &[&str]) -> Result<(), Problem> {
         for (at, (key, _)) in self.0.iter().enumerate() {
             if repeatable.contains(&key.as_str()) {
@@ -72,14 +71,14 @@ impl Query {
             Some("true" | "1") => Ok(true),
             Some("false" | "0") => Ok(false),
             Some(other) => Err(Problem::bad_request(format!(
-                "'{key}' is 'true' or 'false', not '{other}'"
+                "'{key}' must be 'true' or 'false', not '{other}'"
             ))),
         }
     }
 }
 
 fn unknown(key: &str, known: &[&str], repeatable: &[&str]) -> Problem {
-    if LATER.contains(&key) {
+    if RESERVED.contains(&key) {
         return Problem::bad_request(format!("'{key}' is not in this version"));
     }
     let all = || known.iter().chain(repeatable).copied();
@@ -88,8 +87,8 @@ fn unknown(key: &str, known: &[&str], repeatable: &[&str]) -> Problem {
         a.total_cmp(&b)
     });
     Problem::bad_request(match nearest {
-        None => format!("unknown parameter '{key}'; none is taken here"),
-        Some(near) => format!("unknown parameter '{key}'; the nearest known is '{near}'"),
+        None => format!("unknown parameter '{key}'; this route takes no parameters"),
+        Some(near) => format!("unknown parameter '{key}'; did you mean '{near}'?"),
     })
 }
 
@@ -106,8 +105,8 @@ mod tests {
 
     #[test]
     fn an_unknown_parameter_is_refused_with_the_nearest_known_one() {
-        assert!(refusal("stat=up").contains("nearest known is 'state'"));
-        assert!(refusal("lable=a").contains("nearest known is 'label'"));
+        assert!(refusal("stat=up").contains("did you mean 'state'"));
+        assert!(refusal("lable=a").contains("did you mean 'label'"));
     }
 
     #[test]

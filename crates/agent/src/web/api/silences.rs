@@ -1,4 +1,4 @@
-//! Silences as Alertmanager has them: `amtool` and its relatives speak to a node as to one.
+//! Alertmanager's silence API, so that `amtool` and similar clients work with a node.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use super::writes::{authorize, read};
 use super::{AppState, Problem, Query};
 use crate::handle::NodeHandle;
 
-/// Conditions of one silence at most.
+/// The most matchers in one silence.
 const MATCHERS_MAX: usize = 100;
-/// The longest text in one, in bytes.
+/// The longest text field, in bytes.
 const TEXT_MAX: usize = 4_096;
 
-/// What somebody posts.
+/// The body of a new or changed silence.
 #[derive(Debug, Deserialize)]
 struct Posted {
     id: Option<String>,
@@ -128,16 +128,16 @@ fn check_pattern(matcher: &Matcher) -> Result<(), Problem> {
     };
     patterns::check(value).map_err(|why| {
         Problem::bad_request(format!(
-            "'{value}' is no regular expression that a matcher can use: {why}"
+            "'{value}' is not a supported regular expression: {why}"
         ))
     })
 }
 
-/// A silence in Alertmanager's words.
+/// Formats a silence as Alertmanager does.
 pub(super) fn to_json(handle: &NodeHandle, silence: &Silence) -> Value {
     let now = handle.clock.wall();
     let state = match silence {
-        over if over.until <= now || is_well_again(handle, over) => "expired",
+        over if over.until <= now || has_recovered(handle, over) => "expired",
         later if later.from > now => "pending",
         _ => "active",
     };
@@ -158,8 +158,8 @@ pub(super) fn to_json(handle: &NodeHandle, silence: &Silence) -> Value {
     })
 }
 
-/// Whoever had an outage in hand is done with it.
-fn is_well_again(handle: &NodeHandle, silence: &Silence) -> bool {
+/// Whether this is an acknowledgement whose outage has ended.
+fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
     let Quieting::Acknowledgement(_) = silence.kind else {
         return false;
     };
@@ -184,7 +184,7 @@ pub(super) async fn put(
     query.allow(&[], &[])?;
     let body = read(body).await?;
     let posted: Posted = serde_json::from_str(&body)
-        .map_err(|why| Problem::bad_request(format!("this is no silence: {why}")))?;
+        .map_err(|why| Problem::bad_request(format!("invalid silence: {why}")))?;
     // Compiling patterns and matching every target takes too long for a request thread.
     let handle = Arc::clone(&app.handle);
     let prepare =
@@ -192,12 +192,12 @@ pub(super) async fn put(
     let (count, silence) = tokio::task::spawn_blocking(prepare)
         .await
         .map_err(|why| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why.to_string()))??;
-    let Json(mut answer) = keep(&app.handle, silence).await?;
+    let Json(mut answer) = store(&app.handle, silence).await?;
     answer["targets"] = count.into();
     Ok(Json(answer))
 }
 
-/// How many targets there are now that it is for.
+/// The number of targets that the silence currently matches.
 fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
     let view = handle.view.load();
     let patterns = Patterns(notify::pattern_matches);
@@ -211,18 +211,24 @@ fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
     view.rows(None).filter(|row| is_for(row)).count()
 }
 
-/// Writes a silence down on this node and another.
-pub(super) async fn keep(handle: &NodeHandle, silence: Silence) -> Result<Json<Value>, Problem> {
+/// Stores a silence on this node and one other.
+pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> Result<Json<Value>, Problem> {
     let id = Arc::clone(&silence.id);
-    tracing::info!(id = &*id, by = &*silence.by, why = &*silence.why, "silence");
+    tracing::info!(
+        event = "silence_set",
+        id = &*id,
+        by = &*silence.by,
+        why = &*silence.why,
+        "silence set"
+    );
     let updated = silence.updated;
     handle.silence(silence).await?;
-    show(handle, &id, updated).await;
+    wait_until_visible(handle, &id, updated).await;
     Ok(Json(json!({ "silenceID": &*id })))
 }
 
-/// Waits until readers see it: whoever writes and then lists finds what was written.
-async fn show(handle: &NodeHandle, id: &str, updated: Wall) {
+/// Waits until the silence is visible, so that a client can read its own write.
+async fn wait_until_visible(handle: &NodeHandle, id: &str, updated: Wall) {
     let is_there = || {
         let board = handle.board.load();
         let silence = board.quiet.silences.get(id);
@@ -239,20 +245,23 @@ async fn show(handle: &NodeHandle, id: &str, updated: Wall) {
 fn silence(handle: &NodeHandle, posted: Posted) -> Result<Silence, Problem> {
     let now = handle.clock.wall();
     let time = |key: &str, text: &str| {
-        let wrong =
-            || Problem::bad_request(format!("'{key}' is a time such as 2026-01-31T08:00:00Z"));
+        let wrong = || {
+            Problem::bad_request(format!(
+                "'{key}' must be an RFC 3339 time such as 2026-01-31T08:00:00Z"
+            ))
+        };
         parse_rfc3339(text).ok_or_else(wrong)
     };
     let from = time("startsAt", &posted.starts_at)?;
     let until = time("endsAt", &posted.ends_at)?;
     if until <= from || until <= now {
         return Err(Problem::bad_request(
-            "a silence ends after it starts, and not in the past",
+            "'endsAt' must be after 'startsAt' and in the future",
         ));
     }
     if is_too_long(&posted) {
         return Err(Problem::bad_request(
-            "a silence has at most 100 matchers, and texts of 4 KiB",
+            "the silence is too large (limits: 100 matchers, 4 KiB per text)",
         ));
     }
     let of: Vec<Matcher> = posted.matchers.into_iter().map(Matcher::from).collect();
@@ -260,15 +269,15 @@ fn silence(handle: &NodeHandle, posted: Posted) -> Result<Silence, Problem> {
         return Err(Problem::bad_request("a matcher needs a label name"));
     }
     of.iter().try_for_each(check_pattern)?;
-    // One that only asks for what is missing would silence everything.
-    let says_something = |m: &Matcher| {
+    // Matchers that all match missing labels would silence every target.
+    let is_selective = |m: &Matcher| {
         let fits_nothing = match m.is_regex {
             true => notify::pattern_matches(&m.value, ""),
             false => m.value.is_empty(),
         };
         fits_nothing != m.is_equal
     };
-    if !of.iter().any(says_something) {
+    if !of.iter().any(is_selective) {
         return Err(Problem::bad_request(
             "at least one matcher must not match the empty string",
         ));
@@ -323,20 +332,21 @@ impl From<PostedMatcher> for Matcher {
     }
 }
 
-/// A random name, in the shape that Alertmanager's have.
+/// Returns a random id in Alertmanager's UUID format.
 pub(super) fn fresh_id() -> Arc<str> {
     let mut bytes = [0_u8; 16];
     getrandom::fill(&mut bytes).expect("the kernel has randomness");
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let part = |from: usize, until: usize| &hex[from..until];
-    let parts = [
+    [
         part(0, 8),
         part(8, 12),
         part(12, 16),
         part(16, 20),
         part(20, 32),
-    ];
-    parts.join("-").into()
+    ]
+    .join("-")
+    .into()
 }
 
 fn find(handle: &NodeHandle, id: &str) -> Result<Arc<Silence>, Problem> {
@@ -357,7 +367,7 @@ pub(super) async fn one(
     Ok(Json(to_json(&app.handle, &silence)))
 }
 
-/// `DELETE /api/v2/silence/{id}`: it is over, and stays to be read for some days.
+/// `DELETE /api/v2/silence/{id}`: expires the silence, which stays readable for a few days.
 pub(super) async fn end(
     State(app): State<Arc<AppState>>,
     id: Name,
@@ -374,8 +384,8 @@ pub(super) async fn end(
         ..Silence::clone(&silence)
     };
     app.handle.silence(ended).await?;
-    show(&app.handle, &id, now).await;
-    tracing::info!(id, "silence ended");
+    wait_until_visible(&app.handle, &id, now).await;
+    tracing::info!(event = "silence_ended", id, "silence ended");
     Ok(StatusCode::OK)
 }
 

@@ -1,4 +1,4 @@
-//! TARGET: one target as the API writes it.
+//! The JSON representation of a target.
 
 use std::borrow::Cow;
 
@@ -10,8 +10,7 @@ use serde::ser::{SerializeMap, Serializer};
 use serde_json::Value;
 
 use super::failure::{code, error_of};
-use crate::handle::NodeHandle;
-use crate::handle::found_by;
+use crate::handle::{NodeHandle, found_by};
 use crate::telemetry::statistics::Reading;
 
 /// One target, borrowed from the view.
@@ -22,7 +21,7 @@ pub(crate) struct Target<'a> {
     pub(crate) since: String,
     pub(crate) transition: u32,
     pub(crate) reason: Option<String>,
-    /// `None` when nobody who lives could check it.
+    /// `None` if no live node can check it.
     pub(crate) owner: Option<String>,
     standbys: Vec<String>,
     pub(crate) checked_at: Option<String>,
@@ -41,19 +40,19 @@ pub(crate) struct Target<'a> {
     pub(crate) source: &'static str,
     pub(crate) address: Cow<'a, str>,
     pub(crate) shadowed: bool,
-    /// What holds back alerts of it.
+    /// Why its alerts are suppressed.
     quiet: Option<Value>,
 }
 
-/// What one node saw when the last verdict was made.
+/// One node's vote in the last decision.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Ballot<'a> {
     node: &'a str,
-    /// `null`: it has not said anything.
+    /// `null` if the node did not vote.
     passed: Option<bool>,
 }
 
-/// The owner and its standbys; this node itself on a node alone.
+/// The owner and its standbys, or this node if it is standalone.
 pub(crate) fn order(handle: &NodeHandle, row: &Row) -> Vec<String> {
     let view = handle.view.load();
     if view.fleet().is_none() {
@@ -62,7 +61,7 @@ pub(crate) fn order(handle: &NodeHandle, row: &Row) -> Vec<String> {
     view.owners(row.slot).map(ToString::to_string).collect()
 }
 
-/// What others saw when the last verdict was made.
+/// The votes of the last decision.
 pub(crate) fn ballots(row: &OpenRow) -> Vec<Ballot<'_>> {
     let votes = row.votes.iter().flat_map(|votes| &votes.votes);
     votes
@@ -88,12 +87,12 @@ impl Serialize for Labels<'_> {
 }
 
 impl<'a> Target<'a> {
-    /// `row` as `front` knows it at `now`.
+    /// Describes `row` with this node's statistics.
     pub(crate) fn of(handle: &'a NodeHandle, row: &'a OpenRow, now: Time) -> Self {
         Self::read(handle, row, &handle.statistics.read(row.slot), now)
     }
 
-    /// The same with figures that were already read.
+    /// Describes `row` with the given statistics.
     pub(crate) fn read(
         handle: &'a NodeHandle,
         row: &'a OpenRow,

@@ -19,12 +19,12 @@ use crate::handle::latency;
 
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
-/// How long a reader waits for a version unless told otherwise, and at most.
+/// The default and the maximum time to wait for a version.
 const WAIT: Duration = Duration::from_secs(5);
 const WAIT_MAX: Duration = Duration::from_secs(60);
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A name in a path; a problem when it is no UTF-8.
+/// A path parameter, which is an error if it is not UTF-8.
 pub(crate) type Name = Result<Path<String>, PathRejection>;
 
 /// The name in the path, decoded.
@@ -98,8 +98,7 @@ pub(super) async fn list(
     Ok(([("content-type", "application/json")], body).into_response())
 }
 
-/// Waits until this node has seen the write that 'min_version' names: for as long as 'within'
-/// says, or 5 s.
+/// Waits until this node has applied the write `min_version`, for at most `within`.
 async fn wait_for_version(handle: &NodeHandle, query: &Query) -> Result<(), Problem> {
     let within = match query.get("within") {
         None => WAIT,
@@ -107,7 +106,8 @@ async fn wait_for_version(handle: &NodeHandle, query: &Query) -> Result<(), Prob
             .filter(|span| *span <= WAIT_MAX)
             .ok_or_else(|| {
                 Problem::bad_request(format!(
-                    "'within' is a span of at most 60 s as 50ms or 2s, not '{text}'"
+                    "'within' must be a duration of at most 60s, such as 50ms or 2s, not \
+                         '{text}'"
                 ))
             })?,
     };
@@ -121,7 +121,7 @@ async fn wait_for_version(handle: &NodeHandle, query: &Query) -> Result<(), Prob
         if left.is_zero() {
             return Err(token::late(handle, version, within));
         }
-        tokio::time::sleep(left.min(LOOK_EVERY)).await;
+        tokio::time::sleep(left.min(POLL_INTERVAL)).await;
     }
     Ok(())
 }
@@ -133,7 +133,7 @@ fn latency_timeout(query: &Query) -> Duration {
         .map_or(latency::TIMEOUT, |_| Duration::ZERO)
 }
 
-/// A span as `50ms` or `2s`.
+/// Parses a duration such as `50ms` or `2s`.
 fn parse_span(text: &str) -> Option<Duration> {
     if let Some(ms) = text.strip_suffix("ms") {
         return ms.parse().ok().map(Duration::from_millis);
@@ -144,7 +144,7 @@ fn parse_span(text: &str) -> Option<Duration> {
         .map(Duration::from_secs)
 }
 
-/// Which targets by name a list shows.
+/// The pagination parameters of a list.
 #[derive(Debug)]
 pub(super) struct Page {
     limit: usize,
@@ -159,7 +159,7 @@ impl Page {
         })
     }
 
-    /// A page of fewer targets, where each costs more.
+    /// Lowers the page size, for routes whose items are expensive.
     pub(super) fn at_most(mut self, limit: usize) -> Self {
         self.limit = self.limit.min(limit);
         self
@@ -192,7 +192,7 @@ fn limit(query: &Query) -> Result<usize, Problem> {
         .filter(|limit| (1..=LIMIT_MAX).contains(limit))
         .ok_or_else(|| {
             Problem::bad_request(format!(
-                "'limit' is a number from 1 to {LIMIT_MAX}, not '{text}'"
+                "'limit' must be a number from 1 to {LIMIT_MAX}, not '{text}'"
             ))
         })
 }
@@ -206,7 +206,7 @@ fn cursor(query: &Query) -> Result<Option<String>, Problem> {
         .ok()
         .and_then(|bytes| String::from_utf8(bytes).ok());
     name.map(Some).ok_or_else(|| {
-        Problem::bad_request("'cursor' is what an earlier answer gave as 'next', unchanged")
+        Problem::bad_request("'cursor' must be the unchanged 'next' value of an earlier response")
     })
 }
 

@@ -1,8 +1,8 @@
-//! Version tokens: the name of a write, as clients carry it from node to node.
+//! Version tokens, with which a client reads its own write on any node.
 //!
-//! `ORIGIN-NUMBER`, and behind it `-HASH` where the cluster has a label, so that a token of another
-//! cluster is told from one that has not arrived. Clients take it as it is. What no node can have
-//! given is refused at once instead of being waited for. Does not know what was written.
+//! A token is `ORIGIN-NUMBER`. If the cluster has a label, `-HASH` follows, which distinguishes a
+//! token of another cluster from a write that has not arrived yet. A token that no node can have
+//! issued is rejected without waiting.
 
 use axum::http::StatusCode;
 use base::{Duration, Origin, Version, hash64};
@@ -13,23 +13,23 @@ use crate::handle::NodeHandle;
 
 /// The longest token: 16 digits, a number of 20, a fingerprint of 4.
 const LENGTH_MAX: usize = 42;
-/// No writer is so far ahead of what another node has seen of it.
+/// The largest plausible distance between a write and the last one received from its origin.
 const AHEAD_MAX: u64 = 1 << 32;
 
-/// What became of the token of a reader whose time is over; part of the answer.
+/// Describes a version that did not arrive in time.
 #[derive(Debug, serde::Serialize)]
 pub(super) struct Missing {
     /// The token.
     version: String,
-    /// The last write of the same origin that this node shows; `null` for none.
+    /// The last write of the same origin that this node has applied, or `null`.
     seen: Option<u64>,
-    /// How many members answer this node, itself included.
+    /// The number of reachable members, including this node.
     members_seen: usize,
-    /// How many there are.
+    /// The total number of members.
     members_known: usize,
 }
 
-/// The name of a write for clients.
+/// Formats a version for clients.
 pub(super) fn token(handle: &NodeHandle, version: Version) -> String {
     match fingerprint(handle) {
         None => version.to_string(),
@@ -37,22 +37,23 @@ pub(super) fn token(handle: &NodeHandle, version: Version) -> String {
     }
 }
 
-/// Four digits that follow from the cluster's label; none without one.
+/// Four hex digits derived from the cluster's label, if it has one.
 fn fingerprint(handle: &NodeHandle) -> Option<String> {
     let label = &handle.identity.label;
     (!label.is_empty()).then(|| format!("{:04x}", hash64(label.as_bytes()) & 0xffff))
 }
 
-/// The write that a client names; a problem with the way out when no node can have given this.
+/// Parses a token, and rejects one that no node of this cluster can have issued.
 pub(super) fn parse(handle: &NodeHandle, text: &str) -> Result<Version, Problem> {
     let refuse = |why: &str| {
         let shown: String = text.chars().take(LENGTH_MAX).collect();
         Err(Problem::bad_request(format!(
-            "'min_version' is a version as an answer gave it, unchanged: ORIGIN-NUMBER, not '{shown}'{why}"
+            "'min_version' must be an unchanged version from an earlier response \
+                 (ORIGIN-NUMBER), not '{shown}'{why}"
         )))
     };
     if text.len() > LENGTH_MAX {
-        return refuse("…, which is longer than any");
+        return refuse("…: it is too long");
     }
     let mut parts = text.split('-');
     let origin = parts.next().filter(|origin| origin.len() == 16);
@@ -67,7 +68,9 @@ pub(super) fn parse(handle: &NodeHandle, text: &str) -> Result<Version, Problem>
     let mine = fingerprint(handle);
     match parts.next() {
         Some(theirs) if mine.as_deref() != Some(theirs) => {
-            return refuse(": it is of a cluster with another label (cluster.label); ask that one");
+            return refuse(
+                ": it belongs to a cluster with another label (cluster.label); query that cluster",
+            );
         }
         _ if parts.next().is_some() => return refuse(""),
         _ => {}
@@ -76,15 +79,15 @@ pub(super) fn parse(handle: &NodeHandle, text: &str) -> Result<Version, Problem>
         origin: Origin(origin),
         seq,
     };
-    if !may_be(seq, handle.view.load().reach(version)) {
-        return refuse(": nobody has written so much");
+    if !is_plausible(seq, handle.view.load().reach(version)) {
+        return refuse(": the number is too far ahead of any known write");
     }
     Ok(version)
 }
 
-/// Whether any node can have written so much by now. A write before the last that is seen here has
-/// been written, though it has not come yet.
-fn may_be(seq: u64, reach: Reach) -> bool {
+/// Whether any node can have issued `seq`. A write below the last received one exists even if it
+/// has not arrived yet.
+fn is_plausible(seq: u64, reach: Reach) -> bool {
     let last = match reach {
         Reach::Shown => return true,
         Reach::Behind { last, .. } => last,
@@ -93,7 +96,7 @@ fn may_be(seq: u64, reach: Reach) -> bool {
     seq.saturating_sub(last) <= AHEAD_MAX
 }
 
-/// The reader's time is over: what is missing, and the way out.
+/// The error for a version that did not arrive within the timeout.
 pub(super) fn late(handle: &NodeHandle, version: Version, within: Duration) -> Problem {
     let view = handle.view.load_full();
     let seen = match view.reach(version) {
@@ -102,12 +105,14 @@ pub(super) fn late(handle: &NodeHandle, version: Version, within: Duration) -> P
     };
     let (members_seen, members_known) = members(&view);
     let token = token(handle, version);
-    let knows = match seen {
-        Some(last) => format!("the last write from there that it has is number {last};"),
-        None => "it has heard of nothing from there; is it of this cluster?".to_owned(),
+    let progress = match seen {
+        Some(last) => format!("the last write received from that origin is number {last}"),
+        None => "it has received no write from that origin, which may belong to another cluster"
+            .to_owned(),
     };
     let detail = format!(
-        "this node has not seen {token} within {} ms: {knows} {members_seen} of {members_known} members answer it. Ask another node, or again",
+        "this node has not seen {token} within {} ms: {progress}; {members_seen} of \
+             {members_known} members are reachable; retry or query another node",
         within.as_millis()
     );
     Problem::new(StatusCode::GATEWAY_TIMEOUT, detail).missing(Missing {
@@ -118,7 +123,7 @@ pub(super) fn late(handle: &NodeHandle, version: Version, within: Duration) -> P
     })
 }
 
-/// How many members answer, of how many there are; a node alone is one of one.
+/// The number of reachable members and the total. A standalone node is one of one.
 pub(super) fn members(view: &View) -> (usize, usize) {
     view.fleet().map_or((1, 1), |f| f.seen_of_known())
 }
@@ -127,15 +132,16 @@ pub(super) fn members(view: &View) -> (usize, usize) {
 mod tests {
     use super::*;
 
-    /// Broken by: the one that others have overtaken is taken for one that is far ahead.
     #[test]
-    fn a_write_that_later_ones_overtook_is_waited_for_and_one_far_ahead_is_not() {
+    fn overtaken_writes_are_plausible_and_distant_ones_are_not() {
         let behind = Reach::Behind { upto: 4, last: 7 };
         for seq in [5, 6, 8, 7 + AHEAD_MAX] {
-            assert!(may_be(seq, behind), "{seq}");
+            assert!(is_plausible(seq, behind), "{seq}");
         }
-        assert!(!may_be(8 + AHEAD_MAX, behind));
-        assert!(may_be(AHEAD_MAX, Reach::Unknown) && !may_be(AHEAD_MAX + 1, Reach::Unknown));
-        assert!(may_be(u64::MAX, Reach::Shown));
+        assert!(!is_plausible(8 + AHEAD_MAX, behind));
+        assert!(
+            is_plausible(AHEAD_MAX, Reach::Unknown) && !is_plausible(AHEAD_MAX + 1, Reach::Unknown)
+        );
+        assert!(is_plausible(u64::MAX, Reach::Shown));
     }
 }

@@ -15,7 +15,7 @@ use super::{AppState, Filter, Problem, Query};
 use crate::handle::NodeHandle;
 use crate::storage::history::{Uptime, cell_percent, slice};
 
-/// What another node knows of so many targets over a week fits one message.
+/// The page size limit, at which a week of history from another node fits in one message.
 const TARGETS: usize = 400;
 const DAY: Duration = Duration::from_hours(24);
 const MOST: Duration = Duration::from_hours(366 * 24);
@@ -29,20 +29,20 @@ pub(super) async fn one(
 ) -> Result<Json<Value>, Problem> {
     let name = name_of(name)?;
     query.allow(&["over", "periods"], &[])?;
-    let (over, asked) = (over(&query)?, asked(&query));
+    let (over, over_text) = (over(&query)?, over_text(&query));
     let with_periods = query.flag("periods", false)?;
     let handle = &*app.handle;
     let view = handle.view.load_full();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
     let now = handle.clock.wall();
     let slices = vec![slice(over, now)];
-    let memory = &handle.history;
-    let recalled = memory
+    let history = handle
+        .history
         .recall(&handle.identity.name, (&view, &[row]), slices)
         .await;
-    let past = recalled.pasts.into_iter().next().unwrap_or_default();
-    let mut answer = to_json(row, &past, (asked, over), now);
-    answer["silent"] = names(&recalled.silent);
+    let past = history.pasts.into_iter().next().unwrap_or_default();
+    let mut answer = to_json(row, &past, (over_text, over), now);
+    answer["silent"] = history.silent.iter().map(|name| &**name).collect();
     if with_periods {
         answer["periods"] = periods(&past);
     }
@@ -59,38 +59,30 @@ pub(super) async fn list(
         .chain(["limit", "cursor", "over"])
         .collect();
     query.allow(&known, &Filter::REPEATED)?;
-    let (over, asked) = (over(&query)?, asked(&query));
+    let (over, over_text) = (over(&query)?, over_text(&query));
     let filter = Filter::read(&query)?;
     let handle = &*app.handle;
     let (view, now) = (handle.view.load_full(), handle.clock.wall());
     let page = Page::read(&query)?.at_most(TARGETS);
     let (rows, next) = page.of(handle, &view, &filter);
     let slices = vec![slice(over, now)];
-    let memory = &handle.history;
-    let recalled = memory
+    let history = handle
+        .history
         .recall(&handle.identity.name, (&view, &rows), slices)
         .await;
-    let items = rows.iter().zip(&recalled.pasts);
-    let items = items.map(|(row, past)| to_json(row, past, (asked, over), now));
+    let items = rows.iter().zip(&history.pasts);
+    let items = items.map(|(row, past)| to_json(row, past, (over_text, over), now));
     let items: Vec<Value> = items.collect();
     let is_partial = items.iter().any(|item| item["partial"] == true);
     Ok(Json(json!({
         "items": items,
         "next": next,
         "partial": is_partial,
-        "silent": names(&recalled.silent),
+    "silent": history.silent.iter().map(|name| &**name).collect::<Value>(),
     })))
 }
 
-fn names(nodes: &[Arc<str>]) -> Value {
-    nodes
-        .iter()
-        .map(|name| &**name)
-        .collect::<Vec<&str>>()
-        .into()
-}
-
-/// The window that was asked for; a day where none was.
+/// The requested window; one day by default.
 pub(super) fn over(query: &Query) -> Result<Duration, Problem> {
     let Some(text) = query.get("over") else {
         return Ok(DAY);
@@ -99,21 +91,21 @@ pub(super) fn over(query: &Query) -> Result<Duration, Problem> {
     span.filter(|span| (LEAST..=MOST).contains(span))
         .ok_or_else(|| {
             Problem::bad_request(format!(
-                "'over' is a span from 5m to 365d, as 24h or 30d, not '{text}'"
+                "'over' must be a duration from 5m to 365d, such as 24h or 30d, not '{text}'"
             ))
         })
 }
 
-/// The same as it was written.
-fn asked(query: &Query) -> &str {
+/// The requested window as the client wrote it.
+fn over_text(query: &Query) -> &str {
     query.get("over").unwrap_or("24h")
 }
 
-fn to_json(row: &Row, past: &Past, (asked, over): (&str, Duration), now: Wall) -> Value {
+fn to_json(row: &Row, past: &Past, (over_text, over): (&str, Duration), now: Wall) -> Value {
     let uptime = Uptime::of(past, over, now);
     json!({
         "target": row.name(),
-        "over": asked,
+        "over": over_text,
         "from": rfc3339(uptime.from),
         "until": rfc3339(uptime.until),
         "uptime_percent": uptime.percent(),
@@ -131,7 +123,7 @@ fn latencies(of: impl Fn(u64) -> Option<Duration>) -> Value {
     json!({ "p50": at(50), "p95": at(95), "p99": at(99), "max": at(100) })
 }
 
-/// Period by period, oldest first; those that nobody saw are left out.
+/// The periods, oldest first, without those that have no data.
 fn periods(past: &Past) -> Value {
     let one = |((ring, period), cell): (&(Ring, u32), &Cell)| {
         let sum = Sum::of([*cell]);
@@ -147,20 +139,19 @@ fn periods(past: &Past) -> Value {
     past.iter()
         .filter(|(_, cell)| !cell.is_empty())
         .map(one)
-        .collect::<Vec<Value>>()
-        .into()
+        .collect()
 }
 
-/// How one target was in the last `over`.
+/// The uptime of one target over the last `over`.
 pub(super) async fn of_one(handle: &NodeHandle, name: &str, over: Duration) -> Option<Uptime> {
     let view = handle.view.load_full();
     let row = view.get(name)?;
     let now = handle.clock.wall();
     let slices = vec![slice(over, now)];
-    let memory = &handle.history;
-    let recalled = memory
+    let history = handle
+        .history
         .recall(&handle.identity.name, (&view, &[row]), slices)
         .await;
-    let past = recalled.pasts.into_iter().next()?;
+    let past = history.pasts.into_iter().next()?;
     Some(Uptime::of(&past, over, now))
 }

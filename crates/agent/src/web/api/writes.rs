@@ -1,6 +1,6 @@
-//! What changes the node: defining and removing targets, reading the config again.
+//! Routes that change the node: targets, membership and config reloads.
 //!
-//! Every write shows the token. Nothing is answered before the driver says that it is on disk.
+//! Every write requires the token. A target write is confirmed only once it is on disk.
 
 use std::sync::Arc;
 
@@ -18,14 +18,13 @@ use serde_json::{Value, json};
 use super::target::Target;
 use super::targets::{Name, name_of};
 use super::{AppState, Problem, Query, definition, token};
-use crate::handle::NodeHandle;
-use crate::handle::found_by;
+use crate::handle::{NodeHandle, found_by};
 
 /// The longest body of a write.
 const BODY_MAX: usize = 64 << 10;
-/// The header with a deletion's version, whose answer has no body.
+/// The header that carries a deletion's version, because that response has no body.
 const VERSION: &str = "roundsman-version";
-/// How long a client may take to send it.
+/// The timeout for receiving a body.
 const BODY_WAIT: Duration = Duration::from_secs(10);
 
 /// `PUT /v1/targets/{name}`.
@@ -46,12 +45,13 @@ pub(super) async fn put(
             "the body is not JSON: {wrong}"
         )));
     }
-    let definition = definition::parse(&name, &body).map_err(|faults| Problem::faults(&faults))?;
+    let definition =
+        definition::parse(&name, &body).map_err(|errors| Problem::invalid_body(&errors))?;
     if found_by(&definition).is_some() {
-        let why = format!("the label '{FOUND_BY}' says which list has a target; leave it out");
+        let why = format!("the label '{FOUND_BY}' is reserved for discovered targets; remove it");
         return Err(Problem::bad_request(why));
     }
-    is_free(handle, &name)?;
+    reject_discovered(handle, &name)?;
     let answer = handle.put(definition).await?.map_err(Problem::refused)?;
     let (status, version) = match answer {
         Answer::Created(version) => (StatusCode::CREATED, version),
@@ -59,9 +59,9 @@ pub(super) async fn put(
         Answer::NotFound => return Err(Problem::no_target(&name)),
         Answer::FromFile => return Err(from_file(&name)),
         Answer::Full => return Err(full()),
-        Answer::Accepted | Answer::NoCluster => unreachable!("a put is not answered so"),
+        Answer::Accepted | Answer::NoCluster => unreachable!("not a response to a put"),
     };
-    tracing::info!(target = name, %version, "defined through the API");
+    tracing::info!(event = "target_defined", target = name, %version, "target defined through the API");
     let place = format!("/v1/targets/{}", encode_segment(&name));
     Ok((
         status,
@@ -71,14 +71,14 @@ pub(super) async fn put(
         .into_response())
 }
 
-/// Refuses to change a target that a list has: the next look at the list would undo it.
-fn is_free(handle: &NodeHandle, name: &str) -> Result<(), Problem> {
+/// Rejects a change to a discovered target, which the next discovery run would undo.
+fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), Problem> {
     let definition = handle.view.load().get(name).map(Row::definition);
     match definition.as_deref().and_then(found_by) {
         None => Ok(()),
         Some(list) => Err(Problem::new(
             StatusCode::CONFLICT,
-            format!("'{name}' was found by '{list}' of 'discover'; change its list"),
+            format!("'{name}' was found by the discovery source '{list}'; change it there"),
         )),
     }
 }
@@ -102,17 +102,17 @@ pub(super) async fn delete(
     authorize(&app.handle, &headers)?;
     let name = name_of(name)?;
     query.allow(&[], &[])?;
-    is_free(&app.handle, &name)?;
+    reject_discovered(&app.handle, &name)?;
     match app.handle.delete(&name).await? {
         Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
-            tracing::info!(target = name, %version, "removed through the API");
+            tracing::info!(event = "target_removed", target = name, %version, "target removed through the API");
             let version = token::token(&app.handle, version);
             Ok((StatusCode::NO_CONTENT, [(VERSION, version)]).into_response())
         }
         Answer::NotFound => Err(Problem::no_target(&name)),
         Answer::FromFile => Err(from_file(&name)),
         Answer::Full => Err(full()),
-        Answer::Accepted | Answer::NoCluster => unreachable!("a delete is not answered so"),
+        Answer::Accepted | Answer::NoCluster => unreachable!("not a response to a delete"),
     }
 }
 
@@ -155,11 +155,14 @@ fn accepted(what: &str, answer: Answer, name: &str) -> Result<Response, Problem>
     match answer {
         Answer::NoCluster => Err(Problem::new(
             StatusCode::CONFLICT,
-            "this node is alone: there are no other members",
+            "this node is not part of a cluster",
         )),
         Answer::NotFound => Err(Problem::new(
             StatusCode::NOT_FOUND,
-            format!("no dead member is named '{name}'; a live one leaves by itself"),
+            format!(
+                "there is no dead member '{name}'; to remove a live member, run `roundsman \
+                 leave` on it"
+            ),
         )),
         Answer::Accepted
         | Answer::Created(_)
@@ -167,7 +170,12 @@ fn accepted(what: &str, answer: Answer, name: &str) -> Result<Response, Problem>
         | Answer::Deleted(_)
         | Answer::FromFile
         | Answer::Full => {
-            tracing::info!(name, what, "asked for through the API");
+            tracing::info!(
+                event = "membership_request",
+                name,
+                what,
+                "membership change requested through the API"
+            );
             Ok((StatusCode::ACCEPTED, Json(json!({ "status": what }))).into_response())
         }
     }
@@ -183,7 +191,7 @@ pub(super) async fn reload(
     query.allow(&["force"], &[])?;
     let is_forced = query.flag("force", false)?;
     let diff = app.handle.reload(is_forced).await?;
-    let diff = diff.map_err(|faults| Problem::faults_in_files(&faults))?;
+    let diff = diff.map_err(|errors| Problem::invalid_config(&errors))?;
     let names = |names: &[Arc<str>]| names.iter().map(|name| Value::from(&**name)).collect();
     let (added, changed): (Vec<Value>, Vec<Value>) = (names(&diff.added), names(&diff.changed));
     let removed: Vec<Value> = names(&diff.removed);
@@ -210,7 +218,8 @@ fn from_file(name: &str) -> Problem {
     Problem::new(
         StatusCode::CONFLICT,
         format!(
-            "'{name}' comes from the config file, which goes before the API; change it there and reload"
+            "'{name}' is defined in the config file, which overrides the API; change it \
+                 there and reload"
         ),
     )
 }
@@ -218,7 +227,7 @@ fn from_file(name: &str) -> Problem {
 fn full() -> Problem {
     Problem::new(
         StatusCode::INSUFFICIENT_STORAGE,
-        "the node holds as many targets as it may; remove some first",
+        "the node has reached its target limit; remove some targets first",
     )
 }
 
@@ -226,7 +235,7 @@ pub(super) async fn read(body: Body) -> Result<String, Problem> {
     let too_slow = |_| {
         Problem::new(
             StatusCode::REQUEST_TIMEOUT,
-            "the body took longer than 10 s",
+            "timed out after 10 s while reading the body",
         )
     };
     let bytes = tokio::time::timeout(BODY_WAIT, to_bytes(body, BODY_MAX))
@@ -237,7 +246,10 @@ pub(super) async fn read(body: Body) -> Result<String, Problem> {
             let is_length = std::error::Error::source(&why)
                 .is_some_and(|s| s.to_string().contains("length limit"));
             if is_length {
-                Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "a body has at most 64 KiB")
+                Problem::new(
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    "the body is too large (limit: 64 KiB)",
+                )
             } else {
                 Problem::bad_request("the body ended early")
             }
@@ -251,31 +263,32 @@ pub(super) fn authorize(handle: &NodeHandle, headers: &HeaderMap) -> Result<(), 
     let Some(token) = settings.token.as_ref() else {
         return Err(Problem::new(
             StatusCode::FORBIDDEN,
-            "writes are off because there is no token; set api.token_file in the config",
+            "writes are disabled because no token is configured; set api.token_file in \
+                 the config",
         ));
     };
-    let shown = headers
+    let given = headers
         .get(header::AUTHORIZATION)
         .and_then(|value| value.as_bytes().split_at_checked("Bearer ".len()))
         .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
-        .map(|(_, shown)| shown);
-    if shown.is_some_and(|shown| is_same(shown, token.expose().as_bytes())) {
+        .map(|(_, given)| given);
+    if given.is_some_and(|given| constant_time_eq(given, token.expose().as_bytes())) {
         return Ok(());
     }
-    let detail = if shown.is_some() {
-        "this is not the node's token"
+    let detail = if given.is_some() {
+        "invalid token"
     } else {
-        "writes need the node's token, in the header 'Authorization: Bearer TOKEN'"
+        "writes require the node's token in the header 'Authorization: Bearer TOKEN'"
     };
     Err(Problem::new(StatusCode::UNAUTHORIZED, detail)
         .with("www-authenticate", "Bearer realm=\"roundsman\""))
 }
 
-/// Compares without telling by its duration how much of `shown` was right; only the length of
-/// `shown`, which its sender knows, makes a difference.
-pub(super) fn is_same(shown: &[u8], token: &[u8]) -> bool {
-    let mut difference = usize::from(token.is_empty()) | (shown.len() ^ token.len());
-    for (at, byte) in shown.iter().enumerate() {
+/// Compares in constant time. The duration depends only on the length of `given`, which its sender
+/// knows.
+pub(super) fn constant_time_eq(given: &[u8], token: &[u8]) -> bool {
+    let mut difference = usize::from(token.is_empty()) | (given.len() ^ token.len());
+    for (at, byte) in given.iter().enumerate() {
         let expected = token.get(at % token.len().max(1)).copied().unwrap_or(0);
         difference |= usize::from(std::hint::black_box(byte ^ expected));
     }
@@ -284,14 +297,14 @@ pub(super) fn is_same(shown: &[u8], token: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::is_same;
+    use super::constant_time_eq;
 
     #[test]
-    fn only_the_whole_token_opens() {
-        assert!(is_same(b"secret", b"secret"));
+    fn only_the_exact_token_matches() {
+        assert!(constant_time_eq(b"secret", b"secret"));
         for wrong in [&b""[..], b"secre", b"secrets", b"secretsecret", b"Secret"] {
-            assert!(!is_same(wrong, b"secret"), "{wrong:?}");
+            assert!(!constant_time_eq(wrong, b"secret"), "{wrong:?}");
         }
-        assert!(!is_same(b"", b""));
+        assert!(!constant_time_eq(b"", b""));
     }
 }

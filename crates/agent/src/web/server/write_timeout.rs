@@ -1,4 +1,4 @@
-//! A connection that does not wait for ever on a client who stopped reading.
+//! A write timeout for clients that stop reading.
 
 use std::io;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, Sleep, sleep};
 /// How long a write may make no progress at all.
 const WRITE_WAIT: Duration = Duration::from_secs(30);
 
-/// A stream whose writes fail once the other side has taken nothing for 30 s.
+/// A stream whose writes fail after [`WRITE_WAIT`] without progress.
 #[derive(Debug)]
 pub(super) struct WriteTimeout {
     stream: TcpStream,

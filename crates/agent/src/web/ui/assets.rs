@@ -1,4 +1,4 @@
-//! Style and script, built into the binary and named by their content.
+//! Stylesheets, scripts and the icon, embedded in the binary.
 
 use std::sync::{Arc, LazyLock};
 
@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use super::not_found;
 use crate::web::api::AppState;
 
-/// A file under `/static/` whose name changes with its content, so that it may be kept for ever.
+/// A file under `/static/` whose name contains its hash, so that it can be cached indefinitely.
 #[derive(Debug)]
 pub(super) struct Asset {
     file: String,
@@ -19,36 +19,18 @@ pub(super) struct Asset {
 
 pub(super) static STYLE: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("css", "text/css; charset=utf-8", include_str!("app.css")));
-pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
-    Asset::new(
-        "js",
-        "text/javascript; charset=utf-8",
-        include_str!("app.js"),
-    )
-});
-pub(super) static CLOCK: LazyLock<Asset> = LazyLock::new(|| {
-    Asset::new(
-        "js",
-        "text/javascript; charset=utf-8",
-        include_str!("clock.js"),
-    )
-});
-pub(super) static QUIET: LazyLock<Asset> = LazyLock::new(|| {
-    Asset::new(
-        "js",
-        "text/javascript; charset=utf-8",
-        include_str!("quiet.js"),
-    )
-});
-pub(super) static PUBLIC: LazyLock<Asset> = LazyLock::new(|| {
-    Asset::new(
-        "js",
-        "text/javascript; charset=utf-8",
-        include_str!("public.js"),
-    )
-});
+pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| script(include_str!("app.js")));
+pub(super) static CLOCK: LazyLock<Asset> = LazyLock::new(|| script(include_str!("clock.js")));
+pub(super) static QUIET: LazyLock<Asset> = LazyLock::new(|| script(include_str!("quiet.js")));
+pub(super) static PUBLIC: LazyLock<Asset> = LazyLock::new(|| script(include_str!("public.js")));
 pub(super) static ICON: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("icon.svg")));
+
+static ALL: [&LazyLock<Asset>; 6] = [&STYLE, &SCRIPT, &CLOCK, &QUIET, &PUBLIC, &ICON];
+
+fn script(text: &'static str) -> Asset {
+    Asset::new("js", "text/javascript; charset=utf-8", text)
+}
 
 impl Asset {
     fn new(extension: &str, kind: &'static str, text: &'static str) -> Self {
@@ -60,22 +42,19 @@ impl Asset {
         }
     }
 
-    /// Where it is served.
-    pub(super) fn place(&self) -> String {
+    pub(super) fn path(&self) -> String {
         format!("/static/{}", self.file)
     }
 }
 
-/// Whether something is served at a path: style, scripts and the icon, which are no secrets.
+/// Whether `path` is an asset. Assets need no authentication.
 pub(crate) fn is_asset(path: &str) -> bool {
-    let all = [&*STYLE, &*SCRIPT, &*CLOCK, &*QUIET, &*PUBLIC, &*ICON];
-    all.into_iter().any(|asset| asset.place() == path)
+    ALL.iter().any(|asset| asset.path() == path)
 }
 
 /// `GET /static/{file}`.
 pub(super) async fn serve(State(app): State<Arc<AppState>>, Path(file): Path<String>) -> Response {
-    let all = [&*STYLE, &*SCRIPT, &*CLOCK, &*QUIET, &*PUBLIC, &*ICON];
-    let Some(asset) = all.into_iter().find(|asset| asset.file == file) else {
+    let Some(asset) = ALL.iter().find(|asset| asset.file == file) else {
         return not_found(&app, "There is no such file in this version.");
     };
     let forever = HeaderValue::from_static("public, max-age=31536000, immutable");

@@ -17,34 +17,40 @@ use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condi
 use maud::{Markup, html};
 
 use super::layout::Frame;
-use super::{answer, format, not_found, parts, trouble};
-use crate::handle::NodeHandle;
-use crate::handle::found_by;
+use super::{error_page, format, not_found, parts, respond};
+use crate::handle::{NodeHandle, found_by};
 use crate::storage::history::{Uptime, slice};
 use crate::web::api::{
     AppState, Change, Name, Query, TargetDetails, definition_to_json, failure, missing, name_of,
     order,
 };
 
-/// How long the page waits for the driver, which gives the owner half a second.
-const PATIENCE: Duration = Duration::from_millis(750);
+/// The timeout for the owner's details. The driver waits half a second for the owner.
+const DETAILS_TIMEOUT: Duration = Duration::from_millis(750);
 
 /// `GET /targets/{name}`.
 pub(super) async fn show(State(app): State<Arc<AppState>>, name: Name, query: Query) -> Response {
     let name = match name_of(name) {
         Ok(name) => name,
-        Err(why) => return trouble(&app, StatusCode::BAD_REQUEST, "No such name", why.detail()),
+        Err(why) => {
+            return error_page(
+                &app,
+                StatusCode::BAD_REQUEST,
+                "Invalid target name",
+                why.detail(),
+            );
+        }
     };
     let handle = &*app.handle;
     if handle.view.load().get(&name).is_none() {
         return not_found(&app, &format!("There is no target “{name}”."));
     }
-    // Without an answer the owner's part is missing, and all else is shown.
-    let answer_in_time = tokio::time::timeout(PATIENCE, handle.account(&name));
-    let (answer_in_time, past) = tokio::join!(answer_in_time, remembered(handle, &name));
-    let told = answer_in_time.ok().and_then(Result::ok);
-    let told = told.unwrap_or(Err(Missing::TooMany));
-    let Some(details) = TargetDetails::tell(handle, &name, told) else {
+    // After a timeout, the page is shown without the owner's details.
+    let response = tokio::time::timeout(DETAILS_TIMEOUT, handle.account(&name));
+    let (response, past) = tokio::join!(response, read_history(handle, &name));
+    let result = response.ok().and_then(Result::ok);
+    let result = result.unwrap_or(Err(Missing::TooMany));
+    let Some(details) = TargetDetails::new(handle, &name, result) else {
         return not_found(&app, &format!("There is no target “{name}”."));
     };
     let content = html! {
@@ -73,29 +79,29 @@ pub(super) async fn show(State(app): State<Arc<AppState>>, name: Name, query: Qu
         true => frame.fragment(&content),
         false => frame.around(&content),
     };
-    answer(handle, markup)
+    respond(handle, markup)
 }
 
-/// Every window of a target's past, as its owner and standbys know it.
-async fn remembered(handle: &NodeHandle, name: &str) -> Past {
+/// Reads a target's history for all uptime windows.
+async fn read_history(handle: &NodeHandle, name: &str) -> Past {
     let (view, now) = (handle.view.load_full(), handle.clock.wall());
     let Some(row) = view.get(name) else {
         return Past::new();
     };
     // The longest window of each ring holds the others.
     let windows = [0, 2, 4, 5].map(|at| slice(Uptime::WINDOWS[at].1, now));
-    let memory = &handle.history;
     let rows: (&View, &[&Row]) = (&view, &[row]);
-    let recalled = memory
+    let history = handle
+        .history
         .recall(&handle.identity.name, rows, windows.to_vec())
         .await;
-    recalled.pasts.into_iter().next().unwrap_or_default()
+    history.pasts.into_iter().next().unwrap_or_default()
 }
 
 /// Where the target's definition comes from.
 fn origin(row: &OpenRow) -> String {
     match (found_by(&row.definition), row.source) {
-        (Some(list), _) => format!("found by the list {list}"),
+        (Some(list), _) => format!("discovered by {list}"),
         (None, Source::Api) => "defined in the API".to_owned(),
         (None, Source::File) => "defined in the file".to_owned(),
     }
@@ -112,9 +118,9 @@ fn head(handle: &NodeHandle, details: &TargetDetails) -> Markup {
             }
             @if is_stale { span.badge.stale { (parts::shape("stale")) "stale" } }
             @if row.votes.as_ref().is_some_and(|votes| votes.contested) {
-                span.badge { "contested: others see it answer" }
+                span.badge { "contested: other nodes can reach it" }
             }
-            @if row.shadowed() { span.badge { "the API's definition is shadowed by the file's" } }
+            @if row.shadowed() { span.badge { "the config file overrides the API's definition" } }
             p.where {
                 span { (probes::safe_address(&definition.probe)) }
                 span { (probes::kind_of(definition.probe.tag())) " every " (format::exact(definition.interval))
@@ -128,7 +134,7 @@ fn head(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                         "checked by " (owner)
                         @if !standbys.is_empty() { ", then " (standbys.join(", ")) }
                     }
-                    None => span { "checked by nobody who answers" }
+                    None => span { "no reachable owner" }
                 }
                 span { (origin(row)) }
             }
@@ -143,31 +149,34 @@ fn head(handle: &NodeHandle, details: &TargetDetails) -> Markup {
             p class={ "why " (parts::look(&row.status)) } { (details.why()) "." }
             @if let Some(votes) = &row.votes { p.quiet { "Votes: " (ballots(&votes.votes)) } }
             @let accused = accused(details);
-            @if !accused.is_empty() { p.quiet { "Do not answer: " (accused) } }
+            @if !accused.is_empty() { p.quiet { "Not responding: " (accused) } }
         }
     }
 }
 
 fn ballots(votes: &[health::Vote]) -> String {
-    let said = |vote: &health::Vote| {
+    let reports = |vote: &health::Vote| {
         let word = match vote.passed {
             Some(true) => "passed",
             Some(false) => "failed",
-            None => "silent",
+            None => "no vote",
         };
         format!("{} {word}", vote.node)
     };
-    votes.iter().map(said).collect::<Vec<_>>().join(", ")
+    votes.iter().map(reports).collect::<Vec<_>>().join(", ")
 }
 
-/// Accusations that are shown at most, the newest; `explain` has more, and those of whoever is back.
+/// The most reports to show, newest last. `explain` also lists older and resolved ones.
 const ACCUSED_SHOWN: usize = 6;
 
 fn accused(details: &TargetDetails) -> String {
-    let silent = details.accusations.iter().filter(|said| !said.is_back);
-    let said = silent.map(|said| format!("{} ({} says)", said.member, said.by));
-    let said: Vec<String> = said.collect();
-    said[said.len().saturating_sub(ACCUSED_SHOWN)..].join(", ")
+    let silent = details
+        .accusations
+        .iter()
+        .filter(|reports| !reports.is_back);
+    let reports = silent.map(|reports| format!("{} (reported by {})", reports.member, reports.by));
+    let reports: Vec<String> = reports.collect();
+    reports[reports.len().saturating_sub(ACCUSED_SHOWN)..].join(", ")
 }
 
 fn last(details: &TargetDetails) -> Markup {
@@ -200,7 +209,7 @@ fn verdict(finding: Finding, detail: Option<&str>) -> Markup {
             b.down { "failed" } " " (failure(reason, detail).unwrap_or_default())
         },
         Finding::Inconclusive(doubt) => html! {
-            b.unknown { "could not tell" } " " (doubt.words())
+            b.unknown { "inconclusive" } " " (doubt.words())
         },
     }
 }
@@ -209,12 +218,12 @@ fn certificate(ends: Wall, now: Wall) -> Markup {
     let left = format::between(now, ends);
     let soon = left < Duration::from_hours(14 * 24);
     html! {
-        dt { "Certificate" }
-        dd .unknown[soon && !left.is_zero()] .down[left.is_zero()] {
-            @if left.is_zero() { "ended " } @else { "ends in " (format::span(left)) ", " }
-            (format::moment(ends)) " UTC"
+            dt { "Certificate" }
+            dd .unknown[soon && !left.is_zero()] .down[left.is_zero()] {
+    @if left.is_zero() { "expired " } @else { "expires in " (format::span(left)) ", " }
+                (format::moment(ends)) " UTC"
+            }
         }
-    }
 }
 
 fn counters(details: &TargetDetails) -> Markup {
@@ -237,7 +246,7 @@ fn counters(details: &TargetDetails) -> Markup {
     } else {
         ("in a row".to_owned(), counters.failures)
     };
-    // Only what leads away from the present state: the rest stands still.
+    // Show only the counter that can change the current state.
     let state = details.row.status.state;
     html! {
         section.card aria-label="Counters" {
@@ -260,7 +269,7 @@ fn counters(details: &TargetDetails) -> Markup {
 
 fn next_check(counters: &Explanation, now: Time) -> Markup {
     html! {
-        @if counters.in_flight { "under way" }
+        @if counters.in_flight { "running" }
         @else if let Some(due) = counters.next_due {
             "in " (format::span(due.since(now) + Duration::from_millis(500)))
         } @else { "none while paused" }
@@ -281,7 +290,7 @@ fn changes(details: &TargetDetails) -> Markup {
     let changes = &details.changes;
     html! {
         section.card.wide aria-label="Changes" {
-            h2 { "Changes " small { (details.row.status.transition) " in all" } }
+            h2 { "Changes " small { (details.row.status.transition) " in total" } }
             @if changes.is_empty() { p.quiet { "None yet." } }
             @else {
                 table.changes {

@@ -1,4 +1,4 @@
-//! Spans and moments as people read them. `app.js` writes spans the same way.
+//! Formats durations and times. `app.js` formats durations the same way.
 
 use base::{Duration, Wall};
 use config_reader::text::rfc3339;
@@ -15,7 +15,7 @@ pub(super) fn span(span: Duration) -> String {
     }
 }
 
-/// "500 ms", "10 s", "1 m 30 s": a span from a definition, nothing cut.
+/// Formats a configured duration without rounding: "500 ms", "1 m 30 s".
 pub(super) fn exact(span: Duration) -> String {
     let mut text = String::new();
     let mut last = ' ';

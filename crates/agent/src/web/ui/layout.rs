@@ -1,4 +1,4 @@
-//! What stands around every page: head, top bar, and the places that the script writes to.
+//! The layout shared by all pages: the head, the top bar and the elements that the script updates.
 
 use config_reader::text::rfc3339;
 use maud::{DOCTYPE, Markup, html};
@@ -6,7 +6,7 @@ use maud::{DOCTYPE, Markup, html};
 use super::{assets, format, parts};
 use crate::web::api::{AppState, Freshness};
 
-/// A page's outside.
+/// The layout of one page.
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
     pub(super) app: &'a AppState,
@@ -27,12 +27,12 @@ impl Frame<'_> {
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     meta name="color-scheme" content="light dark";
                     (title(down, &self.title))
-                    link rel="icon" href=(assets::ICON.place());
-                    link rel="stylesheet" href=(assets::STYLE.place());
-                    script defer src=(assets::CLOCK.place()) {}
+                    link rel="icon" href=(assets::ICON.path());
+                    link rel="stylesheet" href=(assets::STYLE.path());
+                    script defer src=(assets::CLOCK.path()) {}
                     @if self.is_live {
-                        script defer src=(assets::SCRIPT.place()) {}
-                        script defer src=(assets::QUIET.place()) {}
+                        script defer src=(assets::SCRIPT.path()) {}
+                        script defer src=(assets::QUIET.path()) {}
                     }
                 }
                 body {
@@ -45,7 +45,7 @@ impl Frame<'_> {
         }
     }
 
-    /// What the script fetches: the title and the content alone.
+    /// The title and the content only, for the script's updates.
     pub(super) fn fragment(&self, content: &Markup) -> Markup {
         let down = self.app.overview(Freshness::ThisView).outages();
         html! { (title(down, &self.title)) (self.pulse()) (content) }
@@ -55,7 +55,7 @@ impl Frame<'_> {
         let node = &*self.app.handle.identity.name;
         html! {
             header.bar {
-                a.brand href="/" { img src=(assets::ICON.place()) alt="" width="22" height="22"; "roundsman" }
+                a.brand href="/" { img src=(assets::ICON.path()) alt="" width="22" height="22"; "roundsman" }
                 span.node { "node " b { (node) } }
                 (self.pulse())
             }

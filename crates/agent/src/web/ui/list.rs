@@ -6,15 +6,15 @@ use health::history::Past;
 use health::{Finding, OpenRow, Row};
 use maud::{Markup, html};
 
-use super::overview::{ListOptions, Piles};
+use super::overview::{Buckets, ListOptions};
 use super::{parts, timeline};
 use crate::handle::NodeHandle;
 use crate::storage::history::Uptime;
-use crate::web::api::{error_of, held_back, quiet_in_a_word};
+use crate::web::api::{error_of, suppression, suppression_label};
 
 const ROWS: usize = 100;
 
-/// What a newcomer needs to see a first target.
+/// An example config for the empty state.
 const FIRST_STEPS: &str = "\
 targets:
   - name: shop
@@ -24,10 +24,10 @@ targets:
     tcp: 10.0.0.9:5432
 ";
 
-/// The heartbeat bar of a row: its hours.
-pub(super) const BEATS: Duration = Duration::from_hours(24);
+/// The window of each row's uptime bar.
+pub(super) const WINDOW: Duration = Duration::from_hours(24);
 
-/// The rows of the page that was asked for.
+/// The rows of the requested page.
 #[derive(Debug)]
 pub(super) struct Shown<'a> {
     pub(super) rows: Vec<&'a Row>,
@@ -37,11 +37,11 @@ pub(super) struct Shown<'a> {
 }
 
 impl<'a> Shown<'a> {
-    pub(super) fn of(piles: &Piles<'a>, page: usize) -> Self {
-        let found: usize = piles.iter().map(Vec::len).sum();
+    pub(super) fn of(buckets: &Buckets<'a>, page: usize) -> Self {
+        let found: usize = buckets.iter().map(Vec::len).sum();
         let pages = found.div_ceil(ROWS).max(1);
         let page = page.min(pages);
-        let rows = piles.iter().flatten().skip((page - 1) * ROWS).take(ROWS);
+        let rows = buckets.iter().flatten().skip((page - 1) * ROWS).take(ROWS);
         Self {
             rows: rows.copied().collect(),
             found,
@@ -51,7 +51,7 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// The rows with what is remembered of them, and the way to the others.
+/// Renders the table with uptime bars and pagination links.
 pub(super) fn show(
     handle: &NodeHandle,
     shown: &Shown<'_>,
@@ -99,8 +99,8 @@ fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wal
             td.state-cell {
                 (parts::status(&row.status))
                 @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
-                @if let Some(quiet) = held_back(handle, row) {
-                    " " span.badge title=(quiet["text"].as_str().unwrap_or_default()) { (quiet_in_a_word(&quiet)) }
+                @if let Some(quiet) = suppression(handle, row) {
+                    " " span.badge title=(quiet["text"].as_str().unwrap_or_default()) { (suppression_label(&quiet)) }
                 }
             }
             th scope="row" {
@@ -108,15 +108,15 @@ fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wal
                 span.address { (probes::safe_address(&row.definition.probe)) }
             }
             td.since { (parts::ago(row.status.since, wall)) }
-            @let uptime = Uptime::of(past, BEATS, wall);
+            @let uptime = Uptime::of(past, WINDOW, wall);
             td.beats {
-                (timeline::beat(past, &uptime))
+                (timeline::bar(past, &uptime))
                 @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) } }
             }
             td.latency { @if let Some(latency) = crate::handle::latency::last_known(handle, row) { (text::latency(latency)) } }
             td.error {
                 @if let Some(error) = error_of(row, &reading) { (error) }
-                @else if let Some(doubt) = doubt { span.doubt { "could not tell: " (doubt) } }
+                @else if let Some(doubt) = doubt { span.doubt { "inconclusive: " (doubt) } }
             }
         }
     }
@@ -139,10 +139,10 @@ fn no_targets() -> Markup {
     html! {
         section.empty {
             h1 { "No targets yet" }
-            p { "Name what to check in a file, and start with it:" }
+            p { "List your targets in a config file and start the node with it:" }
             pre { code { (FIRST_STEPS) } }
             pre { code { "roundsman run targets.yaml" } }
-            p { "Targets also come and go through the API, with " code { "PUT /v1/targets/NAME" }
+            p { "You can also create targets through the API with " code { "PUT /v1/targets/NAME" }
                 "; see " a href="/openapi.json" { "/openapi.json" } "." }
         }
     }

@@ -1,16 +1,17 @@
-//! A strip of nodes: who is there, how many targets each owns, who is suspected or dead.
+//! The list of cluster members with their state and target count.
 
 use health::{Fleet, Seat};
 use maud::{Markup, html};
 
 use super::parts;
 
-/// How many nodes are shown, those in trouble first; `roundsman members` lists all.
+/// The most nodes to show, unhealthy ones first. `roundsman members` lists all.
 const SHOWN: usize = 24;
 
-const ANOTHER_FILE: &str = "What its config file says of targets is not in effect: give all nodes the same file, or run `roundsman reload --force` there";
+const ANOTHER_FILE: &str = "This node's config file is not in effect: deploy the same file to all nodes, or run \
+     `roundsman reload --force` on this node";
 
-/// All nodes, on a node among others.
+/// Renders the members, or an empty placeholder for a standalone node.
 pub(super) fn strip(fleet: Option<&Fleet>) -> Markup {
     let Some(fleet) = fleet else {
         return html! { section.groups data-live="nodes" aria-label="Nodes" {} };
@@ -21,7 +22,7 @@ pub(super) fn strip(fleet: Option<&Fleet>) -> Markup {
     let (seen, known) = fleet.seen_of_known();
     html! {
         section.groups data-live="nodes" aria-label="Nodes" {
-            h2 { "Nodes " small { (seen) " of " (known) " answer" } }
+            h2 { "Nodes " small { (seen) " of " (known) " reachable" } }
             ul {
                 @for seat in seats.iter().take(SHOWN) { li { (one(seat, &fleet.me)) } }
             }
@@ -41,14 +42,14 @@ fn one(seat: &Seat, me: &str) -> Markup {
                 @else { span class=(shape(seat)) { (seat.state) } }
                 @if seat.is_draining && seat.state == "alive" { " " span { "draining" } }
                 @if seat.file == Some(false) && seat.state == "alive" {
-                    " " span title=(ANOTHER_FILE) { "another config file" }
+                    " " span title=(ANOTHER_FILE) { "different config file" }
                 }
             }
         }
     }
 }
 
-/// The shape that a target in like condition would have.
+/// The target state whose icon represents this member's state.
 fn shape(seat: &Seat) -> &'static str {
     match seat.state {
         "alive" if seat.is_draining => "paused",

@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use url::form_urlencoded::Serializer;
 
 use super::layout::Frame;
-use super::{answer, groups, list, nodes, parts, sinks, trouble, wall};
+use super::{error_page, groups, list, nodes, parts, respond, sinks, wall};
 use crate::handle::NodeHandle;
 use crate::handle::latency;
 use crate::storage::history::slice;
@@ -20,7 +20,7 @@ use crate::web::api::{AppState, Filter, Freshness, Overview, Query};
 /// Parameters of the page besides the filter's.
 const OWN: [&str; 3] = ["page", "fragment", "wall"];
 
-/// What the page was asked for.
+/// The parsed query string.
 #[derive(Debug)]
 pub(super) struct ListOptions {
     pub(super) filter: Filter,
@@ -30,44 +30,41 @@ pub(super) struct ListOptions {
     is_fragment: bool,
 }
 
-/// The targets that are meant, in five piles, worst first.
-pub(super) type Piles<'a> = [Vec<&'a Row>; 5];
+/// The matching targets in five buckets, worst first.
+pub(super) type Buckets<'a> = [Vec<&'a Row>; 5];
 
 /// `GET /`.
 pub(super) async fn show(State(app): State<Arc<AppState>>, query: Query) -> Response {
     let options = match ListOptions::read(query) {
         Ok(options) => options,
         Err(why) => {
-            return trouble(
-                &app,
-                StatusCode::BAD_REQUEST,
-                "This address is not understood",
-                &why,
-            );
+            return error_page(&app, StatusCode::BAD_REQUEST, "Invalid query", &why);
         }
     };
     let handle = &*app.handle;
     let overview = app.overview(Freshness::ThisView);
     let view = Arc::clone(&overview.view);
     let now = handle.clock.now();
-    let piles = pile(handle, &view, &options.filter, now);
-    let shown = list::Shown::of(&piles, options.page);
+    let buckets = bucket(handle, &view, &options.filter, now);
+    let shown = list::Shown::of(&buckets, options.page);
     latency::refresh(handle, &view, &shown.rows, latency::TIMEOUT).await;
     let wall = handle.clock.wall();
-    let slices = vec![slice(list::BEATS, wall)];
-    let memory = &handle.history;
+    let slices = vec![slice(list::WINDOW, wall)];
     let rows = (&*view, &*shown.rows);
-    let recalled = memory.recall(&handle.identity.name, rows, slices).await;
+    let history = handle
+        .history
+        .recall(&handle.identity.name, rows, slices)
+        .await;
     let content = html! {
         (tiles(&overview, &options))
         div.floor {
             (sinks::strip(&handle.board.load()))
             (nodes::strip(view.fleet().map(|fleet| &**fleet)))
             (groups::strip(&overview, &options))
-            (wall::show(&view, &piles, handle, now, options.query.get("wall")))
+            (wall::show(&view, &buckets, handle, now, options.query.get("wall")))
             section.list aria-label="Targets" {
                 @if !options.is_fragment { (search(&overview, &options)) }
-                (list::show(handle, &shown, &recalled.pasts, &options, view.is_empty()))
+                (list::show(handle, &shown, &history.pasts, &options, view.is_empty()))
             }
         }
     };
@@ -80,7 +77,7 @@ pub(super) async fn show(State(app): State<Arc<AppState>>, query: Query) -> Resp
         true => frame.fragment(&content),
         false => frame.around(&content),
     };
-    answer(handle, markup)
+    respond(handle, markup)
 }
 
 impl ListOptions {
@@ -96,7 +93,7 @@ impl ListOptions {
                 .parse()
                 .ok()
                 .filter(|page| (1..=1_000_000).contains(page))
-                .ok_or_else(|| format!("'page' is a number from 1, not '{text}'"))?,
+                .ok_or_else(|| format!("'page' must be a positive number, not '{text}'"))?,
         };
         let is_fragment = query.get("fragment").is_some();
         Ok(Self {
@@ -107,7 +104,7 @@ impl ListOptions {
         })
     }
 
-    /// This page's address with `key` set to `value`, or without it; back on the first page.
+    /// The URL of the first page with `key` set to `value`, or removed if it is `None`.
     pub(super) fn address(&self, key: &str, value: Option<&str>) -> String {
         let mut out = Serializer::new(String::new());
         let kept = Filter::ONCE.into_iter().chain(Filter::REPEATED);
@@ -127,21 +124,21 @@ impl ListOptions {
         }
     }
 
-    /// What was given as `key`.
+    /// The value of the parameter `key`, or an empty string.
     pub(super) fn given<'a>(&'a self, key: &'a str) -> &'a str {
         self.query.get(key).unwrap_or_default()
     }
 }
 
-fn pile<'a>(handle: &NodeHandle, view: &'a View, filter: &Filter, now: Time) -> Piles<'a> {
-    let mut piles = Piles::default();
+fn bucket<'a>(handle: &NodeHandle, view: &'a View, filter: &Filter, now: Time) -> Buckets<'a> {
+    let mut buckets = Buckets::default();
     let all = filter.is_empty();
     for row in filter.candidates(view, None) {
         if all || filter.matches(handle, row, now) {
-            piles[rank(handle, row, now)].push(row);
+            buckets[rank(handle, row, now)].push(row);
         }
     }
-    piles
+    buckets
 }
 
 fn rank(handle: &NodeHandle, row: &Row, now: Time) -> usize {
@@ -172,9 +169,9 @@ fn tiles(overview: &Overview, options: &ListOptions) -> Markup {
     }
 }
 
-/// A count that leads to the targets that it counts, and back when it is chosen.
+/// A count that links to its targets, or clears the filter if it is already selected.
 fn tile(name: &str, count: usize, chooses: (&str, &str), options: &ListOptions) -> Markup {
-    let title = (name == "stale").then_some("Not checked for longer than it should be");
+    let title = (name == "stale").then_some("The next check is overdue");
     let look = if count == 0 {
         [name, " none"]
     } else {
@@ -184,9 +181,9 @@ fn tile(name: &str, count: usize, chooses: (&str, &str), options: &ListOptions) 
     tile_of(&look.concat(), title, (count, &word), chooses, options)
 }
 
-/// The unknown, some of which fail without enough others to confirm it: outages to people.
+/// The tile for unknown targets, styled as an outage because some of them are failing.
 fn unconfirmed(failing: usize, count: usize, options: &ListOptions) -> Markup {
-    let title = Some("They fail, and too few members answer to confirm it");
+    let title = Some("Failing, but too few members respond to confirm it");
     let word = html! { (parts::shape("down")) "unknown, " (failing) " unconfirmed" };
     tile_of("down", title, (count, &word), ("state", "unknown"), options)
 }

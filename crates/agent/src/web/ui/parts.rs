@@ -12,7 +12,7 @@ pub(super) fn state(state: State) -> Markup {
     sign(state.name(), state.name())
 }
 
-/// The same of a status: an outage that nobody could confirm looks like one.
+/// Like [`state`], but an unconfirmed outage is styled as an outage.
 pub(super) fn status(status: &Status) -> Markup {
     match status.is_unconfirmed() {
         true => sign(look(status), "unconfirmed"),
@@ -32,7 +32,7 @@ pub(super) fn look(status: &Status) -> &'static str {
     }
 }
 
-/// The shape that stands for a state (or for "stale"), so that colour is not the only sign.
+/// The icon of a state (or of "stale"), so that colour is not the only indicator.
 pub(super) fn shape(name: &str) -> Markup {
     html! { svg class={ "shape " (name) } aria-hidden="true" { use href={ "#s-" (name) }; } }
 }
@@ -53,7 +53,7 @@ pub(super) fn shapes() -> Markup {
     }
 }
 
-/// How long ago `at` was; the script counts on from there.
+/// The time since `at`, which the script keeps updating.
 pub(super) fn ago(at: Wall, now: Wall) -> Markup {
     html! {
         time datetime=(rfc3339(at)) data-span title={ (format::moment(at)) " UTC" } {
@@ -62,7 +62,7 @@ pub(super) fn ago(at: Wall, now: Wall) -> Markup {
     }
 }
 
-/// A moment; the script writes it in the reader's own time.
+/// A time, which the script converts to the reader's time zone.
 pub(super) fn moment(at: Wall) -> Markup {
     html! { time datetime=(rfc3339(at)) data-as="second" { (format::moment(at)) } }
 }

@@ -90,10 +90,10 @@ fn page(services: &Services<'_>, months: &Months, now: Wall) -> Markup {
                 meta name="color-scheme" content="light dark";
                 noscript { meta http-equiv="refresh" content="60"; }
                 title { "Status" }
-                link rel="icon" href=(assets::ICON.place());
-                link rel="stylesheet" href=(assets::STYLE.place());
-                script defer src=(assets::CLOCK.place()) {}
-                script defer src=(assets::PUBLIC.place()) {}
+                link rel="icon" href=(assets::ICON.path());
+                link rel="stylesheet" href=(assets::STYLE.path());
+                script defer src=(assets::CLOCK.path()) {}
+                script defer src=(assets::PUBLIC.path()) {}
             }
             body.public {
                 (parts::shapes())
@@ -117,7 +117,7 @@ fn page(services: &Services<'_>, months: &Months, now: Wall) -> Markup {
                         }
                     }
                     p.quiet { "As of " time datetime=(rfc3339(now)) data-as="second" { (&rfc3339(now)[..19]) "Z" }
-                        ". Each stroke is a day of the last 30." }
+                        ". Each bar is one of the last 30 days." }
                 }
             }
         }

@@ -1,11 +1,11 @@
-//! A strip of the sinks that no node reaches: people who look here should know who hears nothing.
+//! The list of sinks to which notifications cannot be delivered.
 
 use health::alerting::Board;
 use maud::{Markup, html};
 
 use super::parts;
 
-/// What fails, and why.
+/// Renders the failing sinks with their errors.
 pub(super) fn strip(board: &Board) -> Markup {
     let failing = board
         .sinks
@@ -15,7 +15,7 @@ pub(super) fn strip(board: &Board) -> Markup {
     html! {
         section.groups data-live="sinks" aria-label="Alerts" {
             @if !failing.is_empty() {
-                h2 { "Alerts that are not heard" }
+                h2 { "Failing alert sinks" }
                 ul {
                     @for (sink, failure) in &failing {
                         li {

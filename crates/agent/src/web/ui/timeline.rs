@@ -1,6 +1,6 @@
-//! The heartbeat bar: one stroke for each period, red as far as the target was down in it.
+//! The uptime bar: one stroke per period, red in proportion to its downtime.
 //!
-//! A period that nobody saw is a gap, not a green one. Does not know which periods are asked for.
+//! A period without data is a gap, never green.
 
 use health::history::{Cell, Past, Ring};
 use maud::{Markup, html};
@@ -8,18 +8,18 @@ use maud::{Markup, html};
 use super::format;
 use crate::storage::history::{Uptime, percent_in_words};
 
-/// How wide a stroke is with the space behind it.
+/// The width of a stroke including the gap after it.
 const STEP: u32 = 4;
 const HEIGHT: f64 = 16.0;
 
-/// The periods of a window, and in words what they add up to.
-pub(super) fn beat(past: &Past, uptime: &Uptime) -> Markup {
+/// Renders the periods of a window, with a text summary.
+pub(super) fn bar(past: &Past, uptime: &Uptime) -> Markup {
     let (first, last) = uptime.periods;
     let width = (last + 1 - first) * STEP;
-    let said = say(uptime);
+    let text = summary(uptime);
     html! {
-        svg.beat viewBox={ "0 0 " (width) " 16" } preserveAspectRatio="none" role="img" aria-label=(said) {
-            title { (said) }
+        svg.beat viewBox={ "0 0 " (width) " 16" } preserveAspectRatio="none" role="img" aria-label=(text) {
+            title { (text) }
             path.none d={ "M0 8h" (width) } {}
             @let seen = seen(past, uptime);
             @if !seen.is_empty() { path.seen d=(seen) {} }
@@ -30,22 +30,22 @@ pub(super) fn beat(past: &Past, uptime: &Uptime) -> Markup {
 }
 
 /// "99.98 % up, down for 12 m 5 s".
-pub(super) fn say(uptime: &Uptime) -> String {
+pub(super) fn summary(uptime: &Uptime) -> String {
     let Some(percent) = uptime.percent() else {
-        return uptime.marked("nothing seen yet".to_owned());
+        return uptime.marked("no data yet".to_owned());
     };
-    let mut said = format!("{} up", percent_in_words(percent));
+    let mut text = format!("{} up", percent_in_words(percent));
     if !uptime.down().is_zero() {
-        said += &format!(", down for {}", format::span(uptime.down()));
+        text += &format!(", down for {}", format::span(uptime.down()));
     }
-    uptime.marked(said)
+    uptime.marked(text)
 }
 
 fn cell(past: &Past, ring: Ring, period: u32) -> Cell {
     past.get(&(ring, period)).copied().unwrap_or_default()
 }
 
-/// Runs of periods of which something is known; the style breaks them into strokes.
+/// The path of the periods that have data. The stylesheet dashes it into strokes.
 fn seen(past: &Past, uptime: &Uptime) -> String {
     let (first, last) = uptime.periods;
     let mut path = String::new();
@@ -65,7 +65,7 @@ fn seen(past: &Past, uptime: &Uptime) -> String {
     path
 }
 
-/// As high as the share of the time that it was down, and never too low to be seen.
+/// The path of the downtime, with a minimum height so that short outages are visible.
 fn down(past: &Past, uptime: &Uptime) -> String {
     let (first, last) = uptime.periods;
     let mut path = String::new();
@@ -100,16 +100,16 @@ mod tests {
             past.insert((Ring::Hours, hour - ago), cell);
         }
         let uptime = Uptime::of(&past, Duration::from_hours(24), NOW);
-        beat(&past, &uptime).into_string()
+        bar(&past, &uptime).into_string()
     }
 
     /// pangolin #3007: days without any data were green.
     #[test]
-    fn what_nobody_saw_is_no_green() {
+    fn periods_without_data_are_not_green() {
         let young = day(&[(0, 60, 0), (1, 3_600, 0)]);
         assert!(young.contains("class=\"seen\" d=\"M92 8h8\""), "{young}");
         assert!(!day(&[]).contains("class=\"seen\""));
-        assert!(day(&[]).contains("nothing seen yet"));
+        assert!(day(&[]).contains("no data yet"));
     }
 
     /// uptime-kuma #7620: two minutes of an outage coloured a whole day.

@@ -1,33 +1,32 @@
 //! The wall: one small square per target, so that thousands of states are seen at a glance.
 //!
-//! Kept light: at most 5,000 squares and less than a megabyte; the script gets it again only
-//! when a square changed.
+//! It is limited to 5,000 squares and less than a megabyte. The script downloads it again only when
+//! a square has changed.
 
 use base::Time;
 use config_reader::text::encode_segment;
 use health::{Row, View};
 use maud::{Markup, html};
 
-use super::overview::Piles;
+use super::overview::Buckets;
 use crate::handle::NodeHandle;
 
-/// Fewer targets are seen at a glance in the table.
+/// With fewer targets, the table is enough.
 const FROM: usize = 200;
 const SQUARES: usize = 5_000;
 const BYTES: usize = 900_000;
-/// About what a square takes besides its name.
+/// The approximate size of a square's markup, excluding its name.
 const SQUARE_BYTES: usize = 80;
 
-/// The wall of the targets in `piles`, or an empty place for it; `seen` names the wall that the
-/// reader has.
+/// Renders the wall, or an empty placeholder. `seen` is the version that the browser already has.
 pub(super) fn show(
     view: &View,
-    piles: &Piles<'_>,
+    buckets: &Buckets<'_>,
     handle: &NodeHandle,
     now: Time,
     seen: Option<&str>,
 ) -> Markup {
-    let mut rows: Vec<&Row> = piles.iter().flatten().copied().collect();
+    let mut rows: Vec<&Row> = buckets.iter().flatten().copied().collect();
     let bytes: usize = rows
         .iter()
         .map(|row| row.name().len() * 3 + SQUARE_BYTES)
@@ -61,14 +60,14 @@ pub(super) fn show(
 
 fn square(row: &Row, letter: &str) -> Markup {
     let name = row.name();
-    let format = match letter {
+    let label = match letter {
         "s" => "up, stale",
-        "d" if row.state() != health::State::Down => "fails, unconfirmed",
+        "d" if row.state() != health::State::Down => "failing, unconfirmed",
         _ => row.state().name(),
     };
     html! {
         a class=(letter) href={ "/targets/" (encode_segment(name)) } tabindex="-1"
-            title={ (name) ": " (format) } aria-label={ (name) " " (format) } {}
+            title={ (name) ": " (label) } aria-label={ (name) " " (label) } {}
     }
 }
 

@@ -21,22 +21,22 @@ pub(super) struct Family {
 pub(super) const PER_TARGET: &[Family] = &[
     Family {
         name: "probe_success",
-        help: "Whether the last check that could tell passed.",
+        help: "Whether the last conclusive check passed.",
         write: success,
     },
     Family {
         name: "probe_duration_seconds",
-        help: "How long the last check took.",
+        help: "Duration of the last check.",
         write: duration,
     },
     Family {
         name: "probe_http_duration_seconds",
-        help: "How long each phase of the last HTTP check took.",
+        help: "Duration of each phase of the last HTTP check.",
         write: http_duration,
     },
     Family {
         name: "probe_ssl_earliest_cert_expiry",
-        help: "When the first certificate of the chain ends, in seconds since the epoch.",
+        help: "Earliest expiry time in the certificate chain, in seconds since the epoch.",
         write: cert_expiry,
     },
     Family {
@@ -46,7 +46,7 @@ pub(super) const PER_TARGET: &[Family] = &[
     },
     Family {
         name: "roundsman_target_state",
-        help: "1 for the state that the cluster decided on, with the labels of metrics.labels.",
+        help: "1 for the target's current state. Includes the labels listed in metrics.labels.",
         write: state,
     },
 ];
@@ -79,11 +79,8 @@ fn success(row: &Row, handle: &NodeHandle, out: &mut Writer) {
     let mut last = statistics.read(row.slot).last.map(|last| last.finding);
     if matches!(last, Some(Finding::Inconclusive(_))) {
         let recent = statistics.recent(row.slot);
-        let told = recent
-            .iter()
-            .rev()
-            .find(|past| !matches!(past.finding, Finding::Inconclusive(_)));
-        last = told.map(|past| past.finding);
+        let mut findings = recent.iter().map(|past| past.finding);
+        last = findings.rfind(|finding| !matches!(finding, Finding::Inconclusive(_)));
     }
     if let Some(finding) = last {
         let value = u8::from(finding == Finding::Passed);
@@ -92,16 +89,14 @@ fn success(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 }
 
 fn duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let statistics = &handle.statistics;
-    if let Some(last) = statistics.read(row.slot).last {
+    if let Some(last) = handle.statistics.read(row.slot).last {
         let labels = [("target", row.name())];
         out.sample("probe_duration_seconds", &labels, seconds(last.latency));
     }
 }
 
 fn http_duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let statistics = &handle.statistics;
-    let reading = statistics.read(row.slot);
+    let reading = handle.statistics.read(row.slot);
     if reading.last.is_none() || probes::kind_of(row.probe_tag()) != "http" {
         return;
     }
@@ -113,8 +108,7 @@ fn http_duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 }
 
 fn cert_expiry(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let statistics = &handle.statistics;
-    if let Some(at) = statistics.read(row.slot).cert_expiry {
+    if let Some(at) = handle.statistics.read(row.slot).cert_expiry {
         let labels = [("target", row.name())];
         out.sample(
             "probe_ssl_earliest_cert_expiry",
@@ -140,7 +134,7 @@ fn seconds(span: Duration) -> f64 {
     span.as_secs_f64()
 }
 
-/// What the node counts about itself.
+/// Writes the metrics that are not per target.
 pub(super) fn node(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
     checks(&handle.meters, out);
     targets(handle, view, now, out);
@@ -155,11 +149,8 @@ pub(super) fn node(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer
 
 fn checks(meters: &Meters, out: &mut Writer) {
     let name = "roundsman_checks_total";
-    out.family(
-        name,
-        "counter",
-        "Checks by what they counted as; skipped ones were never made.",
-    );
+    let help = "Checks by result. Skipped checks were not run.";
+    out.family(name, "counter", help);
     let results = [
         ("passed", &meters.passed),
         ("failed", &meters.failed),
@@ -170,8 +161,12 @@ fn checks(meters: &Meters, out: &mut Writer) {
         out.sample(name, &[("result", result)], meter.get());
     }
     let name = "roundsman_check_lag_seconds";
-    out.family(name, "histogram", "How much later than due checks started.");
-    // Counted first: what comes in while the buckets are read must not exceed it.
+    out.family(
+        name,
+        "histogram",
+        "Delay between the scheduled and the actual start of checks.",
+    );
+    // Observations may arrive during the read, and no bucket may exceed the count.
     let buckets: Vec<(f64, u64)> = meters.lag.cumulative().collect();
     let count = meters.lag.count().max(buckets.last().map_or(0, |b| b.1));
     let bucket = "roundsman_check_lag_seconds_bucket";
@@ -182,7 +177,7 @@ fn checks(meters: &Meters, out: &mut Writer) {
     out.sample("roundsman_check_lag_seconds_sum", &[], meters.lag.sum());
     out.sample("roundsman_check_lag_seconds_count", &[], count);
     let name = "roundsman_transitions_total";
-    out.family(name, "counter", "Changes of state, by the state after.");
+    out.family(name, "counter", "State changes, by new state.");
     for state in State::ALL {
         let meter = meters.transitions_to(state);
         out.sample(name, &[("to", state.name())], meter.get());
@@ -196,15 +191,15 @@ fn targets(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
         out.sample(name, &[("state", state.name())], view.counts().of(state));
     }
     let name = "roundsman_targets_unconfirmed";
-    let help =
-        "Targets that fail while too few members answer to confirm it; their state is unknown.";
+    let help = "Failing targets whose state is unknown because too few members respond to \
+             confirm the outage.";
     let unconfirmed = view.rows(None).filter(|row| row.is_unconfirmed());
     out.single(name, "gauge", help, unconfirmed.count());
     let stale = view
         .rows(None)
         .filter(|row| handle.is_stale(row, now))
         .count();
-    let help = "Targets whose last check is older than it should be.";
+    let help = "Targets whose next conclusive check is overdue.";
     out.single("roundsman_targets_stale", "gauge", help, stale);
     let help = "Targets that no live node checks.";
     let freshness = view.rows(None).filter_map(|row| view.freshness(row, now));
@@ -227,7 +222,7 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
     });
     out.single(name, "gauge", help, u64::from(is_in_effect));
     let name = "roundsman_members";
-    out.family(name, "gauge", "Members by state, this node among them.");
+    out.family(name, "gauge", "Members by state, including this node.");
     for state in ["alive", "suspect", "dead", "left"] {
         let members = match view.fleet() {
             Some(fleet) => fleet.members.iter().filter(|m| m.state == state).count(),
@@ -252,14 +247,14 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
         out.sample(name, &sample("out"), lane.messages_out.get());
     }
     let name = "roundsman_datagrams_dropped_total";
-    out.family(name, "counter", "Datagrams that were not taken, by why.");
+    out.family(name, "counter", "Dropped datagrams, by reason.");
     dropped(name, &Reason::OF_DATAGRAMS, lanes[0].1, out);
     let name = "roundsman_streams_dropped_total";
-    let help = "Connections between nodes, and messages on them, that were not taken, by why.";
+    let help = "Dropped connections and stream messages between nodes, by reason.";
     out.family(name, "counter", help);
     dropped(name, &Reason::OF_STREAMS, lanes[1].1, out);
     let name = "roundsman_cluster_ignored_total";
-    let help = "What members said and this node did not take, by why.";
+    let help = "Messages from other members that this node ignored, by reason.";
     out.family(name, "counter", help);
     for (reason, meter) in IGNORED.into_iter().zip(&meters.ignored) {
         out.sample(name, &[("reason", reason)], meter.get());
@@ -277,31 +272,17 @@ fn dropped(name: &str, reasons: &[Reason], lane: &Lane, out: &mut Writer) {
 }
 
 fn queues(meters: &Meters, out: &mut Writer) {
-    let help = "Records in the store file.";
-    out.single(
-        "roundsman_store_dots",
-        "gauge",
-        help,
-        meters.store_records.get(),
-    );
-    out.single(
-        "roundsman_store_failing",
-        "gauge",
-        "1 while the store file can't be written; checking goes on, API writes are refused.",
-        meters.store_failing.get(),
-    );
-    out.single(
-        "roundsman_store_unreadable",
-        "gauge",
-        "Records of the store file that this version could not read at boot.",
-        meters.store_unreadable.get(),
-    );
+    let (name, help) = ("roundsman_store_dots", "Records in the store file.");
+    out.single(name, "gauge", help, meters.store_records.get());
+    let name = "roundsman_store_failing";
+    let help = "1 while the store file is not writable. Checks continue; API writes are refused.";
+    out.single(name, "gauge", help, meters.store_failing.get());
+    let name = "roundsman_store_unreadable";
+    let help = "Records in the store file that this version could not read at startup.";
+    out.single(name, "gauge", help, meters.store_unreadable.get());
     let name = "roundsman_queue_depth";
-    out.family(
-        name,
-        "gauge",
-        "What waits, by where; of streams to and from other nodes in bytes.",
-    );
+    let help = "Items in each internal queue; bytes for the streams between nodes.";
+    out.family(name, "gauge", help);
     let queues = [
         ("driver", &meters.queue_driver),
         ("waiting", &meters.queue_waiting),
@@ -314,13 +295,13 @@ fn queues(meters: &Meters, out: &mut Writer) {
         out.sample(name, &[("queue", queue)], meter.get());
     }
     let name = "roundsman_api_connections_refused_total";
-    let help = "Connections to the API that were turned away because too many were open.";
+    let help = "API connections refused because the connection limit was reached.";
     out.single(name, "counter", help, meters.api_refused.get());
 }
 
 fn alerts(handle: &NodeHandle, out: &mut Writer) {
     let name = "roundsman_alerts_total";
-    let help = "Messages that this node sent, by sink and what became of them.";
+    let help = "Notifications sent by this node, by sink and result.";
     out.family(name, "counter", help);
     for (sink, counts) in handle.meters.alerts() {
         for (result, count) in ALERTED.into_iter().zip(counts) {
@@ -328,17 +309,14 @@ fn alerts(handle: &NodeHandle, out: &mut Writer) {
         }
     }
     let name = "roundsman_alert_sink_failing";
-    out.family(name, "gauge", "1 while no node reaches the sink.");
+    out.family(name, "gauge", "1 while no node can reach the sink.");
     for sink in &handle.board.load().sinks {
         let is_failing = u8::from(sink.failure.is_some());
         out.sample(name, &[("sink", &sink.name)], is_failing);
     }
     let name = "roundsman_alert_sink_rejecting";
-    out.family(
-        name,
-        "gauge",
-        "1 while the sink does not accept a pending message.",
-    );
+    let help = "1 while the sink rejects a pending notification.";
+    out.family(name, "gauge", help);
     for sink in &handle.board.load().sinks {
         let is_rejecting = u8::from(sink.rejected.is_some());
         out.sample(name, &[("sink", &sink.name)], is_rejecting);
@@ -361,18 +339,15 @@ fn config_items(handle: &NodeHandle, out: &mut Writer) {
 fn lists(meters: &Meters, out: &mut Writer) {
     let lists = meters.lists().clone();
     let name = "roundsman_discovery_successful";
-    let help =
-        "Whether the list of targets could be read the last time; told by the node that does.";
+    let help = "Whether the last read of the discovery source succeeded. Exported by the node \
+             that polls it.";
     out.family(name, "gauge", help);
     for (list, listed) in &lists {
         out.sample(name, &[("list", list)], u8::from(listed.is_readable));
     }
     let name = "roundsman_discovery_targets";
-    out.family(
-        name,
-        "gauge",
-        "Targets in the list when it could be read last.",
-    );
+    let help = "Targets in the last successful read of the discovery source.";
+    out.family(name, "gauge", help);
     for (list, listed) in &lists {
         out.sample(name, &[("list", list)], listed.targets);
     }
@@ -399,26 +374,21 @@ fn history(handle: &NodeHandle, out: &mut Writer) {
     let help = "Correction of this node's clock for recording history.";
     out.single(name, "gauge", help, tally.clock_offset_ms / 1_000);
     let name = "roundsman_history_dropped_total";
-    let help = "Batches of checks that are missing in the uptime because the disk stood still.";
+    let help = "Batches of check results missing from the history because the disk stalled.";
     out.single(name, "counter", help, meters.history_dropped.get());
 }
 
 fn process(meters: &Meters, out: &mut Writer) {
     let name = "roundsman_log_lines_dropped_total";
-    let help =
-        "Log lines that were dropped because nobody took what was written to standard error.";
+    let help = "Log lines dropped because standard error was blocked.";
     out.single(name, "counter", help, meters.log_dropped.get());
     let name = "roundsman_config_last_reload_successful";
-    let help = "Whether the last reload of the config took effect.";
+    let help = "Whether the last config reload succeeded.";
     out.single(name, "gauge", help, meters.reload_ok.get());
     let name = "roundsman_config_last_reload_success_timestamp_seconds";
-    let help = "When a reload of the config last took effect, in seconds since the epoch.";
+    let help = "Time of the last successful config reload, in seconds since the epoch.";
     out.single(name, "gauge", help, meters.reloaded_at.get());
-    out.family(
-        "roundsman_build_info",
-        "gauge",
-        "Always 1; the version is in the label.",
-    );
-    let labels = [("version", env!("CARGO_PKG_VERSION"))];
-    out.sample("roundsman_build_info", &labels, 1);
+    let name = "roundsman_build_info";
+    out.family(name, "gauge", "Always 1. The label contains the version.");
+    out.sample(name, &[("version", env!("CARGO_PKG_VERSION"))], 1);
 }

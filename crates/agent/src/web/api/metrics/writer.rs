@@ -37,7 +37,7 @@ impl Writer {
         self.line(format_args!(" {value}"));
     }
 
-    /// What was collected.
+    /// Returns the text written so far.
     pub(super) fn into_bytes(self) -> Bytes {
         self.0.into()
     }
@@ -54,7 +54,7 @@ impl Writer {
     }
 
     fn line(&mut self, text: std::fmt::Arguments<'_>) {
-        writeln!(self.0, "{text}").expect("a string takes everything");
+        writeln!(self.0, "{text}").expect("writing to a string cannot fail");
     }
 }
 

@@ -1,4 +1,5 @@
-//! Small drawings, as SVG whose sizes are attributes: the security policy allows no inline style.
+//! Small SVG charts. Sizes are attributes, because the content security policy forbids inline
+//! styles.
 
 use config_reader::text::{self, finding_name};
 use health::{Finding, Past, Phase, Phases};
@@ -38,7 +39,7 @@ pub(super) fn phases(phases: &Phases) -> Markup {
     }
 }
 
-/// How far a counter is: filled and empty pips, or numbers where there are too many.
+/// Shows a counter's progress as filled dots, or only as numbers if there are too many.
 pub(super) fn pips(count: u16, of: u16, class: &str) -> Markup {
     let count = count.min(of);
     html! {
@@ -52,8 +53,8 @@ pub(super) fn pips(count: u16, of: u16, class: &str) -> Markup {
     }
 }
 
-/// The last checks as bars: as high as they took, on a scale of square roots so that a slow one
-/// does not hide the others. What failed is also wider and stands on a line.
+/// Shows recent checks as bars. Heights use a square-root scale, so that one slow check does not
+/// flatten the others. Checks that did not pass are underlined.
 pub(super) fn recent(recent: &[Past]) -> Markup {
     let longest = recent
         .iter()
@@ -67,7 +68,7 @@ pub(super) fn recent(recent: &[Past]) -> Markup {
                 @let height = 4.0 + 36.0 * (past.latency.as_secs_f64() / longest).sqrt();
                 @let (x, name) = ((at + empty) * 10, finding_name(past.finding));
                 g class=(name) {
-                    title { (format::moment(past.at)) " UTC: " (tell(past)) }
+                    title { (format::moment(past.at)) " UTC: " (tooltip(past)) }
                     rect.hit x=(x) width="10" height="48" {}
                     rect x=(x + 1) y=(format!("{:.1}", 42.0 - height)) width="8" height=(format!("{height:.1}")) {}
                     @if name != "passed" { rect x=(x) y="44" width="10" height="4" {} }
@@ -78,7 +79,7 @@ pub(super) fn recent(recent: &[Past]) -> Markup {
     }
 }
 
-fn tell(past: &Past) -> String {
+fn tooltip(past: &Past) -> String {
     let took = text::latency(past.latency);
     match past.finding {
         Finding::Passed => format!("passed in {took}"),
@@ -88,6 +89,6 @@ fn tell(past: &Past) -> String {
                 failure(reason, None).unwrap_or_default()
             )
         }
-        Finding::Inconclusive(doubt) => format!("could not tell, {}", doubt.words()),
+        Finding::Inconclusive(doubt) => format!("inconclusive, {}", doubt.words()),
     }
 }

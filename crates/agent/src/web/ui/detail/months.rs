@@ -8,13 +8,13 @@ use maud::{Markup, html};
 use crate::storage::history::{Uptime, cell_percent, percent_in_words};
 use crate::web::ui::{format, timeline};
 
-/// A window's name for people.
+/// The label of each window.
 const NAMES: [&str; 6] = ["hour", "24 hours", "7 days", "30 days", "90 days", "year"];
-/// Which one is shown unless another is asked for.
+/// The index of the default window.
 const FIRST: usize = 1;
 const HEIGHT: f64 = 100.0;
 
-/// The figures of all windows, each a link to its chart.
+/// The uptime of all windows, each linking to its chart.
 pub(super) fn card(past: &Past, chosen: Option<&str>, now: Wall) -> Markup {
     let found = Uptime::WINDOWS
         .iter()
@@ -35,7 +35,7 @@ pub(super) fn card(past: &Past, chosen: Option<&str>, now: Wall) -> Markup {
                     }
                 }
             }
-            (timeline::beat(past, &windows[at]))
+            (timeline::bar(past, &windows[at]))
             (chart(past, &windows[at]))
             (statistics(&windows[at]))
         }
@@ -54,23 +54,23 @@ fn statistics(uptime: &Uptime) -> Markup {
             @for (name, rank) in [("median", 50), ("p95", 95), ("p99", 99), ("slowest", 100)] {
                 div { dt { (name) } dd { (time(rank)) } }
             }
-            div title="1: every check passed in time; within warn.latency, or 500 ms" {
+            div title="1 means that every check passed within warn.latency (default: 500 ms)" {
                 dt { "Apdex" } dd { (uptime.apdex().map_or_else(|| "–".to_owned(), |a| format!("{a:.2}"))) }
             }
             @if uptime.unseen() > Duration::from_mins(1) {
-                div title="Paused, in maintenance, or nobody could tell: counts neither as up nor as down" {
-                    dt { "not seen" } dd { (format::span(uptime.unseen())) }
+                div title="Paused, in maintenance or inconclusive: counts as neither up nor down" {
+                    dt { "no data" } dd { (format::span(uptime.unseen())) }
                 }
             }
         }
     }
 }
 
-/// What is drawn of one period.
+/// The chart data of one period.
 struct Point {
     period: u32,
     cell: Cell,
-    /// Fast, median and slow ones, in microseconds.
+    /// The 5th, 50th and 95th percentile, in microseconds.
     times: Option<[f64; 3]>,
 }
 
@@ -92,13 +92,13 @@ fn chart(past: &Past, uptime: &Uptime) -> Markup {
         div.chart {
             p.scale aria-hidden="true" { span { (scale(1.0)) } span { (scale(0.5)) } span { "0" } }
             svg viewBox={ "0 0 " (width) " 100" } preserveAspectRatio="none" role="img"
-                aria-label="Response times: median, and the range of nine in ten" {
+                aria-label="Response times: median, and 5th to 95th percentile" {
                 path.grid d={ "M0 0h" (width) "M0 50h" (width) "M0 100h" (width) } {}
                 path.range d=(range(&points, first, top)) {}
                 path.median d=(median(&points, first, top)) {}
                 @for point in &points {
                     g {
-                        title data-at=(rfc3339(uptime.ring.start(point.period))) { (tell(uptime.ring, point)) }
+                        title data-at=(rfc3339(uptime.ring.start(point.period))) { (tooltip(uptime.ring, point)) }
                         rect.hit x=((point.period - first) * 10) width="10" height="100" {}
                     }
                 }
@@ -119,13 +119,13 @@ fn point(period: u32, cell: Cell) -> Point {
     }
 }
 
-/// Where a point stands: the middle of its period.
+/// The coordinates of a point, centered in its period.
 fn place(point: &Point, first: u32, time: f64, top: f64) -> (u32, f64) {
     let x = (point.period - first) * 10 + 5;
     (x, HEIGHT - time / top * HEIGHT)
 }
 
-/// Points that follow each other: a line does not lead over what nobody saw.
+/// Splits the points into consecutive runs, so that lines do not cross periods without data.
 fn runs(points: &[Point]) -> impl Iterator<Item = &[Point]> {
     let runs =
         points.chunk_by(|a, b| a.period + 1 == b.period && b.times.is_some() && a.times.is_some());
@@ -160,8 +160,8 @@ fn range(points: &[Point], first: u32, top: f64) -> String {
     path
 }
 
-/// The script puts the reader's own time in front.
-fn tell(ring: Ring, point: &Point) -> String {
+/// The script replaces the leading time with the reader's local time.
+fn tooltip(ring: Ring, point: &Point) -> String {
     let at = &format::moment(ring.start(point.period))[..16];
     let percent = cell_percent(&point.cell).map_or_else(String::new, percent_in_words);
     let times = point
@@ -171,7 +171,7 @@ fn tell(ring: Ring, point: &Point) -> String {
     format!("{at} UTC: {percent} up{}", times.unwrap_or_default())
 }
 
-/// Five moments at equal distances: an hour that a clock skips or repeats moves no label.
+/// Five evenly spaced instants, so that a daylight saving change moves no label.
 fn axis(uptime: &Uptime) -> Markup {
     let (first, last) = uptime.periods;
     let (from, until) = (uptime.ring.start(first).0, uptime.ring.start(last + 1).0);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_does_not_lead_over_what_nobody_saw() {
+    fn lines_do_not_cross_periods_without_data() {
         let points: Vec<Point> = past((0..3).chain(7..9))
             .into_iter()
             .map(|((_, at), cell)| point(at, cell))

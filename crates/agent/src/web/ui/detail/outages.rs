@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use crate::web::api::{Change, TargetDetails};
 use crate::web::ui::{format, parts};
 
-/// One outage: from the verdict to whatever came after it.
+/// One outage, from its first transition to its end.
 struct Outage<'a> {
     began: &'a Change,
     ended: Option<Wall>,
@@ -18,7 +18,7 @@ pub(super) fn card(details: &TargetDetails) -> Markup {
     html! {
         @if !outages.is_empty() {
             section.card.wide aria-label="Outages" {
-                h2 { "Outages " small { "of the changes that are known" } }
+                h2 { "Outages " small { "in the known state changes" } }
                 table.changes {
                     thead { tr {
                         th scope="col" { "Began (" span data-zone { "UTC" } ")" } th scope="col" { "Lasted" }

@@ -61,8 +61,8 @@ impl Months {
             }
             let rows: Vec<&Row> = batch.iter().map(|(_, row)| *row).collect();
             let (me, slices) = (&handle.identity.name, vec![slice(MONTH, wall)]);
-            let recalled = handle.history.recall(me, (view, &rows), slices).await;
-            for ((service, _), past) in batch.iter().zip(&recalled.pasts) {
+            let history = handle.history.recall(me, (view, &rows), slices).await;
+            for ((service, _), past) in batch.iter().zip(&history.pasts) {
                 merge(&mut merged, past);
                 count += 1;
                 if count == service.rows.len() {
@@ -71,7 +71,7 @@ impl Months {
                         && merged.values().all(|cell| cell.down_ms == 0);
                     let markup = render(
                         &merged,
-                        is_behind || merged.is_empty() && !recalled.silent.is_empty(),
+                        is_behind || merged.is_empty() && !history.silent.is_empty(),
                         wall,
                     );
                     self.0.insert(fingerprint(service), (now, markup));
@@ -104,7 +104,7 @@ fn merge(merged: &mut Past, past: &Past) {
 fn render(past: &Past, is_partial: bool, wall: Wall) -> Markup {
     let uptime = Uptime::of(past, MONTH, wall);
     html! {
-        (timeline::beat(past, &uptime))
+        (timeline::bar(past, &uptime))
         span.quiet {
             (uptime.label())
             @if is_partial && !uptime.is_partial() { " (partial)" }

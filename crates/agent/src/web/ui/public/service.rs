@@ -42,7 +42,7 @@ const TRUE: [&str; 8] = ["true", "t", "yes", "y", "on", "1", "enable", "enabled"
 pub(crate) fn public_name(row: &Row) -> Option<&str> {
     let (_, value) = row.labels().find(|(key, _)| *key == LABEL)?;
     let bare = value.trim_matches(|c: char| c.is_whitespace() || "\"',;".contains(c));
-    let is_among = |format: &[&str]| format.iter().any(|word| word.eq_ignore_ascii_case(bare));
+    let is_among = |values: &[&str]| values.iter().any(|word| word.eq_ignore_ascii_case(bare));
     if is_among(&FALSE) || bare.parse() == Ok(0.0_f64) {
         None
     } else if is_among(&TRUE) {

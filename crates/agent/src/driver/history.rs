@@ -12,14 +12,14 @@ use health::{Definition, Event, Finding, Input, Reason, Seat, State};
 use super::{DRAIN, Driver};
 use crate::storage::history::name_of;
 
-/// What was seen since the last time.
+/// The results collected since the last flush.
 #[derive(Debug, Default)]
-pub(super) struct Remembered {
+pub(super) struct HistoryBuffer {
     notes: Vec<Note>,
-    /// To be handed over whatever the clock says.
+    /// Forces a flush in this turn.
     pub(super) is_due: bool,
     at: Time,
-    /// Some maintenance window is open: most of the time none is.
+    /// Whether any maintenance window is active. Usually none is, which saves a lookup per check.
     has_window: bool,
     /// The members as last seen. Owners change together with them.
     members: Arc<[Seat]>,
@@ -32,13 +32,13 @@ pub(super) struct Remembered {
     has_left: bool,
 }
 
-const EVERY: Duration = Duration::from_secs(1);
-/// So many are handed over at once, sooner than in a second.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of notes that triggers an early flush.
 const NOTES: usize = 16_384;
-/// What users are content with where the target does not say.
-const CONTENT: Duration = Duration::from_millis(500);
+/// The default Apdex threshold.
+const APDEX_THRESHOLD: Duration = Duration::from_millis(500);
 
-/// An outage that lacks votes is one to whoever uses the target.
+/// An unconfirmed outage counts as downtime, because users of the target experience it.
 const fn counted(state: State, is_outage: bool) -> State {
     match is_outage {
         true => State::Down,
@@ -46,7 +46,7 @@ const fn counted(state: State, is_outage: bool) -> State {
     }
 }
 
-impl Remembered {
+impl HistoryBuffer {
     pub(super) fn forget(&mut self, slot: Slot) {
         self.owned.remove(&slot);
         self.moved.remove(&slot);
@@ -55,25 +55,25 @@ impl Remembered {
 }
 
 impl Driver {
-    pub(super) fn remember_terms(&mut self, slot: Slot, definition: &Definition) {
+    pub(super) fn record_definition(&mut self, slot: Slot, definition: &Definition) {
         let alerting = definition.alerting.as_deref();
         let terms = Terms {
             name: name_of(&definition.name),
-            // As long as nobody calls it stale.
+            // A result is valid until it would be reported as stale.
             good_for: definition.interval * 2 + definition.timeout + Duration::from_secs(5),
-            content: alerting.and_then(|a| a.latency).unwrap_or(CONTENT),
+            content: alerting.and_then(|a| a.latency).unwrap_or(APDEX_THRESHOLD),
         };
-        self.remembered.notes.push(Note::Terms(slot, terms));
+        self.history.notes.push(Note::Terms(slot, terms));
         if self.cluster.is_some() {
-            self.remembered.owned.entry(slot).or_default();
-            self.remembered.moved.insert(slot);
+            self.history.owned.entry(slot).or_default();
+            self.history.moved.insert(slot);
         }
     }
 
     /// Moves recording together with ownership, without waiting for a check that may be hours away.
     fn follow_owners(&mut self) {
         let (view, wall) = (Arc::clone(self.node.view()), self.handle.clock.wall());
-        let this = &mut self.remembered;
+        let this = &mut self.history;
         if let Some(fleet) = view
             .fleet()
             .filter(|fleet| !Arc::ptr_eq(&fleet.members, &this.members))
@@ -97,32 +97,32 @@ impl Driver {
                 true => Note::Trusted(slot, wall, counted(state, view.is_outage(slot)), span),
                 false => Note::Left(slot),
             };
-            if self.remembered.owned.insert(slot, is_owner) != Some(is_owner) {
-                self.remembered.notes.push(note);
+            if self.history.owned.insert(slot, is_owner) != Some(is_owner) {
+                self.history.notes.push(note);
             }
         }
     }
 
     /// Gives all targets away. The node leaves once peers have their history, or after [`DRAIN`].
     pub(super) fn drain_and_leave(&mut self) {
-        self.remembered
+        self.history
             .leaving_since
             .get_or_insert(self.handle.clock.now());
         self.last_request.0 += 1;
-        self.give(Input::Drain(self.last_request));
+        self.feed(Input::Drain(self.last_request));
     }
 
     /// Whether the shutdown is waiting for the history, which does not wake the driver.
     pub(super) const fn awaits_history(&self) -> bool {
-        self.remembered.leaving_since.is_some()
+        self.history.leaving_since.is_some()
     }
 
     fn leave_once_handed_over(&mut self) {
-        let Some(since) = self.remembered.leaving_since else {
+        let Some(since) = self.history.leaving_since else {
             return;
         };
         let live = self
-            .remembered
+            .history
             .members
             .iter()
             .filter(|seat| matches!(seat.state, "alive" | "suspect"));
@@ -130,7 +130,7 @@ impl Driver {
             seat.name == self.handle.identity.name && seat.is_draining && seat.owned == 0
         };
         let is_final = live.clone().any(is_drained) || live.clone().all(|seat| seat.is_draining);
-        if is_final && !std::mem::replace(&mut self.remembered.has_left, true) {
+        if is_final && !std::mem::replace(&mut self.history.has_left, true) {
             self.handle.history.leave();
         }
         let remaining = DRAIN.saturating_sub(self.handle.clock.now().since(since));
@@ -139,42 +139,43 @@ impl Driver {
                 return;
             }
             tracing::warn!(
+                event = "history_handover_timeout",
                 backlog = self.handle.history.tally().backlog,
                 "handing over the history timed out; keep this data directory until roundsman_history_backlog is 0 on the other nodes"
             );
         }
-        self.remembered.leaving_since = None;
-        self.give(Input::Leave(remaining));
+        self.history.leaving_since = None;
+        self.feed(Input::Leave(remaining));
     }
 
-    pub(super) fn remember_turn(&mut self, event: &Event) {
+    pub(super) fn record_transition(&mut self, event: &Event) {
         let at = event.transition.at;
         let is_outage = event.transition.reason == Reason::Unconfirmed;
         let to = counted(event.transition.to, is_outage);
         let name = name_of(&event.target);
-        self.remembered.notes.push(Note::Turned(name, at, to));
+        self.history.notes.push(Note::Turned(name, at, to));
         // An outage that readers can see must survive a crash.
-        self.remembered.is_due = true;
+        self.history.is_due = true;
     }
 
-    /// A check came back. Only the owner's count: others check for it, or in its place.
-    pub(super) fn remember(&mut self, slot: Slot, at: Wall, finding: Finding, took: Duration) {
+    /// Records a check result. Only the owner's results count towards uptime.
+    pub(super) fn record_check(&mut self, slot: Slot, at: Wall, finding: Finding, took: Duration) {
         if !self.node.owns(slot) {
-            return self.remembered.notes.push(Note::Left(slot));
+            return self.history.notes.push(Note::Left(slot));
         }
         let view = self.node.view();
         let Some(state) = view.state(slot) else {
             return;
         };
         let state = counted(state, view.is_outage(slot));
-        let is_told = !matches!(finding, Finding::Inconclusive(_));
+        let is_conclusive = !matches!(finding, Finding::Inconclusive(_));
         let seen = Seen {
             at,
             state,
             passed: (finding == Finding::Passed).then_some(took),
-            counts: is_told && !(self.remembered.has_window && self.is_maintained(slot, at)),
+            counts: is_conclusive && !(self.history.has_window && self.is_maintained(slot, at)),
         };
-        self.remembered.notes.push(Note::Seen(slot, seen));
+        self.history.notes.push(Note::Seen(slot, seen));
     }
 
     fn is_maintained(&self, slot: Slot, now: Wall) -> bool {
@@ -195,22 +196,22 @@ impl Driver {
 
     fn send_notes(&mut self) {
         let now = self.handle.clock.now();
-        let is_due = now.since(self.remembered.at) >= EVERY || self.remembered.is_due;
-        if !is_due && self.remembered.notes.len() < NOTES {
+        let is_due = now.since(self.history.at) >= FLUSH_INTERVAL || self.history.is_due;
+        if !is_due && self.history.notes.len() < NOTES {
             return;
         }
-        (self.remembered.at, self.remembered.is_due) = (now, false);
+        (self.history.at, self.history.is_due) = (now, false);
         let wall = self.handle.clock.wall();
         let board = self.handle.board.load();
         let mut windows = board.quiet.windows.iter();
-        self.remembered.has_window = windows.any(|window| window.is_active(wall));
-        let notes = std::mem::take(&mut self.remembered.notes);
+        self.history.has_window = windows.any(|window| window.is_active(wall));
+        let notes = std::mem::take(&mut self.history.notes);
         if let Err(mut refused) = self.handle.history.note(notes) {
             self.handle.meters.history_dropped.add(1);
-            // Without these a target would not be remembered at all.
+            // Without these, a target would not be recorded at all.
             refused.retain(|note| matches!(note, Note::Terms(..) | Note::Gone(_)));
             refused.push(Note::Dropped);
-            self.remembered.notes = refused;
+            self.history.notes = refused;
         }
     }
 }

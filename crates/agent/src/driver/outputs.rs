@@ -1,0 +1,112 @@
+//! Executes the node's outputs.
+
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
+
+use base::{Slot, Way};
+use health::{Cause, Finding, Input, Output};
+
+use super::{Driver, ExitReason, Reply};
+use crate::handle::latency;
+use crate::telemetry::notices;
+
+impl Driver {
+    pub(super) fn execute(&mut self, output: Output) {
+        match output {
+            Output::Probe(check) => self.probe(check),
+            Output::Judged(slot, finding) => self.judged(slot, finding),
+            Output::Persist { batch, writes } => {
+                self.last_batch = batch;
+                self.unsynced_since
+                    .get_or_insert_with(|| self.handle.clock.now());
+                self.disk.write(batch, writes);
+            }
+            Output::View(view) => {
+                if let Some(fleet) = view.fleet().filter(|_| !self.is_leaving) {
+                    self.handle.ready.store(fleet.is_ready, Relaxed);
+                }
+                self.handle.view.store(view);
+            }
+            Output::Send(to, way, bytes) => self.send(to, way, bytes),
+            Output::Notice(notice) => notices::log(&notice),
+            Output::Alert(message) => self.alert(message),
+            Output::Heartbeat(check, outcome) => self.complete_push_check(check, *outcome),
+            Output::Warned(target, warnings) => self.handle.set_warnings(target, warnings),
+            Output::Board(board) => self.handle.board.store(board),
+            Output::Refused { name, at } => {
+                self.exit_reason
+                    .get_or_insert(ExitReason::Refused { name, at });
+            }
+            Output::Left => {
+                self.exit_reason.get_or_insert(ExitReason::Left);
+            }
+            Output::Event(event) => {
+                self.handle
+                    .meters
+                    .transitions_to(event.transition.to)
+                    .add(1);
+                notices::transition(&event);
+                self.record_transition(&event);
+                self.handle.events.push(event);
+            }
+            Output::Past(version, events) => {
+                self.handle
+                    .events
+                    .restore(version.origin, version.seq, events)
+            }
+            Output::Define(slot, definition, source) => {
+                self.record_definition(slot, &definition);
+                self.define(slot, definition, source);
+            }
+            Output::Undefine(slot) => {
+                self.history.forget(slot);
+                self.undefine(slot);
+                self.handle.statistics.forget(slot);
+                self.workers.forget(slot);
+            }
+            Output::Answer(request, answer) => self.reply(request, answer),
+            Output::Inquired(inquiry, slot) => {
+                let findings = self.handle.statistics.findings(slot);
+                self.feed(Input::Tell(inquiry, Box::new(findings)));
+            }
+            Output::Told(request, result) => {
+                if let Some(Reply::Account(reply)) = self.waiting.remove(&request) {
+                    let _ = reply.send(result);
+                }
+            }
+            Output::Posted(from, bytes) if latency::receive(&self.handle, &from, &bytes) => {}
+            Output::Posted(from, bytes) => self.handle.history.receive(from, bytes),
+            Output::Loaded(diff) => {
+                // A clustered node is ready only once it has also caught up with its peers.
+                if self.cluster.is_none() && !self.is_leaving {
+                    self.handle.ready.store(true, Relaxed);
+                }
+                self.loaded(*diff);
+            }
+            Output::ReadFile => self.reload(Cause::Wanted),
+            Output::Section(name, section) => self.sections.set(name, section),
+        }
+    }
+
+    fn send(&self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
+        // The transport is already closed during shutdown.
+        if let Some(transport) = &self.cluster {
+            transport.sender().send(to, way, bytes);
+        }
+    }
+
+    fn judged(&mut self, slot: Slot, finding: Finding) {
+        self.handle.meters.judged(finding);
+        let finished = self
+            .current_result
+            .as_ref()
+            .expect("the node judges a check only after its result");
+        let (at, outcome) = (finished.finished, &finished.outcome);
+        let wall = self.handle.clock.wall_at(at);
+        self.handle
+            .statistics
+            .record(slot, at, wall, finding, outcome);
+        let took = outcome.phases.total();
+        self.record_check(slot, wall, finding, took);
+    }
+}

@@ -1,0 +1,114 @@
+//! Passes requests from the [`crate::handle`] to the node, and returns its responses.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::mpsc::SyncSender;
+
+use health::{Answer, Definition, Input, Request};
+use tokio::sync::oneshot;
+
+use super::{Driver, Message};
+use crate::handle::{AccountResult, NodeRequest, RequestQueue, found_by};
+
+/// The API's end of the queue.
+#[derive(Clone, Debug)]
+pub(crate) struct Queue(pub(crate) SyncSender<Message>);
+
+impl RequestQueue for Queue {
+    fn try_send(&self, request: NodeRequest) -> bool {
+        self.0.try_send(Message::Request(request)).is_ok()
+    }
+}
+
+/// The channel for the response to a pending request.
+#[derive(Debug)]
+pub(super) enum Reply {
+    Put(oneshot::Sender<Result<Answer, Vec<String>>>),
+    Other(oneshot::Sender<Answer>),
+    Account(oneshot::Sender<AccountResult>),
+}
+
+impl Driver {
+    pub(super) fn handle_request(&mut self, request: NodeRequest) {
+        // While the disk fails, writes are refused by dropping the reply channel.
+        let is_write = matches!(
+            request,
+            NodeRequest::Put(..) | NodeRequest::Delete(..) | NodeRequest::Silence(..)
+        );
+        if is_write && self.disk.state().is_failing.load(Relaxed) {
+            return;
+        }
+        match request {
+            NodeRequest::Put(definition, reply) => self.put(definition, reply),
+            NodeRequest::Delete(name, reply) => {
+                let request = self.wait_for(Reply::Other(reply));
+                self.feed(Input::Delete(request, name));
+            }
+            NodeRequest::Drain(reply) => {
+                let request = self.wait_for(Reply::Other(reply));
+                self.feed(Input::Drain(request));
+            }
+            NodeRequest::Forget(name, reply) => {
+                let request = self.wait_for(Reply::Other(reply));
+                self.feed(Input::Forget(request, name));
+            }
+            NodeRequest::Leave(reply) => {
+                let answer = match self.cluster {
+                    Some(_) => Answer::Accepted,
+                    None => Answer::NoCluster,
+                };
+                let _ = reply.send(answer);
+                if self.cluster.is_some() {
+                    self.leave();
+                }
+            }
+            NodeRequest::Account(name, reply) => {
+                let request = self.wait_for(Reply::Account(reply));
+                self.feed(Input::Inquire(request, name));
+            }
+            NodeRequest::Silence(silence, reply) => {
+                let request = self.wait_for(Reply::Other(reply));
+                self.feed(Input::Silence(request, silence));
+            }
+            NodeRequest::Heartbeats(_) => self.take_heartbeats(),
+            NodeRequest::Test(sink, reply) => self.test_sink(&sink, reply),
+            NodeRequest::Backup(reply) => self.disk.snapshot(reply),
+            NodeRequest::Post(to, bytes) => self.feed(Input::Post(to, bytes)),
+            NodeRequest::Reload(cause, reply) => {
+                self.reloading.push(reply);
+                self.reload(cause);
+            }
+        }
+    }
+
+    fn put(&mut self, definition: Definition, reply: oneshot::Sender<Result<Answer, Vec<String>>>) {
+        let is_discovered = found_by(&definition).is_some();
+        if !is_discovered && let Err(why) = self.compile(&definition) {
+            let _ = reply.send(Err(vec![why.to_string()]));
+            return;
+        }
+        let request = self.wait_for(Reply::Put(reply));
+        self.feed(Input::Put(request, Arc::new(definition)));
+    }
+
+    pub(super) fn wait_for(&mut self, reply: Reply) -> Request {
+        self.last_request.0 += 1;
+        self.waiting.insert(self.last_request, reply);
+        self.last_request
+    }
+
+    pub(super) fn reply(&mut self, request: Request, answer: Answer) {
+        // The write may not be on disk. Dropping the reply signals to the client that it is unconfirmed.
+        let is_failing = self.disk.state().is_failing.load(Relaxed);
+        self.handle.meters.store_failing.set(u64::from(is_failing));
+        if is_failing {
+            self.waiting.remove(&request);
+            return;
+        }
+        match self.waiting.remove(&request) {
+            Some(Reply::Put(reply)) => drop(reply.send(Ok(answer))),
+            Some(Reply::Other(reply)) => drop(reply.send(answer)),
+            Some(Reply::Account(_)) | None => {}
+        }
+    }
+}
