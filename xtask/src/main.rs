@@ -13,6 +13,8 @@ mod check;
 mod dist;
 mod floors;
 mod fuzz;
+#[cfg(test)]
+mod log_events;
 mod names;
 mod process;
 mod reasons;

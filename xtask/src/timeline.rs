@@ -1,12 +1,10 @@
-//! All nodes' logs as one story: what happened where and why, in the order of time.
+//! Merges the JSON logs of all nodes into one chronological timeline.
 //!
-//! Reads what `--log-format json` writes (the simulator writes the same). Clocks of different
-//! machines disagree; where one node's line must have come before another's (a question before its
-//! answer) the later clock is moved, and that is said. Repeats are folded, lines have at most 100
-//! columns. For a run with a planted defect in the simulator it names the first wrong step: the first
-//! line that the same course without the defect does not have. Does not know what a node is.
+//! It reads the output of `--log-format json` and of the simulator. Where the logs show a response
+//! before its request, it corrects the clock and reports that. For a simulator run with a planted
+//! defect, it names the first line that differs from the run without the defect.
 //!
-//! Members of a rebalanser group are nodes here, too; [`holders`] says who worked on what.
+//! Members of a rebalanser group count as nodes; [`holders`] lists who held each resource.
 
 mod clocks;
 mod holders;
@@ -23,51 +21,51 @@ use anyhow::{Context, Result, bail};
 use crate::process::{root, run as run_command};
 use line::Line;
 
-/// Which logs, and what of them.
+/// The logs to read and the filters to apply.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// Logs of one cluster or group, one for each node, as `--log-format json` writes them; or their folder
+    /// JSON log files of one cluster or group (one per node), or a directory that contains them
     files: Vec<PathBuf>,
-    /// Only what concerns this target, or this resource of a group
+    /// Show only this target, or this resource of a group
     #[arg(long, visible_alias = "resource")]
     target: Option<String>,
-    /// From here on: a time as in the logs, or seconds since the first line
+    /// Start time: a timestamp as in the logs, or seconds since the first line
     #[arg(long, value_name = "TIME")]
     from: Option<String>,
-    /// Until here
+    /// End time, in the same format as --from
     #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Also single checks and promises, where the logs have them
+    /// Include debug and trace lines, such as single checks
     #[arg(long)]
     all: bool,
-    /// Instead of files: this run of the simulator, as `Cuts:7`
+    /// Run this simulator scenario instead of reading files, for example `Cuts:7`
     #[arg(long, value_name = "KIND:SEED", conflicts_with = "files")]
     course: Option<String>,
-    /// With this rule broken, as `VotesIgnored`; the first wrong step is named
+    /// Plant this defect, for example `VotesIgnored`, and report the first wrong step
     #[arg(long, value_name = "NAME", requires = "course")]
     mutation: Option<String>,
 }
 
-/// Prints the story.
+/// Prints the timeline.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let Some(course) = &options.course else {
         if options.files.is_empty() {
-            bail!("name the nodes' logs, or a run of the simulator with --course KIND:SEED");
+            bail!("specify log files, or a simulator run with --course KIND:SEED");
         }
-        return tell(&read(&options.files)?, options);
+        return print(&read(&options.files)?, options);
     };
     let directory = simulate(course, options.mutation.as_deref())?;
     let sound = read(&logs_in(&directory.join("sound"))?)?;
     if options.mutation.is_none() {
-        return tell(&sound, options);
+        return print(&sound, options);
     }
     let broken = read(&logs_in(&directory.join("broken"))?)?;
-    tell(&broken, options)?;
+    print(&broken, options)?;
     println!("{}", story::first_wrong(&broken, &sound));
     Ok(())
 }
 
-/// Lets the simulator write the logs of a run; where they are.
+/// Runs the simulator and returns the directory with its logs.
 fn simulate(course: &str, mutation: Option<&str>) -> Result<PathBuf> {
     let place = format!(
         "{}-{}",
@@ -99,7 +97,7 @@ fn simulate(course: &str, mutation: Option<&str>) -> Result<PathBuf> {
 
 fn logs_in(directory: &Path) -> Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(directory)
-        .with_context(|| format!("can't read {}", directory.display()))?;
+        .with_context(|| format!("cannot read {}", directory.display()))?;
     let mut files = Vec::new();
     for entry in entries {
         files.push(entry?.path());
@@ -108,7 +106,7 @@ fn logs_in(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// All lines of these logs, in the order of time as far as it can be known.
+/// Reads all lines of these files and directories.
 fn read(files: &[PathBuf]) -> Result<Vec<Line>> {
     let mut lines = Vec::new();
     for file in files {
@@ -119,24 +117,24 @@ fn read(files: &[PathBuf]) -> Result<Vec<Line>> {
             continue;
         }
         let bytes =
-            std::fs::read(file).with_context(|| format!("can't read {}", file.display()))?;
-        // The commands of `rebalanser run` write to its log, too, and not always text.
+            std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+        // The commands of `rebalanser run` share its log and may write invalid UTF-8.
         let text = String::from_utf8_lossy(&bytes);
         let stem = file.file_stem().map(|stem| stem.to_string_lossy());
         lines.extend(line::read(&stem.unwrap_or_default(), &text));
     }
     if lines.is_empty() {
-        bail!("no line of these files is a log line in JSON; run the nodes with --log-format json");
+        bail!("the files contain no JSON log lines; run the nodes with --log-format json");
     }
     Ok(lines)
 }
 
-fn tell(lines: &[Line], options: &Options) -> Result<()> {
+fn print(lines: &[Line], options: &Options) -> Result<()> {
     let mut lines = lines.to_vec();
     let clocks = clocks::correct(&mut lines);
     lines.sort_by_key(|line| line.at);
-    for said in &clocks {
-        println!("{said}");
+    for note in &clocks {
+        println!("{note}");
     }
     let first = lines.first().map_or(0, |line| line.at);
     let from = options
@@ -149,18 +147,18 @@ fn tell(lines: &[Line], options: &Options) -> Result<()> {
         .as_deref()
         .map(|t| moment(t, first))
         .transpose()?;
-    let is_asked_for = |line: &&Line| {
-        (options.all || !line.is_fine())
+    let is_selected = |line: &&Line| {
+        (options.all || !line.is_verbose())
             && from.is_none_or(|from| line.at >= from)
             && until.is_none_or(|until| line.at <= until)
             && options.target.as_ref().is_none_or(|t| line.concerns(t))
     };
-    let chosen: Vec<&Line> = lines.iter().filter(is_asked_for).collect();
-    for told in story::told(&chosen) {
-        println!("{told}");
+    let chosen: Vec<&Line> = lines.iter().filter(is_selected).collect();
+    for text in story::render(&chosen) {
+        println!("{text}");
     }
-    for told in holders::told(&lines, options.target.as_deref()) {
-        println!("{told}");
+    for text in holders::render(&lines, options.target.as_deref()) {
+        println!("{text}");
     }
     let nodes: BTreeSet<&str> = lines.iter().map(|line| &*line.node).collect();
     println!(
@@ -172,14 +170,15 @@ fn tell(lines: &[Line], options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// A moment as a log writes it, or in seconds since `first`; in microseconds since 1970.
+/// Parses a timestamp, or seconds since `first`, into microseconds since the epoch.
 fn moment(text: &str, first: u64) -> Result<u64> {
     if let Ok(seconds) = text.parse::<f64>() {
         let span = std::time::Duration::try_from_secs_f64(seconds)?;
         return Ok(first + u64::try_from(span.as_micros())?);
     }
-    let at = humantime::parse_rfc3339_weak(text)
-        .with_context(|| format!("'{text}' is no time as 2026-01-31T12:00:00Z, and no seconds"))?;
+    let at = humantime::parse_rfc3339_weak(text).with_context(|| {
+        format!("'{text}' must be a time such as 2026-01-31T12:00:00Z or a number of seconds")
+    })?;
     Ok(u64::try_from(at.duration_since(UNIX_EPOCH)?.as_micros())?)
 }
 

@@ -1,25 +1,25 @@
-//! Clocks of different machines brought in order, as far as messages tell.
+//! Corrects clock skew between nodes, using vote requests and their responses.
 //!
-//! A question comes before its answer. Where the logs say otherwise the answering node's clock is
-//! moved on by as little as will do (a longest path in a graph of differences). What no message
-//! tells stays as it is: clocks that are apart by less than the way of a question are not noticed.
+//! If a response appears before its request, the responder's clock is advanced by the smallest
+//! amount that restores the order (a longest path in a graph of differences). Skew below the
+//! network delay is not detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::line::Line;
 
-/// A question: who asks, about what, the how-manyth.
+/// A vote: the requester, the target and the round.
 type Case = (Arc<str>, String, u64);
 /// Two lines, the first of which came first: node and time of both.
 type Order = ((Arc<str>, u64), (Arc<str>, u64));
 
-/// Corrects the times; what was done, in words.
+/// Corrects the times and returns a description of each correction.
 pub(super) fn correct(lines: &mut [Line]) -> Vec<String> {
     if lines.iter().all(|line| line.world_us.is_some()) {
         // The simulator knows the true time. Steps of one moment stay in the order of the log.
         for line in lines.iter_mut() {
-            line.at = line.world_us.expect("it was looked at above");
+            line.at = line.world_us.expect("checked above");
         }
         return Vec::new();
     }
@@ -46,12 +46,14 @@ pub(super) fn correct(lines: &mut [Line]) -> Vec<String> {
         })
         .collect();
     if !is_settled {
-        said.push("the clocks changed in between: the order of nodes is not certain".to_owned());
+        said.push(
+            "clocks changed during the run: the order between nodes is not certain".to_owned(),
+        );
     }
     said
 }
 
-/// Moves whoever answers before it is asked; whether anybody was.
+/// Advances each clock that puts a response before its request. Returns whether any changed.
 fn raise(orders: &[Order], shifts: &mut BTreeMap<Arc<str>, u64>) -> bool {
     let mut is_moved = false;
     for ((earlier, from), (later, to)) in orders {
@@ -65,7 +67,7 @@ fn raise(orders: &[Order], shifts: &mut BTreeMap<Arc<str>, u64>) -> bool {
     is_moved
 }
 
-/// What must have come before what.
+/// The ordering constraints between lines.
 fn orders(lines: &[Line]) -> Vec<Order> {
     let mut asked: BTreeMap<Case, Vec<u64>> = BTreeMap::new();
     let case = |line: &Line, by: &str| {
@@ -76,7 +78,7 @@ fn orders(lines: &[Line]) -> Vec<Order> {
         ))
     };
     for line in lines {
-        if !line.is("asks others what they see") {
+        if !line.is("vote_requested") {
             continue;
         }
         if let Some(case) = case(line, &line.node) {
@@ -84,12 +86,12 @@ fn orders(lines: &[Line]) -> Vec<Order> {
         }
     }
     let mut orders = Vec::new();
-    for line in lines.iter().filter(|line| line.is("said what it sees")) {
+    for line in lines.iter().filter(|line| line.is("vote_sent")) {
         let Some(case) = line.text("to").and_then(|by| case(line, by)) else {
             continue;
         };
         let said = (Arc::clone(&line.node), line.at);
-        // A node that restarted counts its questions anew: which one is meant is not certain then.
+        // Rounds start over after a restart, so a repeated number is ambiguous.
         if let Some([at]) = asked.get(&case).map(Vec::as_slice) {
             orders.push(((Arc::clone(&case.0), *at), said.clone()));
         }
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_answers_before_it_is_asked_has_a_slow_clock() {
+    fn a_response_before_its_request_reveals_a_slow_clock() {
         let mut lines = [
             asked("n1", 5_000),
             said("n2", 4_600, "n1"),
@@ -140,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_not_be_put_in_order_is_said() {
+    fn contradictory_orders_are_reported() {
         let mut lines = [
             asked("n1", 5_000),
             said("n2", 4_000, "n1"),

@@ -1,31 +1,31 @@
-//! Who worked on each resource of a group, from when to when and under which token, as the members' logs tell.
+//! Lists which member of a rebalanser group held each resource, when, and with which token.
 
 use std::collections::BTreeMap;
 
 use super::line::Line;
 use super::story::clock;
 
-/// One start of work, and what became of it.
+/// One period of work on a resource.
 struct Turn<'a> {
     start: &'a Line,
     why: Option<&'a str>,
     end: Option<u64>,
 }
 
-/// The turns of each resource, or of `only` this one. `lines` are in the order of time.
-pub(super) fn told(lines: &[Line], only: Option<&str>) -> Vec<String> {
-    let mut told = Vec::new();
+/// Formats the turns of each resource, or of `only` one. `lines` must be sorted by time.
+pub(super) fn render(lines: &[Line], only: Option<&str>) -> Vec<String> {
+    let mut output = Vec::new();
     for (resource, turns) in turns(lines) {
         if only.is_some_and(|only| only != resource) {
             continue;
         }
-        told.push(format!("{}:", resource.escape_debug()));
+        output.push(format!("{}:", resource.escape_debug()));
         for (at, turn) in turns.iter().enumerate() {
-            told.push(turn.told());
-            told.extend(turns.get(at + 1).and_then(|next| turn.clash(next)));
+            output.push(turn.render());
+            output.extend(turns.get(at + 1).and_then(|next| turn.clash(next)));
         }
     }
-    told
+    output
 }
 
 fn turns(lines: &[Line]) -> BTreeMap<&str, Vec<Turn<'_>>> {
@@ -35,7 +35,7 @@ fn turns(lines: &[Line]) -> BTreeMap<&str, Vec<Turn<'_>>> {
             continue;
         };
         let turns = all.entry(resource).or_default();
-        if line.is("work starts") {
+        if line.is("work_started") {
             turns.push(Turn {
                 start: line,
                 why: None,
@@ -43,7 +43,7 @@ fn turns(lines: &[Line]) -> BTreeMap<&str, Vec<Turn<'_>>> {
             });
         } else if let Some(turn) = turns.iter_mut().rfind(|turn| turn.token() == token) {
             turn.why = turn.why.or(line.text("why"));
-            turn.end = turn.end.or(line.is("work has ended").then_some(line.at));
+            turn.end = turn.end.or(line.is("work_ended").then_some(line.at));
         }
     }
     all
@@ -54,7 +54,7 @@ impl Turn<'_> {
         self.start.number("token").unwrap_or(0)
     }
 
-    fn told(&self) -> String {
+    fn render(&self) -> String {
         let end = match self.end {
             Some(end) => format!(
                 "to {}: {}",
@@ -67,7 +67,8 @@ impl Turn<'_> {
         format!("  {who} {} {from} {end}", self.token())
     }
 
-    /// What is suspicious about the next turn. A member that stood still logs an end long after its guard has seen to it.
+    /// Reports an overlap or a non-increasing token. A stalled member may log its end long after
+    /// its guard has stopped the work.
     fn clash(&self, next: &Self) -> Option<String> {
         let (one, other) = (&self.start.node, &next.start.node);
         if next.token() <= self.token() {
@@ -109,8 +110,8 @@ mod tests {
             "  ! ben began 2500 ms before ann logged its end",
             "  ben 6 00:00:06.000 with no end logged",
         ];
-        assert_eq!(told(&lines, None), expected);
-        assert!(told(&lines, Some("other")).is_empty());
+        assert_eq!(render(&lines, None), expected);
+        assert!(render(&lines, Some("other")).is_empty());
         assert!(lines.iter().all(|line| line.concerns("q")));
     }
 }

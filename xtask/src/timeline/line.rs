@@ -1,33 +1,58 @@
-//! One line of a log: whose, when, what; and in words for people.
+//! Parses and formats one log line.
 
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use serde_json::{Map, Value};
 
+/// The events of released versions and of the simulator, which log no `event` field, by message.
+const LEGACY_EVENTS: [(&str, &str); 20] = [
+    ("running", "node_started"),
+    ("member", "member_state_changed"),
+    ("does not answer", "member_unresponsive"),
+    ("transition", "target_state_changed"),
+    ("asks others what they see", "vote_requested"),
+    ("said what it sees", "vote_sent"),
+    ("ruled", "vote_decided"),
+    ("took over", "targets_acquired"),
+    ("handed over", "targets_released"),
+    ("stale", "results_stale"),
+    ("fresh again", "results_fresh"),
+    ("promises", "watermark_advanced"),
+    ("a promise is broken", "invariant_violated"),
+    ("fault", "fault_injected"),
+    ("joins", "member_joining"),
+    ("started", "command_started"),
+    ("stopped", "command_stopped"),
+    ("work starts", "work_started"),
+    ("work must stop", "work_stopping"),
+    ("work has ended", "work_ended"),
+];
+
 /// One line of a node's log.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Line {
-    /// In microseconds since 1970; corrected, once [`super::clocks`] has seen it.
+    /// Microseconds since the epoch. [`super::clocks`] may correct it.
     pub(super) at: u64,
-    /// Whose.
     pub(super) node: Arc<str>,
     /// The true time, where the simulator wrote it.
     pub(super) world_us: Option<u64>,
     /// Whether rebalanser wrote it.
     is_of_group: bool,
     level: String,
+    /// Empty for a line without an `event` field whose message is not in [`LEGACY_EVENTS`].
+    event: String,
     message: String,
     fields: Map<String, Value>,
 }
 
-/// The lines of one file. The node is who says so in its `running` or `joins` line; else the file's name tells.
+/// Parses one file. The node's name comes from its startup line, or else from the file's name.
 pub(super) fn read(stem: &str, text: &str) -> Vec<Line> {
-    let mut lines: Vec<Line> = text.lines().filter_map(one).collect();
-    let running = lines.iter().find(|line| line.message == "running");
+    let mut lines: Vec<Line> = text.lines().filter_map(parse).collect();
+    let running = lines.iter().find(|line| line.is("node_started"));
     let joins = lines
         .iter()
-        .find(|line| line.is_of_group && line.is("joins"));
+        .find(|line| line.is_of_group && line.is("member_joining"));
     let named = running.and_then(|line| line.text("node"));
     let named = named.or_else(|| joins?.text("member")).map(Arc::from);
     let node: Arc<str> = named.unwrap_or_else(|| stem.into());
@@ -42,8 +67,8 @@ pub(super) fn read(stem: &str, text: &str) -> Vec<Line> {
     lines
 }
 
-/// `None` for what is no log line in JSON: a panic's words, an empty line.
-fn one(text: &str) -> Option<Line> {
+/// Returns `None` for anything but a JSON log line, such as a panic message.
+fn parse(text: &str) -> Option<Line> {
     let Value::Object(mut whole) = serde_json::from_str(text).ok()? else {
         return None;
     };
@@ -51,10 +76,18 @@ fn one(text: &str) -> Option<Line> {
     let Some(Value::Object(mut fields)) = whole.remove("fields") else {
         return None;
     };
-    let message = match fields.remove("message") {
-        Some(Value::String(message)) => message,
-        _ => String::new(),
+    let mut take = |key| Some(fields.remove(key)?.as_str()?.to_owned());
+    let message = take("message").unwrap_or_default();
+    let legacy = || {
+        Some(
+            LEGACY_EVENTS
+                .iter()
+                .find(|(old, _)| *old == message)?
+                .1
+                .to_owned(),
+        )
     };
+    let event = take("event").or_else(legacy).unwrap_or_default();
     Some(Line {
         at: u64::try_from(at.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()?,
         node: "".into(),
@@ -64,6 +97,7 @@ fn one(text: &str) -> Option<Line> {
             .and_then(Value::as_str)
             .is_some_and(|by| by.starts_with("rebalanser")),
         level: whole.get("level")?.as_str()?.to_owned(),
+        event,
         message,
         fields,
     })
@@ -79,14 +113,14 @@ impl Line {
         self.fields.get(key)?.as_u64()
     }
 
-    pub(super) fn is(&self, message: &str) -> bool {
-        self.message == message
+    pub(super) fn is(&self, event: &str) -> bool {
+        self.event == event
     }
 
-    /// Whether it is too fine for a story, unless one asks for all.
-    pub(super) fn is_fine(&self) -> bool {
+    /// Whether the line is shown only with `--all`.
+    pub(super) fn is_verbose(&self) -> bool {
         matches!(&*self.level, "TRACE" | "DEBUG")
-            || (self.is_of_group && (self.is("started") || self.is("stopped")))
+            || (self.is_of_group && (self.is("command_started") || self.is("command_stopped")))
     }
 
     /// Whether it is about this target.
@@ -95,9 +129,9 @@ impl Line {
         let among = self
             .text("first")
             .is_some_and(|all| all.split(' ').any(|t| t == target));
-        // What happens to a member or to the registry is why a resource moves.
-        let is_cause = self.is("fault")
-            || self.is("a promise is broken")
+        // Events about a member or the registry explain why a resource moves.
+        let is_cause = self.is("fault_injected")
+            || self.is("invariant_violated")
             || (self.is_of_group && self.text("resource").is_none());
         named("name") || named("target") || named("resource") || among || is_cause
     }
@@ -110,109 +144,59 @@ impl Line {
         }
     }
 
-    /// Why a target changed its state; nothing where it just answers.
+    /// The reason for a state change, if there is one.
     fn because(&self) -> String {
         let known = ["reason", "detail"].map(|key| self.text(key).unwrap_or_default());
-        let said: Vec<&str> = known.into_iter().filter(|why| !why.is_empty()).collect();
-        if said.is_empty() {
+        let text: Vec<&str> = known.into_iter().filter(|why| !why.is_empty()).collect();
+        if text.is_empty() {
             return String::new();
         }
-        format!(": {}", said.join(", "))
+        format!(": {}", text.join(", "))
     }
 
-    /// What it says, as a sentence of the node.
-    pub(super) fn words(&self) -> String {
-        let f = |key| self.plain(key);
-        let said = match &*self.message {
-            "running" => "starts".to_owned(),
-            "member" => format!(
-                "{} is {} (life {})",
-                f("member"),
-                f("state"),
-                f("incarnation")
-            ),
-            "does not answer" => format!("{} does not answer {}", f("member"), f("by")),
-            "transition" => format!(
-                "{} goes from {} to {} (number {}){}",
-                f("name"),
-                f("from"),
-                f("to"),
-                f("number"),
-                self.because()
-            ),
-            "asks others what they see" => {
-                format!(
-                    "asks {} what they see of {} (case {})",
-                    f("of"),
-                    f("name"),
-                    f("case")
-                )
+    /// Formats the line as a sentence whose subject is the node.
+    pub(super) fn describe(&self) -> String {
+        let template = match &*self.event {
+            "node_started" => "starts",
+            "member_state_changed" => "{member} is {state} (incarnation {incarnation})",
+            "member_unresponsive" => "{member} does not respond to {by}",
+            "target_state_changed" => "{name} goes from {from} to {to} (number {number})",
+            "vote_requested" => "requests votes on {name} from {of} (round {case})",
+            "vote_sent" => "sends {to} its vote on {name} (round {case}): {finding}",
+            "vote_decided" => "decides on {name} (round {case}): {ruling}; {votes}",
+            "targets_acquired" => "takes {count} from {other}: {why}: {first}",
+            "targets_released" => "hands {count} to {other}: {why}: {first}",
+            "results_stale" => "{owner}'s {interval_ms} ms checks are stale: {age_ms} ms old",
+            "results_fresh" => "{owner}'s {interval_ms} ms checks are fresh again",
+            "watermark_advanced" => {
+                "{interval_ms} ms checks are at most {age_ms} ms old, except {except}"
             }
-            "said what it sees" => {
-                format!(
-                    "tells {} of {} (case {}): {}",
-                    f("to"),
-                    f("name"),
-                    f("case"),
-                    f("finding")
-                )
-            }
-            "ruled" => {
-                format!(
-                    "rules on {} (case {}): {}; {}",
-                    f("name"),
-                    f("case"),
-                    f("ruling"),
-                    f("votes")
-                )
-            }
-            "took over" => format!(
-                "takes {} from {}: {}: {}",
-                f("count"),
-                f("other"),
-                f("why"),
-                f("first")
-            ),
-            "handed over" => format!(
-                "hands {} to {}: {}: {}",
-                f("count"),
-                f("other"),
-                f("why"),
-                f("first")
-            ),
-            "stale" => format!(
-                "what {} checks every {} ms is stale: {} ms old",
-                f("owner"),
-                f("interval_ms"),
-                f("age_ms")
-            ),
-            "fresh again" => format!(
-                "what {} checks every {} ms is fresh again",
-                f("owner"),
-                f("interval_ms")
-            ),
-            "promises" => format!(
-                "promises all of {} ms to be at most {} ms old, but for {}",
-                f("interval_ms"),
-                f("age_ms"),
-                f("except")
-            ),
-            "a promise is broken" => format!("BROKEN {}: {}", f("promise"), f("how")),
-            "work starts" => format!("works on {}, token {}", f("resource"), f("token")),
-            "work must stop" => format!("must stop {}: {}", f("resource"), f("why")),
-            "work has ended" => format!("has stopped {}", f("resource")),
-            "fault" => f("what"),
-            other => {
-                let rest = self
-                    .fields
-                    .iter()
-                    .map(|(key, _)| format!(" {key}={}", f(key)));
-                format!("{other}{}", rest.collect::<String>())
-            }
+            "invariant_violated" => "VIOLATED {promise}: {how}",
+            "work_started" => "works on {resource}, token {token}",
+            "work_stopping" => "must stop {resource}: {why}",
+            "work_ended" => "has stopped {resource}",
+            "fault_injected" => "{what}",
+            _ => "",
         };
+        // Every second part is the name of a field.
+        let fill = |(at, part): (usize, &str)| match at % 2 {
+            0 => part.to_owned(),
+            _ => self.plain(part),
+        };
+        let mut text: String = template.split(['{', '}']).enumerate().map(fill).collect();
+        if template.is_empty() {
+            text += &self.message;
+            text.extend(
+                self.fields
+                    .keys()
+                    .map(|key| format!(" {key}={}", self.plain(key))),
+            );
+        } else if self.is("target_state_changed") {
+            text += &self.because();
+        }
         match &*self.level {
-            "WARN" | "ERROR" => format!("! {said}"),
-            _ => said,
+            "WARN" | "ERROR" => format!("! {text}"),
+            _ => text,
         }
     }
 }
@@ -221,7 +205,7 @@ impl Line {
 pub(super) mod tests {
     use super::*;
 
-    /// A line as the agent writes it, so many milliseconds after 1970.
+    /// A line without an `event` field, `ms` milliseconds after the epoch.
     pub(in super::super) fn line(node: &str, ms: u64, message: &str, fields: &str) -> Line {
         let at =
             humantime::format_rfc3339_micros(UNIX_EPOCH + std::time::Duration::from_millis(ms));
@@ -234,7 +218,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_node_is_who_it_says_it_is_and_what_is_no_line_is_left_out() {
+    fn the_startup_line_names_the_node_and_other_text_is_skipped() {
         let text = "thread 'x' panicked\n\n[1]\n{\"timestamp\":\"1970-01-01T00:00:01Z\",\"level\":\"INFO\",\"fields\":{\"message\":\"running\",\"node\":\"n7\"},\"target\":\"a\"}\n";
         let lines = read("log", text);
         assert_eq!(lines.len(), 1);
@@ -243,21 +227,34 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn lines_are_told_as_sentences_and_unknown_ones_as_they_are() {
+    fn the_event_field_decides_whatever_the_message_is() {
+        let fields = r#","member":"n2","state":"dead","incarnation":3"#;
+        let event = format!(r#","event":"member_state_changed"{fields}"#);
+        let expected = "n2 is dead (incarnation 3)";
+        assert_eq!(line("n1", 0, "reworded", &event).describe(), expected);
+        assert_eq!(line("n1", 0, "member", fields).describe(), expected);
+        assert_eq!(
+            line("n1", 0, "member", r#","event":"other""#).describe(),
+            "member"
+        );
+    }
+
+    #[test]
+    fn known_events_become_sentences_and_others_keep_their_message() {
         let t = line(
             "n1",
             0,
             "transition",
             ",\"name\":\"web\",\"from\":\"up\",\"to\":\"down\",\"number\":4,\"reason\":\"refused\"",
         );
-        assert_eq!(t.words(), "web goes from up to down (number 4): refused");
+        assert_eq!(t.describe(), "web goes from up to down (number 4): refused");
         assert!(t.concerns("web") && !t.concerns("we"));
         let fields = ",\"name\":\"web\",\"from\":\"down\",\"to\":\"up\",\"number\":5,\"reason\":\"\",\"detail\":\"\"";
-        let up = line("n1", 0, "transition", fields).words();
+        let up = line("n1", 0, "transition", fields).describe();
         assert_eq!(up, "web goes from down to up (number 5)");
         let moved = line("n1", 0, "took over", ",\"first\":\"web db\"");
         assert!(moved.concerns("db"));
         let other = line("n1", 0, "something", ",\"a\":1,\"b\":\"c\"");
-        assert_eq!(other.words(), "something a=1 b=c");
+        assert_eq!(other.describe(), "something a=1 b=c");
     }
 }

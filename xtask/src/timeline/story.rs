@@ -1,4 +1,4 @@
-//! Lines as they are told: one for each thing that happened, repeats folded; and the first wrong one.
+//! Formats the timeline with repeats folded, and finds the first wrong step of a run.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -7,21 +7,21 @@ use super::line::Line;
 /// The longest line.
 const COLUMNS: usize = 100;
 
-/// Neighbours that say the same, of one node or of several.
+/// Consecutive lines with the same text, from one or more nodes.
 struct Fold<'a> {
     first: &'a Line,
     last: &'a Line,
-    words: String,
+    text: String,
     nodes: Vec<&'a str>,
     count: usize,
 }
 
-/// One text a line, at most [`COLUMNS`] characters each.
-pub(super) fn told(lines: &[&Line]) -> Vec<String> {
+/// Formats the lines, each with at most [`COLUMNS`] characters.
+pub(super) fn render(lines: &[&Line]) -> Vec<String> {
     let mut folds: Vec<Fold<'_>> = Vec::new();
     for &line in lines {
-        let words = line.words();
-        match folds.last_mut().filter(|fold| fold.words == words) {
+        let text = line.describe();
+        match folds.last_mut().filter(|fold| fold.text == text) {
             Some(fold) => {
                 fold.count += 1;
                 fold.last = line;
@@ -32,17 +32,17 @@ pub(super) fn told(lines: &[&Line]) -> Vec<String> {
             None => folds.push(Fold {
                 first: line,
                 last: line,
-                words,
+                text,
                 nodes: vec![&line.node],
                 count: 1,
             }),
         }
     }
-    folds.iter().map(Fold::told).collect()
+    folds.iter().map(Fold::render).collect()
 }
 
 impl Fold<'_> {
-    fn told(&self) -> String {
+    fn render(&self) -> String {
         let times = match (self.count, self.nodes.len()) {
             (1, _) => String::new(),
             (count, nodes) if count == nodes => String::new(),
@@ -52,13 +52,13 @@ impl Fold<'_> {
             "{} {} {}",
             clock(self.first.at),
             self.nodes.join(" "),
-            self.words
+            self.text
         );
         format!("{}{times}", cut(&whole, COLUMNS - times.chars().count()))
     }
 }
 
-/// At most so many characters; what is left out is marked.
+/// Truncates a text to `most` characters, marking the cut.
 fn cut(text: &str, most: usize) -> String {
     let one_line = text.replace(['\n', '\r', '\t'], " ");
     if one_line.chars().count() <= most {
@@ -85,12 +85,12 @@ pub(super) fn first_wrong(broken: &[Line], sound: &[Line]) -> String {
     let was_due = |line: &Line| sound[at.min(sound.len())..].contains(&line);
     let (what, line) = match (broken.get(at), sound.get(at)) {
         (Some(line), _) if !was_due(line) => ("", line),
-        (_, Some(line)) => ("does not come: ", line),
+        (_, Some(line)) => ("missing: ", line),
         (Some(line), None) => ("", line),
         (None, None) => unreachable!("one of them is longer"),
     };
-    let told = format!("{} {} {what}{}", clock(line.at), line.node, line.words());
-    format!("first wrong step: {}", cut(&told, COLUMNS - 18))
+    let output = format!("{} {} {what}{}", clock(line.at), line.node, line.describe());
+    format!("first wrong step: {}", cut(&output, COLUMNS - 18))
 }
 
 fn in_order(lines: &[Line]) -> Vec<&Line> {
@@ -115,18 +115,18 @@ mod tests {
             line("n1", 3_000, "again", ""),
             line("n2", 4_000, "other", &long),
         ];
-        let told = told(&lines.iter().collect::<Vec<_>>());
-        assert_eq!(told[0], "00:00:01.000 n1 n2 n9 is dead (life 3)");
+        let output = render(&lines.iter().collect::<Vec<_>>());
+        assert_eq!(output[0], "00:00:01.000 n1 n2 n9 is dead (incarnation 3)");
         assert_eq!(
-            told[1],
+            output[1],
             "00:00:02.000 n1 again (2 times until 00:00:03.000)"
         );
-        assert_eq!(told[2].chars().count(), COLUMNS);
-        assert_eq!(told.len(), 3);
+        assert_eq!(output[2].chars().count(), COLUMNS);
+        assert_eq!(output.len(), 3);
     }
 
     #[test]
-    fn the_first_wrong_step_is_what_was_done_or_what_was_not() {
+    fn the_first_wrong_step_is_an_extra_or_a_missing_line() {
         let sound = [
             line("n1", 1, "a", ""),
             line("n1", 2, "asks", ""),
@@ -144,7 +144,7 @@ mod tests {
         );
         assert_eq!(
             first_wrong(&lazy, &sound),
-            "first wrong step: 00:00:00.002 n1 does not come: asks"
+            "first wrong step: 00:00:00.002 n1 missing: asks"
         );
         assert_eq!(
             first_wrong(&sound, &sound),

@@ -38,7 +38,9 @@ pub(super) async fn backup(
         // After an error the trailer is missing, so the client detects the truncation.
         match snapshot.write(history, out) {
             Ok(records) => tracing::info!(event = "backup_completed", records, "backup completed"),
-            Err(error) => tracing::warn!(event = "backup_failed", %error, "backup was interrupted"),
+            Err(error) => {
+                tracing::warn!(event = "backup_interrupted", %error, "backup was interrupted")
+            }
         }
     });
     let pieces = ReceiverStream::new(receiver).map(Ok::<_, Infallible>);

@@ -218,12 +218,12 @@ fn certificate(ends: Wall, now: Wall) -> Markup {
     let left = format::between(now, ends);
     let soon = left < Duration::from_hours(14 * 24);
     html! {
-            dt { "Certificate" }
-            dd .unknown[soon && !left.is_zero()] .down[left.is_zero()] {
-    @if left.is_zero() { "expired " } @else { "expires in " (format::span(left)) ", " }
-                (format::moment(ends)) " UTC"
-            }
+        dt { "Certificate" }
+        dd .unknown[soon && !left.is_zero()] .down[left.is_zero()] {
+            @if left.is_zero() { "expired " } @else { "expires in " (format::span(left)) ", " }
+            (format::moment(ends)) " UTC"
         }
+    }
 }
 
 fn counters(details: &TargetDetails) -> Markup {
