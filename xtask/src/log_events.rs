@@ -22,6 +22,10 @@ fn events(source: &str) -> Vec<(&'static str, Option<&str>)> {
             if arguments.starts_with("target:") {
                 arguments = arguments.split_once(',').unwrap().1.trim_start();
             }
+            // A variable named `event` provides the field, but not a name that can be checked.
+            if arguments.starts_with("event,") {
+                continue;
+            }
             let name = arguments.strip_prefix("event = \"");
             events.push((level, name.and_then(|rest| rest.split('"').next())));
         }

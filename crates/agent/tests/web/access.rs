@@ -1,4 +1,4 @@
-//! Who may read, over TLS or behind a proxy.
+//! Read authentication, TLS and reverse proxies.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ fn with(change: impl FnOnce(&mut Settings)) -> Arc<NodeHandle> {
 }
 
 #[tokio::test]
-async fn with_readers_named_nobody_else_reads_page_api_or_metrics() {
+async fn read_authentication_covers_the_ui_api_and_metrics() {
     let handle = with(|settings| {
         settings.readers = Some(Readers {
             token: Some(Secret::new("reader")),
@@ -97,7 +97,7 @@ async fn said(address: std::net::SocketAddr, path: &str) -> String {
 async fn behind_a_proxy_every_link_leads_through_it() {
     let handle = with(|settings| settings.url = Some("https://ops.example/up".into()));
     let address = serve(handle).await;
-    // Some proxies take the prefix away, some don't.
+    // Only some proxies strip the prefix.
     for path in ["/up/", "/up", "/"] {
         let page = said(address, path).await;
         assert!(page.starts_with("HTTP/1.1 200"), "{path}: {page}");
@@ -112,7 +112,7 @@ async fn behind_a_proxy_every_link_leads_through_it() {
 }
 
 #[tokio::test]
-async fn a_port_with_a_certificate_tells_plain_http_what_it_speaks() {
+async fn a_tls_port_explains_itself_to_plain_http_clients() {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
     let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     let other = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("another");

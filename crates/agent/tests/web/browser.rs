@@ -1,4 +1,4 @@
-//! The page in a real Chromium over invented targets; the binary has its own test in `cli`.
+//! The web UI in Chromium, with a fake node. `cli` tests it with the real binary.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use roundsman_agent::web;
 use crate::devtools::{Browser, artifacts};
 use crate::{fake, uptime};
 
-/// Serves `front` on a thread of its own until the process ends.
+/// Serves `handle` on a separate thread until the process exits.
 fn serve(handle: Arc<NodeHandle>, port: u16) -> SocketAddr {
     let listener = std::net::TcpListener::bind(("127.0.0.1", port)).expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -36,7 +36,7 @@ const FIRST: &str = "document.querySelector('tbody tr').dataset.key";
 const FOCUSED: &str = "document.activeElement.textContent";
 
 #[test]
-fn the_page_lives_in_a_browser() {
+fn the_page_updates_in_a_browser() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(60);
     let place = serve(Arc::clone(&handle), 0);
@@ -45,7 +45,7 @@ fn the_page_lives_in_a_browser() {
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
     browser.eval("window.isTheSamePage = true");
 
-    // A change shows without a reload, and is said.
+    // A change appears without a reload and is announced to screen readers.
     fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
     browser.until("document.querySelector('[data-key=\"shop-eu-0000\"]').className === 'down'");
     browser.until(
@@ -163,7 +163,7 @@ fn months_are_shown_in_the_readers_own_time() {
             "new Date({moment}.dateTime).toTimeString().slice(0, 5) === {moment}.textContent.slice(0, 5)"
         );
         browser.until(&own);
-        // A fetch brings UTC, and the script puts it right before anybody sees it.
+        // Fragments contain UTC, which the script converts before they are shown.
         browser.eval("refresh()");
         browser.until(&own);
         said.push(browser.eval(&format!("{moment}.textContent")));
@@ -201,16 +201,16 @@ fn a_target_is_silenced_by_hand() {
     browser.until(&says("Done."));
     browser
         .until("document.querySelector('[aria-label=Alerts]').textContent.includes('Held back')");
-    // The token is known from now on.
+    // The browser has stored the token.
     browser.eval("document.querySelector('.hush output').textContent = ''");
     browser.eval(&click("ack"));
     browser.until(&says("Done."));
 }
 
-/// For looking at the page by hand: pictures of all its faces in the folder of artifacts.
+/// Saves screenshots of all pages to the artifacts directory for manual review.
 #[test]
 #[ignore = "takes pictures for people; asserts nothing"]
-fn pictures_of_every_face() {
+fn screenshots_of_every_page() {
     let Some(mut browser) = browser() else { return };
     let worlds = [(0, "none"), (10, "10"), (250, "250"), (5_000, "5000")];
     let faces = [

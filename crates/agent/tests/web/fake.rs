@@ -1,4 +1,4 @@
-//! A node without a driver: invented targets, and answers given at once.
+//! A fake node with generated targets, which responds to requests immediately.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -34,7 +34,7 @@ pub(crate) const ODD: [&str; 8] = [
     "'apostrophe'",
 ];
 
-/// A front over `rows`, answered by a driver that does at once what it is asked.
+/// A handle with `rows` and a fake driver.
 pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     let me = Arc::new(OnceLock::new());
     let driver = Driver {
@@ -70,7 +70,7 @@ pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     slots
         .iter()
         .for_each(|slot| handle.statistics.clear(*slot, Time::ZERO));
-    // Nothing turns here: it is as if it had just done so, however long a test takes.
+    // There is no event loop, so keep the node from looking stalled in a slow test.
     handle.liveness.turn(Time(u64::MAX / 2));
     handle
         .ready
@@ -79,7 +79,7 @@ pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     handle
 }
 
-/// A front of `count` targets in every state, with figures.
+/// A handle with `count` targets in all states, with statistics.
 pub(crate) fn populated(count: u32) -> Arc<NodeHandle> {
     let rows: Vec<OpenRow> = (0..count).map(|n| row(n, &invented(n))).collect();
     let handle = handle(rows);
@@ -90,7 +90,7 @@ pub(crate) fn populated(count: u32) -> Arc<NodeHandle> {
     handle
 }
 
-/// A front of all odd names.
+/// A handle with one target per unusual name.
 pub(crate) fn odd() -> Arc<NodeHandle> {
     let rows = (0_u32..).zip(ODD).map(|(n, name)| row(n, name)).collect();
     let handle = handle(rows);
@@ -227,7 +227,7 @@ fn outcome(finding: Finding, n: u32, k: u32, row: &OpenRow) -> Outcome {
     outcome
 }
 
-/// Brings a target into another state, as the driver would: figures, view, event.
+/// Changes a target's state as the driver would: statistics, view and event.
 pub(crate) fn change(handle: &NodeHandle, name: &str, to: State, reason: Reason) {
     let view = handle.view.load_full();
     let old = view.get(name).expect("a target of this name");
@@ -402,7 +402,7 @@ impl RequestQueue for Driver {
 }
 
 impl Driver {
-    /// Every second reload finds a mistake.
+    /// Every second reload fails.
     fn reload(&self) -> Result<Diff, Vec<ConfigError>> {
         if self.version().seq.is_multiple_of(2) {
             return Err(vec![ConfigError {

@@ -1,8 +1,7 @@
-//! API and page over a node of invented targets: every answer as `openapi.json` says, metrics as
-//! Prometheus reads them, the page in a real browser.
+//! Tests the API and the UI with a fake node: responses against `openapi.json`, metrics with
+//! promtool, and pages in a real browser.
 
 mod access;
-mod answers;
 mod browser;
 #[path = "../../../cli/tests/page/devtools.rs"]
 mod devtools;
@@ -14,6 +13,7 @@ mod page;
 mod probe;
 mod public;
 mod random;
+mod routes;
 mod schema;
 mod sockets;
 mod uptime;

@@ -32,7 +32,7 @@ const ALWAYS: [&str; 17] = [
 ];
 
 #[tokio::test]
-async fn every_promised_name_has_its_help_and_type_once() {
+async fn every_metric_has_one_help_and_type_line() {
     let text = get(&web::router(fake::populated(700)), "/metrics")
         .await
         .text;
@@ -76,7 +76,7 @@ async fn series_of_targets_can_be_switched_off() {
 }
 
 #[tokio::test]
-async fn promtool_has_nothing_to_say_even_about_odd_names() {
+async fn promtool_accepts_the_metrics_with_unusual_names() {
     let Some(promtool) = testkit::program("ROUNDSMAN_TEST_PROMTOOL", "promtool") else {
         return;
     };

@@ -36,7 +36,7 @@ fn each<'a>(value: &'a Value, see: &mut impl FnMut(&'a str, &'a Value)) {
 }
 
 #[test]
-fn the_document_keeps_the_rules_of_openapi() {
+fn the_document_is_valid_openapi() {
     assert_eq!(DOCUMENT["openapi"], "3.1.0");
     assert!(DOCUMENT["info"]["title"].is_string() && DOCUMENT["info"]["version"].is_string());
     let mut ids = BTreeSet::new();
@@ -77,7 +77,7 @@ fn the_document_keeps_the_rules_of_openapi() {
 }
 
 #[test]
-fn every_reference_leads_somewhere_and_every_schema_is_used_or_named() {
+fn every_reference_resolves_and_every_schema_is_used() {
     let mut used = BTreeSet::new();
     each(&DOCUMENT, &mut |key, value| {
         if key == "$ref" {

@@ -88,7 +88,7 @@ async fn search_and_paging_work_by_links_alone() {
 }
 
 #[tokio::test]
-async fn a_newcomer_sees_how_to_begin() {
+async fn an_empty_node_shows_first_steps() {
     let page = html(&web::router(fake::handle(Vec::new())), "/").await;
     assert!(page.contains("No targets yet") && page.contains("roundsman run"));
 }
@@ -106,7 +106,7 @@ async fn five_thousand_targets_stay_below_a_megabyte_and_a_wall_that_is_known_is
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_said_in_the_same_style() {
+async fn error_pages_use_the_same_layout() {
     let router = web::router(fake::populated(3));
     let page = get(&router, "/targets/nobody").await;
     assert_eq!(page.status, StatusCode::NOT_FOUND);

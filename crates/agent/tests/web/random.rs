@@ -1,4 +1,4 @@
-//! Random requests: whatever is asked, the answer is a documented one and never a 500.
+//! Random requests must get a documented response, never a 500.
 
 use axum::http::Method;
 use proptest::prelude::*;
@@ -74,7 +74,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(600))]
 
     #[test]
-    fn any_request_is_answered_as_documented(
+    fn any_response_matches_the_schema(
         path in select(api::paths()),
         method in select(vec!["GET", "GET", "GET", "PUT", "POST", "DELETE", "PATCH", "OPTIONS"]),
         name in text(),
@@ -101,7 +101,7 @@ proptest! {
     }
 
     #[test]
-    fn any_page_is_shown_or_refused_and_never_runs_what_was_given(
+    fn pages_never_contain_unescaped_input(
         name in text(),
         parameters in prop::collection::vec(parameter(), 0..4),
         is_target in any::<bool>(),

@@ -1,4 +1,4 @@
-//! `openapi.json` as a judge of answers.
+//! Validates responses against `openapi.json`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex};
@@ -17,7 +17,7 @@ pub(crate) static DOCUMENT: LazyLock<Value> =
 static VALIDATORS: LazyLock<Mutex<BTreeMap<String, Arc<Validator>>>> =
     LazyLock::new(Mutex::default);
 
-/// One answer, read whole.
+/// A complete response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
@@ -37,7 +37,7 @@ impl Answer {
     }
 }
 
-/// Sends a request to `router` and reads the answer.
+/// Sends a request to `router` and reads the response.
 pub(crate) async fn ask(router: &Router, request: Request<Body>) -> Answer {
     let response = router
         .clone()
@@ -68,12 +68,12 @@ pub(crate) async fn get(router: &Router, target: &str) -> Answer {
     ask(router, request(Method::GET, target, "")).await
 }
 
-/// The documented answers of `method` at `path`, if it is documented.
+/// The documented responses of `method` at `path`, if any.
 pub(crate) fn operation(path: &str, method: &Method) -> Option<&'static Value> {
     DOCUMENT["paths"][path].get(method.as_str().to_lowercase())
 }
 
-/// Demands that `answer` is one of those that the document names for `method` at `path`.
+/// Asserts that the response is documented for `method` at `path`.
 pub(crate) fn demand_documented(path: &str, method: &Method, answer: &Answer) {
     assert_eq!(answer.header("x-content-type-options"), "nosniff");
     if answer.status == StatusCode::METHOD_NOT_ALLOWED {

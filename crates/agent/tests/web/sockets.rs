@@ -1,4 +1,4 @@
-//! Connections as clients see them: bounded, and ended when the node stops.
+//! Connection limits and shutdown.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ async fn head(stream: &mut TcpStream) -> String {
 }
 
 #[tokio::test]
-async fn one_connection_too_many_is_turned_away_and_counted() {
+async fn connections_over_the_limit_are_refused_and_counted() {
     let (handle, address, _served) = serve(2).await;
     let mut open = Vec::new();
     for _ in 0..2 {

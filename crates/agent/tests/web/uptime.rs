@@ -1,4 +1,4 @@
-//! Uptime, badges and the public page: what people read about months, and what strangers may read.
+//! Uptime, badges, and what the public page reveals.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::fake;
 use crate::schema::{ask, demand_documented, get};
 
-/// Has every target checked each minute for the last `minutes`; the first was down for the last five.
+/// Records a check per minute for the last `minutes`. The first target was down for the last five.
 pub(crate) fn remember(handle: &Arc<NodeHandle>, minutes: i64) {
     let directory = tempfile::tempdir().expect("a directory").keep();
     let around: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
@@ -53,7 +53,7 @@ pub(crate) fn remember(handle: &Arc<NodeHandle>, minutes: i64) {
     assert!(handle.history.note(notes).is_ok());
 }
 
-/// Has another node tell of the year before: an outage now and then, slower by day.
+/// Simulates a year of history from a peer, with occasional outages and slower days.
 pub(crate) fn remember_a_year(handle: &Arc<NodeHandle>) {
     let (view, now) = (handle.view.load_full(), handle.clock.wall());
     for row in view.rows(None) {
@@ -98,7 +98,7 @@ async fn read(router: &Router, path: &str, target: &str) -> Value {
 const UPTIME: &str = "/v1/targets/{name}/uptime";
 
 #[tokio::test]
-async fn uptime_of_every_window_is_that_of_the_time_that_was_seen() {
+async fn uptime_counts_only_observed_time() {
     let handle = fake::populated(3);
     remember(&handle, 50);
     let router = web::router(handle);
@@ -133,7 +133,7 @@ async fn uptime_of_every_window_is_that_of_the_time_that_was_seen() {
 }
 
 #[tokio::test]
-async fn a_window_that_is_none_is_refused_with_the_way_out() {
+async fn an_invalid_window_is_rejected_with_a_hint() {
     let router = web::router(fake::populated(1));
     for over in ["1m", "2y", "soon", "0s"] {
         let answer = get(
@@ -171,7 +171,7 @@ async fn badges_show_state_uptime_and_latency_and_are_not_kept_by_caches() {
     }
 }
 
-/// Two targets: one that everybody may see under another name, one that nobody may hear of.
+/// Two targets: one public under another name, and one private.
 fn half_public() -> Arc<NodeHandle> {
     let handle = fake::populated(2);
     fake::label(&handle, "shop-eu-0000", "status_page", "Web <shop>");
@@ -193,10 +193,10 @@ async fn stranger(router: &Router, place: &str) -> (StatusCode, String) {
     (answer.status, answer.text)
 }
 
-/// uptime-kuma #691 and #1947, Lunalytics #191, Checkmate #3758: status pages that told of monitors
-/// that were not on them, and of the addresses of those that were.
+/// uptime-kuma #691 and #1947, Lunalytics #191, Checkmate #3758: status pages that revealed private
+/// monitors and the addresses of public ones.
 #[tokio::test]
-async fn strangers_read_what_is_marked_public_and_learn_nothing_of_the_rest() {
+async fn anonymous_clients_see_only_public_targets() {
     let router = web::router(half_public());
     let (status, page) = stranger(&router, "/status").await;
     assert_eq!(status, StatusCode::OK);

@@ -1,16 +1,16 @@
-// Keeps the page live: fetches the same address as a fragment and changes only what differs,
-// so that focus, scroll and half-typed text stay. Without this script everything still works.
+// Keeps the page current by fetching its URL as a fragment and patching the differences, which
+// preserves focus, scroll position and input. The page also works without this script.
 "use strict";
 
 const DEBOUNCE = 250; // ms from an event to the fetch that it causes
 const REFRESH = 5000; // ms between fetches when nothing happens
-const LATE = 15000; // ms after which the page says that it is stale
+const LATE = 15000; // ms after which the page is marked stale
 
 const pulse = document.getElementById("pulse");
 const said = document.getElementById("said");
 const search = document.getElementById("search");
 const box = document.getElementById("q");
-const root = document.querySelector(".brand").getAttribute("href"); // "/", or a path of a proxy's
+const root = document.querySelector(".brand").getAttribute("href"); // "/", or the proxy's prefix
 
 let skew = Date.parse(pulse.dataset.now) - Date.now();
 let fetched = Date.now();
@@ -19,7 +19,7 @@ let source = null;
 let timer = 0;
 let asking = null;
 
-// ---- Changing what differs ----
+// ---- Patching ----
 
 const keyOf = (node) => (node.nodeType === 1 ? node.dataset.key : undefined);
 
@@ -33,7 +33,7 @@ function morph(from, to) {
     from.nodeValue = to.nodeValue;
     return;
   }
-  if (from.nodeName === "OUTPUT") return; // What a form was answered.
+  if (from.nodeName === "OUTPUT") return; // Keep a form's result.
   for (const { name } of [...from.attributes]) if (!to.hasAttribute(name)) from.removeAttribute(name);
   for (const { name, value } of [...to.attributes]) {
     if (from.getAttribute(name) !== value) from.setAttribute(name, value);
@@ -47,7 +47,7 @@ function morphChildren(from, to) {
   const wanted = new Set([...to.children].map(keyOf).filter(Boolean));
   let at = from.firstChild;
   for (const next of [...to.childNodes]) {
-    // A row that is gone makes room, instead of becoming another row.
+    // Remove a deleted row instead of patching it into the next one.
     while (at && keyOf(at) && !wanted.has(keyOf(at))) {
       const gone = at;
       at = at.nextSibling;
@@ -103,13 +103,13 @@ async function refresh() {
   try {
     const limit = AbortSignal.any([mine.signal, AbortSignal.timeout(10000)]);
     const answer = await fetch(url, { signal: limit, cache: "no-store" });
-    // A target that is gone answers 404: the whole page says so.
+    // A deleted target returns 404, so show the whole error page.
     if (answer.status === 404) return location.reload();
     if (!answer.ok) return;
     apply(await answer.text());
     fetched = Date.now();
   } catch {
-    // The pulse says so; the next fetch is already planned.
+    // The status indicator shows the failure, and the next fetch is already scheduled.
   } finally {
     if (asking === mine) asking = null;
     tick();
@@ -137,7 +137,7 @@ function open() {
   source.addEventListener("gap", () => soon(0));
   source.addEventListener("error", () => {
     isOpen = false;
-    // The browser gives up on some answers, as the 503 of a full node; it is asked again.
+    // The browser does not reconnect after some responses, such as a 503.
     if (source && source.readyState === EventSource.CLOSED) {
       close();
       setTimeout(open, REFRESH);
@@ -152,7 +152,7 @@ function close() {
   isOpen = false;
 }
 
-// The first event of a burst sets the time; those that follow must not push it away.
+// Only the first event of a burst starts the timer, so that later ones cannot postpone it.
 let isPlanned = false;
 function burst() {
   if (isPlanned) return;
@@ -254,7 +254,7 @@ document.addEventListener("keydown", (event) => {
   event.preventDefault();
 });
 
-// Back to the list as it was left.
+// Return to the list with its previous filters.
 document.addEventListener("click", (event) => {
   if (!event.target.closest("[data-back]") || history.length < 2) return;
   if (document.referrer.startsWith(location.origin + "/") && !document.referrer.includes("/targets/")) {

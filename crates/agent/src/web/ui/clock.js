@@ -1,4 +1,4 @@
-// Moments in the reader's own time. Without this script they stand there in UTC.
+// Converts times to the reader's time zone. Without this script they are shown in UTC.
 "use strict";
 
 const WAYS = {

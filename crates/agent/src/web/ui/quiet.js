@@ -1,4 +1,4 @@
-// Silences and acknowledgements by hand. The token is kept until the tab is closed.
+// Submits the silence and acknowledgement form. The token is kept until the tab is closed.
 "use strict";
 
 const KEPT = "roundsman-token";
@@ -34,13 +34,13 @@ document.addEventListener("submit", async (event) => {
     const answer = await fetch(base + place, { method, headers, body: body && JSON.stringify(body) });
     if (!answer.ok) {
       const problem = await answer.json().catch(() => ({}));
-      return say(problem.detail || `The node answers ${answer.status}.`);
+      return say(problem.detail || `The node returned status ${answer.status}.`);
     }
     sessionStorage.setItem(KEPT, token);
     form.reset();
     say("Done.");
     refresh();
   } catch {
-    say("The node does not answer.");
+    say("The node is not responding.");
   }
 });

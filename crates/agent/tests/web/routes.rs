@@ -1,4 +1,4 @@
-//! What single routes promise, each answer held against the document.
+//! The behavior of each route. Every response is validated against `openapi.json`.
 
 use axum::Router;
 use axum::body::Body;
@@ -44,7 +44,7 @@ const LIST: &str = "/v1/targets";
 const ONE: &str = "/v1/targets/{name}";
 
 #[tokio::test]
-async fn every_target_of_every_state_answers_as_documented() {
+async fn targets_in_every_state_match_the_schema() {
     let router = web::router(fake::populated(120));
     let list = read(&router, LIST, "/v1/targets?limit=1000").await;
     for target in list["items"].as_array().unwrap() {
@@ -116,7 +116,7 @@ async fn every_filter_narrows_and_all_must_hold() {
 }
 
 #[tokio::test]
-async fn what_is_not_known_or_not_yet_there_is_refused_with_the_way_out() {
+async fn invalid_parameters_are_rejected_with_a_hint() {
     let router = web::router(fake::populated(3));
     let cases = [
         ("stat=up", "'state'"),
@@ -155,7 +155,7 @@ async fn what_is_not_known_or_not_yet_there_is_refused_with_the_way_out() {
 }
 
 #[tokio::test]
-async fn a_token_that_no_node_can_have_given_is_refused_at_once_with_the_way_out() {
+async fn an_impossible_version_token_is_rejected_immediately() {
     let router = web::router(fake::populated(3));
     let list = read(&router, LIST, "/v1/targets?limit=1").await;
     let good = list["version"].as_str().expect("a version").to_owned();
@@ -202,7 +202,7 @@ async fn a_token_that_no_node_can_have_given_is_refused_at_once_with_the_way_out
 }
 
 #[tokio::test]
-async fn a_version_that_does_not_come_is_a_time_out_that_says_what_is_missing() {
+async fn a_missing_version_times_out_with_details() {
     let router = web::router(fake::populated(3));
     let list = read(&router, LIST, "/v1/targets?limit=1").await;
     let own = list["version"].as_str().expect("a version");
@@ -239,7 +239,7 @@ async fn a_version_that_does_not_come_is_a_time_out_that_says_what_is_missing() 
 }
 
 #[tokio::test]
-async fn odd_names_come_back_from_their_own_address() {
+async fn unusual_names_round_trip_through_urls() {
     let router = web::router(fake::odd());
     for name in fake::ODD {
         let encoded: String = url::form_urlencoded::byte_serialize(name.as_bytes()).collect();
@@ -256,7 +256,7 @@ async fn odd_names_come_back_from_their_own_address() {
 }
 
 #[tokio::test]
-async fn no_answer_shows_a_password() {
+async fn no_response_contains_a_password() {
     let router = web::router(fake::populated(20));
     for place in [
         "/v1/targets",
@@ -290,7 +290,7 @@ async fn a_target_is_defined_replaced_and_removed() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_wrong_says_how() {
+async fn an_invalid_body_is_explained() {
     let router = web::router(fake::populated(3));
     let put = |body: String| write_owned(&router, body);
     assert_eq!(put("{".to_owned()).await.status.as_u16(), 400);
@@ -345,7 +345,7 @@ async fn writes_need_the_token() {
 }
 
 #[tokio::test]
-async fn a_reload_says_what_changed_or_what_is_wrong_in_the_file() {
+async fn a_reload_returns_its_changes_or_errors() {
     let router = web::router(fake::populated(3));
     let done = write(&router, Method::POST, "/-/reload", "").await;
     assert_eq!(done.status, StatusCode::ACCEPTED);
@@ -356,7 +356,7 @@ async fn a_reload_says_what_changed_or_what_is_wrong_in_the_file() {
 }
 
 #[tokio::test]
-async fn why_is_one_sentence_for_people() {
+async fn the_state_is_explained_in_one_sentence() {
     let router = web::router(fake::populated(10));
     let details = read(
         &router,
@@ -397,7 +397,7 @@ fn events(text: &str) -> Vec<(&str, Value)> {
 }
 
 #[tokio::test]
-async fn events_resume_after_an_id_and_say_a_gap() {
+async fn events_resume_after_an_id_and_report_gaps() {
     let handle = fake::populated(10);
     let router = web::router(handle.clone());
     for (to, reason) in [
