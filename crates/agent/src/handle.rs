@@ -180,6 +180,8 @@ pub trait RequestQueue: Send + Sync + std::fmt::Debug {
     fn try_send(&self, request: NodeRequest) -> bool;
 }
 
+type Response<T> = Result<T, RequestError>;
+
 /// Why a [`NodeRequest`] got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
@@ -274,46 +276,39 @@ impl NodeHandle {
     }
 
     /// Creates or replaces a target. Completes once the change is on disk.
-    pub async fn put(
-        &self,
-        definition: Definition,
-    ) -> Result<Result<Answer, Vec<String>>, RequestError> {
-        self.request(|reply| NodeRequest::Put(definition, reply))
-            .await
+    pub async fn put(&self, definition: Definition) -> Response<Result<Answer, Vec<String>>> {
+        self.call(|tx| NodeRequest::Put(definition, tx)).await
     }
 
     /// Deletes a target that was created through the API. Completes once the change is on disk.
-    pub async fn delete(&self, name: &str) -> Result<Answer, RequestError> {
-        self.request(|reply| NodeRequest::Delete(name.into(), reply))
-            .await
+    pub async fn delete(&self, name: &str) -> Response<Answer> {
+        self.call(|tx| NodeRequest::Delete(name.into(), tx)).await
     }
 
     /// Hands over all targets to other nodes.
-    pub async fn drain(&self) -> Result<Answer, RequestError> {
-        self.request(NodeRequest::Drain).await
+    pub async fn drain(&self) -> Response<Answer> {
+        self.call(NodeRequest::Drain).await
     }
 
     /// Hands over all targets, leaves the cluster and exits.
-    pub async fn leave(&self) -> Result<Answer, RequestError> {
-        self.request(NodeRequest::Leave).await
+    pub async fn leave(&self) -> Response<Answer> {
+        self.call(NodeRequest::Leave).await
     }
 
     /// Removes a dead member permanently.
-    pub async fn forget(&self, name: &str) -> Result<Answer, RequestError> {
-        self.request(|reply| NodeRequest::Forget(name.into(), reply))
-            .await
+    pub async fn forget(&self, name: &str) -> Response<Answer> {
+        self.call(|tx| NodeRequest::Forget(name.into(), tx)).await
     }
 
     /// Fetches a target's details from its owner. Takes at most half a second unless this node's
     /// own queue is stalled.
-    pub async fn account(&self, name: &str) -> Result<AccountResult, RequestError> {
-        self.request(|reply| NodeRequest::Account(name.into(), reply))
-            .await
+    pub async fn account(&self, name: &str) -> Response<AccountResult> {
+        self.call(|tx| NodeRequest::Account(name.into(), tx)).await
     }
 
     /// Stores a silence. Completes once another node has stored it too.
-    pub async fn silence(&self, silence: Silence) -> Result<Answer, RequestError> {
-        self.request(|reply| NodeRequest::Silence(Box::new(silence), reply))
+    pub async fn silence(&self, silence: Silence) -> Response<Answer> {
+        self.call(|tx| NodeRequest::Silence(Box::new(silence), tx))
             .await
     }
 
@@ -323,7 +318,7 @@ impl NodeHandle {
         &self,
         target: &str,
         heartbeat: Heartbeat,
-    ) -> impl Future<Output = Result<Answer, RequestError>> {
+    ) -> impl Future<Output = Response<Answer>> {
         let (reply, answer) = oneshot::channel();
         self.heartbeats.put(target, heartbeat, reply);
         // This only wakes the driver. If its queue is full, it is awake already.
@@ -333,12 +328,12 @@ impl NodeHandle {
     }
 
     /// Returns a snapshot of the store that includes all earlier writes.
-    pub async fn backup(&self) -> Result<Snapshot, RequestError> {
-        self.request(NodeRequest::Backup).await
+    pub async fn backup(&self) -> Response<Snapshot> {
+        self.call(NodeRequest::Backup).await
     }
 
     /// Sends a test notification. Returns `None` if the sink does not exist.
-    pub async fn test_alert(&self, sink: &str) -> Result<Option<alerting::Answer>, RequestError> {
+    pub async fn test_alert(&self, sink: &str) -> Response<Option<alerting::Answer>> {
         let (reply, answer) = oneshot::channel();
         if !self
             .requests
@@ -382,16 +377,12 @@ impl NodeHandle {
 
     /// Reloads the config file. On any error, the previous config stays in effect. With
     /// `is_forced`, the file takes effect on all nodes even if it has not changed.
-    pub async fn reload(
-        &self,
-        is_forced: bool,
-    ) -> Result<Result<Diff, Vec<ConfigError>>, RequestError> {
+    pub async fn reload(&self, is_forced: bool) -> Response<Result<Diff, Vec<ConfigError>>> {
         let cause = match is_forced {
             true => Cause::Forced,
             false => Cause::Asked,
         };
-        self.request(|reply| NodeRequest::Reload(cause, reply))
-            .await
+        self.call(|tx| NodeRequest::Reload(cause, tx)).await
     }
 
     /// Sends a message to another node, or drops it if the queue is full.
@@ -399,10 +390,7 @@ impl NodeHandle {
         self.requests.try_send(NodeRequest::Post(to, message));
     }
 
-    async fn request<T>(
-        &self,
-        make: impl FnOnce(oneshot::Sender<T>) -> NodeRequest,
-    ) -> Result<T, RequestError> {
+    async fn call<T>(&self, make: impl FnOnce(oneshot::Sender<T>) -> NodeRequest) -> Response<T> {
         let (reply, answer) = oneshot::channel();
         if !self.requests.try_send(make(reply)) {
             return Err(if *self.stopping.borrow() {
@@ -414,7 +402,7 @@ impl NodeHandle {
         self.response(answer).await
     }
 
-    async fn response<T>(&self, answer: oneshot::Receiver<T>) -> Result<T, RequestError> {
+    async fn response<T>(&self, answer: oneshot::Receiver<T>) -> Response<T> {
         match tokio::time::timeout(Duration::from_secs(5), answer).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(_)) if self.meters.store_failing.get() > 0 => Err(RequestError::Disk),

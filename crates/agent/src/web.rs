@@ -16,7 +16,7 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 
 use crate::handle::NodeHandle;
-use api::{AppState, ErrorText, Problem};
+use api::{App, AppState, ErrorText, Problem};
 
 pub use server::serve;
 
@@ -50,7 +50,7 @@ fn accepts_html(request: &Request) -> bool {
         .is_some_and(|accept| accept.contains("text/html"))
 }
 
-async fn not_found(State(app): State<Arc<AppState>>, request: Request) -> Response {
+async fn not_found(State(app): App, request: Request) -> Response {
     if accepts_html(&request) {
         return ui::not_found(&app, "This page does not exist.");
     }

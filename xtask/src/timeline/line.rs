@@ -120,7 +120,11 @@ impl Line {
     /// Whether the line is shown only with `--all`.
     pub(super) fn is_verbose(&self) -> bool {
         matches!(&*self.level, "TRACE" | "DEBUG")
-            || (self.is_of_group && matches!(&*self.event, "command_started" | "command_stopped" | "resource_stopped"))
+            || (self.is_of_group
+                && matches!(
+                    &*self.event,
+                    "command_started" | "command_stopped" | "resource_stopped"
+                ))
     }
 
     /// Whether it is about this target.

@@ -1,22 +1,16 @@
-//! Passes heartbeats to the node, and records the checks that the node makes of them.
+//! Passes heartbeats to the node.
 
-use base::Duration;
-use health::{Check, Input, Outcome};
-use probes::Finished;
+use health::Input;
 
-use super::{Driver, Reply};
+use super::Driver;
 
 impl Driver {
     /// Empties the inbox. Unlike other writes, heartbeats count even while the disk fails.
     pub(super) fn take_heartbeats(&mut self) {
         for (target, waiting) in self.handle.heartbeats.take() {
             for (heartbeat, reply) in waiting {
-                let request = self.wait_for(Reply::Other(reply));
-                self.feed(Input::Heartbeat(
-                    request,
-                    target.clone(),
-                    Box::new(heartbeat),
-                ));
+                let (target, heartbeat) = (target.clone(), Box::new(heartbeat));
+                self.submit(reply, |id| Input::Heartbeat(id, target, heartbeat));
             }
         }
     }
@@ -27,19 +21,5 @@ impl Driver {
         if std::mem::replace(&mut self.api_refused, refused) != refused {
             self.feed(Input::RequestsRefused);
         }
-    }
-
-    /// Completes the check of a `push` target in this turn, without a worker.
-    pub(super) fn complete_push_check(&mut self, check: Check, outcome: Outcome) {
-        let now = self.handle.clock.now();
-        self.completed_locally.push(Finished {
-            check,
-            started: now,
-            finished: now,
-            outcome,
-            late: Duration::ZERO,
-            timeout: Duration::ZERO,
-            local: true,
-        });
     }
 }

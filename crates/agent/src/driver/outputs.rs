@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
-use base::{Slot, Way};
+use base::{Duration, Slot, Way};
 use health::{Cause, Finding, Input, Output};
 
 use super::{Driver, ExitReason, Reply};
@@ -30,7 +30,9 @@ impl Driver {
             Output::Send(to, way, bytes) => self.send(to, way, bytes),
             Output::Notice(notice) => notices::log(&notice),
             Output::Alert(message) => self.alert(message),
-            Output::Heartbeat(check, outcome) => self.complete_push_check(check, *outcome),
+            Output::Heartbeat(check, outcome) => {
+                self.complete_locally(check, *outcome, Duration::ZERO)
+            }
             Output::Warned(target, warnings) => self.handle.set_warnings(target, warnings),
             Output::Board(board) => self.handle.board.store(board),
             Output::Refused { name, at } => {

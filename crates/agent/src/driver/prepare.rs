@@ -104,9 +104,14 @@ impl Driver {
 
     /// Completes a check that cannot run as inconclusive.
     fn abandon(&mut self, check: Check, timeout: Duration, why: &Arc<str>) {
-        let now = self.handle.clock.now();
         let mut outcome = Outcome::new(Finding::Inconclusive(Doubt::Unable));
         outcome.detail = Some(Arc::clone(why));
+        self.complete_locally(check, outcome, timeout);
+    }
+
+    /// Completes a check in this turn, without a worker.
+    pub(super) fn complete_locally(&mut self, check: Check, outcome: Outcome, timeout: Duration) {
+        let now = self.handle.clock.now();
         self.completed_locally.push(Finished {
             check,
             started: now,

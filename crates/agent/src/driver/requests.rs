@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::SyncSender;
 
 use health::{Answer, Definition, Input, Request};
-use tokio::sync::oneshot;
+use tokio::sync::oneshot::Sender;
 
 use super::{Driver, Message};
 use crate::handle::{AccountResult, NodeRequest, RequestQueue, found_by};
@@ -23,9 +23,9 @@ impl RequestQueue for Queue {
 /// The channel for the response to a pending request.
 #[derive(Debug)]
 pub(super) enum Reply {
-    Put(oneshot::Sender<Result<Answer, Vec<String>>>),
-    Other(oneshot::Sender<Answer>),
-    Account(oneshot::Sender<AccountResult>),
+    Put(Sender<Result<Answer, Vec<String>>>),
+    Other(Sender<Answer>),
+    Account(Sender<AccountResult>),
 }
 
 impl Driver {
@@ -40,18 +40,9 @@ impl Driver {
         }
         match request {
             NodeRequest::Put(definition, reply) => self.put(definition, reply),
-            NodeRequest::Delete(name, reply) => {
-                let request = self.wait_for(Reply::Other(reply));
-                self.feed(Input::Delete(request, name));
-            }
-            NodeRequest::Drain(reply) => {
-                let request = self.wait_for(Reply::Other(reply));
-                self.feed(Input::Drain(request));
-            }
-            NodeRequest::Forget(name, reply) => {
-                let request = self.wait_for(Reply::Other(reply));
-                self.feed(Input::Forget(request, name));
-            }
+            NodeRequest::Delete(name, reply) => self.submit(reply, |id| Input::Delete(id, name)),
+            NodeRequest::Drain(reply) => self.submit(reply, Input::Drain),
+            NodeRequest::Forget(name, reply) => self.submit(reply, |id| Input::Forget(id, name)),
             NodeRequest::Leave(reply) => {
                 let answer = match self.cluster {
                     Some(_) => Answer::Accepted,
@@ -67,8 +58,7 @@ impl Driver {
                 self.feed(Input::Inquire(request, name));
             }
             NodeRequest::Silence(silence, reply) => {
-                let request = self.wait_for(Reply::Other(reply));
-                self.feed(Input::Silence(request, silence));
+                self.submit(reply, |id| Input::Silence(id, silence))
             }
             NodeRequest::Heartbeats(_) => self.take_heartbeats(),
             NodeRequest::Test(sink, reply) => self.test_sink(&sink, reply),
@@ -81,7 +71,7 @@ impl Driver {
         }
     }
 
-    fn put(&mut self, definition: Definition, reply: oneshot::Sender<Result<Answer, Vec<String>>>) {
+    fn put(&mut self, definition: Definition, reply: Sender<Result<Answer, Vec<String>>>) {
         let is_discovered = found_by(&definition).is_some();
         if !is_discovered && let Err(why) = self.compile(&definition) {
             let _ = reply.send(Err(vec![why.to_string()]));
@@ -91,7 +81,13 @@ impl Driver {
         self.feed(Input::Put(request, Arc::new(definition)));
     }
 
-    pub(super) fn wait_for(&mut self, reply: Reply) -> Request {
+    /// Feeds the node an input whose [`Answer`] goes to `reply`.
+    pub(super) fn submit(&mut self, reply: Sender<Answer>, input: impl FnOnce(Request) -> Input) {
+        let request = self.wait_for(Reply::Other(reply));
+        self.feed(input(request));
+    }
+
+    fn wait_for(&mut self, reply: Reply) -> Request {
         self.last_request.0 += 1;
         self.waiting.insert(self.last_request, reply);
         self.last_request

@@ -105,9 +105,7 @@ impl Events {
     }
 
     fn lock(&self) -> MutexGuard<'_, Log> {
-        self.log
-            .lock()
-            .expect("no thread panics while holding the lock")
+        self.log.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -176,6 +174,10 @@ mod tests {
         }
     }
 
+    fn at(origin: Origin, seq: u64) -> Option<Version> {
+        Some(Version { origin, seq })
+    }
+
     fn seqs(batch: &EventBatch) -> Vec<u64> {
         batch.events.iter().map(|e| e.transition.seq).collect()
     }
@@ -185,10 +187,7 @@ mod tests {
         let events = Events::default();
         events.restore(HERE, 0, Vec::new());
         (1..=5).for_each(|seq| events.push(event(seq)));
-        let batch = events.after(Some(Version {
-            origin: HERE,
-            seq: 3,
-        }));
+        let batch = events.after(at(HERE, 3));
         assert_eq!((batch.gap, seqs(&batch)), (false, vec![4, 5]));
         assert_eq!(seqs(&events.after(None)), [1, 2, 3, 4, 5]);
     }
@@ -198,22 +197,8 @@ mod tests {
         let events = Events::default();
         events.restore(HERE, 0, Vec::new());
         (1..=CAPACITY as u64 + 10).for_each(|seq| events.push(event(seq)));
-        assert!(
-            events
-                .after(Some(Version {
-                    origin: HERE,
-                    seq: 9
-                }))
-                .gap
-        );
-        assert!(
-            !events
-                .after(Some(Version {
-                    origin: HERE,
-                    seq: 10
-                }))
-                .gap
-        );
+        assert!(events.after(at(HERE, 9)).gap);
+        assert!(!events.after(at(HERE, 10)).gap);
         assert_eq!(events.after(None).events.len(), CAPACITY);
     }
 
@@ -235,40 +220,16 @@ mod tests {
     fn an_id_of_another_origin_is_a_gap() {
         let events = Events::default();
         events.restore(HERE, 4, vec![event(3), event(5)]);
-        assert!(
-            events
-                .after(Some(Version {
-                    origin: Origin(8),
-                    seq: 5
-                }))
-                .gap
-        );
-        assert!(
-            events
-                .after(Some(Version {
-                    origin: HERE,
-                    seq: 3
-                }))
-                .gap
-        );
-        assert!(
-            !events
-                .after(Some(Version {
-                    origin: HERE,
-                    seq: 4
-                }))
-                .gap
-        );
+        assert!(events.after(at(Origin(8), 5)).gap);
+        assert!(events.after(at(HERE, 3)).gap);
+        assert!(!events.after(at(HERE, 4)).gap);
     }
 
     #[test]
     fn an_id_ahead_of_the_log_is_a_gap() {
         let events = Events::default();
         events.restore(HERE, 0, vec![event(3), event(5)]);
-        let batch = events.after(Some(Version {
-            origin: HERE,
-            seq: 6,
-        }));
+        let batch = events.after(at(HERE, 6));
         assert_eq!((batch.gap, seqs(&batch)), (true, vec![3, 5]));
     }
 

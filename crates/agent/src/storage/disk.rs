@@ -149,9 +149,7 @@ impl Drop for Disk {
 
 impl Inbox {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting
-            .lock()
-            .expect("no thread panics while holding the lock")
+        self.waiting.lock().expect("the lock is not poisoned")
     }
 
     /// Waits until there is more than `seen`, the inbox is closed, or `most` has passed.
@@ -162,7 +160,7 @@ impl Inbox {
         let waited = self
             .arrived
             .wait_timeout_while(self.lock(), most, nothing_new);
-        drop(waited.expect("no thread panics while holding the lock"));
+        drop(waited.expect("the lock is not poisoned"));
     }
 }
 

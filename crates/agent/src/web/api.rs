@@ -10,6 +10,7 @@ mod badge;
 mod definition;
 mod detail;
 mod events;
+mod extract;
 mod failure;
 mod filter;
 pub(crate) mod liveness;
@@ -37,16 +38,20 @@ use crate::handle::NodeHandle;
 pub(crate) use alerts::{quiet as suppression, suppression_label, warnings};
 pub(crate) use definition::to_json as definition_to_json;
 pub(crate) use detail::{Change, TargetDetails, missing};
+pub(crate) use extract::{App, Name};
+use extract::{Authorized, NoQuery};
 pub(crate) use failure::{error_of, failure};
 pub(crate) use filter::Filter;
 pub(crate) use overview::{Freshness, Group, Overview};
 pub(crate) use problem::{ErrorText, Problem};
 pub(crate) use query::Query;
 pub(crate) use target::order;
-pub(crate) use targets::{Name, name_of};
 
 /// The description of the API, OpenAPI 3.1.
 pub const OPENAPI: &str = include_str!("api/openapi.json");
+
+/// The result of a handler that returns JSON.
+type JsonResult = Result<axum::Json<serde_json::Value>, Problem>;
 
 /// The state shared by all handlers.
 #[derive(Debug)]

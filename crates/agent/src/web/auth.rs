@@ -2,8 +2,6 @@
 //!
 //! `/healthz`, `/readyz`, `/status` and the badges of public targets never require it.
 
-use std::sync::Arc;
-
 use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
@@ -12,15 +10,11 @@ use config::Readers;
 
 use crate::handle::NodeHandle;
 use crate::web::api::access::may_read;
-use crate::web::api::{AppState, Problem};
+use crate::web::api::{App, Problem};
 use crate::web::ui::{is_asset, public_name};
 
 /// Rejects reads without valid credentials.
-pub(super) async fn admit(
-    State(app): State<Arc<AppState>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn admit(State(app): App, request: Request, next: Next) -> Response {
     let settings = app.handle.settings.load_full();
     let reads =
         matches!(*request.method(), Method::GET | Method::HEAD) || request.uri().path() == "/probe";

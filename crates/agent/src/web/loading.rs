@@ -1,23 +1,17 @@
 //! Responds with 503 while the node is loading.
 
-use std::sync::Arc;
-
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use crate::telemetry::liveness::Liveness;
-use crate::web::api::AppState;
+use crate::web::api::App;
 use crate::web::api::liveness::{loading, unavailable};
 use crate::web::ui;
 
 /// Rejects requests during startup, because an empty target list would look like a healthy one.
-pub(super) async fn gate(
-    State(app): State<Arc<AppState>>,
-    request: Request,
-    next: Next,
-) -> Response {
+pub(super) async fn gate(State(app): App, request: Request, next: Next) -> Response {
     let liveness = app.handle.liveness();
     let path = request.uri().path();
     let is_open = matches!(path, "/healthz" | "/readyz" | "/openapi.json");

@@ -200,7 +200,7 @@ fn a_target_is_silenced_by_hand() {
     browser.eval(&click("silence"));
     browser.until(&says("Done."));
     browser
-        .until("document.querySelector('[aria-label=Alerts]').textContent.includes('Held back')");
+        .until("document.querySelector('[aria-label=Alerts]').textContent.includes('Suppressed')");
     // The browser has stored the token.
     browser.eval("document.querySelector('.hush output').textContent = ''");
     browser.eval(&click("ack"));

@@ -376,7 +376,7 @@ impl RequestQueue for Driver {
     fn try_send(&self, ask: NodeRequest) -> bool {
         match ask {
             NodeRequest::Drain(reply) | NodeRequest::Leave(reply) => {
-                drop(reply.send(Answer::NoCluster))
+                let _ = reply.send(Answer::NoCluster);
             }
             NodeRequest::Forget(_, reply) => drop(reply.send(Answer::NoCluster)),
             NodeRequest::Put(definition, reply) => drop(reply.send(self.put(definition))),

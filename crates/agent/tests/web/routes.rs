@@ -124,11 +124,11 @@ async fn invalid_parameters_are_rejected_with_a_hint() {
         ("limit=0", "1 to 1000"),
         ("limit=1001", "1 to 1000"),
         ("cursor=%21", "'cursor'"),
-        ("label=x", "'='"),
+        ("label=x", "key=value"),
         ("min_version=1", "ORIGIN-NUMBER"),
         ("within=soon", "50ms or 2s"),
         ("within=1h", "50ms or 2s"),
-        ("within=61s", "at most 60 s"),
+        ("within=61s", "at most 60s"),
         (
             "consistency=linearizable",
             "'consistency' is not in this version",

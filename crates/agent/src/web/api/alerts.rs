@@ -1,12 +1,11 @@
 //! Sink status, test notifications and acknowledgements.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use base::{Duration, Wall};
 use config_reader::text::{latency, rfc3339};
 use health::OpenRow;
@@ -18,9 +17,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::silences::{fresh_id, store, to_json};
-use super::targets::{Name, name_of};
-use super::writes::{authorize, read};
-use super::{AppState, Problem, Query};
+use super::writes::read;
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem};
 use crate::handle::NodeHandle;
 
 /// How long an acknowledgement lasts, so that a forgotten outage is notified again.
@@ -33,11 +31,7 @@ const OPENINGS: usize = 3;
 const ANCESTORS_MAX: usize = 100;
 
 /// `GET /v1/alerts`.
-pub(super) async fn board(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
-    query.allow(&[], &[])?;
+pub(super) async fn board(State(app): App, _: NoQuery) -> JsonResult {
     let (board, now) = (app.handle.board.load(), app.handle.clock.wall());
     let mut named: BTreeMap<&str, usize> = BTreeMap::new();
     let windows = board.quiet.windows.iter().filter(|window| {
@@ -185,14 +179,11 @@ fn dependency_json(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Opt
 
 /// `POST /v1/alerts/{name}/test`.
 pub(super) async fn test(
-    State(app): State<Arc<AppState>>,
-    name: Name,
-    query: Query,
-    headers: HeaderMap,
-) -> Result<Json<Value>, Problem> {
-    authorize(&app.handle, &headers)?;
-    let name = name_of(name)?;
-    query.allow(&[], &[])?;
+    State(app): App,
+    _: Authorized,
+    Name(name): Name,
+    _: NoQuery,
+) -> JsonResult {
     let failed = |why: &str| {
         let detail = format!("delivery to '{name}' failed: {why}");
         Err(Problem::new(StatusCode::BAD_GATEWAY, detail))
@@ -220,16 +211,13 @@ struct Acknowledgement {
 
 /// `POST /v1/targets/{name}/ack`.
 pub(super) async fn acknowledge(
-    State(app): State<Arc<AppState>>,
-    name: Name,
-    query: Query,
-    headers: HeaderMap,
+    State(app): App,
+    _: Authorized,
+    Name(name): Name,
+    _: NoQuery,
     body: Body,
-) -> Result<Json<Value>, Problem> {
+) -> JsonResult {
     let handle = &*app.handle;
-    authorize(handle, &headers)?;
-    let name = name_of(name)?;
-    query.allow(&[], &[])?;
     let body = read(body).await?;
     let given: Result<Acknowledgement, _> = match body.trim() {
         "" => Ok(Acknowledgement::default()),

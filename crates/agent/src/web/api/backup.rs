@@ -4,18 +4,16 @@
 
 use std::convert::Infallible;
 use std::io::{self, BufWriter, Write};
-use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::{HeaderMap, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::writes::authorize;
-use super::{AppState, Problem, Query};
+use super::{App, Authorized, NoQuery, Problem};
 
 /// The chunk size, and the number of chunks buffered for a slow client.
 const PIECE: usize = 64 << 10;
@@ -23,12 +21,10 @@ const AHEAD: usize = 4;
 
 /// `GET /v1/backup`.
 pub(super) async fn backup(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-    headers: HeaderMap,
+    State(app): App,
+    _: Authorized,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    authorize(&app.handle, &headers)?;
-    query.allow(&[], &[])?;
     let snapshot = app.handle.backup().await?;
     let (sender, receiver) = mpsc::channel(AHEAD);
     tokio::task::spawn_blocking(move || {

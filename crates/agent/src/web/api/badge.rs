@@ -1,7 +1,5 @@
 //! SVG badges that show a target's state, uptime or latency.
 
-use std::sync::Arc;
-
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
@@ -9,9 +7,8 @@ use base::Duration;
 use config_reader::text;
 use maud::{Markup, html};
 
-use super::targets::{Name, name_of};
 use super::uptime::{of_one, over};
-use super::{AppState, Problem, Query};
+use super::{App, Name, Problem, Query};
 use crate::storage::history::{Uptime, percent_in_words};
 
 /// The longest label, in characters.
@@ -19,11 +16,10 @@ const LETTERS: usize = 48;
 
 /// `GET /v1/targets/{name}/badge.svg`.
 pub(super) async fn badge(
-    State(app): State<Arc<AppState>>,
-    name: Name,
+    State(app): App,
+    Name(name): Name,
     query: Query,
 ) -> Result<Response, Problem> {
-    let name = name_of(name)?;
     query.allow(&["show", "over", "label"], &[])?;
     let handle = &*app.handle;
     let over = over(&query)?;

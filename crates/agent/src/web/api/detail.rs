@@ -15,8 +15,7 @@ use serde_json::{Map, Value, json};
 
 use super::failure::{code, failure};
 use super::target::{Target, ballots, order};
-use super::targets::{Name, name_of};
-use super::{AppState, Problem, Query, definition};
+use super::{App, JsonResult, Name, NoQuery, Problem, Query, definition};
 use crate::handle::{AccountResult, NodeHandle};
 use crate::telemetry::statistics::Reading;
 
@@ -85,12 +84,7 @@ pub(crate) fn transitions(handle: &NodeHandle, row: &OpenRow) -> Vec<Change> {
 }
 
 /// `GET /v1/targets/{name}/history`.
-pub(super) async fn history(
-    State(app): State<Arc<AppState>>,
-    name: Name,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
-    let name = name_of(name)?;
+pub(super) async fn history(State(app): App, Name(name): Name, query: Query) -> JsonResult {
     query.allow(&["since"], &[])?;
     let since = since(&query)?;
     let handle = &*app.handle;
@@ -175,13 +169,7 @@ fn past_to_json(past: &Past) -> Value {
 }
 
 /// `GET /v1/targets/{name}/explain`.
-pub(super) async fn explain(
-    State(app): State<Arc<AppState>>,
-    name: Name,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
-    let name = name_of(name)?;
-    query.allow(&[], &[])?;
+pub(super) async fn explain(State(app): App, Name(name): Name, _: NoQuery) -> JsonResult {
     let handle = &*app.handle;
     if handle.view.load().get(&name).is_none() {
         return Err(Problem::no_target(&name));

@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::failure::{code, failure, with_sole_voter};
 use super::target::Labels;
-use super::{AppState, Problem, Query};
+use super::{App, Problem, Query};
 use crate::handle::NodeHandle;
 use crate::handle::events::{EventBatch, parse_id};
 
@@ -41,7 +41,7 @@ enum Start {
 
 /// `GET /v1/events`.
 pub(super) async fn stream(
-    State(app): State<Arc<AppState>>,
+    State(app): App,
     query: Query,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {

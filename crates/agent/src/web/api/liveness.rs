@@ -1,19 +1,17 @@
 //! `/healthz` and `/readyz`.
 
-use std::sync::Arc;
-
 use axum::extract::State;
 use axum::http::StatusCode;
 use base::Duration;
 
-use super::{AppState, Problem};
+use super::{App, AppState, Problem};
 use crate::telemetry::liveness::Liveness;
 
 /// The time that a stalled loop gets to resume, in case the whole process was suspended.
 const GRACE: Duration = Duration::from_millis(500);
 
 /// `GET /healthz`: the node is loading or its event loop is running.
-pub(super) async fn healthz(State(app): State<Arc<AppState>>) -> Result<String, Problem> {
+pub(super) async fn healthz(State(app): App) -> Result<String, Problem> {
     match liveness(&app).await {
         Liveness::Running => Ok("ok\n".to_owned()),
         Liveness::Loading(..) => Ok(format!("{}\n", loading(app.handle.liveness()))),
@@ -22,7 +20,7 @@ pub(super) async fn healthz(State(app): State<Arc<AppState>>) -> Result<String, 
 }
 
 /// `GET /readyz`: checks are running, and the node has its share of the history.
-pub(super) async fn readyz(State(app): State<Arc<AppState>>) -> Result<&'static str, Problem> {
+pub(super) async fn readyz(State(app): App) -> Result<&'static str, Problem> {
     let detail = match liveness(&app).await {
         _ if *app.handle.stopping.borrow() => "the node is stopping".to_owned(),
         Liveness::Running if app.handle.is_ready() && !app.handle.history.is_ready() => {

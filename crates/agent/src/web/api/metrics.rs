@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use base::Time;
 use health::{Row, View};
 
-use super::AppState;
+use super::App;
 use crate::handle::NodeHandle;
 use families::{Family, PER_TARGET, node};
 use writer::Writer;
@@ -25,7 +25,7 @@ use writer::Writer;
 const ROWS: usize = 256;
 
 /// `GET /metrics`. The query string is ignored, because scrapers add their own parameters.
-pub(super) async fn exposition(State(app): State<Arc<AppState>>) -> Response {
+pub(super) async fn exposition(State(app): App) -> Response {
     let chunks = Exposition::of(Arc::clone(&app.handle)).map(Ok::<_, Infallible>);
     let kind = [(
         header::CONTENT_TYPE,

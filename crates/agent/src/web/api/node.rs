@@ -1,7 +1,5 @@
 //! Routes that describe the node: summary, members, config items and the OpenAPI document.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::State;
 use axum::http::header;
@@ -9,15 +7,11 @@ use axum::response::{IntoResponse, Response};
 use health::{Counts, Seat};
 use serde_json::{Value, json};
 
-use super::{AppState, Freshness, OPENAPI, Problem, Query};
+use super::{App, Freshness, JsonResult, NoQuery, OPENAPI};
 use crate::telemetry::meters::Lag;
 
 /// `GET /v1/summary`.
-pub(super) async fn summary(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
-    query.allow(&[], &[])?;
+pub(super) async fn summary(State(app): App, _: NoQuery) -> JsonResult {
     let overview = app.overview(Freshness::ThisView);
     let groups: Vec<Value> = overview
         .groups
@@ -63,11 +57,7 @@ fn lag(lag: &Lag) -> Value {
 }
 
 /// `GET /v1/members`.
-pub(super) async fn members(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
-    query.allow(&[], &[])?;
+pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
     let identity = &app.handle.identity;
     let view = app.handle.view.load_full();
     if let Some(fleet) = view.fleet() {
@@ -106,11 +96,7 @@ fn member(seat: &Seat) -> Value {
 }
 
 /// `GET /v1/config`.
-pub(super) async fn config(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
-    query.allow(&[], &[])?;
+pub(super) async fn config(State(app): App, _: NoQuery) -> JsonResult {
     let items = app.handle.applied.items.load();
     let items = items.iter().map(|((section, name), item)| {
         let nodes: Vec<&str> = item.nodes.iter().map(|node| &**node).collect();

@@ -59,10 +59,7 @@ pub(super) struct OverviewCache(Mutex<Option<Arc<Overview>>>);
 
 impl OverviewCache {
     pub(super) fn get(&self, handle: &NodeHandle, freshness: Freshness) -> Arc<Overview> {
-        let mut cached = self
-            .0
-            .lock()
-            .expect("no thread panics while holding the lock");
+        let mut cached = self.0.lock().expect("the lock is not poisoned");
         let (view, now) = (handle.view.load_full(), handle.clock.now());
         if let Some(last) = cached.as_ref()
             && last.is_valid(&view, now, freshness)

@@ -7,8 +7,6 @@ mod excerpt;
 mod fields;
 mod report;
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::body::{Body, BodyDataStream};
 use axum::extract::State;
@@ -17,14 +15,13 @@ use base::Duration;
 use config_reader::expand::expand;
 use config_reader::secret;
 use health::{Answer, SecretSource, Source};
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 
 use super::access::{bearer_token, has_writers_token, may_read};
-use super::targets::{Name, name_of};
 use super::writes::constant_time_eq;
-use super::{AppState, Problem, Query};
+use super::{App, JsonResult, Name, Problem, Query};
 use crate::handle::{NodeHandle, RequestError};
 use report::Report;
 
@@ -38,14 +35,13 @@ const BODY_MAX: Duration = Duration::from_secs(60);
 
 /// `POST` and `GET /v1/push/{name}`.
 pub(super) async fn push(
-    State(app): State<Arc<AppState>>,
-    name: Name,
+    State(app): App,
+    Name(name): Name,
     query: Query,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Problem> {
+) -> JsonResult {
     let handle = &*app.handle;
-    let name = name_of(name)?;
     let (token, source) = expected(handle, &name, &headers)?;
     let given = query.get("token").or_else(|| bearer_token(&headers));
     if let Some(token) = token {

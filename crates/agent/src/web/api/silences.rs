@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use base::{Duration, Wall};
 use config_reader::text::{parse_rfc3339, rfc3339};
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence, Subject};
@@ -13,9 +13,8 @@ use notify::patterns::{self, PATTERNS_MAX};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::targets::{Name, name_of};
-use super::writes::{authorize, read};
-use super::{AppState, Problem, Query};
+use super::writes::read;
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query};
 use crate::handle::NodeHandle;
 
 /// The most matchers in one silence.
@@ -54,10 +53,7 @@ const fn yes() -> bool {
 }
 
 /// `GET /api/v2/silences`.
-pub(super) async fn list(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
+pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
     query.allow(&[], &["filter"])?;
     let filters = query
         .all("filter")
@@ -174,14 +170,7 @@ fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
 }
 
 /// `POST /api/v2/silences`.
-pub(super) async fn put(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Json<Value>, Problem> {
-    authorize(&app.handle, &headers)?;
-    query.allow(&[], &[])?;
+pub(super) async fn put(State(app): App, _: Authorized, _: NoQuery, body: Body) -> JsonResult {
     let body = read(body).await?;
     let posted: Posted = serde_json::from_str(&body)
         .map_err(|why| Problem::bad_request(format!("invalid silence: {why}")))?;
@@ -212,7 +201,7 @@ fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
 }
 
 /// Stores a silence on this node and one other.
-pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> Result<Json<Value>, Problem> {
+pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> JsonResult {
     let id = Arc::clone(&silence.id);
     tracing::info!(
         event = "silence_set",
@@ -356,27 +345,18 @@ fn find(handle: &NodeHandle, id: &str) -> Result<Arc<Silence>, Problem> {
 }
 
 /// `GET /api/v2/silence/{id}`.
-pub(super) async fn one(
-    State(app): State<Arc<AppState>>,
-    id: Name,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
-    let id = name_of(id)?;
-    query.allow(&[], &[])?;
+pub(super) async fn one(State(app): App, Name(id): Name, _: NoQuery) -> JsonResult {
     let silence = find(&app.handle, &id)?;
     Ok(Json(to_json(&app.handle, &silence)))
 }
 
 /// `DELETE /api/v2/silence/{id}`: expires the silence, which stays readable for a few days.
 pub(super) async fn end(
-    State(app): State<Arc<AppState>>,
-    id: Name,
-    query: Query,
-    headers: HeaderMap,
+    State(app): App,
+    _: Authorized,
+    Name(id): Name,
+    _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    authorize(&app.handle, &headers)?;
-    let id = name_of(id)?;
-    query.allow(&[], &[])?;
     let (silence, now) = (find(&app.handle, &id)?, app.handle.clock.wall());
     let ended = Silence {
         until: silence.until.min(now),

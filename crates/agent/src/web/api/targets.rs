@@ -1,10 +1,7 @@
 //! Reading targets: one, or page by page.
 
-use std::sync::Arc;
-
 use axum::Json;
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, State};
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use base::Duration;
 use base64::Engine;
@@ -13,7 +10,7 @@ use health::{OpenRow, Reach, Row, View};
 use serde::Serialize;
 
 use super::target::Target;
-use super::{AppState, Filter, Freshness, Problem, Query, token};
+use super::{App, Filter, Freshness, Name, Problem, Query, token};
 use crate::handle::NodeHandle;
 use crate::handle::latency;
 
@@ -23,17 +20,6 @@ const LIMIT_MAX: usize = 1_000;
 const WAIT: Duration = Duration::from_secs(5);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// A path parameter, which is an error if it is not UTF-8.
-pub(crate) type Name = Result<Path<String>, PathRejection>;
-
-/// The name in the path, decoded.
-pub(crate) fn name_of(name: Name) -> Result<String, Problem> {
-    match name {
-        Ok(Path(name)) => Ok(name),
-        Err(why) => Err(Problem::bad_request(why.body_text())),
-    }
-}
 
 #[derive(Serialize)]
 struct List<'a> {
@@ -54,10 +40,7 @@ struct Coverage {
 }
 
 /// `GET /v1/targets`.
-pub(super) async fn list(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-) -> Result<Response, Problem> {
+pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Problem> {
     let known: Vec<&str> = Filter::ONCE
         .into_iter()
         .chain(["limit", "cursor", "min_version", "within"])
@@ -212,11 +195,10 @@ fn cursor(query: &Query) -> Result<Option<String>, Problem> {
 
 /// `GET /v1/targets/{name}`.
 pub(super) async fn one(
-    State(app): State<Arc<AppState>>,
-    name: Name,
+    State(app): App,
+    Name(name): Name,
     query: Query,
 ) -> Result<Response, Problem> {
-    let name = name_of(name)?;
     query.allow(&["min_version", "within"], &[])?;
     let handle = &*app.handle;
     wait_for_version(handle, &query).await?;

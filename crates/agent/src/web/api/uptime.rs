@@ -1,7 +1,5 @@
 //! Uptime and response times over the last hour to the last year, of one target or of many.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::State;
 use base::{Duration, Wall};
@@ -10,8 +8,8 @@ use health::Row;
 use health::history::{Cell, Past, Ring, Sum};
 use serde_json::{Value, json};
 
-use super::targets::{Name, Page, name_of};
-use super::{AppState, Filter, Problem, Query};
+use super::targets::Page;
+use super::{App, Filter, JsonResult, Name, Problem, Query};
 use crate::handle::NodeHandle;
 use crate::storage::history::{Uptime, cell_percent, slice};
 
@@ -22,12 +20,7 @@ const MOST: Duration = Duration::from_hours(366 * 24);
 const LEAST: Duration = Duration::from_mins(5);
 
 /// `GET /v1/targets/{name}/uptime`.
-pub(super) async fn one(
-    State(app): State<Arc<AppState>>,
-    name: Name,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
-    let name = name_of(name)?;
+pub(super) async fn one(State(app): App, Name(name): Name, query: Query) -> JsonResult {
     query.allow(&["over", "periods"], &[])?;
     let (over, over_text) = (over(&query)?, over_text(&query));
     let with_periods = query.flag("periods", false)?;
@@ -50,10 +43,7 @@ pub(super) async fn one(
 }
 
 /// `GET /v1/uptime`: page by page, as the list of targets.
-pub(super) async fn list(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-) -> Result<Json<Value>, Problem> {
+pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
     let known: Vec<&str> = Filter::ONCE
         .into_iter()
         .chain(["limit", "cursor", "over"])

@@ -16,8 +16,7 @@ use health::{Answer, Row};
 use serde_json::{Value, json};
 
 use super::target::Target;
-use super::targets::{Name, name_of};
-use super::{AppState, Problem, Query, definition, token};
+use super::{App, Authorized, Name, NoQuery, Problem, Query, definition, token};
 use crate::handle::{NodeHandle, found_by};
 
 /// The longest body of a write.
@@ -29,16 +28,13 @@ const BODY_WAIT: Duration = Duration::from_secs(10);
 
 /// `PUT /v1/targets/{name}`.
 pub(super) async fn put(
-    State(app): State<Arc<AppState>>,
-    name: Name,
-    query: Query,
-    headers: HeaderMap,
+    State(app): App,
+    _: Authorized,
+    Name(name): Name,
+    _: NoQuery,
     body: Body,
 ) -> Result<Response, Problem> {
     let handle = &*app.handle;
-    authorize(handle, &headers)?;
-    let name = name_of(name)?;
-    query.allow(&[], &[])?;
     let body = read(body).await?;
     if let Err(wrong) = serde_json::from_str::<serde::de::IgnoredAny>(&body) {
         return Err(Problem::bad_request(format!(
@@ -94,14 +90,11 @@ fn written(handle: &NodeHandle, name: &str, version: Version) -> Value {
 
 /// `DELETE /v1/targets/{name}`.
 pub(super) async fn delete(
-    State(app): State<Arc<AppState>>,
-    name: Name,
-    query: Query,
-    headers: HeaderMap,
+    State(app): App,
+    _: Authorized,
+    Name(name): Name,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    authorize(&app.handle, &headers)?;
-    let name = name_of(name)?;
-    query.allow(&[], &[])?;
     reject_discovered(&app.handle, &name)?;
     match app.handle.delete(&name).await? {
         Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
@@ -117,37 +110,22 @@ pub(super) async fn delete(
 }
 
 /// `POST /v1/drain`.
-pub(super) async fn drain(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    authorize(&app.handle, &headers)?;
-    query.allow(&[], &[])?;
+pub(super) async fn drain(State(app): App, _: Authorized, _: NoQuery) -> Result<Response, Problem> {
     accepted("draining", app.handle.drain().await?, "")
 }
 
 /// `POST /v1/leave`.
-pub(super) async fn leave(
-    State(app): State<Arc<AppState>>,
-    query: Query,
-    headers: HeaderMap,
-) -> Result<Response, Problem> {
-    authorize(&app.handle, &headers)?;
-    query.allow(&[], &[])?;
+pub(super) async fn leave(State(app): App, _: Authorized, _: NoQuery) -> Result<Response, Problem> {
     accepted("leaving", app.handle.leave().await?, "")
 }
 
 /// `POST /v1/members/{name}/forget`.
 pub(super) async fn forget(
-    State(app): State<Arc<AppState>>,
-    name: Name,
-    query: Query,
-    headers: HeaderMap,
+    State(app): App,
+    _: Authorized,
+    Name(name): Name,
+    _: NoQuery,
 ) -> Result<Response, Problem> {
-    authorize(&app.handle, &headers)?;
-    let name = name_of(name)?;
-    query.allow(&[], &[])?;
     accepted("forgotten", app.handle.forget(&name).await?, &name)
 }
 
@@ -183,11 +161,10 @@ fn accepted(what: &str, answer: Answer, name: &str) -> Result<Response, Problem>
 
 /// `POST /-/reload`.
 pub(super) async fn reload(
-    State(app): State<Arc<AppState>>,
+    State(app): App,
+    _: Authorized,
     query: Query,
-    headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    authorize(&app.handle, &headers)?;
     query.allow(&["force"], &[])?;
     let is_forced = query.flag("force", false)?;
     let diff = app.handle.reload(is_forced).await?;

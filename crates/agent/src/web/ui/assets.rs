@@ -1,13 +1,13 @@
 //! Stylesheets, scripts and the icon, embedded in the binary.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use axum::extract::{Path, State};
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
 use super::not_found;
-use crate::web::api::AppState;
+use crate::web::api::App;
 
 /// A file under `/static/` whose name contains its hash, so that it can be cached indefinitely.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ pub(crate) fn is_asset(path: &str) -> bool {
 }
 
 /// `GET /static/{file}`.
-pub(super) async fn serve(State(app): State<Arc<AppState>>, Path(file): Path<String>) -> Response {
+pub(super) async fn serve(State(app): App, Path(file): Path<String>) -> Response {
     let Some(asset) = ALL.iter().find(|asset| asset.file == file) else {
         return not_found(&app, "There is no such file in this version.");
     };

@@ -5,8 +5,6 @@ mod months;
 mod outages;
 mod quiet;
 
-use std::sync::Arc;
-
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -21,17 +19,16 @@ use super::{error_page, format, not_found, parts, respond};
 use crate::handle::{NodeHandle, found_by};
 use crate::storage::history::{Uptime, slice};
 use crate::web::api::{
-    AppState, Change, Name, Query, TargetDetails, definition_to_json, failure, missing, name_of,
-    order,
+    App, Change, Name, Problem, Query, TargetDetails, definition_to_json, failure, missing, order,
 };
 
 /// The timeout for the owner's details. The driver waits half a second for the owner.
 const DETAILS_TIMEOUT: Duration = Duration::from_millis(750);
 
 /// `GET /targets/{name}`.
-pub(super) async fn show(State(app): State<Arc<AppState>>, name: Name, query: Query) -> Response {
-    let name = match name_of(name) {
-        Ok(name) => name,
+pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Query) -> Response {
+    let name = match name {
+        Ok(Name(name)) => name,
         Err(why) => {
             return error_page(
                 &app,

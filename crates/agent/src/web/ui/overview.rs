@@ -15,7 +15,7 @@ use super::{error_page, groups, list, nodes, parts, respond, sinks, wall};
 use crate::handle::NodeHandle;
 use crate::handle::latency;
 use crate::storage::history::slice;
-use crate::web::api::{AppState, Filter, Freshness, Overview, Query};
+use crate::web::api::{App, Filter, Freshness, Overview, Query};
 
 /// Parameters of the page besides the filter's.
 const OWN: [&str; 3] = ["page", "fragment", "wall"];
@@ -34,7 +34,7 @@ pub(super) struct ListOptions {
 pub(super) type Buckets<'a> = [Vec<&'a Row>; 5];
 
 /// `GET /`.
-pub(super) async fn show(State(app): State<Arc<AppState>>, query: Query) -> Response {
+pub(super) async fn show(State(app): App, query: Query) -> Response {
     let options = match ListOptions::read(query) {
         Ok(options) => options,
         Err(why) => {

@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 
 use super::{assets, html_response, parts, with_prefix};
 use crate::handle::NodeHandle;
-use crate::web::api::AppState;
+use crate::web::api::App;
 use month::Months;
 use service::{Condition, Service, Services, services};
 
@@ -42,10 +42,7 @@ struct Cache {
 }
 
 /// `GET /status`. The query string is ignored, because links from other sites add their own.
-pub(super) async fn show(
-    State(app): State<Arc<AppState>>,
-    Extension(page): Extension<PublicPage>,
-) -> Response {
+pub(super) async fn show(State(app): App, Extension(page): Extension<PublicPage>) -> Response {
     let arrived = app.handle.clock.now();
     let mut cache = page.0.lock_owned().await;
     if arrived >= cache.expires {
