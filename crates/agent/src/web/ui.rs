@@ -11,6 +11,7 @@ mod groups;
 mod layout;
 mod list;
 mod nodes;
+mod options;
 mod overview;
 mod parts;
 mod public;

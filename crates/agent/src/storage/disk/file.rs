@@ -92,7 +92,11 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
         source,
     })?;
     let path = path_in(directory);
-    if let Some(how) = loss::detect(&path)? {
+    let corrupt = |why: &str| OpenError::Corrupt {
+        path: path.clone(),
+        why: why.into(),
+    };
+    if let Some(how) = loss::detect(&path).map_err(corrupt)? {
         tracing::error!(event = "store_lost",
             path = %path.display(),
             "the store file is {how} in a data directory that has been used; creating a new one. Silences, statuses and targets created through the API are lost unless other nodes have them or a backup is restored"
@@ -103,12 +107,7 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
     std::panic::set_hook(Box::new(|_| {}));
     let opened = catch_unwind(AssertUnwindSafe(|| open_checked(&path)));
     std::panic::set_hook(quiet);
-    opened.unwrap_or_else(|_| {
-        Err(OpenError::Corrupt {
-            path,
-            why: "inconsistent internal structure".into(),
-        })
-    })
+    opened.unwrap_or_else(|_| Err(corrupt("inconsistent internal structure")))
 }
 
 pub(super) fn path_in(directory: &Path) -> PathBuf {

@@ -7,8 +7,6 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use super::file::OpenError;
-
 fn marker(store: &Path) -> PathBuf {
     store.with_extension("created")
 }
@@ -23,12 +21,11 @@ pub(super) fn mark_created(store: &Path) {
 ///
 /// # Errors
 /// When a store file that was initialized is now empty.
-pub(super) fn detect(store: &Path) -> Result<Option<&'static str>, OpenError> {
+pub(super) fn detect(store: &Path) -> Result<Option<&'static str>, &'static str> {
     match fs::metadata(store).map(|file| file.len()) {
-        Ok(0) if marker(store).exists() => Err(OpenError::Corrupt {
-            path: store.to_owned(),
-            why: "the file is empty, but this data directory has been used".into(),
-        }),
+        Ok(0) if marker(store).exists() => {
+            Err("the file is empty, but this data directory has been used")
+        }
         // An interrupted first start also leaves an empty file, so this one is not refused.
         Ok(0) => Ok(Some("empty")),
         // Moving the file away is the documented way to start over.
@@ -44,7 +41,7 @@ pub(super) fn detect(store: &Path) -> Result<Option<&'static str>, OpenError> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::file::{open, path_in};
+    use super::super::file::{OpenError, open, path_in};
     use super::*;
 
     #[test]

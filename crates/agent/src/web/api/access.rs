@@ -2,13 +2,13 @@
 //!
 //! The write token also grants read access.
 
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use config::Readers;
 
-use super::writes::constant_time_eq;
-use crate::handle::Settings;
+use super::Problem;
+use crate::handle::{NodeHandle, Settings};
 
 /// The token in the header, if there is one.
 pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
@@ -51,6 +51,44 @@ pub(crate) fn may_read(readers: &Readers, settings: &Settings, headers: &HeaderM
     constant_time_eq(&credentials, &expected)
 }
 
+/// Requires the write token.
+pub(super) fn authorize(handle: &NodeHandle, headers: &HeaderMap) -> Result<(), Problem> {
+    let settings = handle.settings.load();
+    let Some(token) = settings.token.as_ref() else {
+        return Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            "writes are disabled because no token is configured; set api.token_file in \
+                 the config",
+        ));
+    };
+    let given = headers
+        .get(header::AUTHORIZATION)
+        .and_then(|value| value.as_bytes().split_at_checked("Bearer ".len()))
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
+        .map(|(_, given)| given);
+    if given.is_some_and(|given| constant_time_eq(given, token.expose().as_bytes())) {
+        return Ok(());
+    }
+    let detail = if given.is_some() {
+        "invalid token"
+    } else {
+        "writes require the node's token in the header 'Authorization: Bearer TOKEN'"
+    };
+    Err(Problem::new(StatusCode::UNAUTHORIZED, detail)
+        .with("www-authenticate", "Bearer realm=\"roundsman\""))
+}
+
+/// Compares in constant time. The duration depends only on the length of `given`, which its sender
+/// knows.
+pub(super) fn constant_time_eq(given: &[u8], token: &[u8]) -> bool {
+    let mut difference = usize::from(token.is_empty()) | (given.len() ^ token.len());
+    for (at, byte) in given.iter().enumerate() {
+        let expected = token.get(at % token.len().max(1)).copied().unwrap_or(0);
+        difference |= usize::from(std::hint::black_box(byte ^ expected));
+    }
+    difference == 0
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,5 +125,14 @@ mod tests {
             headers.insert(header::AUTHORIZATION, basic(":").parse().unwrap());
             headers
         }));
+    }
+
+    #[test]
+    fn only_the_exact_token_matches() {
+        assert!(constant_time_eq(b"secret", b"secret"));
+        for wrong in [&b""[..], b"secre", b"secrets", b"secretsecret", b"Secret"] {
+            assert!(!constant_time_eq(wrong, b"secret"), "{wrong:?}");
+        }
+        assert!(!constant_time_eq(b"", b""));
     }
 }

@@ -16,8 +16,8 @@ use notify::format_duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::extract::read_body;
 use super::silences::{fresh_id, store, to_json};
-use super::writes::read;
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem};
 use crate::handle::NodeHandle;
 
@@ -218,7 +218,7 @@ pub(super) async fn acknowledge(
     body: Body,
 ) -> JsonResult {
     let handle = &*app.handle;
-    let body = read(body).await?;
+    let body = read_body(body).await?;
     let given: Result<Acknowledgement, _> = match body.trim() {
         "" => Ok(Acknowledgement::default()),
         text => serde_json::from_str(text),

@@ -2,11 +2,19 @@
 
 use std::sync::Arc;
 
+use axum::body::{Body, to_bytes};
 use axum::extract::{FromRequestParts, Path, State};
+use axum::http::StatusCode;
 use axum::http::request::Parts;
+use base::Duration;
 
-use super::writes::authorize;
+use super::access::authorize;
 use super::{AppState, Problem, Query};
+
+/// The longest body of a write.
+const BODY_MAX: usize = 64 << 10;
+/// The timeout for receiving a body.
+const BODY_WAIT: Duration = Duration::from_secs(10);
 
 /// The state shared by all handlers.
 pub(crate) type App = State<Arc<AppState>>;
@@ -45,4 +53,32 @@ impl<S: Sync> FromRequestParts<S> for NoQuery {
         let query = Query::read(parts.uri.query().unwrap_or_default());
         query.allow(&[], &[]).map(|()| Self)
     }
+}
+
+/// Reads a request body within the size and time limits.
+pub(super) async fn read_body(body: Body) -> Result<String, Problem> {
+    let too_slow = |_| {
+        Problem::new(
+            StatusCode::REQUEST_TIMEOUT,
+            "timed out after 10 s while reading the body",
+        )
+    };
+    let bytes = tokio::time::timeout(BODY_WAIT, to_bytes(body, BODY_MAX))
+        .await
+        .map_err(too_slow)?
+        .map_err(|why| {
+            // axum names the limit only in the chain of sources.
+            let is_length = std::error::Error::source(&why)
+                .is_some_and(|s| s.to_string().contains("length limit"));
+            if is_length {
+                Problem::new(
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    "the body is too large (limit: 64 KiB)",
+                )
+            } else {
+                Problem::bad_request("the body ended early")
+            }
+        })?;
+    String::from_utf8(bytes.into())
+        .map_err(|_| Problem::bad_request("the body is not JSON: it is not UTF-8"))
 }

@@ -19,8 +19,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 
-use super::access::{bearer_token, has_writers_token, may_read};
-use super::writes::constant_time_eq;
+use super::access::{bearer_token, constant_time_eq, has_writers_token, may_read};
 use super::{App, JsonResult, Name, Problem, Query};
 use crate::handle::{NodeHandle, RequestError};
 use report::Report;

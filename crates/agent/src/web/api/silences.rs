@@ -13,7 +13,7 @@ use notify::patterns::{self, PATTERNS_MAX};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::writes::read;
+use super::extract::read_body;
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query};
 use crate::handle::NodeHandle;
 
@@ -171,7 +171,7 @@ fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
 
 /// `POST /api/v2/silences`.
 pub(super) async fn put(State(app): App, _: Authorized, _: NoQuery, body: Body) -> JsonResult {
-    let body = read(body).await?;
+    let body = read_body(body).await?;
     let posted: Posted = serde_json::from_str(&body)
         .map_err(|why| Problem::bad_request(format!("invalid silence: {why}")))?;
     // Compiling patterns and matching every target takes too long for a request thread.

@@ -5,26 +5,23 @@
 use std::sync::Arc;
 
 use axum::Json;
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base::{Duration, Version};
+use base::Version;
 use config_reader::text::encode_segment;
 use discovery::config::FOUND_BY;
 use health::{Answer, Row};
 use serde_json::{Value, json};
 
+use super::extract::read_body;
 use super::target::Target;
 use super::{App, Authorized, Name, NoQuery, Problem, Query, definition, token};
 use crate::handle::{NodeHandle, found_by};
 
-/// The longest body of a write.
-const BODY_MAX: usize = 64 << 10;
 /// The header that carries a deletion's version, because that response has no body.
 const VERSION: &str = "roundsman-version";
-/// The timeout for receiving a body.
-const BODY_WAIT: Duration = Duration::from_secs(10);
 
 /// `PUT /v1/targets/{name}`.
 pub(super) async fn put(
@@ -35,7 +32,7 @@ pub(super) async fn put(
     body: Body,
 ) -> Result<Response, Problem> {
     let handle = &*app.handle;
-    let body = read(body).await?;
+    let body = read_body(body).await?;
     if let Err(wrong) = serde_json::from_str::<serde::de::IgnoredAny>(&body) {
         return Err(Problem::bad_request(format!(
             "the body is not JSON: {wrong}"
@@ -206,82 +203,4 @@ fn full() -> Problem {
         StatusCode::INSUFFICIENT_STORAGE,
         "the node has reached its target limit; remove some targets first",
     )
-}
-
-pub(super) async fn read(body: Body) -> Result<String, Problem> {
-    let too_slow = |_| {
-        Problem::new(
-            StatusCode::REQUEST_TIMEOUT,
-            "timed out after 10 s while reading the body",
-        )
-    };
-    let bytes = tokio::time::timeout(BODY_WAIT, to_bytes(body, BODY_MAX))
-        .await
-        .map_err(too_slow)?
-        .map_err(|why| {
-            // axum names the limit only in the chain of sources.
-            let is_length = std::error::Error::source(&why)
-                .is_some_and(|s| s.to_string().contains("length limit"));
-            if is_length {
-                Problem::new(
-                    StatusCode::PAYLOAD_TOO_LARGE,
-                    "the body is too large (limit: 64 KiB)",
-                )
-            } else {
-                Problem::bad_request("the body ended early")
-            }
-        })?;
-    String::from_utf8(bytes.into())
-        .map_err(|_| Problem::bad_request("the body is not JSON: it is not UTF-8"))
-}
-
-pub(super) fn authorize(handle: &NodeHandle, headers: &HeaderMap) -> Result<(), Problem> {
-    let settings = handle.settings.load();
-    let Some(token) = settings.token.as_ref() else {
-        return Err(Problem::new(
-            StatusCode::FORBIDDEN,
-            "writes are disabled because no token is configured; set api.token_file in \
-                 the config",
-        ));
-    };
-    let given = headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| value.as_bytes().split_at_checked("Bearer ".len()))
-        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
-        .map(|(_, given)| given);
-    if given.is_some_and(|given| constant_time_eq(given, token.expose().as_bytes())) {
-        return Ok(());
-    }
-    let detail = if given.is_some() {
-        "invalid token"
-    } else {
-        "writes require the node's token in the header 'Authorization: Bearer TOKEN'"
-    };
-    Err(Problem::new(StatusCode::UNAUTHORIZED, detail)
-        .with("www-authenticate", "Bearer realm=\"roundsman\""))
-}
-
-/// Compares in constant time. The duration depends only on the length of `given`, which its sender
-/// knows.
-pub(super) fn constant_time_eq(given: &[u8], token: &[u8]) -> bool {
-    let mut difference = usize::from(token.is_empty()) | (given.len() ^ token.len());
-    for (at, byte) in given.iter().enumerate() {
-        let expected = token.get(at % token.len().max(1)).copied().unwrap_or(0);
-        difference |= usize::from(std::hint::black_box(byte ^ expected));
-    }
-    difference == 0
-}
-
-#[cfg(test)]
-mod tests {
-    use super::constant_time_eq;
-
-    #[test]
-    fn only_the_exact_token_matches() {
-        assert!(constant_time_eq(b"secret", b"secret"));
-        for wrong in [&b""[..], b"secre", b"secrets", b"secretsecret", b"Secret"] {
-            assert!(!constant_time_eq(wrong, b"secret"), "{wrong:?}");
-        }
-        assert!(!constant_time_eq(b"", b""));
-    }
 }

@@ -3,7 +3,7 @@
 use health::{Counts, State};
 use maud::{Markup, html};
 
-use super::overview::ListOptions;
+use super::options::ListOptions;
 use crate::web::api::{Group, Overview};
 
 /// How many groups are shown; the rest are found by search.

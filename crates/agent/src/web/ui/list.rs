@@ -6,7 +6,7 @@ use health::history::Past;
 use health::{Finding, OpenRow, Row};
 use maud::{Markup, html};
 
-use super::overview::{Buckets, ListOptions};
+use super::options::ListOptions;
 use super::{parts, timeline};
 use crate::handle::NodeHandle;
 use crate::storage::history::Uptime;
@@ -26,6 +26,9 @@ targets:
 
 /// The window of each row's uptime bar.
 pub(super) const WINDOW: Duration = Duration::from_hours(24);
+
+/// The matching targets in five buckets, worst first.
+pub(super) type Buckets<'a> = [Vec<&'a Row>; 5];
 
 /// The rows of the requested page.
 #[derive(Debug)]

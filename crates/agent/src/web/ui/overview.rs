@@ -8,30 +8,15 @@ use axum::response::Response;
 use base::Time;
 use health::{Row, View};
 use maud::{Markup, html};
-use url::form_urlencoded::Serializer;
 
 use super::layout::Frame;
+use super::list::Buckets;
+use super::options::ListOptions;
 use super::{error_page, groups, list, nodes, parts, respond, sinks, wall};
 use crate::handle::NodeHandle;
 use crate::handle::latency;
 use crate::storage::history::slice;
 use crate::web::api::{App, Filter, Freshness, Overview, Query};
-
-/// Parameters of the page besides the filter's.
-const OWN: [&str; 3] = ["page", "fragment", "wall"];
-
-/// The parsed query string.
-#[derive(Debug)]
-pub(super) struct ListOptions {
-    pub(super) filter: Filter,
-    query: Query,
-    /// From 1.
-    pub(super) page: usize,
-    is_fragment: bool,
-}
-
-/// The matching targets in five buckets, worst first.
-pub(super) type Buckets<'a> = [Vec<&'a Row>; 5];
 
 /// `GET /`.
 pub(super) async fn show(State(app): App, query: Query) -> Response {
@@ -78,56 +63,6 @@ pub(super) async fn show(State(app): App, query: Query) -> Response {
         false => frame.around(&content),
     };
     respond(handle, markup)
-}
-
-impl ListOptions {
-    fn read(query: Query) -> Result<Self, String> {
-        let known: Vec<&str> = Filter::ONCE.into_iter().chain(OWN).collect();
-        let filter = query
-            .allow(&known, &Filter::REPEATED)
-            .and_then(|()| Filter::read(&query))
-            .map_err(|problem| problem.detail().to_owned())?;
-        let page = match query.get("page") {
-            None => 1,
-            Some(text) => text
-                .parse()
-                .ok()
-                .filter(|page| (1..=1_000_000).contains(page))
-                .ok_or_else(|| format!("'page' must be a positive number, not '{text}'"))?,
-        };
-        let is_fragment = query.get("fragment").is_some();
-        Ok(Self {
-            filter,
-            query,
-            page,
-            is_fragment,
-        })
-    }
-
-    /// The URL of the first page with `key` set to `value`, or removed if it is `None`.
-    pub(super) fn address(&self, key: &str, value: Option<&str>) -> String {
-        let mut out = Serializer::new(String::new());
-        let kept = Filter::ONCE.into_iter().chain(Filter::REPEATED);
-        for name in kept.filter(|name| *name != key) {
-            for text in self.query.all(name) {
-                out.append_pair(name, text);
-            }
-        }
-        if let Some(value) = value {
-            out.append_pair(key, value);
-        }
-        let text = out.finish();
-        if text.is_empty() {
-            "/".to_owned()
-        } else {
-            format!("/?{text}")
-        }
-    }
-
-    /// The value of the parameter `key`, or an empty string.
-    pub(super) fn given<'a>(&'a self, key: &'a str) -> &'a str {
-        self.query.get(key).unwrap_or_default()
-    }
 }
 
 fn bucket<'a>(handle: &NodeHandle, view: &'a View, filter: &Filter, now: Time) -> Buckets<'a> {

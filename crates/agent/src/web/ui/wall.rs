@@ -8,7 +8,7 @@ use config_reader::text::encode_segment;
 use health::{Row, View};
 use maud::{Markup, html};
 
-use super::overview::Buckets;
+use super::list::Buckets;
 use crate::handle::NodeHandle;
 
 /// With fewer targets, the table is enough.
