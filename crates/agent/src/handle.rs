@@ -16,8 +16,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
-use config::secured::Secured;
-use config::{Config, Metrics, Readers};
+use config::tls::ServerTls;
+use config::{Config, Metrics, ReadCredentials};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::alerting::{self, Board, Kind, Patterns, Silence, Subject, Warning};
@@ -111,9 +111,9 @@ pub struct Settings {
     /// The token for writes. Without one, all writes are refused.
     pub token: Option<Secret>,
     /// The credentials for reads. Without them, reads are open.
-    pub readers: Option<Readers>,
+    pub readers: Option<ReadCredentials>,
     /// The TLS settings of the API port.
-    pub secured: Option<Secured>,
+    pub secured: Option<ServerTls>,
     /// Ranges that are denied by default but allowed for targets created through the API.
     pub allow_targets: Vec<IpNet>,
     /// Which per-target series `/metrics` exports.
@@ -132,7 +132,7 @@ impl Settings {
         Self {
             token: api.token.clone(),
             readers: api.readers.clone(),
-            secured: api.secured.clone(),
+            secured: api.tls.clone(),
             allow_targets: api.allow_targets.clone(),
             metrics: config.metrics.clone(),
             modules: config.probe_modules.clone(),

@@ -147,7 +147,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     let mut signals = Signals::listen(&options.signals)?;
     let (queue, messages) = sync_channel(QUEUE_CAPACITY);
     let path = options.config.clone();
-    let reading = tokio::task::spawn_blocking(move || config::begin(path.as_deref()));
+    let reading = tokio::task::spawn_blocking(move || config::load_at_startup(path.as_deref()));
     let (config, rest) = tokio::select! {
         read = reading => read
             .map_err(|_| RunError::Machine("internal error while reading the config; please report this".into()))?
@@ -298,7 +298,7 @@ pub fn check(config: &Config) -> Result<(), RunError> {
         return Err(RunError::WildcardListen(unnamed));
     }
     match cluster.listen {
-        Some(_) => config::check_seat(&config.node).map_err(RunError::Name),
+        Some(_) => config::check_cluster_node(&config.node).map_err(RunError::Name),
         None => Ok(()),
     }
 }

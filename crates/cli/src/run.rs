@@ -41,7 +41,7 @@ fn failure(error: RunError) -> Failure {
 
 /// Validates a config file and prints its errors and warnings.
 pub(crate) fn validate(path: &Path) -> Result<ExitCode, Failure> {
-    let config = config::load_unless_emptied(path).map_err(Failure::Config)?;
+    let config = config::load_nonempty(path).map_err(Failure::Config)?;
     agent::check(&config).map_err(failure)?;
     let targets = match config.targets.len() {
         1 => "1 target".to_owned(),
@@ -53,7 +53,7 @@ pub(crate) fn validate(path: &Path) -> Result<ExitCode, Failure> {
         }
     }
     out::print_line(format!("{}: valid, {targets}", path.display()));
-    for remark in config.remarks(net::clock::Clock::start().wall()) {
+    for remark in config.warnings(net::clock::Clock::start().wall()) {
         out::print_line(remark);
     }
     Ok(ExitCode::SUCCESS)

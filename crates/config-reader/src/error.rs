@@ -152,9 +152,6 @@ pub fn quote(text: &str) -> String {
     format!("'{clean}'")
 }
 
-#[doc(hidden)]
-pub use quote as shown;
-
 #[cfg(test)]
 mod tests {
     use super::*;

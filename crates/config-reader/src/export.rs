@@ -51,9 +51,6 @@ pub fn choice_name<T: Copy + PartialEq>(choices: &[(&'static str, T)], value: T)
     found.expect("the table names every value").0
 }
 
-#[doc(hidden)]
-pub use choice_name as word;
-
 /// Hides a body or a dialogue line, unless it is too short for a credential, such as `PING`.
 pub fn hide_sent(text: &str) -> &str {
     let line = text.trim_end();

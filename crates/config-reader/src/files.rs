@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Whether `name` matches `pattern`, in which `*` is a wildcard. Hidden files match only a pattern
 /// that starts with a dot, because some programs use them as temporary files.
-pub fn is_like(name: &str, pattern: &str) -> bool {
+pub fn matches_glob(name: &str, pattern: &str) -> bool {
     if name.starts_with('.') && !pattern.starts_with('.') {
         return false;
     }

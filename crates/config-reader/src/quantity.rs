@@ -142,9 +142,6 @@ pub fn integer(text: &str) -> Option<u64> {
     }
 }
 
-#[doc(hidden)]
-pub use integer as whole;
-
 /// Parses a YAML number, including forms that JSON lacks, such as `.5`, `5.` and `+5`.
 pub fn number(text: &str) -> Option<Number> {
     if let Ok(number) = serde_json::from_str(text) {

@@ -17,7 +17,7 @@ use crate::files::read_with_timeout;
 pub use redactor::{ENVIRONMENT, Redactor, is_public_header};
 
 /// The maximum size of a secret file in bytes.
-pub const SECRET_FILE_MAX: u64 = 64 << 10;
+pub(crate) const SECRET_FILE_MAX: u64 = 64 << 10;
 
 /// Text whose `Debug` output is redacted.
 #[derive(Clone, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub enum SecretError {
     /// Its file is a directory, a pipe or a device.
     #[error("'{0}' is not a regular file")]
     NotAFile(String),
-    /// Its file is longer than [`SECRET_FILE_MAX`].
+    /// Its file is longer than `SECRET_FILE_MAX`.
     #[error("file '{0}' is larger than 64 KiB; check the path")]
     TooLong(String),
     /// Its file is not UTF-8.

@@ -9,7 +9,7 @@ use crate::error::{ConfigError, Errors, Position};
 use crate::yaml::{Node, Reader, SyntaxError};
 
 /// The maximum size of a config file in bytes.
-pub const FILE_MAX: u64 = 256 << 20;
+pub(crate) const FILE_MAX: u64 = 256 << 20;
 /// The maximum number of targets in a config or discovery list.
 pub const TARGETS_MAX: usize = 1_000_000;
 
@@ -20,7 +20,7 @@ pub fn read_named(path: &Path) -> Result<(String, String), Vec<ConfigError>> {
     Ok((file, text))
 }
 
-/// Reads a UTF-8 or UTF-16 file of at most [`FILE_MAX`] bytes.
+/// Reads a UTF-8 or UTF-16 file of at most `FILE_MAX` bytes.
 pub fn read(path: &Path) -> Result<String, (Position, String)> {
     let unreadable = |error| (Position::START, format!("cannot read the file: {error}"));
     let mut bytes = Vec::new();

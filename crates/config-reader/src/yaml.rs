@@ -156,7 +156,7 @@ pub struct Reader<'a> {
     anchored: usize,
     nodes_max: usize,
     length: usize,
-    /// What anchors and aliases have copied in the whole text. A limit per part is not enough:
+    /// The amount that anchors and aliases copied in the whole text. A limit per part is not enough:
     /// each of many small targets can refer to one large value.
     copied: Size,
     ignores_tags: bool,

@@ -6,11 +6,11 @@ use config_reader::values::secret;
 use config_reader::yaml::Node;
 use health::SecretSource;
 
-use crate::secured::Secured;
+use crate::tls::ServerTls;
 
 /// The credentials for reading the API. Either kind is sufficient.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Readers {
+pub struct ReadCredentials {
     /// A bearer token.
     pub token: Option<Secret>,
     /// A user name and password for basic authentication.
@@ -18,7 +18,7 @@ pub struct Readers {
 }
 
 /// Reads `api.read`. An empty mapping is an error, because it would protect nothing.
-pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Readers> {
+pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<ReadCredentials> {
     let at = node.at;
     let before = decoder.errors.count();
     let mut fields = decoder.fields("'read'", node)?;
@@ -32,7 +32,7 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Readers>
         }
         return None;
     }
-    Some(Readers { token, basic })
+    Some(ReadCredentials { token, basic })
 }
 
 fn login(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(String, Secret)> {
@@ -51,7 +51,7 @@ fn login(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(String, Secret)> 
 }
 
 /// Reads `api.tls` and loads both files.
-pub(crate) fn secured(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Secured> {
+pub(crate) fn tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<ServerTls> {
     let at = node.at;
     let before = decoder.errors.count();
     let mut fields = decoder.fields("'tls'", node)?;
@@ -64,8 +64,8 @@ pub(crate) fn secured(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Secur
         }
         return None;
     };
-    let secured = Secured::new(certificate.expose(), key.expose());
-    decoder.value(at, secured)
+    let tls = ServerTls::new(certificate.expose(), key.expose());
+    decoder.value(at, tls)
 }
 
 fn file(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, key: &'static str) -> Option<Secret> {

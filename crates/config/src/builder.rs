@@ -13,7 +13,7 @@ use probes::blackbox::modules;
 use probes::target;
 use probes::target::defaults::{self, Defaults};
 
-use crate::sections::{self, check_seat};
+use crate::sections::{self, check_cluster_node};
 use crate::{Config, shared};
 
 /// Parses `files`, given as names and texts, into one config. Calls `count` for every target.
@@ -130,7 +130,7 @@ impl<'a> Builder<'a> {
         let Some(&(_, file, at)) = place.filter(|_| config.cluster.listen.is_some()) else {
             return;
         };
-        if let Err(message) = check_seat(&config.node) {
+        if let Err(message) = check_cluster_node(&config.node) {
             self.errors
                 .push(ConfigError::new(self.files[file].0, at, message));
         }
@@ -247,7 +247,7 @@ impl<'a> Builder<'a> {
                 let known = &mut config.alerting.sinks;
                 if let Some(duplicate) = sinks
                     .iter()
-                    .find(|one| known.iter().any(|k| k.sink.name == one.sink.name))
+                    .find(|item| known.iter().any(|k| k.sink.name == item.sink.name))
                 {
                     let name = quote(&duplicate.sink.name);
                     decoder.error(

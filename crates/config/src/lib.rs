@@ -12,11 +12,11 @@ mod directory;
 pub mod fuzz;
 mod lint;
 mod sections;
-pub mod secured;
 pub mod shared;
 mod startup;
 #[cfg(test)]
 mod tests;
+pub mod tls;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -33,12 +33,12 @@ use probes::blackbox::modules::Modules;
 use transport::{Address, Keyring};
 
 use builder::parse_all;
-use secured::Secured;
+use tls::ServerTls;
 
-pub use api_access::Readers;
-pub use sections::{check_node_name, check_seat};
+pub use api_access::ReadCredentials;
+pub use sections::{check_cluster_node, check_node_name};
 pub use shared::SharedSections;
-pub use startup::{Rest, begin};
+pub use startup::{DeferredTargets, load_at_startup};
 
 /// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,9 +92,9 @@ pub struct Api {
     /// The token for writes. Without one, every write is rejected.
     pub token: Option<Secret>,
     /// The credentials for reads. Without them, reads are public.
-    pub readers: Option<Readers>,
+    pub readers: Option<ReadCredentials>,
     /// The server certificate. Without one, the API uses plain HTTP.
-    pub secured: Option<Secured>,
+    pub tls: Option<ServerTls>,
     /// Addresses that API-made targets may reach although they are denied by default.
     pub allow_targets: Vec<IpNet>,
 }
@@ -151,7 +151,7 @@ impl Default for Config {
                 url: None,
                 token: None,
                 readers: None,
-                secured: None,
+                tls: None,
                 allow_targets: Vec::new(),
             },
             cluster: Cluster::default(),
@@ -183,7 +183,7 @@ impl Config {
 
     /// Warnings about likely errors, and the next start times of the maintenance windows.
     #[must_use]
-    pub fn remarks(&self, now: base::Wall) -> Vec<String> {
+    pub fn warnings(&self, now: base::Wall) -> Vec<String> {
         let lists = self.discover.as_deref();
         let has_lists = lists.is_some_and(|lists| !lists.is_empty());
         lint::warnings(&self.alerting, &self.targets, has_lists, now)
@@ -200,10 +200,11 @@ pub fn load(path: &Path) -> Result<Config, Vec<ConfigError>> {
 
 /// Like [`load`], but rejects an empty file. It is probably being written, and loading it would
 /// remove its targets.
-pub fn load_unless_emptied(path: &Path) -> Result<Config, Vec<ConfigError>> {
+pub fn load_nonempty(path: &Path) -> Result<Config, Vec<ConfigError>> {
     let files = directory::read(path)?;
     let blank = files.iter().filter(|(_, text)| text.trim().is_empty());
-    let errors = blank.map(|(file, _)| ConfigError::new(&**file, Position::START, EMPTIED));
+    let errors =
+        blank.map(|(file, _)| ConfigError::new(&**file, Position::START, EMPTY_FILE_ERROR));
     let errors: Vec<ConfigError> = errors.collect();
     if !errors.is_empty() {
         return Err(errors);
@@ -212,7 +213,7 @@ pub fn load_unless_emptied(path: &Path) -> Result<Config, Vec<ConfigError>> {
 }
 
 /// The error for an empty file.
-pub const EMPTIED: &str = "the file is empty; to remove all targets, set `targets: []`";
+pub const EMPTY_FILE_ERROR: &str = "the file is empty; to remove all targets, set `targets: []`";
 
 /// Parses `text`, which errors refer to as `file`. Empty text yields the default config.
 ///

@@ -18,13 +18,13 @@ pub(crate) fn warnings(
     now: base::Wall,
 ) -> Vec<String> {
     let mut warnings = cycles(targets);
-    let sinks = alerting.sinks.iter().filter(|way| way.sink.hears.down);
+    let sinks = alerting.sinks.iter().filter(|route| route.sink.hears.down);
     let sinks: Vec<&SinkConfig> = sinks.collect();
     if !alerting.sinks.is_empty() {
         let is_routed = |target: &Arc<Definition>| {
             sinks
                 .iter()
-                .any(|way| way.sink.of.iter().all(|m| covers(m, target)))
+                .any(|route| route.sink.of.iter().all(|m| covers(m, target)))
         };
         let unrouted = targets.iter().filter(|target| !is_routed(target));
         let unrouted: Vec<&str> = unrouted.map(|target| &*target.name).collect();
@@ -60,8 +60,8 @@ fn ineffective(alerting: &Alerting, targets: &[Arc<Definition>]) -> Vec<String> 
         of.is_empty() || targets.any(|target| of.iter().all(|m| covers(m, target)))
     };
     let mut ineffective = Vec::new();
-    for way in &alerting.sinks {
-        let (sink, hears) = (&way.sink, way.sink.hears);
+    for route in &alerting.sinks {
+        let (sink, hears) = (&route.sink, route.sink.hears);
         if !is_for_some(&sink.of) {
             ineffective.push(format!(
                 "'match' of sink '{}' selects no target in this config",

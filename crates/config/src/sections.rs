@@ -49,7 +49,7 @@ pub fn check_node_name(name: &str) -> Result<(), String> {
 }
 
 /// Applies the stricter length limits of a cluster, where every packet carries the name and zone.
-pub fn check_seat(node: &Node) -> Result<(), String> {
+pub fn check_cluster_node(node: &Node) -> Result<(), String> {
     let bounded = [
         ("name", &node.name, ClusterConfig::NAME_MAX),
         ("zone", &node.zone, ClusterConfig::ZONE_MAX),
@@ -106,7 +106,7 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
         api.readers = crate::api_access::read(decoder, node);
     }
     if let Some(node) = fields.take("tls") {
-        api.secured = crate::api_access::secured(decoder, node);
+        api.tls = crate::api_access::tls(decoder, node);
     }
     if let Some(node) = fields.take("allow_targets") {
         for item in decoder.list("allow_targets", node).unwrap_or_default() {

@@ -14,13 +14,15 @@ const DEFER_BYTES_MIN: usize = 1 << 20;
 
 /// A large config whose targets have not been parsed yet.
 #[derive(Debug)]
-pub struct Rest {
+pub struct DeferredTargets {
     file: String,
     text: String,
 }
 
 /// Loads the config at `path`, or the default config. The targets of a large file are deferred.
-pub fn begin(path: Option<&Path>) -> Result<(Config, Option<Rest>), Vec<ConfigError>> {
+pub fn load_at_startup(
+    path: Option<&Path>,
+) -> Result<(Config, Option<DeferredTargets>), Vec<ConfigError>> {
     let Some(path) = path else {
         return Ok((Config::default(), None));
     };
@@ -31,12 +33,12 @@ pub fn begin(path: Option<&Path>) -> Result<(Config, Option<Rest>), Vec<ConfigEr
         && let Ok(config) = parse(file, &head, &process_env)
     {
         let (file, text) = files.remove(0);
-        return Ok((config, Some(Rest { file, text })));
+        return Ok((config, Some(DeferredTargets { file, text })));
     }
     parse_all(&borrowed(&files), &process_env, &|| {}).map(|config| (config, None))
 }
 
-impl Rest {
+impl DeferredTargets {
     /// Estimates the number of targets from the indentation. Returns 0 unless they are a block
     /// list.
     pub fn targets_expected(&self) -> usize {
@@ -100,14 +102,14 @@ mod tests {
             long("node: { name: a }\n", API),
         ] {
             std::fs::write(&path, &text).unwrap();
-            let (config, rest) = begin(Some(&path)).unwrap();
+            let (config, rest) = load_at_startup(Some(&path)).unwrap();
             assert_eq!(config.api.listen.port(), 9);
             assert_eq!(config.targets.len(), 0);
             let rest = rest.expect("the file is large");
             assert_eq!(rest.targets_expected(), 6_000);
             let counted = std::cell::Cell::new(0);
-            let whole = rest.read(&|| counted.set(counted.get() + 1)).unwrap();
-            assert_eq!((whole.targets.len(), counted.get()), (6_000, 6_000));
+            let config = rest.read(&|| counted.set(counted.get() + 1)).unwrap();
+            assert_eq!((config.targets.len(), counted.get()), (6_000, 6_000));
         }
     }
 
@@ -116,10 +118,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("short.yaml");
         std::fs::write(&path, "targets: [{ name: a }]\n").unwrap();
-        assert!(begin(Some(&path)).is_err());
+        assert!(load_at_startup(Some(&path)).is_err());
         // An error outside `targets` makes even a large file load in one step.
         let invalid = long("apj: {}\n", "");
         std::fs::write(&path, invalid).unwrap();
-        assert!(begin(Some(&path)).is_err());
+        assert!(load_at_startup(Some(&path)).is_err());
     }
 }

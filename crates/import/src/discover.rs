@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf, absolute};
 
-use config_reader::files::is_like;
+use config_reader::files::matches_glob;
 use discovery::relabel::{Labels, is_for_blackbox};
 use serde_json::Value;
 
@@ -100,7 +100,7 @@ fn locate(folder: &Path, pattern: &str) -> PathBuf {
     let has_one = |locate: &Path| {
         let entries = std::fs::read_dir(locate).into_iter().flatten().flatten();
         let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-        names.any(|file| is_like(&file, &name))
+        names.any(|file| matches_glob(&file, &name))
     };
     let beside = folder.join(&name);
     // A wildcard could match the config file itself.

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use base::wire::{DecodeError, Reader};
 use config_reader::decode::{Decoder, Fields};
-use config_reader::export::{Object, put_if, word};
+use config_reader::export::{Object, choice_name, put_if};
 
 /// The values of `ip`.
 pub const FAMILIES: [(&str, Family); 5] = [
@@ -34,8 +34,8 @@ pub fn close(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Close {
 
 /// Exports `ip` and `close` unless they have their defaults.
 pub fn put_connection(out: &mut Object, family: Family, close: Close) {
-    put_if(out, "ip", word(&FAMILIES, family), "any");
-    put_if(out, "close", word(&CLOSES, close), "reset");
+    put_if(out, "ip", choice_name(&FAMILIES, family), "any");
+    put_if(out, "close", choice_name(&CLOSES, close), "reset");
 }
 
 /// Parses the address of a name server, and whether it is queried only over TCP.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use base::Duration;
 use config_reader::decode::{Decoder, one_of};
-use config_reader::error::shown;
+use config_reader::error::quote;
 use config_reader::yaml::Node;
 use health::alerting::{Hears, Matcher, Sink};
 
@@ -37,7 +37,7 @@ pub fn sinks(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<SinkConfig> {
         let at = item.at;
         if let Some(new) = sink(decoder, item) {
             if sinks.iter().any(|other| other.sink.name == new.sink.name) {
-                let name = shown(&new.sink.name);
+                let name = quote(&new.sink.name);
                 decoder.error(at, format!("two sinks are named {name}; rename one"));
             }
             sinks.push(new);

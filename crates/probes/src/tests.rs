@@ -1,4 +1,4 @@
-//! Tests that span probe kinds, and shared test helpers.
+//! Promises of probes, held against real servers on loopback.
 
 mod capacity;
 #[cfg(test)]

@@ -72,7 +72,7 @@ impl Driver {
             // The driver must get a result even after a panic. An intentionally empty config may
             // stay empty.
             let read = || match path.is_dir() {
-                true => config::load_unless_emptied(&path),
+                true => config::load_nonempty(&path),
                 false => config::load(&path),
             };
             let loaded = std::panic::catch_unwind(read);
@@ -148,7 +148,7 @@ impl Driver {
         let has_some = rows.any(|row| row.source == Source::File);
         match (&self.config_path, outcome) {
             (Some(path), Ok(config)) if config.is_blank && has_some => {
-                Err(vec![file_error(path, config::EMPTIED)])
+                Err(vec![file_error(path, config::EMPTY_FILE_ERROR)])
             }
             (_, outcome) => outcome,
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 
 use base::{Duration, NodeId, Origin};
-use config::{Config, Rest};
+use config::{Config, DeferredTargets};
 use health::ProbeSpec;
 use health::{ClusterConfig, Definition, Node, Rule};
 use net::clock::Clock;
@@ -25,7 +25,7 @@ use crate::storage::disk::{self, Disk};
 pub(super) struct Boot {
     pub(super) config: Config,
     /// The part of the config that has not been read yet.
-    pub(super) rest: Option<Rest>,
+    pub(super) rest: Option<DeferredTargets>,
     pub(super) options: RunOptions,
     pub(super) limits: Limits,
     pub(super) handle: Arc<NodeHandle>,
@@ -67,7 +67,7 @@ impl Boot {
     }
 
     /// Reads the rest of a large config.
-    fn read(&self, rest: &Rest) -> Result<Config, RunError> {
+    fn read(&self, rest: &DeferredTargets) -> Result<Config, RunError> {
         let liveness = &self.handle.liveness;
         liveness.expect(rest.targets_expected());
         tracing::info!(

@@ -6,7 +6,7 @@ use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use config::Readers;
+use config::ReadCredentials;
 
 use crate::handle::NodeHandle;
 use crate::web::api::access::may_read;
@@ -51,7 +51,7 @@ fn badge_of(path: &str) -> Option<String> {
     name.ok().map(std::borrow::Cow::into_owned)
 }
 
-fn refuse(readers: &Readers) -> Problem {
+fn refuse(readers: &ReadCredentials) -> Problem {
     let (detail, challenge) = match readers.basic {
         Some(_) => (
             "reads require basic authentication or a token",

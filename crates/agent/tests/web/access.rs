@@ -6,8 +6,8 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use config::Readers;
-use config::secured::Secured;
+use config::ReadCredentials;
+use config::tls::ServerTls;
 use config_reader::secret::Secret;
 use roundsman_agent::handle::{NodeHandle, Settings};
 use roundsman_agent::web;
@@ -31,7 +31,7 @@ fn with(change: impl FnOnce(&mut Settings)) -> Arc<NodeHandle> {
 #[tokio::test]
 async fn read_authentication_covers_the_ui_api_and_metrics() {
     let handle = with(|settings| {
-        settings.readers = Some(Readers {
+        settings.readers = Some(ReadCredentials {
             token: Some(Secret::new("reader")),
             basic: Some(("ops".to_owned(), Secret::new("pass"))),
         });
@@ -116,9 +116,9 @@ async fn a_tls_port_explains_itself_to_plain_http_clients() {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
     let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     let other = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("another");
-    let wrong = Secured::new(&certificate, &other.signing_key.serialize_pem());
+    let wrong = ServerTls::new(&certificate, &other.signing_key.serialize_pem());
     assert!(wrong.expect_err("another key").contains("do not match"));
-    let secured = Secured::new(&certificate, &key).expect("they go together");
+    let secured = ServerTls::new(&certificate, &key).expect("they go together");
     let address = serve(with(|settings| settings.secured = Some(secured))).await;
     let answer = said(address, "/healthz").await;
     assert!(

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Method, Request, StatusCode};
 use base::{Duration, Slot, Wall};
-use config::Readers;
+use config::ReadCredentials;
 use config_reader::secret::Secret;
 use health::State;
 use health::history::{Cell, Message, Note, Record, Ring, Seen, Step, Terms};
@@ -176,7 +176,7 @@ fn half_public() -> Arc<NodeHandle> {
     let handle = fake::populated(2);
     fake::label(&handle, "shop-eu-0000", "status_page", "Web <shop>");
     let settings = Settings {
-        readers: Some(Readers {
+        readers: Some(ReadCredentials {
             token: Some(Secret::new("reader")),
             basic: None,
         }),

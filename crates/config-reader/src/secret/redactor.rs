@@ -126,7 +126,7 @@ impl Redactor {
     pub fn text(&mut self, text: &str) {
         let is_separator =
             |c: char| c.is_whitespace() || c.is_control() || "\"'=:,;&{}[]()<>".contains(c);
-        // What a script prints on purpose is its message.
+        // Text that a script prints is its message, not a secret.
         let prints = text.contains("echo ") || text.contains("print");
         let (mut rest, most) = (text, self.0.len() + GUESSES_MAX);
         while !rest.is_empty() && self.0.len() < most {

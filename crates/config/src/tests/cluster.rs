@@ -1,4 +1,4 @@
-//! The section `cluster`: the port, who to join, keys and label.
+//! The `cluster` section.
 
 use transport::fresh_key;
 

@@ -613,7 +613,7 @@ fn the_expectations_of_a_probe_are_checked() {
         ),
         (
             "body: { json: { path: a, exists: true } }",
-            "2:23: the JSONPath is not valid at its char",
+            "2:23: the JSONPath is not valid at character",
         ),
         (
             "body: { json: { path: $.a, equals: 1, less: 2 } }",
@@ -739,6 +739,13 @@ fn errors_beyond_the_limit_are_counted() {
 #[test]
 fn every_probe_kind_reports_missing_keys() {
     check_target(&[
+        (
+            "dns: { colour: red }",
+            &[
+                "1:6: 'dns' is missing the required key 'name'",
+                "1:8: unknown key 'colour'",
+            ],
+        ),
         ("grpc: a", &["1:7: the address has no port"]),
         ("tls: 'a:0'", &["1:6: the port must be"]),
         (

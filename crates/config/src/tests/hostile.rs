@@ -1,4 +1,4 @@
-//! What nobody writes in good faith, and what an editor does by accident.
+//! Malicious and accidentally damaged configs.
 
 use base::Rng;
 use config_reader::error::ERRORS_MAX;

@@ -14,21 +14,21 @@ alerts:
 maintenance: [{ name: w, cron: '0 3 * * 0', for: 2h, match: { group: dbb } }]
 targets: [{ name: a, tcp: 'x:1', group: db, labels: { team: pay }, depends_on: [gatway] }]
 ";
-    let remarks = |yaml: &str| {
+    let warnings = |yaml: &str| {
         parse("c", yaml, &|_| None)
             .unwrap()
-            .remarks(Wall(0))
+            .warnings(Wall(0))
             .join("\n")
     };
-    let output = remarks(yaml);
+    let output = warnings(yaml);
     for expected in ["'oncall'", "'ups'", "'match' of window 'w'", "'gatway'"] {
         assert!(output.contains(expected), "{expected}\n{output}");
     }
     // Discovered targets may match.
     let found =
         format!("discover: [{{ name: l, dns_sd: {{ names: [a.example] }}, probe: tcp }}]{yaml}");
-    assert!(!remarks(&found).contains("payy"));
-    assert!(!remarks(&found).contains("'oncall' selects"));
+    assert!(!warnings(&found).contains("payy"));
+    assert!(!warnings(&found).contains("'oncall' selects"));
 }
 
 #[test]
@@ -40,8 +40,11 @@ targets:
   - { name: c, tcp: 'x:1', depends_on: [a] }
   - { name: d, tcp: 'x:1', depends_on: [a] }
 ";
-    let remarks = parse("c", yaml, &|_| None).unwrap().remarks(Wall(0));
-    assert!(remarks.join("").contains("cycle: a, b, c;"), "{remarks:?}");
+    let warnings = parse("c", yaml, &|_| None).unwrap().warnings(Wall(0));
+    assert!(
+        warnings.join("").contains("cycle: a, b, c;"),
+        "{warnings:?}"
+    );
 }
 
 #[test]
@@ -54,11 +57,11 @@ targets:
   - { name: b, tcp: 'x:1' }
 ";
     let config = parse("c", yaml, &|_| None).unwrap();
-    let remarks = config.remarks(Wall(1_790_000_000_000));
+    let warnings = config.warnings(Wall(1_790_000_000_000));
     assert_eq!(
-        remarks[0],
+        warnings[0],
         "no sink is notified when these targets are down: b"
     );
     let opens = "window 'backups' opens Sun 2026-09-27 03:00 Europe/Berlin, ";
-    assert!(remarks[1].starts_with(opens), "{remarks:?}");
+    assert!(warnings[1].starts_with(opens), "{warnings:?}");
 }

@@ -38,7 +38,7 @@ fn text() -> impl Strategy<Value = String> {
     ]
 }
 
-/// Text of a probe: expands here.
+/// Probe text that expands in the test environment.
 fn expandable() -> impl Strategy<Value = String> {
     text().prop_map(|text| format!("{}${{HOST}}", text.replace('$', "")))
 }
@@ -160,7 +160,7 @@ fn expect() -> impl Strategy<Value = Expect> {
 
 fn http() -> impl Strategy<Value = Http> {
     let url = boxed("https://[a-z]{1,5}(:[1-9][0-9]{0,3})?/[a-z]{0,3}(\\$\\{HOST\\})?");
-    // Of any other, JSON hides the value.
+    // JSON hides the values of other headers.
     let header = select(vec!["Accept", "Origin", "User-Agent"]).prop_map(Into::into);
     let value = boxed("[!-~]{1,3}").prop_map(|v| v.replace('$', "x").into());
     let headers = btree_map(header, value, 0..3);
@@ -478,7 +478,7 @@ fn put_body_errors_have_positions() {
     }
 }
 
-/// An answer that depends on the file would tell whether this node has it.
+/// An error that depends on the file would reveal whether it exists.
 #[test]
 fn a_body_that_names_a_file_is_refused_before_anything_is_opened() {
     let dir = tempfile::tempdir().unwrap();

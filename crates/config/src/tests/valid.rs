@@ -1,4 +1,4 @@
-//! Files without mistakes, and what they mean.
+//! Valid configs and the values that they produce.
 
 use base::Duration;
 use health::{Rule, SecretSource};
@@ -70,7 +70,7 @@ defaults: { <<: *pace, rise: 1 }
         (&*cart.name, cart.interval),
         ("cart", Duration::from_secs(30))
     );
-    // Also where the defaults come last, with what they need.
+    // This also works if `defaults` comes last.
     assert!(
         config
             .targets

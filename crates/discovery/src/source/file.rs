@@ -12,7 +12,7 @@ use std::time::SystemTime;
 
 use base::Duration;
 use config_reader::decode::{Decoder, Fields};
-use config_reader::files::is_like;
+use config_reader::files::matches_glob;
 use config_reader::yaml::Node;
 
 use super::{ListedTarget, Listing, Poll, SourceKind, Update};
@@ -144,9 +144,9 @@ impl Files {
         let known = self.known.values();
         Listing {
             found: known
-                .flat_map(|one| one.found.iter().flatten().cloned())
+                .flat_map(|item| item.found.iter().flatten().cloned())
                 .collect(),
-            is_partial: self.known.values().any(|one| one.found.is_none()),
+            is_partial: self.known.values().any(|item| item.found.is_none()),
         }
     }
 }
@@ -176,7 +176,7 @@ impl FileState {
             Ok(found) => {
                 let found = found
                     .into_iter()
-                    .map(|one| one.with_label("__meta_filepath", &path.display()));
+                    .map(|item| item.with_label("__meta_filepath", &path.display()));
                 let found = Some(found.collect());
                 self.error = None;
                 std::mem::replace(&mut self.found, found) != self.found
@@ -204,7 +204,7 @@ fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
     for entry in std::fs::read_dir(folder.unwrap_or(Path::new(".")))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if is_like(&name, &like) {
+        if matches_glob(&name, &like) {
             found.push(folder.map_or_else(|| PathBuf::from(&name), |folder| folder.join(&name)));
         }
     }
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     fn names(listing: &Listing) -> Vec<&str> {
-        listing.found.iter().map(|one| &*one.address).collect()
+        listing.found.iter().map(|item| &*item.address).collect()
     }
 
     #[test]
@@ -309,7 +309,7 @@ mod tests {
             ("x", "x"),
             (".a", ".*"),
         ] {
-            assert!(is_like(name, pattern), "{name} {pattern}");
+            assert!(matches_glob(name, pattern), "{name} {pattern}");
         }
         for (name, pattern) in [
             ("a.json", "b*"),
@@ -317,7 +317,7 @@ mod tests {
             (".a.json", "*.json"),
             ("xy", "x"),
         ] {
-            assert!(!is_like(name, pattern), "{name} {pattern}");
+            assert!(!matches_glob(name, pattern), "{name} {pattern}");
         }
     }
 }

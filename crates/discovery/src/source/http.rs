@@ -167,7 +167,7 @@ impl HttpSd {
         let found = groups::in_json(&text)?.into_iter();
         Ok(Listing {
             found: found
-                .map(|one| one.with_label("__meta_url", &url))
+                .map(|item| item.with_label("__meta_url", &url))
                 .collect(),
             is_partial: false,
         })

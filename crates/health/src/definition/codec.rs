@@ -150,7 +150,7 @@ pub fn put_span(w: &mut Writer, tag: u64, span: Duration) {
     w.field_number(tag, u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
 }
 
-/// Reads what [`put_span`] wrote.
+/// The inverse of [`put_span`].
 pub fn get_span(mut r: Reader<'_>) -> Result<Duration, DecodeError> {
     Ok(Duration::from_micros(r.number()?))
 }

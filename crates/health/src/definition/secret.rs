@@ -21,7 +21,7 @@ pub fn put_source(w: &mut Writer, source: &SecretSource) {
     w.bytes(text.as_bytes());
 }
 
-/// Reads what [`put_source`] wrote.
+/// The inverse of [`put_source`].
 pub fn get_source(r: &mut Reader<'_>) -> Result<SecretSource, DecodeError> {
     let (kind, text) = (r.number()?, r.text()?);
     match kind {

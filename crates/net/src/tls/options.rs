@@ -3,7 +3,7 @@
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::check::Check;
 use config_reader::decode::{Decoder, Fields};
-use config_reader::export::{Object, put, put_if, put_some, word};
+use config_reader::export::{Object, choice_name, put, put_if, put_some};
 use config_reader::secret::read_bounded;
 use config_reader::yaml::{Kind, Node};
 use health::codec::{put_flag, put_pair};
@@ -92,7 +92,7 @@ pub fn tls_json(tls: &Tls) -> Object {
     put_some(
         &mut out,
         "min_version",
-        tls.min_version.map(|v| word(&VERSIONS, v)),
+        tls.min_version.map(|v| choice_name(&VERSIONS, v)),
     );
     out
 }
@@ -194,7 +194,7 @@ impl TlsVersion {
 
 impl std::fmt::Display for TlsVersion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "TLS {}", word(&VERSIONS, *self))
+        write!(f, "TLS {}", choice_name(&VERSIONS, *self))
     }
 }
 

@@ -4,7 +4,7 @@
 
 use base::{Duration, hash64};
 use config_reader::decode::Decoder;
-use config_reader::error::shown;
+use config_reader::error::quote;
 use config_reader::secret::Secret;
 use config_reader::values::secret;
 use config_reader::yaml::Node;
@@ -78,7 +78,7 @@ impl SinkKind for Mail {
         let addresses = |r: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
             let text = r.expanded(key, node)?;
             let parsed = text.parse::<Mailboxes>().map_err(|_| {
-            let text = shown(&text);
+            let text = quote(&text);
             format!("{text} is not a valid mail address; expected ops@example.org or Ops <ops@example.org>")
         });
             r.value(node.at, parsed)

@@ -41,7 +41,7 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Dns> {
     let name = fields
         .require(decoder, "name")
         .text(decoder, "name", Check::Text(dns_name));
-    let mut dns = Dns::query(&name?);
+    let mut dns = Dns::query(name.as_deref().unwrap_or_default());
     if let Some(kind) = fields.read(decoder, "type", kind) {
         dns.kind = kind;
     }
@@ -61,13 +61,13 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Dns> {
         if dns.transport != Transport::Tls {
             decoder.error(node.at, "'tls' requires 'transport: tls'");
         }
-        dns.tls = parse_tls(decoder, node)?;
+        dns.tls = parse_tls(decoder, node).unwrap_or_default();
     }
     if let Some(node) = fields.take("expect") {
-        expect(decoder, node, &mut dns)?;
+        expect(decoder, node, &mut dns);
     }
     fields.finish(decoder, &[]);
-    Some(dns)
+    name.map(|_| dns)
 }
 
 fn kind(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<str>> {

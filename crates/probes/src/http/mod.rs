@@ -79,9 +79,9 @@ pub struct Http {
 
 impl Http {
     /// The default of [`Http::max_body`]: 10 MiB.
-    pub const MAX_BODY: u32 = 10 << 20;
+    pub(crate) const MAX_BODY: u32 = 10 << 20;
     /// The default of [`Http::redirects`].
-    pub const REDIRECTS: u8 = 10;
+    pub(crate) const REDIRECTS: u8 = 10;
 
     /// Whether the probe has settings that older nodes would ignore.
     pub(crate) fn is_newer(&self) -> bool {

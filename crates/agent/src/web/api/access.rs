@@ -5,7 +5,7 @@
 use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use config::Readers;
+use config::ReadCredentials;
 
 use super::Problem;
 use crate::handle::{NodeHandle, Settings};
@@ -25,7 +25,11 @@ pub(super) fn has_writers_token(settings: &Settings, headers: &HeaderMap) -> boo
 }
 
 /// Whether a request carries valid read credentials.
-pub(crate) fn may_read(readers: &Readers, settings: &Settings, headers: &HeaderMap) -> bool {
+pub(crate) fn may_read(
+    readers: &ReadCredentials,
+    settings: &Settings,
+    headers: &HeaderMap,
+) -> bool {
     let credentials = headers.get(header::AUTHORIZATION);
     let Some((scheme, credentials)) =
         credentials.and_then(|value| value.to_str().ok()?.split_once(' '))
@@ -100,7 +104,7 @@ mod tests {
             token: Some(Secret::new("writer")),
             ..Settings::default()
         };
-        let readers = Readers {
+        let readers = ReadCredentials {
             token: Some(Secret::new("reader")),
             basic: Some(("ops".to_owned(), Secret::new("pä:ss"))),
         };
@@ -116,7 +120,7 @@ mod tests {
         }
         assert!(!reads(&basic("ops:")) && !reads(&basic("eve:pä:ss")));
         assert!(!may_read(&readers, &settings, &HeaderMap::new()));
-        let token_alone = Readers {
+        let token_alone = ReadCredentials {
             basic: None,
             ..readers.clone()
         };

@@ -1,7 +1,7 @@
 //! The `dns` section of a module.
 
 use config_reader::decode::{Decoder, Fields};
-use config_reader::error::shown;
+use config_reader::error::quote;
 use config_reader::yaml::Node;
 
 use super::http::{ip_protocol, tls};
@@ -49,7 +49,7 @@ fn number_of(
     let message = || {
         format!(
             "unknown '{key}' {}; names must be upper case",
-            shown(&given)
+            quote(&given)
         )
     };
     let found = decoder.value(node.at, found.ok_or_else(message));

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use config_reader::decode::{Decoder, Fields, is_empty};
-use config_reader::error::{Position, shown};
+use config_reader::error::{Position, quote};
 use config_reader::pattern;
 use config_reader::yaml::{Kind, Node};
 use health::redact::{self, is_sensitive};
@@ -61,7 +61,7 @@ pub(crate) fn boolean(
     let message = || {
         format!(
             "'{key}' must be true or false without quotes, not {}",
-            shown(&text)
+            quote(&text)
         )
     };
     decoder.value(node.at, found.ok_or_else(message))
@@ -73,12 +73,12 @@ pub(crate) fn integer(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> 
     let is_plain = matches!(node.kind, Kind::Scalar { plain: true, .. });
     let digits = text.replace('_', "");
     let digits = digits.strip_suffix(".0").unwrap_or(&digits);
-    let unsigned = || config_reader::quantity::whole(digits).and_then(|n| i64::try_from(n).ok());
+    let unsigned = || config_reader::quantity::integer(digits).and_then(|n| i64::try_from(n).ok());
     let found = digits.parse().ok().or_else(unsigned).filter(|_| is_plain);
     let message = || {
         format!(
             "'{key}' must be a whole number without quotes, not {}",
-            shown(&text)
+            quote(&text)
         )
     };
     decoder.value(node.at, found.ok_or_else(message))
@@ -93,7 +93,7 @@ pub(crate) fn duration(
     let node = fields.take(key).filter(|node| !is_empty(node))?;
     let text = text_of(decoder, key, &node)?;
     let message = || {
-        let text = shown(&text);
+        let text = quote(&text);
         format!("'{key}' must be a duration such as 5s or 1m30s, not {text}")
     };
     let span = decoder.value(node.at, go_duration(&text).ok_or_else(message))?;
@@ -179,7 +179,7 @@ pub(crate) fn regex(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Op
             })
         });
     let regex =
-        regex.map_err(|reason| format!("the regex {} is not valid: {reason}", shown(&text)));
+        regex.map_err(|reason| format!("the regex {} is not valid: {reason}", quote(&text)));
     decoder.value(node.at, regex)
 }
 

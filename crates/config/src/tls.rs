@@ -9,17 +9,17 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 /// The API server's certificate and key. A reload reads them again.
 #[derive(Clone, Debug)]
-pub struct Secured(pub Arc<ServerConfig>);
+pub struct ServerTls(pub Arc<ServerConfig>);
 
 /// Two loads of the same files are never equal, because the certificate may have been renewed.
-impl PartialEq for Secured {
+impl PartialEq for ServerTls {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
-impl Eq for Secured {}
+impl Eq for ServerTls {}
 
-impl Secured {
+impl ServerTls {
     /// Parses a PEM certificate chain and private key.
     ///
     /// # Errors
