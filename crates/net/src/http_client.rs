@@ -147,6 +147,12 @@ impl HttpClient {
         };
         let stream = TlsConnector::from(config).connect(name, stream).await;
         let stream = stream.map_err(|error| format!("TLS: {error}"))?;
+        let version = stream.get_ref().1.protocol_version();
+        if tls.is_some_and(|tls| tls.min_version == Some(tls::options::TlsVersion::V1_3))
+            && version != Some(rustls::ProtocolVersion::TLSv1_3)
+        {
+            return Err("the server chose TLS 1.2, expected at least TLS 1.3".to_owned());
+        }
         Ok(Box::new(stream))
     }
 

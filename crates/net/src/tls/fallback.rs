@@ -29,9 +29,10 @@ use crate::trace::ProbeError;
 const CIPHERS: &str = "ECDHE+AESGCM:ECDHE+CHACHA20:DHE+AESGCM:DHE+CHACHA20:ECDHE:DHE:kRSA+AESGCM:\
                        kRSA:!aNULL:!eNULL:!EXPORT:!LOW:!RC4:!MD5:!PSK:!SRP";
 const MINIMAL_CIPHERS: &str = "ECDHE+AESGCM:ECDHE+AES:kRSA+AESGCM:kRSA+AES:!AESCCM:!aNULL:!PSK";
-/// Excludes the post-quantum groups, whose key shares are too large for many old devices.
+/// Excludes the post-quantum groups, whose key shares are too large for many old devices. Also
+/// excludes the FFDHE groups: a server with a custom DH group refuses DHE if they are listed.
 const GROUPS: &str = "X25519:P-256:P-384:P-521:X448:brainpoolP256r1:brainpoolP384r1:\
-                      brainpoolP512r1:ffdhe2048:ffdhe3072:ffdhe4096";
+                      brainpoolP512r1";
 /// Listed explicitly, like the ciphers and groups, so that all nodes reach the same servers
 /// regardless of the defaults in their `openssl.cnf`.
 const SIGNATURES: &str = "ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:ed25519:ed448:\

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::{Duration, SystemTime};
 
 use health::{Finding, Outcome, Reason};
+use net::http_client::{HttpClient, HttpRequest, Route};
 use net::tls::options::{Tls, TlsVersion};
 use openssl::bn::BigNum;
 use openssl::dh::Dh;
@@ -422,4 +423,35 @@ fn the_probe_endpoint_uses_the_fallback_and_honors_version_limits() {
         let metrics = probe(https(limited_to(&ca, newest)).0, "tls: true", limits);
         assert!(metrics.contains(expected), "{limits}: {metrics}");
     }
+}
+
+#[test]
+fn the_client_for_notifications_enforces_the_minimum_version() {
+    let ca = Authority::new();
+    let mut server = legacy(&ca, |_| {});
+    server.set_cipher_list("ECDHE+AESGCM").unwrap();
+    let (address, _) = https(server);
+    let fetch = |min_version| {
+        let request = HttpRequest {
+            method: hyper::Method::GET,
+            url: format!("https://{address}/").parse().unwrap(),
+            headers: Vec::new(),
+            kind: "",
+            body: Vec::new(),
+            route: Route {
+                tls: Some(Tls {
+                    min_version,
+                    ..ca.tls()
+                }),
+                ..Route::default()
+            },
+        };
+        block_on(HttpClient::new().fetch(&request, 100))
+    };
+    assert_eq!(fetch(Some(TlsVersion::V1_2)).unwrap().1, b"hi");
+    assert!(
+        fetch(Some(TlsVersion::V1_3))
+            .unwrap_err()
+            .contains("at least TLS 1.3")
+    );
 }
