@@ -21,6 +21,7 @@ use config::{Config, Metrics, ReadCredentials};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::alerting::{self, Board, Kind, Patterns, Silence, Subject, Warning};
+use health::history::Slice;
 use health::{Account, Answer, Cause, Definition, Diff, Heartbeat, Missing, Row, View};
 use ipnet::IpNet;
 use net::clock::Clock;
@@ -29,7 +30,7 @@ use probes::blackbox::modules::Modules;
 use tokio::sync::oneshot;
 
 use crate::storage::disk::Snapshot;
-use crate::storage::history::{HistoryHandle, NodeContext};
+use crate::storage::history::{HistoryHandle, HistoryResponse, NodeContext};
 use crate::telemetry::liveness::{Liveness, LivenessMonitor};
 use crate::telemetry::log::Log;
 use crate::telemetry::meters::Meters;
@@ -343,6 +344,11 @@ impl NodeHandle {
         }
         // The sink has a deadline of its own.
         answer.await.map_err(|_| RequestError::Stopping)
+    }
+
+    /// Reads the history of `rows` from this node and their replicas.
+    pub(crate) async fn recall(&self, rows: (&View, &[&Row]), of: Vec<Slice>) -> HistoryResponse {
+        self.history.recall(&self.identity.name, rows, of).await
     }
 
     /// The UI's base URL, without a trailing slash.

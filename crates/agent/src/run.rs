@@ -162,11 +162,8 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         .map_err(|error| RunError::Machine(error.to_string()))?;
     let handle = Arc::new(handle(&config, address, &queue, options.log.clone()));
     let is_clustered = config.cluster.listen.is_some();
-    let server = tokio::spawn(web::serve(
-        listener,
-        Arc::clone(&handle),
-        limits.connections,
-    ));
+    let server = web::serve(listener, Arc::clone(&handle), limits.connections);
+    let server = tokio::spawn(server);
     tokio::spawn(report::watch(Arc::clone(&handle)));
     if let Some(own) = config.cluster.listen {
         join::others((&config.cluster.join, own), &handle, &queue);

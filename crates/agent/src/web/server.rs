@@ -52,12 +52,8 @@ pub async fn serve(listener: TcpListener, handle: Arc<NodeHandle>, max_connectio
         match accepted {
             Ok((stream, _)) => match Arc::clone(&permits).try_acquire_owned() {
                 Ok(permit) => {
-                    connections.spawn(handle_connection(
-                        stream,
-                        router.clone(),
-                        Arc::clone(&handle),
-                        permit,
-                    ));
+                    let (router, handle) = (router.clone(), Arc::clone(&handle));
+                    connections.spawn(handle_connection(stream, router, handle, permit));
                 }
                 Err(_) => refuse(&stream, &handle),
             },
@@ -179,10 +175,7 @@ fn detach(response: Responding, permit: Arc<OwnedSemaphorePermit>) -> Responding
 }
 
 /// Removes the external URL's path prefix, unless the proxy has already done so.
-fn strip_prefix(
-    prefix: &str,
-    mut request: Request<hyper::body::Incoming>,
-) -> Request<hyper::body::Incoming> {
+fn strip_prefix<B>(prefix: &str, mut request: Request<B>) -> Request<B> {
     if let Some(uri) = shortened(prefix, request.uri()) {
         *request.uri_mut() = uri;
     }

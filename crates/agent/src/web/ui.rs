@@ -74,7 +74,7 @@ fn message_page(app: &AppState, status: StatusCode, title: &str, content: &Marku
         title: title.to_owned(),
         is_live: false,
     };
-    let markup = frame.around(&html! { section.empty { (content) } });
+    let markup = frame.render(&html! { section.empty { (content) } }, false);
     (status, respond(&app.handle, markup)).into_response()
 }
 

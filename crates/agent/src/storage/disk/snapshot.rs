@@ -6,7 +6,7 @@ use std::path::Path;
 use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable};
 
 use super::file::{OpenError, RECORDS, Store, open, path_in};
-use crate::storage::backup::{Pair, Piece, history_record};
+use crate::storage::backup::{self, Pair, Piece, history_record};
 
 /// All records as of one commit. The file cannot reuse their pages until this is dropped.
 pub struct Snapshot(ReadOnlyTable<&'static [u8], &'static [u8]>);
@@ -36,10 +36,8 @@ impl Snapshot {
             let (key, value) = row.map_err(io::Error::other)?;
             Ok((key.value().to_vec(), value.value().to_vec()))
         });
-        crate::storage::backup::write(
-            pairs.chain(history.map(|piece| piece.map(history_record))),
-            out,
-        )
+        let history = history.map(|piece| piece.map(history_record));
+        backup::write(pairs.chain(history), out)
     }
 }
 

@@ -46,11 +46,8 @@ impl HistoryHandle {
                 return None;
             }
             let names = rows.iter().map(|row| name_of(row.name()));
-            Some(Ok(export.append(names.zip(self.fetch(
-                me,
-                (view, &rows),
-                now,
-            )))))
+            let pasts = self.fetch(me, (view, &rows), now);
+            Some(Ok(export.append(names.zip(pasts))))
         })
     }
 

@@ -138,15 +138,11 @@ impl Inbox {
             return (at, Some(Command::Notes(notes)));
         }
         queues.is_turn_of_reads ^= true;
-        let command = match queues.is_turn_of_reads {
-            true => queues
-                .reads
-                .pop_front()
-                .or_else(|| queues.others.pop_front()),
-            false => queues
-                .others
-                .pop_front()
-                .or_else(|| queues.reads.pop_front()),
+        let reads_first = queues.is_turn_of_reads;
+        let Queues { reads, others, .. } = &mut *queues;
+        let command = match reads_first {
+            true => reads.pop_front().or_else(|| others.pop_front()),
+            false => others.pop_front().or_else(|| reads.pop_front()),
         };
         if let Some(Command::Heard(_, bytes)) = &command {
             queues.bytes -= bytes.len();

@@ -235,7 +235,7 @@ pub(super) async fn acknowledge(
     let Some(outage) = subject.trouble(Kind::Outage) else {
         let state = row.status.state.name();
         let detail = format!("'{name}' is {state}: there is no outage to acknowledge");
-        return Err(Problem::new(StatusCode::CONFLICT, detail));
+        return Err(Problem::conflict(detail));
     };
     let millis = i64::try_from(ACK_DURATION.as_millis()).expect("a week");
     let silence = Silence {

@@ -71,13 +71,8 @@ pub(crate) fn transitions(handle: &NodeHandle, row: &OpenRow) -> Vec<Change> {
             earlier.number + 1 == first.number && earlier.to == first.from && earlier.at <= first.at
         });
         if continues {
-            changes.insert(
-                0,
-                Change {
-                    transition: *earlier,
-                    detail: event.detail.clone(),
-                },
-            );
+            let (transition, detail) = (*earlier, event.detail.clone());
+            changes.insert(0, Change { transition, detail });
         }
     }
     changes
@@ -262,15 +257,13 @@ impl TargetDetails {
 
     fn last_to_json(&self) -> Option<Value> {
         let (reading, last) = (&self.reading, self.reading.last?);
-        let phases: Map<String, Value> = Phase::ALL
-            .into_iter()
-            .map(|phase| {
-                (
-                    phase.name().to_owned(),
-                    millis(reading.phases.get(phase)).into(),
-                )
-            })
-            .collect();
+        let phase = |phase: Phase| {
+            (
+                phase.name().into(),
+                millis(reading.phases.get(phase)).into(),
+            )
+        };
+        let phases: Map<String, Value> = Phase::ALL.into_iter().map(phase).collect();
         Some(json!({
             "at": rfc3339(last.at),
             "result": finding_name(last.finding),

@@ -1,6 +1,4 @@
-//! `/probe`: what Prometheus' blackbox_exporter answers there, with the same modules.
-//!
-//! Does not know how a probe is made.
+//! `/probe`: a replacement for the Prometheus blackbox_exporter, with the same modules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,22 +10,22 @@ use probes::blackbox::modules::{Module, Modules};
 use probes::blackbox::{Found, ProbeRequest};
 use url::form_urlencoded;
 
-use super::{AppState, Problem};
+use super::{App, Problem};
 
-/// How long Prometheus waits unless it says so.
+/// The default scrape timeout, in seconds.
 const SCRAPE: f64 = 120.0;
-/// So much sooner the answer must be there.
+/// The margin between the probe's timeout and the scrape timeout.
 const OFFSET: f64 = 0.5;
 
-/// Makes the probe that the query describes, and answers with its metrics.
+/// Runs the probe that the query describes and returns its metrics.
 pub(super) async fn probe(
-    State(app): State<Arc<AppState>>,
+    State(app): App,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
     let settings = app.handle.settings.load_full();
     let Some(modules) = &settings.modules else {
-        let detail = "the config names no file of modules; see 'probe_modules'".to_owned();
+        let detail = "/probe is disabled; set 'probe_modules' in the config".to_owned();
         return Problem::not_found(detail).into_response();
     };
     let query = query.unwrap_or_default();
@@ -45,16 +43,17 @@ pub(super) async fn probe(
         name
     };
     let target = parameter("target");
-    let Some(mut wish) = ProbeRequest::new(modules, &name, &target, &settings.allow_targets) else {
+    let Some(mut request) = ProbeRequest::new(modules, &name, &target, &settings.allow_targets)
+    else {
         return refused(format!("Unknown module {name:?}"));
     };
-    let module = Arc::clone(&wish.module);
+    let module = Arc::clone(&request.module);
     if !matches!(&*module.prober, "http" | "tcp" | "dns" | "icmp" | "grpc") {
         return refused(format!("Unknown prober {:?}", module.prober));
     }
     if let Some(key) = module.lacks.first() {
         return refused(format!(
-            "the module {name:?} uses {key:?}, which this version does not have"
+            "the module {name:?} uses {key:?}, which this version does not support"
         ));
     }
     if target.is_empty() {
@@ -62,22 +61,23 @@ pub(super) async fn probe(
     }
     if let Some(host) = other_host(&module, &hostname) {
         return refused(format!(
-            "the module asks for the host {host:?}, the query for {hostname:?}; keep one"
+            "the module sets the host {host:?}, but the query sets {hostname:?}; remove \
+                 one of them"
         ));
     }
-    wish.hostname = hostname;
-    wish.timeout = match timeout(&module, &headers) {
+    request.hostname = hostname;
+    request.timeout = match timeout(&module, &headers) {
         Ok(timeout) => timeout,
         Err(problem) => return (StatusCode::INTERNAL_SERVER_ERROR, problem).into_response(),
     };
-    let Some(found) = app.handle.exporter.probe(wish).await else {
-        let busy = "too many probes are under way";
+    let Some(found) = app.handle.exporter.probe(request).await else {
+        let busy = "too many probes are running";
         return (StatusCode::SERVICE_UNAVAILABLE, busy).into_response();
     };
     if parameter("debug") == "true" {
         return (
             [(header::CONTENT_TYPE, "text/plain")],
-            told(&found, &module, modules),
+            debug_output(&found, &module, modules),
         )
             .into_response();
     }
@@ -103,7 +103,8 @@ fn timeout(module: &Module, headers: &HeaderMap) -> Result<Duration, String> {
         None | Some("") => SCRAPE,
         Some(text) => text.trim().parse().map_err(|_| {
             format!(
-                "Failed to parse timeout from Prometheus header: {text:?} is no number of seconds\n"
+                "Failed to parse timeout from Prometheus header: {text:?} is not a number \
+                     of seconds\n"
             )
         })?,
     };
@@ -119,7 +120,7 @@ fn timeout(module: &Module, headers: &HeaderMap) -> Result<Duration, String> {
     })
 }
 
-fn told(found: &Found, module: &Module, modules: &Modules) -> String {
+fn debug_output(found: &Found, module: &Module, modules: &Modules) -> String {
     format!(
         "Logs for the probe:\n{}\n\n\n\nMetrics that would have been returned:\n{}\n\n\nModule configuration:\n# from {}\n{}",
         found.log.join("\n"),

@@ -1,7 +1,7 @@
 //! Error responses in the `application/problem+json` format (RFC 9457).
 
 use axum::http::StatusCode;
-use axum::http::header::{self, HeaderName, HeaderValue};
+use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use config_reader::error::ConfigError;
 use serde::Serialize;
@@ -63,6 +63,10 @@ impl Problem {
 
     pub(crate) fn not_found(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::NOT_FOUND, detail)
+    }
+
+    pub(crate) fn conflict(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, detail)
     }
 
     /// There is no target of this name.
@@ -163,10 +167,7 @@ impl IntoResponse for Problem {
         let kind = HeaderValue::from_static("application/problem+json");
         let mut response = (self.status, [(header::CONTENT_TYPE, kind)], text).into_response();
         if let Some((name, value)) = self.header {
-            let (name, value) = (
-                HeaderName::from_static(name),
-                HeaderValue::from_static(value),
-            );
+            let value = HeaderValue::from_static(value);
             response.headers_mut().insert(name, value);
         }
         response.extensions_mut().insert(ErrorText(self.detail));

@@ -132,7 +132,7 @@ fn expected(
                 "'{name}' is checked by a '{kind}' probe; only 'push' targets accept \
                      heartbeats"
             );
-            return Err(Problem::new(StatusCode::CONFLICT, detail));
+            return Err(Problem::conflict(detail));
         }
     };
     let source = row.map_or(Source::Api, |row| row.source);

@@ -114,14 +114,10 @@ fn word<'a>(text: &'a str, ends: &[char]) -> Option<(String, &'a str)> {
 }
 
 fn check_pattern(matcher: &Matcher) -> Result<(), Problem> {
-    let Matcher {
-        value,
-        is_regex: true,
-        ..
-    } = matcher
-    else {
+    let value = &matcher.value;
+    if !matcher.is_regex {
         return Ok(());
-    };
+    }
     patterns::check(value).map_err(|why| {
         Problem::bad_request(format!(
             "'{value}' is not a supported regular expression: {why}"
@@ -326,16 +322,8 @@ pub(super) fn fresh_id() -> Arc<str> {
     let mut bytes = [0_u8; 16];
     getrandom::fill(&mut bytes).expect("the kernel has randomness");
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    let part = |from: usize, until: usize| &hex[from..until];
-    [
-        part(0, 8),
-        part(8, 12),
-        part(12, 16),
-        part(16, 20),
-        part(20, 32),
-    ]
-    .join("-")
-    .into()
+    let parts = [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &hex[range]);
+    parts.join("-").into()
 }
 
 fn find(handle: &NodeHandle, id: &str) -> Result<Arc<Silence>, Problem> {

@@ -41,10 +41,11 @@ struct Coverage {
 
 /// `GET /v1/targets`.
 pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Problem> {
-    let known: Vec<&str> = Filter::ONCE
-        .into_iter()
-        .chain(["limit", "cursor", "min_version", "within"])
-        .collect();
+    let known = [
+        &Filter::ONCE[..],
+        &["limit", "cursor", "min_version", "within"],
+    ]
+    .concat();
     query.allow(&known, &Filter::REPEATED)?;
     let page = Page::read(&query)?;
     let filter = Filter::read(&query)?;

@@ -29,10 +29,7 @@ pub(super) async fn one(State(app): App, Name(name): Name, query: Query) -> Json
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
     let now = handle.clock.wall();
     let slices = vec![slice(over, now)];
-    let history = handle
-        .history
-        .recall(&handle.identity.name, (&view, &[row]), slices)
-        .await;
+    let history = handle.recall((&view, &[row]), slices).await;
     let past = history.pasts.into_iter().next().unwrap_or_default();
     let mut answer = to_json(row, &past, (over_text, over), now);
     answer["silent"] = history.silent.iter().map(|name| &**name).collect();
@@ -44,10 +41,7 @@ pub(super) async fn one(State(app): App, Name(name): Name, query: Query) -> Json
 
 /// `GET /v1/uptime`: page by page, as the list of targets.
 pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
-    let known: Vec<&str> = Filter::ONCE
-        .into_iter()
-        .chain(["limit", "cursor", "over"])
-        .collect();
+    let known = [&Filter::ONCE[..], &["limit", "cursor", "over"]].concat();
     query.allow(&known, &Filter::REPEATED)?;
     let (over, over_text) = (over(&query)?, over_text(&query));
     let filter = Filter::read(&query)?;
@@ -56,10 +50,7 @@ pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
     let page = Page::read(&query)?.at_most(TARGETS);
     let (rows, next) = page.of(handle, &view, &filter);
     let slices = vec![slice(over, now)];
-    let history = handle
-        .history
-        .recall(&handle.identity.name, (&view, &rows), slices)
-        .await;
+    let history = handle.recall((&view, &rows), slices).await;
     let items = rows.iter().zip(&history.pasts);
     let items = items.map(|(row, past)| to_json(row, past, (over_text, over), now));
     let items: Vec<Value> = items.collect();
@@ -138,10 +129,7 @@ pub(super) async fn of_one(handle: &NodeHandle, name: &str, over: Duration) -> O
     let row = view.get(name)?;
     let now = handle.clock.wall();
     let slices = vec![slice(over, now)];
-    let history = handle
-        .history
-        .recall(&handle.identity.name, (&view, &[row]), slices)
-        .await;
+    let history = handle.recall((&view, &[row]), slices).await;
     let past = history.pasts.into_iter().next()?;
     Some(Uptime::of(&past, over, now))
 }

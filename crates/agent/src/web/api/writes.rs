@@ -69,10 +69,9 @@ fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), Problem> {
     let definition = handle.view.load().get(name).map(Row::definition);
     match definition.as_deref().and_then(found_by) {
         None => Ok(()),
-        Some(list) => Err(Problem::new(
-            StatusCode::CONFLICT,
-            format!("'{name}' was found by the discovery source '{list}'; change it there"),
-        )),
+        Some(list) => Err(Problem::conflict(format!(
+            "'{name}' was found by the discovery source '{list}'; change it there"
+        ))),
     }
 }
 
@@ -128,17 +127,11 @@ pub(super) async fn forget(
 
 fn accepted(what: &str, answer: Answer, name: &str) -> Result<Response, Problem> {
     match answer {
-        Answer::NoCluster => Err(Problem::new(
-            StatusCode::CONFLICT,
-            "this node is not part of a cluster",
-        )),
-        Answer::NotFound => Err(Problem::new(
-            StatusCode::NOT_FOUND,
-            format!(
-                "there is no dead member '{name}'; to remove a live member, run `roundsman \
+        Answer::NoCluster => Err(Problem::conflict("this node is not part of a cluster")),
+        Answer::NotFound => Err(Problem::not_found(format!(
+            "there is no dead member '{name}'; to remove a live member, run `roundsman \
                  leave` on it"
-            ),
-        )),
+        ))),
         Answer::Accepted
         | Answer::Created(_)
         | Answer::Replaced(_)
@@ -189,13 +182,10 @@ pub(super) async fn reload(
 }
 
 fn from_file(name: &str) -> Problem {
-    Problem::new(
-        StatusCode::CONFLICT,
-        format!(
-            "'{name}' is defined in the config file, which overrides the API; change it \
+    Problem::conflict(format!(
+        "'{name}' is defined in the config file, which overrides the API; change it \
                  there and reload"
-        ),
-    )
+    ))
 }
 
 fn full() -> Problem {

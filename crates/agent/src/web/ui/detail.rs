@@ -72,11 +72,7 @@ pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Qu
         is_live: true,
     };
     let is_fragment = query.get("fragment").is_some();
-    let markup = match is_fragment {
-        true => frame.fragment(&content),
-        false => frame.around(&content),
-    };
-    respond(handle, markup)
+    respond(handle, frame.render(&content, is_fragment))
 }
 
 /// Reads a target's history for all uptime windows.
@@ -88,10 +84,7 @@ async fn read_history(handle: &NodeHandle, name: &str) -> Past {
     // The longest window of each ring holds the others.
     let windows = [0, 2, 4, 5].map(|at| slice(Uptime::WINDOWS[at].1, now));
     let rows: (&View, &[&Row]) = (&view, &[row]);
-    let history = handle
-        .history
-        .recall(&handle.identity.name, rows, windows.to_vec())
-        .await;
+    let history = handle.recall(rows, windows.to_vec()).await;
     history.pasts.into_iter().next().unwrap_or_default()
 }
 

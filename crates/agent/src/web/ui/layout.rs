@@ -16,9 +16,12 @@ pub(super) struct Frame<'a> {
 }
 
 impl Frame<'_> {
-    /// The whole document.
-    pub(super) fn around(&self, content: &Markup) -> Markup {
+    /// The whole document, or only the fragment that the script's updates need.
+    pub(super) fn render(&self, content: &Markup, is_fragment: bool) -> Markup {
         let down = self.app.overview(Freshness::ThisView).outages();
+        if is_fragment {
+            return html! { (title(down, &self.title)) (self.pulse()) (content) };
+        }
         html! {
             (DOCTYPE)
             html lang="en" {
@@ -43,12 +46,6 @@ impl Frame<'_> {
                 }
             }
         }
-    }
-
-    /// The title and the content only, for the script's updates.
-    pub(super) fn fragment(&self, content: &Markup) -> Markup {
-        let down = self.app.overview(Freshness::ThisView).outages();
-        html! { (title(down, &self.title)) (self.pulse()) (content) }
     }
 
     fn bar(&self) -> Markup {

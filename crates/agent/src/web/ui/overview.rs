@@ -36,10 +36,7 @@ pub(super) async fn show(State(app): App, query: Query) -> Response {
     let wall = handle.clock.wall();
     let slices = vec![slice(list::WINDOW, wall)];
     let rows = (&*view, &*shown.rows);
-    let history = handle
-        .history
-        .recall(&handle.identity.name, rows, slices)
-        .await;
+    let history = handle.recall(rows, slices).await;
     let content = html! {
         (tiles(&overview, &options))
         div.floor {
@@ -58,11 +55,7 @@ pub(super) async fn show(State(app): App, query: Query) -> Response {
         title: String::new(),
         is_live: true,
     };
-    let markup = match options.is_fragment {
-        true => frame.fragment(&content),
-        false => frame.around(&content),
-    };
-    respond(handle, markup)
+    respond(handle, frame.render(&content, options.is_fragment))
 }
 
 fn bucket<'a>(handle: &NodeHandle, view: &'a View, filter: &Filter, now: Time) -> Buckets<'a> {
