@@ -91,7 +91,7 @@ fn a_second_node_on_the_same_port_or_directory_says_what_to_do() {
     let output = node.command().output().expect("it runs");
     assert_eq!(output.status.code(), Some(1));
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("choose another with --listen"), "{said}");
+    assert!(said.contains("another address with --listen"), "{said}");
     let elsewhere = crate::support::free_address().to_string();
     let output = node
         .command()
