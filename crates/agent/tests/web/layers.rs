@@ -18,7 +18,7 @@ fn layer(module: &str) -> Option<usize> {
 fn sources(path: PathBuf) -> Vec<PathBuf> {
     match fs::read_dir(&path) {
         Ok(entries) => entries
-            .flat_map(|entry| sources(entry.unwrap().path()))
+            .flat_map(|entry| sources(entry.expect("a readable directory").path()))
             .collect(),
         Err(_) if path.extension().is_some_and(|kind| kind == "rs") => vec![path],
         Err(_) => Vec::new(),
