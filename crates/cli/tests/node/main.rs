@@ -27,4 +27,5 @@ mod sinks;
 mod strangers;
 mod supervised;
 mod support;
+mod tls;
 mod verdicts;
