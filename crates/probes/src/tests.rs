@@ -1,4 +1,4 @@
-//! Promises of probes, held against real servers on loopback.
+//! Tests that span probe kinds, and shared test helpers.
 
 mod capacity;
 #[cfg(test)]

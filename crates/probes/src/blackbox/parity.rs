@@ -13,7 +13,9 @@ use crate::grpc::{self, Grpc};
 use crate::http::BodyRule;
 use crate::icmp::Icmp;
 use crate::tcp::Tcp;
-use crate::tests::servers::{answer, ask, get, hear, nobody, ok, route, serve};
+use crate::tests::servers::{
+    closed_port, get, ok, read_request, respond_with, route, run_probe, serve,
+};
 use crate::{Probe, Shared};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,7 +34,7 @@ fn exporter(module: &str, target: &str) -> String {
 /// Asserts that both front ends have the `expected` result.
 #[track_caller]
 fn agree(native: Probe, module: &str, target: &str, expected: bool) {
-    let (outcome, output) = (ask(native, TIMEOUT), exporter(module, target));
+    let (outcome, output) = (run_probe(native, TIMEOUT), exporter(module, target));
     let passed = outcome.finding == Finding::Passed;
     let results = (passed, output.contains("\nprobe_success 1"));
     assert_eq!(results, (expected, expected), "{outcome:?}\n{output}");
@@ -54,7 +56,7 @@ fn http_results_agree() {
     });
     let rejects_cookie = route(|request| ok(if request.contains("a=1") { "" } else { "ready" }));
     let other_host = format!("http://localhost:{}/", rejects_cookie.port());
-    let head = |rest: &str| answer(format!("HTTP/1.1 200 OK\r\n{rest}"));
+    let head = |rest: &str| respond_with(format!("HTTP/1.1 200 OK\r\n{rest}"));
     for (address, expected) in [
         (head("\r\nready"), true),
         (head("\r\nstarting"), false),
@@ -69,19 +71,19 @@ fn http_results_agree() {
             false,
         ),
         (
-            answer(format!("HTTP/1.1 103 Hints\r\n\r\n{}", ok("ready"))),
+            respond_with(format!("HTTP/1.1 103 Hints\r\n\r\n{}", ok("ready"))),
             true,
         ),
-        (answer("HTTP/1.1 503 Busy\r\n\r\nready"), false),
-        (answer("SSH-2.0-ready\r\n"), false),
-        (answer(""), false),
-        (nobody(), false),
+        (respond_with("HTTP/1.1 503 Busy\r\n\r\nready"), false),
+        (respond_with("SSH-2.0-ready\r\n"), false),
+        (respond_with(""), false),
+        (closed_port(), false),
         (chain(10), true),
         (chain(11), false),
         (needs_cookie, true),
-        (answer(redirect(&other_host)), true),
-        (answer(redirect("/")), false),
-        (answer(redirect("ftp://127.0.0.1/")), false),
+        (respond_with(redirect(&other_host)), true),
+        (respond_with(redirect("/")), false),
+        (respond_with(redirect("ftp://127.0.0.1/")), false),
     ] {
         let mut http = get(address);
         http.expect.body = [BodyRule::Matches("ready".into())].into();
@@ -140,7 +142,7 @@ fn grpc_results_agree() {
         (grpc::tests::serve(|_| (0, Some(1))), true),
         (grpc::tests::serve(|_| (0, Some(2))), false),
         (grpc::tests::serve(|_| (12, None)), false),
-        (answer(ok("hello")), false),
+        (respond_with(ok("hello")), false),
     ] {
         let target = address.to_string();
         agree(
@@ -172,7 +174,7 @@ fn icmp_results_agree() {
 /// The deliberate differences, which are parameters of the engine.
 #[test]
 fn only_the_exporter_reads_whole_bodies_and_sends_captured_groups() {
-    let large = answer(ok(&"x".repeat(200_000))).to_string();
+    let large = respond_with(ok(&"x".repeat(200_000))).to_string();
     let output = exporter("{ prober: http }", &large);
     assert!(
         output.contains("\nprobe_http_uncompressed_body_length 200000\n"),
@@ -184,7 +186,8 @@ fn only_the_exporter_reads_whole_bodies_and_sends_captured_groups() {
     }
     let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     gzip.write_all(&[b'x'; 5_000]).unwrap();
-    let compressed = answer([&b"HTTP/1.1 200 OK\r\n\r\n"[..], &gzip.finish().unwrap()].concat());
+    let compressed =
+        respond_with([&b"HTTP/1.1 200 OK\r\n\r\n"[..], &gzip.finish().unwrap()].concat());
     let module = "{ prober: http, http: { compression: gzip, body_size_limit: 1KB } }";
     let output = exporter(module, &compressed.to_string());
     assert!(
@@ -193,7 +196,7 @@ fn only_the_exporter_reads_whole_bodies_and_sends_captured_groups() {
     );
     let echo = serve(|mut stream| {
         stream.write_all(b"id 7\r\nid 42\r\n").unwrap();
-        let request = hear(&mut stream);
+        let request = read_request(&mut stream);
         // The last line ends with a bare CR.
         drop(stream.write_all(request.replace("\n\r\n", "").as_bytes()));
     });

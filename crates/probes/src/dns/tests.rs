@@ -8,13 +8,13 @@ use net::resolver::fake::FakeDns;
 
 use super::{Dns, Transport};
 use crate::Probe;
-use crate::tests::servers::{ask, assert_failed, assert_passed, nobody, serve};
+use crate::tests::servers::{assert_failed, assert_passed, closed_port, run_probe, serve};
 
 fn query(server: &str, name: &str, change: impl FnOnce(&mut Dns)) -> Outcome {
     let mut dns = Dns::query(name);
     dns.server = Some(server.into());
     change(&mut dns);
-    ask(Probe::Dns(Box::new(dns)), Duration::from_millis(600))
+    run_probe(Probe::Dns(Box::new(dns)), Duration::from_millis(600))
 }
 
 #[test]
@@ -98,6 +98,6 @@ fn servers_that_misbehave_fail_the_check_in_time() {
         matches!(found, Reason::ClosedEarly | Reason::Reset),
         "{closed:?}"
     );
-    let refused = query(&nobody().to_string(), "shop.test", by_tcp);
+    let refused = query(&closed_port().to_string(), "shop.test", by_tcp);
     assert_failed(&refused, Reason::Refused, "");
 }

@@ -6,7 +6,7 @@ use health::{Doubt, Finding, Outcome, Phase, Reason};
 use net::guard::{Guard, Trust};
 
 use super::Exec;
-use crate::tests::servers::{ask_prepared, assert_failed, define, prepared};
+use crate::tests::servers::{assert_failed, define, prepared, run_prepared};
 use crate::{Probe, Shared, prepare};
 
 fn exec(command: &[&str]) -> Probe {
@@ -20,7 +20,7 @@ fn run(probe: Probe, timeout: Duration) -> Outcome {
     let shared = Shared::new();
     shared.allow_programs(true);
     let prepared = prepared(probe, &shared).expect("the test's definition is good");
-    ask_prepared(&prepared, &shared, timeout)
+    run_prepared(&prepared, &shared, timeout)
 }
 
 fn shell(line: &str) -> Outcome {
@@ -91,7 +91,7 @@ fn endless_output_is_not_kept() {
 fn plugins_run_only_if_the_node_allows_them() {
     let shared = Shared::new();
     let prepared = prepared(exec(&["exit 0"]), &shared).unwrap();
-    let outcome = ask_prepared(&prepared, &shared, Duration::from_secs(10));
+    let outcome = run_prepared(&prepared, &shared, Duration::from_secs(10));
     assert_eq!(outcome.finding, Finding::Inconclusive(Doubt::Unable));
     shared.allow_programs(true);
     let through_the_api = Trust::Api(Guard::default().into());

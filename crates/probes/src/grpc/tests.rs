@@ -10,7 +10,7 @@ use hyper::{HeaderMap, Response};
 
 use super::Grpc;
 use crate::Probe;
-use crate::tests::servers::{answer, ask, assert_failed, assert_passed, ok};
+use crate::tests::servers::{assert_failed, assert_passed, ok, respond_with, run_probe};
 
 /// `handler` maps a service name to a gRPC status and a serving status.
 pub(crate) fn serve(handler: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
@@ -57,7 +57,7 @@ pub(crate) fn serve(handler: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
 fn check(address: SocketAddr, service: &str) -> Outcome {
     let mut grpc = Grpc::check(&address.to_string());
     grpc.service = service.into();
-    ask(Probe::Grpc(Box::new(grpc)), Duration::from_secs(10))
+    run_probe(Probe::Grpc(Box::new(grpc)), Duration::from_secs(10))
 }
 
 #[test]
@@ -91,6 +91,6 @@ fn only_a_serving_service_passes() {
 
 #[test]
 fn an_http1_server_is_reported_as_an_http2_error() {
-    let outcome = check(answer(ok("hello")), "");
+    let outcome = check(respond_with(ok("hello")), "");
     assert_failed(&outcome, Reason::Unexpected, "HTTP/2 error");
 }

@@ -20,14 +20,14 @@ use socket2::SockRef;
 use super::auth::Auth;
 use super::{BodyRule, Compare, HeaderCondition, HeaderRule, Http, JsonRule};
 use crate::tests::servers::{
-    answer, ask_http, ask_prepared, assert_failed, assert_passed, define, get, hear, nobody, ok,
-    prepared, reason, route, serve,
+    assert_failed, assert_passed, closed_port, define, get, ok, prepared, read_request, reason,
+    respond_with, route, run_http, run_prepared, serve,
 };
 use crate::{Probe, Shared, prepare};
 
 #[test]
 fn a_successful_response_passes_with_timings() {
-    let outcome = ask_http(get(answer(ok("hi"))));
+    let outcome = run_http(get(respond_with(ok("hi"))));
     assert_passed(&outcome);
     assert_eq!(outcome.http_status, Some(200));
     assert_eq!(outcome.address, Some("127.0.0.1".parse().unwrap()));
@@ -41,14 +41,14 @@ fn a_successful_response_passes_with_timings() {
 #[test]
 fn a_slow_response_fails_the_latency_limit() {
     let address = serve(|mut stream| {
-        hear(&mut stream);
+        read_request(&mut stream);
         std::thread::sleep(std::time::Duration::from_millis(60));
         let _ = stream.write_all(ok("hi").as_bytes());
     });
     let within = |ms| {
         let mut http = get(address);
         http.expect.latency = Some(std::time::Duration::from_millis(ms));
-        ask_http(http)
+        run_http(http)
     };
     assert_passed(&within(1_900));
     let late = Reason::Timeout(Phase::Processing);
@@ -57,15 +57,15 @@ fn a_slow_response_fails_the_latency_limit() {
 
 #[test]
 fn localhost_is_found_without_a_name_server() {
-    let port = answer(ok("hi")).port();
-    assert_passed(&ask_http(Http::get(&format!("http://localhost:{port}/"))));
+    let port = respond_with(ok("hi")).port();
+    assert_passed(&run_http(Http::get(&format!("http://localhost:{port}/"))));
 }
 
 #[test]
 fn a_closed_port_is_refused() {
-    let address = nobody();
+    let address = closed_port();
     assert_failed(
-        &ask_http(get(address)),
+        &run_http(get(address)),
         Reason::Refused,
         &address.to_string(),
     );
@@ -74,12 +74,12 @@ fn a_closed_port_is_refused() {
 #[test]
 fn a_connection_reset_is_reported() {
     let address = serve(|mut stream| {
-        hear(&mut stream);
+        read_request(&mut stream);
         SockRef::from(&stream)
             .set_linger(Some(std::time::Duration::ZERO))
             .unwrap();
     });
-    assert_eq!(reason(&ask_http(get(address))), Reason::Reset);
+    assert_eq!(reason(&run_http(get(address))), Reason::Reset);
 }
 
 #[test]
@@ -96,7 +96,11 @@ fn a_truncated_response_is_closed_early() {
             "after 2 bytes",
         ),
     ] {
-        assert_failed(&ask_http(get(answer(bytes))), Reason::ClosedEarly, detail);
+        assert_failed(
+            &run_http(get(respond_with(bytes))),
+            Reason::ClosedEarly,
+            detail,
+        );
     }
 }
 
@@ -114,7 +118,7 @@ fn invalid_http_is_described() {
             "malformed chunk",
         ),
     ] {
-        assert_failed(&ask_http(get(answer(bytes))), Reason::NotHttp, detail);
+        assert_failed(&run_http(get(respond_with(bytes))), Reason::NotHttp, detail);
     }
 }
 
@@ -126,9 +130,9 @@ fn every_framing_is_read_to_its_end() {
         "HTTP/1.0 200\r\n\r\nhello",
         "HTTP/1.1 200 OK\nContent-Length: 5\n\nhello",
     ] {
-        let mut http = get(answer(bytes));
+        let mut http = get(respond_with(bytes));
         http.expect.body = [BodyRule::Matches("^hello$".into())].into();
-        assert_passed(&ask_http(http));
+        assert_passed(&run_http(http));
     }
 }
 
@@ -138,26 +142,26 @@ fn a_head_request_has_no_body_to_wait_for() {
         "HTTP/1.1 200 OK\r\nContent-Length: 999\r\n\r\n".to_owned()
     }));
     http.method = "HEAD".into();
-    assert_passed(&ask_http(http));
+    assert_passed(&run_http(http));
 }
 
 #[test]
 fn bodies_beyond_the_limit_are_too_large() {
     let endless = serve(|mut stream| {
-        hear(&mut stream);
+        read_request(&mut stream);
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n");
         while stream.write_all(&[b'x'; 65_536]).is_ok() {}
     });
     let read = |address| {
         let mut http = get(address);
         http.expect.body = [BodyRule::Matches("y".into())].into();
-        ask_http(http)
+        run_http(http)
     };
     assert_failed(&read(endless), Reason::TooLarge, "max_body: 10485760");
-    let huge = answer("HTTP/1.1 200 OK\r\nContent-Length: 104857600\r\n\r\n");
+    let huge = respond_with("HTTP/1.1 200 OK\r\nContent-Length: 104857600\r\n\r\n");
     assert_failed(&read(huge), Reason::TooLarge, "104857600");
     let head = format!("HTTP/1.1 200 OK\r\nX: {}", "x".repeat(300_000));
-    assert_failed(&ask_http(get(answer(head))), Reason::TooLarge, "head");
+    assert_failed(&run_http(get(respond_with(head))), Reason::TooLarge, "head");
 }
 
 #[test]
@@ -168,11 +172,11 @@ fn an_unneeded_body_is_not_awaited() {
         "Content-Length: 20971520\r\n\r\n",
     ] {
         let address = serve(move |mut stream| {
-            hear(&mut stream);
+            read_request(&mut stream);
             let _ = stream.write_all(format!("HTTP/1.1 200 OK\r\n{head}").as_bytes());
-            hear(&mut stream);
+            read_request(&mut stream);
         });
-        let outcome = ask_http(get(address));
+        let outcome = run_http(get(address));
         assert_passed(&outcome);
         let waited = outcome.phases.get(Phase::Transfer);
         assert!(
@@ -192,7 +196,7 @@ fn an_early_response_is_accepted() {
     let mut http = get(address);
     http.method = "POST".into();
     http.body = Some("x".repeat(50_000).into());
-    assert_passed(&ask_http(http));
+    assert_passed(&run_http(http));
 }
 
 #[test]
@@ -205,7 +209,7 @@ fn the_body_is_decompressed_and_decoded() {
         "HTTP/1.1 200 OK\r\nContent-Type: text/plain; charset=latin1\r\nContent-Encoding: gzip\r\nX-Note: caf\u{e9}\r\n  noir\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
-    let mut http = get(answer([head.as_bytes(), &body].concat()));
+    let mut http = get(respond_with([head.as_bytes(), &body].concat()));
     http.expect.body = [BodyRule::Matches("^Geräte.*bereit$".into())].into();
     let must = HeaderCondition::Matches("^café noir$".into());
     http.expect.headers = [HeaderRule {
@@ -213,13 +217,13 @@ fn the_body_is_decompressed_and_decoded() {
         condition: must,
     }]
     .into();
-    assert_passed(&ask_http(http));
+    assert_passed(&run_http(http));
 }
 
 #[test]
 fn variables_are_replaced_in_every_value_and_never_shown() {
     let with = |pattern: &str| {
-        let mut http = get(answer(ok("{\"a\": \"x\"}")));
+        let mut http = get(respond_with(ok("{\"a\": \"x\"}")));
         http.method = "${NOT_SET:-GET}".into();
         http.expect.body = [
             BodyRule::Matches(pattern.into()),
@@ -231,7 +235,7 @@ fn variables_are_replaced_in_every_value_and_never_shown() {
             }),
         ]
         .into();
-        ask_http(http)
+        run_http(http)
     };
     assert_passed(&with("${NOT_SET:-a}"));
     assert_failed(
@@ -244,26 +248,26 @@ fn variables_are_replaced_in_every_value_and_never_shown() {
 #[test]
 fn the_status_is_compared_with_the_expected_ranges() {
     let teapot = || {
-        get(answer(
+        get(respond_with(
             "HTTP/1.1 418 I'm a teapot\r\nContent-Length: 0\r\n\r\n",
         ))
     };
-    let outcome = ask_http(teapot());
+    let outcome = run_http(teapot());
     assert_failed(&outcome, Reason::Status(418), "expected 200-299");
     assert_eq!(outcome.http_status, Some(418));
     let mut http = teapot();
     http.expect.status = [(200, 204), (418, 418)].into();
-    assert_passed(&ask_http(http));
+    assert_passed(&run_http(http));
 }
 
 #[test]
 fn a_failed_body_rule_is_reported() {
     let with = |rule: BodyRule| {
-        let mut http = get(answer(ok(
+        let mut http = get(respond_with(ok(
             r#"{"state":"ok","lag":7,"nodes":[{"up":true}]}"#,
         )));
         http.expect.body = [rule].into();
-        ask_http(http)
+        run_http(http)
     };
     assert_passed(&with(BodyRule::Matches("\"ok\"".into())));
     assert_passed(&with(BodyRule::NotMatches("error".into())));
@@ -306,7 +310,7 @@ fn a_failed_body_rule_is_reported() {
 
 #[test]
 fn a_body_that_is_not_json_fails_a_json_rule() {
-    let mut http = get(answer(ok("<html>")));
+    let mut http = get(respond_with(ok("<html>")));
     let rule = JsonRule {
         path: "$.a".into(),
         compare: Compare::Exists,
@@ -314,20 +318,20 @@ fn a_body_that_is_not_json_fails_a_json_rule() {
         any: false,
     };
     http.expect.body = [BodyRule::Json(rule)].into();
-    assert_failed(&ask_http(http), Reason::JsonMismatch, "not JSON");
+    assert_failed(&run_http(http), Reason::JsonMismatch, "not JSON");
 }
 
 #[test]
 fn a_failed_header_rule_names_the_header() {
     let with = |name: &str, condition| {
         let bytes = "HTTP/1.1 200 OK\r\nX-Version: 7\r\nContent-Length: 0\r\n\r\n";
-        let mut http = get(answer(bytes));
+        let mut http = get(respond_with(bytes));
         http.expect.headers = [HeaderRule {
             name: name.into(),
             condition,
         }]
         .into();
-        ask_http(http)
+        run_http(http)
     };
     assert_passed(&with("x-version", HeaderCondition::Present));
     assert_passed(&with("Server", HeaderCondition::Absent));
@@ -353,7 +357,7 @@ fn sent_request(change: impl FnOnce(&mut Http)) -> String {
     });
     let mut http = get(address);
     change(&mut http);
-    assert_passed(&ask_http(http));
+    assert_passed(&run_http(http));
     sent_request.recv().unwrap()
 }
 
@@ -425,10 +429,10 @@ fn redirects_are_followed() {
         Some("/c?d") => ok("there"),
         _ => "HTTP/1.1 404 No\r\n\r\n".to_owned(),
     });
-    assert_passed(&ask_http(get(address)));
+    assert_passed(&run_http(get(address)));
     let mut http = get(address);
     http.redirects = 0;
-    assert_failed(&ask_http(http), Reason::Status(301), "expected 200-299");
+    assert_failed(&run_http(http), Reason::Status(301), "expected 200-299");
 }
 
 #[test]
@@ -448,7 +452,7 @@ fn an_expected_redirect_is_not_followed() {
             .map(|b| BodyRule::Matches(b.into()))
             .into_iter()
             .collect();
-        reason(&ask_http(http))
+        reason(&run_http(http))
     };
     for to in ["/login", "/broken", "", "ftp://x/"] {
         assert_eq!(asked(&[(302, 302)], None, to), Reason::None, "{to}");
@@ -478,13 +482,13 @@ fn cookies_are_sent_after_a_redirect() {
     });
     let mut http = get(address);
     http.headers = [("cookie".into(), "mine=1".into())].into();
-    assert_passed(&ask_http(http));
+    assert_passed(&run_http(http));
 }
 
 #[test]
 fn non_ascii_location_bytes_are_preserved() {
     let address = serve(|mut stream| {
-        let request = hear(&mut stream);
+        let request = read_request(&mut stream);
         let answer = match request.split(' ').nth(1) {
             Some("/") => {
                 b"HTTP/1.1 302 Found\r\nLocation: /caf\xe9 a\xc3\xa4\r\nContent-Length: 0\r\n\r\n"
@@ -495,7 +499,7 @@ fn non_ascii_location_bytes_are_preserved() {
         };
         let _ = stream.write_all(&answer);
     });
-    assert_passed(&ask_http(get(address)));
+    assert_passed(&run_http(get(address)));
 }
 
 #[test]
@@ -507,22 +511,22 @@ fn circular_and_endless_redirects_fail() {
             redirect(302, "/")
         }
     });
-    assert_failed(&ask_http(get(circle)), Reason::RedirectLoop, "again");
+    assert_failed(&run_http(get(circle)), Reason::RedirectLoop, "again");
     let endless = route(|request| {
         let path = request.split(' ').nth(1).unwrap_or("/").to_owned();
         redirect(302, &format!("{path}x"))
     });
-    assert_failed(&ask_http(get(endless)), Reason::RedirectLoop, "(limit: 10)");
+    assert_failed(&run_http(get(endless)), Reason::RedirectLoop, "(limit: 10)");
 }
 
 #[test]
 fn invalid_redirects_fail() {
     for (location, detail) in [("ftp://x/", "ftp"), ("http://[", "not a valid URL")] {
-        let address = answer(redirect(302, location));
-        assert_failed(&ask_http(get(address)), Reason::BadRedirect, detail);
+        let address = respond_with(redirect(302, location));
+        assert_failed(&run_http(get(address)), Reason::BadRedirect, detail);
     }
-    let without = answer("HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n");
-    assert_failed(&ask_http(get(without)), Reason::BadRedirect, "no Location");
+    let without = respond_with("HTTP/1.1 302 Found\r\nContent-Length: 0\r\n\r\n");
+    assert_failed(&run_http(get(without)), Reason::BadRedirect, "no Location");
 }
 
 #[test]
@@ -547,7 +551,7 @@ fn a_redirected_post_becomes_a_get_and_credentials_stay_with_their_host() {
     http.method = "POST".into();
     http.body = Some("x=1".into());
     http.auth = Some(Auth::Bearer(SecretSource::Text("s3cret".into())));
-    assert_passed(&ask_http(http));
+    assert_passed(&run_http(http));
     let sent_request = sent_request.lock().unwrap();
     assert!(sent_request[0].starts_with("POST / ") && sent_request[0].contains("s3cret"));
     assert!(sent_request[1].starts_with("GET /same ") && sent_request[1].contains("s3cret"));
@@ -573,9 +577,9 @@ fn an_api_target_cannot_reach_denied_addresses_even_by_redirect() {
         let trust = Trust::Api(Arc::new(Guard::opening(allow)));
         let definition = define(Probe::Http(Box::new(Http::get(url))));
         let prepared = prepare(&definition, trust, &shared).unwrap();
-        ask_prepared(&prepared, &shared, timeout)
+        run_prepared(&prepared, &shared, timeout)
     };
-    let inner = answer(ok(""));
+    let inner = respond_with(ok(""));
     assert_failed(
         &ask(&format!("http://{inner}/"), &[]),
         Reason::Denied,
@@ -583,7 +587,7 @@ fn an_api_target_cannot_reach_denied_addresses_even_by_redirect() {
     );
     let name = format!("http://localhost:{}/", inner.port());
     assert_failed(&ask(&name, &[]), Reason::Denied, "loopback");
-    let redirecting = answer(redirect(302, "http://169.254.169.254/latest"));
+    let redirecting = respond_with(redirect(302, "http://169.254.169.254/latest"));
     let url = format!("http://{redirecting}/");
     assert_failed(
         &ask(&url, &["127.0.0.0/8"]),
@@ -612,14 +616,14 @@ fn connections_are_reset_by_default() {
         let (sender, ended) = mpsc::channel();
         let sender = Mutex::new(sender);
         let address = serve(move |mut stream: TcpStream| {
-            hear(&mut stream);
+            read_request(&mut stream);
             let _ = stream.write_all(ok("x").as_bytes());
             let end = stream.read(&mut [0; 16]);
             sender.lock().unwrap().send(end.is_err()).unwrap();
         });
         let mut http = get(address);
         http.close = close;
-        assert_passed(&ask_http(http));
+        assert_passed(&run_http(http));
         assert_eq!(ended.recv().unwrap(), is_reset);
     }
 }

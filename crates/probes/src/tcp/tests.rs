@@ -8,7 +8,7 @@ use health::Reason;
 
 use super::Tcp;
 use crate::dialogue::Step;
-use crate::tests::servers::{ask, ask_tcp, assert_failed, assert_passed, nobody, serve};
+use crate::tests::servers::{assert_failed, assert_passed, closed_port, run_probe, run_tcp, serve};
 
 fn expect(pattern: &str) -> Step {
     Step::Expect(pattern.into())
@@ -23,14 +23,14 @@ fn converse(greeting: &'static str, steps: &[Step]) -> health::Outcome {
     });
     let mut tcp = Tcp::connect(&address.to_string());
     tcp.dialogue = steps.into();
-    ask_tcp(tcp)
+    run_tcp(tcp)
 }
 
 #[test]
 fn connecting_is_enough_without_a_dialogue() {
     assert_passed(&converse("", &[]));
-    let address = nobody();
-    let refused = ask_tcp(Tcp::connect(&address.to_string()));
+    let address = closed_port();
+    let refused = run_tcp(Tcp::connect(&address.to_string()));
     assert_failed(&refused, Reason::Refused, &address.to_string());
 }
 
@@ -56,7 +56,7 @@ fn a_pattern_that_matches_empty_input_waits_for_a_line() {
     let silent = serve(drop);
     let mut tcp = Tcp::connect(&silent.to_string());
     tcp.dialogue = [expect(".*")].into();
-    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "no further data");
+    assert_failed(&run_tcp(tcp), Reason::Unexpected, "no further data");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_line_in_pieces_is_one_line() {
     let mut tcp = Tcp::connect(&address.to_string());
     tcp.dialogue = [expect("^220"), expect(".*"), expect("x")].into();
     // The rest of the first line must not match the second pattern.
-    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "no further data");
+    assert_failed(&run_tcp(tcp), Reason::Unexpected, "no further data");
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn an_endless_reply_is_too_large() {
     let address = serve(|mut stream| while stream.write_all(&[b'x'; 8_192]).is_ok() {});
     let mut tcp = Tcp::connect(&address.to_string());
     tcp.dialogue = [expect("y")].into();
-    assert_failed(&ask_tcp(tcp), Reason::TooLarge, "64 KiB");
+    assert_failed(&run_tcp(tcp), Reason::TooLarge, "64 KiB");
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn a_timeout_quotes_the_unmatched_reply() {
     });
     let mut tcp = Tcp::connect(&address.to_string());
     tcp.dialogue = [expect("PONG")].into();
-    let outcome = ask(
+    let outcome = run_probe(
         crate::Probe::Tcp(tcp.into()),
         std::time::Duration::from_millis(300),
     );

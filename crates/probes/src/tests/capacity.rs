@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use health::{Doubt, Finding, Phase, Reason};
 use net::trace::Trace;
 
-use super::servers::{answer, get, hear, nobody, ok, prepared, serve};
+use super::servers::{closed_port, get, ok, prepared, read_request, respond_with, serve};
 use super::worker::Crew;
 use crate::exec::Exec;
 use crate::http::BodyRule;
@@ -24,7 +24,7 @@ fn plugin(crew: &Crew, slot: u32, command: &str, timeout: Duration) -> Job {
     Job {
         timeout,
         prepared,
-        ..crew.job(slot, get(nobody()))
+        ..crew.job(slot, get(closed_port()))
     }
 }
 
@@ -70,7 +70,7 @@ fn a_shell_that_cannot_fork_is_inconclusive() {
 fn large_bodies_take_turns_for_memory_and_all_pass() {
     let crew = Crew::of(1);
     // Without a length each reserves the maximum, so only two fit at a time.
-    let mut http = get(answer(format!(
+    let mut http = get(respond_with(format!(
         "HTTP/1.1 200 OK\r\n\r\n{}ready",
         "x".repeat(2 << 20)
     )));
@@ -85,7 +85,7 @@ fn large_bodies_take_turns_for_memory_and_all_pass() {
 fn a_truncated_body_is_a_failure_even_if_every_check_waits_for_memory() {
     let crew = Crew::of(1);
     let mut http = get(serve(|mut stream| {
-        hear(&mut stream);
+        read_request(&mut stream);
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 40000000\r\n\r\n");
         let _ = stream.write_all(&vec![b'x'; 2 << 20]);
         std::thread::sleep(Duration::from_millis(300));
@@ -108,7 +108,7 @@ fn a_truncated_body_is_a_failure_even_if_every_check_waits_for_memory() {
 #[tokio::test]
 async fn a_slow_evaluation_neither_blocks_the_worker_nor_times_out() {
     let (shared, trace) = (Shared::new(), Trace::start());
-    let prepared = prepared(Probe::Http(Box::new(get(answer(ok(""))))), &shared).unwrap();
+    let prepared = prepared(Probe::Http(Box::new(get(respond_with(ok(""))))), &shared).unwrap();
     let run = Run::new(
         &prepared.options,
         &shared,

@@ -1,4 +1,4 @@
-//! Servers that do what a test needs, and probes of them.
+//! Test servers, and helpers that run a probe once.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -13,7 +13,7 @@ use crate::http::Http;
 use crate::tcp::Tcp;
 use crate::{PrepareError, Prepared, Probe, Shared, prepare, probe_once};
 
-/// A server that gives every connection to `script`, on a thread of its own.
+/// A server that runs `script` on a new thread for each connection.
 pub(crate) fn serve(script: impl Fn(TcpStream) + Send + Sync + 'static) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
     let address = listener.local_addr().expect("it is bound");
@@ -27,37 +27,37 @@ pub(crate) fn serve(script: impl Fn(TcpStream) + Send + Sync + 'static) -> Socke
     address
 }
 
-/// A server that reads a request and answers with `bytes`, then closes.
-pub(crate) fn answer(bytes: impl Into<Vec<u8>>) -> SocketAddr {
+/// A server that reads a request, sends `bytes` and closes.
+pub(crate) fn respond_with(bytes: impl Into<Vec<u8>>) -> SocketAddr {
     let bytes = bytes.into();
     serve(move |mut stream| {
-        hear(&mut stream);
+        read_request(&mut stream);
         let _ = stream.write_all(&bytes);
     })
 }
 
-/// A server that answers each path by a function of the whole request.
-pub(crate) fn route(answer: impl Fn(&str) -> String + Send + Sync + 'static) -> SocketAddr {
+/// A server that computes its response from the request.
+pub(crate) fn route(handler: impl Fn(&str) -> String + Send + Sync + 'static) -> SocketAddr {
     serve(move |mut stream| {
-        let request = hear(&mut stream);
-        let _ = stream.write_all(answer(&request).as_bytes());
+        let request = read_request(&mut stream);
+        let _ = stream.write_all(handler(&request).as_bytes());
     })
 }
 
-/// Reads a request's head, and what came with it.
-pub(crate) fn hear(stream: &mut impl Read) -> String {
-    let mut heard = Vec::new();
-    let mut room = [0; 4_096];
-    while !heard.windows(4).any(|w| w == b"\r\n\r\n") {
-        match stream.read(&mut room) {
+/// Reads a request's head and any bytes that arrive with it.
+pub(crate) fn read_request(stream: &mut impl Read) -> String {
+    let mut request = Vec::new();
+    let mut buffer = [0; 4_096];
+    while !request.windows(4).any(|w| w == b"\r\n\r\n") {
+        match stream.read(&mut buffer) {
             Ok(0) | Err(_) => break,
-            Ok(n) => heard.extend_from_slice(&room[..n]),
+            Ok(n) => request.extend_from_slice(&buffer[..n]),
         }
     }
-    String::from_utf8_lossy(&heard).into_owned()
+    String::from_utf8_lossy(&request).into_owned()
 }
 
-/// An answer with status 200 and a body.
+/// A response with status 200 and a body.
 pub(crate) fn ok(body: &str) -> String {
     format!(
         "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
@@ -65,8 +65,8 @@ pub(crate) fn ok(body: &str) -> String {
     )
 }
 
-/// An address at which nobody listens.
-pub(crate) fn nobody() -> SocketAddr {
+/// An address with no listener.
+pub(crate) fn closed_port() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
     listener.local_addr().expect("it is bound")
 }
@@ -95,21 +95,21 @@ pub(crate) fn get(address: SocketAddr) -> Http {
     Http::get(&format!("http://{address}/"))
 }
 
-pub(crate) fn ask_http(http: Http) -> Outcome {
-    ask(Probe::Http(Box::new(http)), Duration::from_secs(10))
+pub(crate) fn run_http(http: Http) -> Outcome {
+    run_probe(Probe::Http(Box::new(http)), Duration::from_secs(10))
 }
 
-pub(crate) fn ask_tcp(tcp: Tcp) -> Outcome {
-    ask(Probe::Tcp(Box::new(tcp)), Duration::from_secs(10))
+pub(crate) fn run_tcp(tcp: Tcp) -> Outcome {
+    run_probe(Probe::Tcp(Box::new(tcp)), Duration::from_secs(10))
 }
 
-pub(crate) fn ask(probe: Probe, timeout: Duration) -> Outcome {
+pub(crate) fn run_probe(probe: Probe, timeout: Duration) -> Outcome {
     let shared = Shared::new();
     let prepared = prepared(probe, &shared).expect("the test's definition is good");
-    ask_prepared(&prepared, &shared, timeout)
+    run_prepared(&prepared, &shared, timeout)
 }
 
-pub(crate) fn ask_prepared(prepared: &Prepared, shared: &Shared, timeout: Duration) -> Outcome {
+pub(crate) fn run_prepared(prepared: &Prepared, shared: &Shared, timeout: Duration) -> Outcome {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build().expect("a runtime can be made");
     runtime.block_on(probe_once(prepared, shared, timeout))
@@ -132,5 +132,8 @@ pub(crate) fn assert_passed(outcome: &Outcome) {
 pub(crate) fn assert_failed(outcome: &Outcome, expected: Reason, detail: &str) {
     assert_eq!(outcome.finding, Finding::Failed(expected), "{outcome:?}");
     let found = outcome.detail.as_deref().unwrap_or_default();
-    assert!(found.contains(detail), "{found:?} does not say {detail:?}");
+    assert!(
+        found.contains(detail),
+        "{found:?} does not contain {detail:?}"
+    );
 }

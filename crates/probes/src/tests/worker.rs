@@ -8,7 +8,7 @@ use base::{Slot, Ticket, Time};
 use health::{Check, Finding, Reason};
 use net::clock::Clock;
 
-use super::servers::{answer, get, nobody, ok, prepared};
+use super::servers::{closed_port, get, ok, prepared, respond_with};
 use crate::http::Http;
 use crate::{Finished, Job, Probe, Shared, Workers};
 
@@ -59,7 +59,7 @@ impl Crew {
 #[test]
 fn every_job_comes_back_once_with_its_own_ticket() {
     let crew = Crew::of(3);
-    let (good, bad) = (answer(ok("hi")), nobody());
+    let (good, bad) = (respond_with(ok("hi")), closed_port());
     let jobs = (0..300).map(|n| crew.job(n, get(if n % 2 == 0 { good } else { bad })));
     let finished = crew.run(jobs.collect());
     let slots: BTreeSet<Slot> = finished.iter().map(|f| f.check.slot).collect();
@@ -111,7 +111,7 @@ fn a_loop_that_stood_still_says_so_and_gives_the_time_back() {
         finished,
     };
     let slow = super::servers::serve(|mut stream| {
-        super::servers::hear(&mut stream);
+        super::servers::read_request(&mut stream);
         std::thread::sleep(Duration::from_millis(700));
         let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
     });
@@ -123,7 +123,7 @@ fn a_loop_that_stood_still_says_so_and_gives_the_time_back() {
     }));
     strict.expect.latency = Some(Duration::from_millis(500));
     let finished = crew.run(vec![
-        crew.job(0, get(answer(ok("hi")))),
+        crew.job(0, get(respond_with(ok("hi")))),
         job,
         crew.job(2, strict),
     ]);

@@ -10,7 +10,7 @@ use net::options::Family;
 use super::Udp;
 use crate::Probe;
 use crate::dialogue::Step;
-use crate::tests::servers::{ask, assert_failed, assert_passed};
+use crate::tests::servers::{assert_failed, assert_passed, run_probe};
 
 /// Echoes datagrams, except for the first `lost`.
 fn echo(lost: usize) -> SocketAddr {
@@ -36,7 +36,7 @@ fn converse(address: SocketAddr, steps: &[Step], timeout: Duration) -> Outcome {
         dialogue: steps.into(),
         family: Family::Any,
     };
-    ask(Probe::Udp(Box::new(udp)), timeout)
+    run_probe(Probe::Udp(Box::new(udp)), timeout)
 }
 
 const LONG: Duration = Duration::from_secs(10);

@@ -27,7 +27,8 @@ use crate::grpc::Grpc;
 use crate::http::Http;
 use crate::tcp::{StartTls, Tcp};
 use crate::tests::servers::{
-    ask, ask_http, ask_prepared, ask_tcp, assert_failed, assert_passed, hear, ok, prepared, serve,
+    assert_failed, assert_passed, ok, prepared, read_request, run_http, run_prepared, run_probe,
+    run_tcp, serve,
 };
 use crate::tests::worker::Crew;
 use crate::{Probe, Shared};
@@ -68,7 +69,7 @@ fn respond(context: &SslContext, stream: TcpStream) {
     let Some(mut stream) = accept(context, stream) else {
         return;
     };
-    while !hear(&mut stream).is_empty() && stream.write_all(ok("hi").as_bytes()).is_ok() {}
+    while !read_request(&mut stream).is_empty() && stream.write_all(ok("hi").as_bytes()).is_ok() {}
 }
 
 /// Returns the address and the number of connections so far.
@@ -103,7 +104,7 @@ fn tls_1_0_and_1_1_require_an_explicit_minimum() {
     let ca = Authority::new();
     let (v1_0, _) = https(limited_to(&ca, SslVersion::TLS1));
     let (v1_1, _) = https(limited_to(&ca, SslVersion::TLS1_1));
-    let check = |address, min| ask_http(get(address, &ca, min));
+    let check = |address, min| run_http(get(address, &ca, min));
     for (address, min) in [
         (v1_0, None),
         (v1_1, None),
@@ -124,7 +125,7 @@ fn tls_1_0_and_1_1_require_an_explicit_minimum() {
 fn an_explicit_minimum_of_1_2_rejects_legacy_cipher_suites() {
     let ca = Authority::new();
     let (address, _) = https(legacy(&ca, |_| {}));
-    let check = |min| ask_http(get(address, &ca, min));
+    let check = |min| run_http(get(address, &ca, min));
     let cipher = "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA";
     assert_eq!(&*check(None).tls_fallback.unwrap().cipher, cipher);
     assert_failed(&check(Some(TlsVersion::V1_2)), Reason::TlsHandshake, cipher);
@@ -152,7 +153,7 @@ fn certificate_errors_are_the_same_with_both_libraries_and_end_the_check() {
         modern.set_max_proto_version(None).unwrap();
         let [modern, old] = [(modern, 1), (legacy(issuer, change), 2)].map(|(server, attempts)| {
             let (address, connections) = https(server);
-            let outcome = ask_http(get(address, &ca, None));
+            let outcome = run_http(get(address, &ca, None));
             assert_eq!(connections.load(SeqCst), attempts);
             (outcome.finding, outcome.detail, outcome.cert_expiry)
         });
@@ -177,7 +178,7 @@ fn the_fallback_ends_with_an_upgrade_and_one_rejection_causes_no_downgrade() {
     let shared = Shared::new();
     let probe = prepared(Probe::Http(get(address, &ca, None).into()), &shared).unwrap();
     for expected in [Some("TLS 1.2"), None, Some("TLS 1.3"), None] {
-        let outcome = ask_prepared(&probe, &shared, TIMEOUT);
+        let outcome = run_prepared(&probe, &shared, TIMEOUT);
         assert_passed(&outcome);
         assert_eq!(
             outcome.tls_fallback.as_ref().map(|tls| &*tls.version),
@@ -205,7 +206,7 @@ fn every_kind_of_rejection_leads_to_the_fallback() {
                 respond(&context, stream);
             }
         });
-        assert_fallback(&ask_http(get(address, &ca, None)), "TLS 1.2");
+        assert_fallback(&run_http(get(address, &ca, None)), "TLS 1.2");
     }
 }
 
@@ -235,7 +236,7 @@ fn small_dh_groups_and_sha1_are_supported_but_anonymous_and_null_suites_are_not(
             .unwrap();
         let mut http = Http::get(&format!("https://{}/", https(server).0));
         http.tls.verify = false;
-        ask_http(http)
+        run_http(http)
     };
     for suite in [
         "DHE-RSA-AES128-SHA",
@@ -265,13 +266,13 @@ fn the_client_certificate_is_sent() {
     server.set_verify(SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT);
     let mut http = get(https(server).0, &ca, None);
     assert_failed(
-        &ask_http(http.clone()),
+        &run_http(http.clone()),
         Reason::TlsHandshake,
         "client certificate",
     );
     let path: Box<str> = file.path().to_str().unwrap().into();
     http.tls.client = Some(Box::new((path.clone(), path)));
-    assert_fallback(&ask_http(http), "TLS 1.2");
+    assert_fallback(&run_http(http), "TLS 1.2");
 }
 
 #[test]
@@ -292,7 +293,7 @@ fn proxies_and_reused_connections_work() {
     ] {
         let mut http = get(address, &ca, None);
         http.proxy = Some(format!("{scheme}://me:pw@{proxy}").into());
-        assert_fallback(&ask_http(http), "TLS 1.2");
+        assert_fallback(&run_http(http), "TLS 1.2");
     }
 }
 
@@ -312,7 +313,7 @@ fn starttls_and_dns_over_tls_work() {
     let ca = Authority::new();
     let mut tcp = Tcp::connect(&pop3(legacy(&ca, |_| {})).to_string());
     (tcp.tls, tcp.starttls) = (Some(ca.tls()), Some(StartTls::Pop3));
-    assert_fallback(&ask_tcp(tcp), "TLS 1.2");
+    assert_fallback(&run_tcp(tcp), "TLS 1.2");
 
     let context = legacy(&ca, |_| {}).build();
     let server = serve(move |stream| {
@@ -328,7 +329,7 @@ fn starttls_and_dns_over_tls_work() {
     let mut dns = Dns::query("a.example");
     (dns.server, dns.transport) = (Some(server.to_string().into()), Transport::Tls);
     (dns.tls, dns.absent) = (ca.tls(), true);
-    assert_fallback(&ask(Probe::Dns(dns.into()), TIMEOUT), "TLS 1.2");
+    assert_fallback(&run_probe(Probe::Dns(dns.into()), TIMEOUT), "TLS 1.2");
 }
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {
@@ -371,10 +372,10 @@ fn http2_and_grpc_work() {
     });
     let mut http = get(address, &ca, None);
     http.http2 = true;
-    assert_fallback(&ask_http(http), "TLS 1.2");
+    assert_fallback(&run_http(http), "TLS 1.2");
     let mut grpc = Grpc::check(&address.to_string());
     grpc.tls = Some(ca.tls());
-    assert_fallback(&ask(Probe::Grpc(grpc.into()), TIMEOUT), "TLS 1.2");
+    assert_fallback(&run_probe(Probe::Grpc(grpc.into()), TIMEOUT), "TLS 1.2");
 }
 
 /// The metrics that `/probe` returns for a module with these keys.

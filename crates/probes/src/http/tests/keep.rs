@@ -8,7 +8,7 @@ use health::{Finding, Phase};
 
 use crate::Finished;
 use crate::http::Http;
-use crate::tests::servers::{get, hear, ok, serve};
+use crate::tests::servers::{get, ok, read_request, serve};
 use crate::tests::worker::Crew;
 
 /// A server that serves `most` requests per connection and counts connections.
@@ -18,14 +18,14 @@ fn keep_alive_server(most: usize, extra: &'static str) -> (Http, Arc<AtomicUsize
     let address = serve(move |mut stream| {
         count.fetch_add(1, Ordering::SeqCst);
         for _ in 0..most {
-            if hear(&mut stream).is_empty() {
+            if read_request(&mut stream).is_empty() {
                 return;
             }
             let _ = stream.write_all(ok("hi").as_bytes());
             let _ = stream.write_all(extra.as_bytes());
         }
         // Reads one more request and closes, like a server whose idle timeout has just expired.
-        hear(&mut stream);
+        read_request(&mut stream);
     });
     let mut http = get(address);
     http.keep_alive = true;
@@ -79,7 +79,7 @@ fn a_dropped_idle_connection_causes_no_failure() {
     let address = serve(move |mut stream| {
         let is_first = count.fetch_add(1, Ordering::SeqCst) == 0;
         for _ in 0..if is_first { 1 } else { 100 } {
-            hear(&mut stream);
+            read_request(&mut stream);
             let _ = stream.write_all(ok("hi").as_bytes());
         }
         // Stays open without responding, as if a firewall had dropped the connection.
@@ -103,7 +103,7 @@ fn non_idempotent_requests_use_new_connections() {
     // Every connection reads a second request and closes without a response.
     let address = serve(move |mut stream| {
         for answer in [ok("hi"), String::new()] {
-            if !hear(&mut stream).is_empty() {
+            if !read_request(&mut stream).is_empty() {
                 count.fetch_add(1, Ordering::SeqCst);
             }
             let _ = stream.write_all(answer.as_bytes());

@@ -9,7 +9,7 @@ use net::tls::options::Tls;
 use tempfile::TempDir;
 
 use crate::http::Http;
-use crate::tests::servers::{ask_http, assert_failed, assert_passed};
+use crate::tests::servers::{assert_failed, assert_passed, run_http};
 
 /// `openssl s_server`, stopped when dropped.
 struct Server {
@@ -79,7 +79,7 @@ fn request(folder: &TempDir, server: &Server, path: &str) -> Http {
 #[track_caller]
 fn passes(folder: &TempDir, arguments: &[&str]) -> Outcome {
     let server = serve(folder.path(), arguments);
-    let outcome = ask_http(request(folder, &server, "/"));
+    let outcome = run_http(request(folder, &server, "/"));
     assert_passed(&outcome);
     assert!(outcome.cert_expiry.is_some());
     outcome
@@ -133,7 +133,7 @@ fn a_server_may_renegotiate_to_request_a_client_certificate() {
         let server = renegotiating(folder.path(), suite);
         let mut http = request(&folder, &server, "/");
         http.tls.client = Some(Box::new((file("cert.pem"), file("key.pem"))));
-        let outcome = ask_http(http);
+        let outcome = run_http(http);
         assert_passed(&outcome);
         assert!(outcome.tls_fallback.is_some());
 
@@ -165,7 +165,7 @@ fn unusual_keys_groups_and_signatures_are_supported() {
             folder.path(),
             &["-tls1_2", "-cipher", &format!("{suite}:@SECLEVEL=0")],
         );
-        let outcome = ask_http(request(&folder, &server, "/"));
+        let outcome = run_http(request(&folder, &server, "/"));
         assert_failed(&outcome, Reason::CertInvalid, "2048 bits");
     }
     certificate(folder.path(), &["-newkey", "rsa-pss"]);

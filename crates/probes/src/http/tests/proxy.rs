@@ -9,7 +9,9 @@ use net::guard::{Guard, Trust};
 
 use super::secure::{Authority, serve_tls, server};
 use crate::http::Http;
-use crate::tests::servers::{ask_http, assert_failed, assert_passed, define, hear, ok, serve};
+use crate::tests::servers::{
+    assert_failed, assert_passed, define, ok, read_request, run_http, serve,
+};
 use crate::{Shared, prepare};
 
 /// Answers plain requests itself, if they name the whole URL, and opens tunnels.
@@ -79,16 +81,16 @@ pub(super) fn socks() -> SocketAddr {
 fn socks_opens_a_way_to_plain_and_secured_targets() {
     let proxy = |login: &str| Some(format!("socks5://{login}{}", socks()).into());
     let plain = serve(|mut stream| {
-        let is_plain = hear(&mut stream).starts_with("GET /a HTTP/1.1\r\n");
+        let is_plain = read_request(&mut stream).starts_with("GET /a HTTP/1.1\r\n");
         let _ = stream.write_all(ok(if is_plain { "" } else { "whole" }).as_bytes());
     });
     let mut http = Http::get(&format!("http://{plain}/a"));
     http.proxy = proxy("me:pw@");
     http.expect.body = [crate::http::BodyRule::Matches("^$".into())].into();
-    assert_passed(&ask_http(http.clone()));
+    assert_passed(&run_http(http.clone()));
     http.proxy = proxy("");
     assert_failed(
-        &ask_http(http),
+        &run_http(http),
         Reason::Unreachable,
         "a user name and password",
     );
@@ -97,19 +99,19 @@ fn socks_opens_a_way_to_plain_and_secured_targets() {
     let (address, _) = serve_tls(server(chain, &key));
     let mut secured = Http::get(&format!("https://{address}/"));
     (secured.tls, secured.proxy) = (authority.tls(), proxy("me:pw@"));
-    assert_passed(&ask_http(secured));
+    assert_passed(&run_http(secured));
 }
 
 #[test]
 fn a_refusal_may_have_a_body() {
     let proxy = serve(|mut stream| {
-        hear(&mut stream);
+        read_request(&mut stream);
         let refusal = "HTTP/1.1 407 Who are you\r\nContent-Length: 6\r\n\r\ndenied";
         let _ = stream.write_all(refusal.as_bytes());
     });
     let mut http = Http::get("https://shop.test/");
     http.proxy = Some(format!("http://{proxy}").into());
-    assert_failed(&ask_http(http), Reason::Unreachable, "407 Who are you");
+    assert_failed(&run_http(http), Reason::Unreachable, "407 Who are you");
 }
 
 fn through(url: &str, login: &str) -> Http {
@@ -122,26 +124,26 @@ fn through(url: &str, login: &str) -> Http {
 fn a_plain_target_is_named_whole_and_a_secured_one_gets_a_tunnel() {
     let mut plain = through("http://shop.test/a", "me:pw@");
     plain.expect.body = [crate::http::BodyRule::Matches("^through$".into())].into();
-    assert_passed(&ask_http(plain));
+    assert_passed(&run_http(plain));
     let authority = Authority::new();
     let (chain, key) = authority.leaf(|_| {});
     let (address, _) = serve_tls(server(chain, &key));
     let mut secured = through(&format!("https://{address}/"), "me:pw@");
     secured.tls = authority.tls();
-    let outcome = ask_http(secured);
+    let outcome = run_http(secured);
     assert_passed(&outcome);
     assert!(outcome.cert_expiry.is_some());
 }
 
 #[test]
 fn a_proxy_that_refuses_is_named() {
-    let outcome = ask_http(through("https://shop.test/", ""));
+    let outcome = run_http(through("https://shop.test/", ""));
     assert_failed(
         &outcome,
         Reason::Unreachable,
         "407 Proxy Authentication Required",
     );
-    let outcome = ask_http(through("http://shop.test/", ""));
+    let outcome = run_http(through("http://shop.test/", ""));
     assert_failed(&outcome, Reason::Status(407), "");
 }
 
@@ -150,7 +152,7 @@ fn a_header_may_come_out_of_a_file() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "s3cret\n").unwrap();
     let address = serve(|mut stream| {
-        let is_there = hear(&mut stream).contains("\r\nX-Key: s3cret\r\n");
+        let is_there = read_request(&mut stream).contains("\r\nX-Key: s3cret\r\n");
         let answer = if is_there {
             ok("")
         } else {
@@ -160,7 +162,7 @@ fn a_header_may_come_out_of_a_file() {
     });
     let mut http = Http::get(&format!("http://{address}/"));
     http.header_files = [("X-Key".into(), file.path().to_str().unwrap().into())].into();
-    assert_passed(&ask_http(http.clone()));
+    assert_passed(&run_http(http.clone()));
     let api = || Trust::Api(Guard::default().into());
     let probe = crate::Probe::Http(Box::new(http));
     assert!(prepare(&define(probe), api(), &Shared::new()).is_err());

@@ -7,16 +7,18 @@ use health::{Finding, Reason};
 use net::resolver::fake::FakeDns;
 
 use crate::http::Http;
-use crate::tests::servers::{ask_http, ask_prepared, assert_failed, hear, ok, prepared, serve};
+use crate::tests::servers::{
+    assert_failed, ok, prepared, read_request, run_http, run_prepared, serve,
+};
 use crate::{Probe, Shared};
 
 /// Checks `shop.test` on a port that is open only at `served`.
-fn ask(addresses: &[&str], served: &str) -> health::Outcome {
+fn check(addresses: &[&str], served: &str) -> health::Outcome {
     let listener = TcpListener::bind(format!("{served}:0")).unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().map_while(Result::ok) {
-            hear(&mut stream);
+            read_request(&mut stream);
             let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
         }
     });
@@ -27,12 +29,12 @@ fn ask(addresses: &[&str], served: &str) -> health::Outcome {
     };
     let http = Http::get(&format!("http://shop.test:{port}/"));
     let prepared = prepared(Probe::Http(Box::new(http)), &shared).unwrap();
-    ask_prepared(&prepared, &shared, Duration::from_secs(5))
+    run_prepared(&prepared, &shared, Duration::from_secs(5))
 }
 
 #[test]
 fn the_next_address_is_tried_after_a_refusal() {
-    let outcome = ask(&["127.0.0.2", "127.0.0.3"], "127.0.0.3");
+    let outcome = check(&["127.0.0.2", "127.0.0.3"], "127.0.0.3");
     assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
     assert_eq!(outcome.address, "127.0.0.3".parse().ok());
     let detail = outcome.detail.expect("it says who did not answer");
@@ -41,13 +43,13 @@ fn the_next_address_is_tried_after_a_refusal() {
 
 #[test]
 fn the_other_family_is_tried_too() {
-    let outcome = ask(&["127.0.0.2", "::1"], "[::1]");
+    let outcome = check(&["127.0.0.2", "::1"], "[::1]");
     assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
 }
 
 #[test]
 fn every_refusing_address_is_reported() {
-    let outcome = ask(&["127.0.0.2", "127.0.0.3"], "127.0.0.4");
+    let outcome = check(&["127.0.0.2", "127.0.0.3"], "127.0.0.4");
     assert_failed(&outcome, Reason::Refused, "127.0.0.2:");
     assert_failed(&outcome, Reason::Refused, "; refused: 127.0.0.3:");
 }
@@ -55,14 +57,14 @@ fn every_refusing_address_is_reported() {
 #[test]
 fn a_target_may_have_a_name_server_of_its_own() {
     let address = serve(|mut stream| {
-        hear(&mut stream);
+        read_request(&mut stream);
         let _ = std::io::Write::write_all(&mut stream, ok("hi").as_bytes());
     });
     let net = FakeDns::with_records(&[("inner.test.", &["127.0.0.1"])]);
     let mut http = Http::get(&format!("http://inner.test:{}/", address.port()));
     for way in ["", "tcp://"] {
         http.resolver = Some(format!("{way}{}", net.server()).into());
-        let outcome = ask_http(http.clone());
+        let outcome = run_http(http.clone());
         assert_eq!(outcome.finding, Finding::Passed, "{outcome:?}");
     }
 }

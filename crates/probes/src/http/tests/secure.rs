@@ -19,7 +19,8 @@ use tempfile::NamedTempFile;
 use crate::http::Http;
 use crate::tcp::Tcp;
 use crate::tests::servers::{
-    ask, ask_http, ask_prepared, assert_failed, assert_passed, hear, ok, prepared, route, serve,
+    assert_failed, assert_passed, ok, prepared, read_request, route, run_http, run_prepared,
+    run_probe, serve,
 };
 use crate::{Probe, Shared};
 
@@ -102,7 +103,7 @@ pub(crate) fn serve_tls(config: Arc<ServerConfig>) -> (SocketAddr, Arc<AtomicUsi
     let address = serve(move |stream| {
         let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
         let mut stream = StreamOwned::new(connection, stream);
-        hear(&mut stream);
+        read_request(&mut stream);
         if stream.conn.handshake_kind() == Some(HandshakeKind::Resumed) {
             count.fetch_add(1, Ordering::SeqCst);
         }
@@ -120,7 +121,7 @@ fn https(address: SocketAddr, tls: Tls) -> Http {
 }
 
 fn ask_with(chain: Vec<CertificateDer<'static>>, key: &KeyPair, tls: Tls) -> Outcome {
-    ask_http(https(serve_tls(server(chain, key)).0, tls))
+    run_http(https(serve_tls(server(chain, key)).0, tls))
 }
 
 const DAY: Duration = Duration::from_hours(24);
@@ -149,7 +150,7 @@ fn curious(authority: &Authority) -> SocketAddr {
 fn a_server_that_wants_to_know_who_asks_is_told() {
     let authority = Authority::new();
     let address = curious(&authority);
-    let refused = ask_http(https(address, authority.tls()));
+    let refused = run_http(https(address, authority.tls()));
     assert_failed(&refused, Reason::TlsHandshake, "certificate");
     let mut params = named("checker");
     params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
@@ -161,7 +162,7 @@ fn a_server_that_wants_to_know_who_asks_is_told() {
     let path: Box<str> = both.path().to_str().unwrap().into();
     let mut tls = authority.tls();
     tls.client = Some(Box::new((path.clone(), path)));
-    assert_passed(&ask_http(https(address, tls)));
+    assert_passed(&run_http(https(address, tls)));
 }
 
 #[test]
@@ -178,9 +179,9 @@ fn a_server_that_speaks_only_an_old_version_fails_where_a_newer_is_expected() {
     let (address, _) = serve_tls(Arc::new(config));
     let mut tls = authority.tls();
     tls.min_version = Some(TlsVersion::V1_2);
-    assert_passed(&ask_http(https(address, tls.clone())));
+    assert_passed(&run_http(https(address, tls.clone())));
     tls.min_version = Some(TlsVersion::V1_3);
-    let old = ask_http(https(address, tls));
+    let old = run_http(https(address, tls));
     assert_failed(
         &old,
         Reason::TlsHandshake,
@@ -223,14 +224,14 @@ fn the_time_of_a_certificate_counts() {
     let (chain, key) = authority.leaf(|params| params.not_after = (now + 5 * DAY).into());
     let mut http = https(serve_tls(server(chain, &key)).0, authority.tls());
     http.expect.cert_valid_for = Some(7 * DAY);
-    let outcome = ask_http(http.clone());
+    let outcome = run_http(http.clone());
     assert_failed(
         &outcome,
         Reason::CertExpiresSoon,
         "expected at least 7d more",
     );
     http.expect.cert_valid_for = Some(3 * DAY);
-    assert_passed(&ask_http(http));
+    assert_passed(&run_http(http));
 }
 
 #[test]
@@ -240,10 +241,10 @@ fn the_name_of_a_certificate_counts() {
     let (address, _) = serve_tls(server(chain, &key));
     let mut tls = authority.tls();
     tls.server_name = Some("other.test".into());
-    let outcome = ask_http(https(address, tls.clone()));
+    let outcome = run_http(https(address, tls.clone()));
     assert_failed(&outcome, Reason::CertWrongHost, "for shop.test, 127.0.0.1");
     tls.server_name = Some("shop.test".into());
-    assert_passed(&ask_http(https(address, tls)));
+    assert_passed(&run_http(https(address, tls)));
 }
 
 #[test]
@@ -291,7 +292,7 @@ fn a_self_made_certificate_passes_once_it_is_trusted_itself() {
     let key = KeyPair::generate().unwrap();
     let cert = params.self_signed(&key).unwrap();
     let (address, _) = serve_tls(server(vec![cert.der().clone()], &key));
-    let outcome = ask_http(https(address, Authority::new().tls()));
+    let outcome = run_http(https(address, Authority::new().tls()));
     assert_failed(&outcome, Reason::CertUntrusted, "CN=self is self-signed");
     let file = NamedTempFile::new().unwrap();
     std::fs::write(file.path(), cert.pem()).unwrap();
@@ -299,10 +300,10 @@ fn a_self_made_certificate_passes_once_it_is_trusted_itself() {
         ca_file: Some(file.path().to_str().unwrap().into()),
         ..Tls::default()
     };
-    assert_passed(&ask_http(https(address, tls.clone())));
+    assert_passed(&run_http(https(address, tls.clone())));
     tls.server_name = Some("other.test".into());
     assert_failed(
-        &ask_http(https(address, tls)),
+        &run_http(https(address, tls)),
         Reason::CertWrongHost,
         "shop.test",
     );
@@ -329,10 +330,10 @@ fn a_peer_that_speaks_no_tls_fails_the_handshake() {
         let _ = stream.read(&mut [0; 4_096]);
         let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
     });
-    let outcome = ask_http(https(plain, Tls::default()));
+    let outcome = run_http(https(plain, Tls::default()));
     assert_failed(&outcome, Reason::TlsHandshake, "does not speak TLS");
     let closing = serve(drop);
-    let outcome = ask_http(https(closing, Tls::default()));
+    let outcome = run_http(https(closing, Tls::default()));
     assert!(
         matches!(
             outcome.finding,
@@ -354,7 +355,7 @@ fn only_the_verified_path_counts_whatever_else_is_sent() {
     chain.push(crossed.der().clone());
     let mut http = https(serve_tls(server(chain, &key)).0, authority.tls());
     http.expect.cert_valid_for = Some(14 * DAY);
-    assert_passed(&ask_http(http));
+    assert_passed(&run_http(http));
 }
 
 #[test]
@@ -390,9 +391,9 @@ fn a_servers_certificate_may_also_be_marked_as_an_authority() {
 
 #[test]
 fn a_target_that_expects_a_certificate_fails_where_there_is_none() {
-    let mut http = crate::tests::servers::get(crate::tests::servers::answer(ok("hi")));
+    let mut http = crate::tests::servers::get(crate::tests::servers::respond_with(ok("hi")));
     http.expect.cert_valid_for = Some(14 * DAY);
-    assert_failed(&ask_http(http), Reason::CertInvalid, "http:// has none");
+    assert_failed(&run_http(http), Reason::CertInvalid, "http:// has none");
 }
 
 #[test]
@@ -405,13 +406,13 @@ fn the_server_hears_that_http_will_be_spoken() {
     let address = serve(move |stream| {
         let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
         let mut stream = StreamOwned::new(connection, stream);
-        hear(&mut stream);
+        read_request(&mut stream);
         if stream.conn.alpn_protocol() == Some(b"http/1.1") {
             let _ = stream.write_all(ok("").as_bytes());
         }
         let _ = stream.read(&mut [0; 16]);
     });
-    assert_passed(&ask_http(https(address, authority.tls())));
+    assert_passed(&run_http(https(address, authority.tls())));
 }
 
 #[test]
@@ -431,14 +432,14 @@ fn a_wrong_certificate_after_a_renewal_shows_within_ten_checks() {
         let config = if is_first { &first } else { &second };
         let connection = ServerConnection::new(Arc::clone(config)).unwrap();
         let mut stream = StreamOwned::new(connection, stream);
-        hear(&mut stream);
+        read_request(&mut stream);
         let _ = stream.write_all(ok("").as_bytes());
         let _ = stream.read(&mut [0; 16]);
     });
     let shared = Shared::new();
     let probe = Probe::Http(Box::new(https(address, authority.tls())));
     let prepared = prepared(probe, &shared).unwrap();
-    let ask = || ask_prepared(&prepared, &shared, Duration::from_secs(10));
+    let ask = || run_prepared(&prepared, &shared, Duration::from_secs(10));
     assert_passed(&ask());
     let seen = (1..=10).find(|_| ask().finding != Finding::Passed);
     assert!(seen.is_some(), "a resumed session hides it");
@@ -453,7 +454,7 @@ fn sessions_are_resumed_and_still_tell_the_certificates_end() {
     let probe = Probe::Http(Box::new(https(address, authority.tls())));
     let prepared = prepared(probe, &shared).unwrap();
     for _ in 0..6 {
-        let outcome = ask_prepared(&prepared, &shared, Duration::from_secs(10));
+        let outcome = run_prepared(&prepared, &shared, Duration::from_secs(10));
         assert_passed(&outcome);
         assert!(outcome.cert_expiry.is_some());
     }
@@ -477,7 +478,7 @@ fn a_resumed_session_never_fails_a_renewed_certificate() {
         let config = if is_first { &first } else { &second };
         let connection = ServerConnection::new(Arc::clone(config)).unwrap();
         let mut stream = StreamOwned::new(connection, stream);
-        hear(&mut stream);
+        read_request(&mut stream);
         let _ = stream.write_all(ok("").as_bytes());
         let _ = stream.read(&mut [0; 16]);
     });
@@ -486,7 +487,7 @@ fn a_resumed_session_never_fails_a_renewed_certificate() {
         let mut http = https(address, authority.tls());
         http.expect.cert_valid_for = valid_for;
         let prepared = prepared(Probe::Http(Box::new(http)), &shared).unwrap();
-        let outcome = ask_prepared(&prepared, &shared, Duration::from_secs(10));
+        let outcome = run_prepared(&prepared, &shared, Duration::from_secs(10));
         (outcome, prepared)
     };
     let (outcome, _kept) = ask(None);
@@ -506,7 +507,7 @@ fn a_redirect_may_lead_from_http_to_https() {
     });
     let mut http = Http::get(&format!("http://{plain}/"));
     http.tls = authority.tls();
-    let outcome = ask_http(http);
+    let outcome = run_http(http);
     assert_passed(&outcome);
     assert!(outcome.cert_expiry.is_some());
 }
@@ -523,7 +524,7 @@ fn tcp_over_tls_talks_and_judges_the_certificate() {
         crate::dialogue::Step::Expect("^secret".into()),
     ]
     .into();
-    let ask_it = |tcp: &Tcp| ask(Probe::Tcp(Box::new(tcp.clone())), Duration::from_secs(10));
+    let ask_it = |tcp: &Tcp| run_probe(Probe::Tcp(Box::new(tcp.clone())), Duration::from_secs(10));
     assert_passed(&ask_it(&tcp));
     let other = Authority::new();
     tcp.tls = Some(other.tls());

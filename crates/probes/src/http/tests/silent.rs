@@ -11,7 +11,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::Probe;
 use crate::http::Http;
-use crate::tests::servers::{ask, assert_failed, hear, serve};
+use crate::tests::servers::{assert_failed, read_request, run_probe, serve};
 
 fn check_briefly(url: &str) -> health::Outcome {
     let mut http = Http::get(url);
@@ -19,7 +19,7 @@ fn check_briefly(url: &str) -> health::Outcome {
         verify: false,
         ..Tls::default()
     };
-    ask(Probe::Http(Box::new(http)), Duration::from_millis(300))
+    run_probe(Probe::Http(Box::new(http)), Duration::from_millis(300))
 }
 
 fn hold(stream: TcpStream) {
@@ -62,7 +62,7 @@ fn a_missing_response_times_out_in_processing() {
 #[test]
 fn a_body_that_trickles_times_out_in_transfer() {
     let address = serve(|mut stream| {
-        hear(&mut stream);
+        read_request(&mut stream);
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n");
         while stream.write_all(b"x").is_ok() {
             thread::sleep(Duration::from_millis(50));

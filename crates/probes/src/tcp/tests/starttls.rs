@@ -11,7 +11,7 @@ use crate::Probe;
 use crate::dialogue::Step;
 use crate::http::tests::secure::{Authority, server};
 use crate::tcp::{StartTls, Tcp};
-use crate::tests::servers::{ask_tcp, assert_failed, assert_passed, serve};
+use crate::tests::servers::{assert_failed, assert_passed, run_tcp, serve};
 
 /// What is heard (the beginning of a line) and said, in turn; the last is said before TLS.
 type Script = &'static [(&'static str, &'static str)];
@@ -65,7 +65,7 @@ fn ask(protocol: StartTls, script: Script, steps: &[Step]) -> Outcome {
     tcp.tls = Some(authority.tls());
     tcp.starttls = Some(protocol);
     tcp.dialogue = steps.into();
-    ask_tcp(tcp)
+    run_tcp(tcp)
 }
 
 #[test]
@@ -120,9 +120,9 @@ fn postgres_is_asked_by_eight_bytes() {
     let mut tcp = Tcp::connect(&address.to_string());
     tcp.tls = Some(authority.tls());
     tcp.starttls = Some(StartTls::Postgres);
-    assert_passed(&ask_tcp(tcp.clone()));
+    assert_passed(&run_tcp(tcp.clone()));
     // The same as a probe for the sake of the certificate.
-    let outcome = crate::tests::servers::ask(
+    let outcome = crate::tests::servers::run_probe(
         Probe::Tls(Box::new(crate::tls::TlsProbe(tcp))),
         std::time::Duration::from_secs(10),
     );
@@ -152,5 +152,5 @@ fn postgres_that_refuses_everybody_says_why() {
     tcp.starttls = Some(StartTls::Postgres);
     let authority = Authority::new();
     tcp.tls = Some(authority.tls());
-    assert_failed(&ask_tcp(tcp), Reason::Unexpected, "too many clients");
+    assert_failed(&run_tcp(tcp), Reason::Unexpected, "too many clients");
 }
