@@ -293,7 +293,7 @@ mod tests {
             other => panic!("{url} gave {other:?}"),
         };
         assert!(refused("grpc://1.1.1.1").contains("grpc://HOST:PORT"));
-        assert!(refused("dns://1.1.1.1").ends_with("write it as dns://SERVER/NAME or dns://NAME"));
+        assert!(refused("dns://1.1.1.1").ends_with("expected dns://SERVER/NAME or dns://NAME"));
         assert!(refused("tcp://host").contains("tcp://HOST:PORT"));
         assert!(refused("ftp://host").contains("use http://"));
         assert!(!refused("ftp://me:hunter2@host").contains("hunter2"));

@@ -53,7 +53,7 @@ impl Check {
     pub const USERNAME: Self = Self::Text(username);
 
     /// Expands and validates `written`; returns its compiled size in bytes.
-    pub(crate) fn run(self, written: &str, env: Env<'_>) -> Result<usize, String> {
+    pub fn run(self, written: &str, env: Env<'_>) -> Result<usize, String> {
         let text = expand(written, env).map_err(|error| error.to_string())?;
         match self {
             Self::Text(check) | Self::File(_, check) => check(&text).map(|()| 0),

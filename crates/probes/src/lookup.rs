@@ -52,7 +52,12 @@ impl Probe {
         let Some(kind) = KINDS.iter().find(|kind| kind.schemes.contains(&scheme)) else {
             return Err(format!("unsupported URL scheme; use {}", Self::schemes()));
         };
-        (kind.from_url)(scheme, rest).map_err(|form| format!("write it as {scheme}://{form}"))
+        (kind.from_url)(scheme, rest).map_err(|form| format!("expected {scheme}://{form}"))
+    }
+
+    /// The names of all kinds.
+    pub fn kinds() -> impl Iterator<Item = &'static str> {
+        KINDS.iter().map(|kind| kind.name)
     }
 
     /// The URL schemes that [`Self::from_url`] accepts, as a list in English.

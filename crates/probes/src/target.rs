@@ -220,7 +220,7 @@ fn schedule(
 
 /// The names of all probe kinds, as a list in English.
 fn kinds() -> String {
-    let quoted: Vec<String> = KINDS.iter().map(|it| format!("'{}'", it.name)).collect();
+    let quoted: Vec<String> = Probe::kinds().map(|it| format!("'{it}'")).collect();
     one_of(&quoted.iter().map(String::as_str).collect::<Vec<_>>())
 }
 

@@ -137,3 +137,15 @@ async fn every_route_has_the_documented_methods_and_no_others() {
         }
     }
 }
+
+#[test]
+fn the_document_lists_every_kind_of_probe() {
+    let kinds: Vec<_> = probes::Probe::kinds().collect();
+    let mut lists = Vec::new();
+    each(&DOCUMENT, &mut |key, value| {
+        if key == "probe" && value["enum"].is_array() {
+            lists.push(value["enum"].clone());
+        }
+    });
+    assert_eq!(lists, [Value::from(kinds)]);
+}

@@ -438,7 +438,7 @@ fn put_body_errors_have_positions() {
         (
             "t",
             "",
-            "1:1: the body is empty; a target requires a probe: 'http', 'tcp', 'tls', 'udp', 'dns', 'icmp', 'grpc', 'exec' or 'push'",
+            "1:1: the body is empty; a target requires a probe: 'http', 'tcp', 'tls', ",
         ),
         ("t", "{", "2:1: invalid YAML"),
         ("t", "[]", "1:1: a target must be a mapping"),

@@ -214,7 +214,7 @@ pub(crate) fn header_name(decoder: &mut Decoder<'_>, name: &str, at: Position) {
     }
 }
 
-fn one_authorization<'h>(
+pub(crate) fn one_authorization<'h>(
     decoder: &mut Decoder<'_>,
     at: Position,
     mut headers: impl Iterator<Item = &'h (Box<str>, Box<str>)>,
