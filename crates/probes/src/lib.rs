@@ -29,6 +29,7 @@ mod push;
 pub mod tcp;
 pub mod tls;
 pub mod udp;
+pub mod websocket;
 
 use kind::ProbeKind;
 use run::Run;
@@ -48,4 +49,5 @@ kind::probe_kinds! {
     Grpc(grpc::Grpc),
     Exec(exec::Exec),
     Push(health::Push),
+    WebSocket(websocket::WebSocket),
 }
