@@ -147,7 +147,10 @@ impl Settings {
 #[derive(Debug)]
 pub enum NodeRequest {
     /// Define a target through the API.
-    Put(Definition, oneshot::Sender<Result<Answer, Vec<String>>>),
+    Put(
+        Arc<Definition>,
+        oneshot::Sender<Result<Answer, Vec<String>>>,
+    ),
     /// Delete a target that was created through the API.
     Delete(Arc<str>, oneshot::Sender<Answer>),
     /// Hand over all targets to other nodes.
@@ -278,7 +281,8 @@ impl NodeHandle {
 
     /// Creates or replaces a target. Completes once the change is on disk.
     pub async fn put(&self, definition: Definition) -> Response<Result<Answer, Vec<String>>> {
-        self.call(|tx| NodeRequest::Put(definition, tx)).await
+        self.call(|tx| NodeRequest::Put(Arc::new(definition), tx))
+            .await
     }
 
     /// Deletes a target that was created through the API. Completes once the change is on disk.

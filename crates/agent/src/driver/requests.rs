@@ -71,14 +71,14 @@ impl Driver {
         }
     }
 
-    fn put(&mut self, definition: Definition, reply: Sender<Result<Answer, Vec<String>>>) {
+    fn put(&mut self, definition: Arc<Definition>, reply: Sender<Result<Answer, Vec<String>>>) {
         let is_discovered = found_by(&definition).is_some();
         if !is_discovered && let Err(why) = self.compile(&definition) {
             let _ = reply.send(Err(vec![why.to_string()]));
             return;
         }
         let request = self.wait_for(Reply::Put(reply));
-        self.feed(Input::Put(request, Arc::new(definition)));
+        self.feed(Input::Put(request, definition));
     }
 
     /// Feeds the node an input whose [`Answer`] goes to `reply`.

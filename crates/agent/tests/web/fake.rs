@@ -379,7 +379,9 @@ impl RequestQueue for Driver {
                 let _ = reply.send(Answer::NoCluster);
             }
             NodeRequest::Forget(_, reply) => drop(reply.send(Answer::NoCluster)),
-            NodeRequest::Put(definition, reply) => drop(reply.send(self.put(definition))),
+            NodeRequest::Put(definition, reply) => {
+                drop(reply.send(self.put(Arc::unwrap_or_clone(definition))))
+            }
             NodeRequest::Delete(name, reply) => drop(reply.send(self.delete(&name))),
             NodeRequest::Account(name, reply) => drop(reply.send(self.account(&name))),
             NodeRequest::Silence(silence, reply) => {

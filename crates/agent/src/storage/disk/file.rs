@@ -19,8 +19,8 @@ pub(super) const RECORDS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::n
 pub(super) const ABOUT: TableDefinition<'_, &str, u64> = TableDefinition::new("about");
 /// The format of our records; a file with a higher number is left alone.
 pub(super) const FORMAT: u64 = 1;
-/// The size of the database's page cache.
-const CACHE_BYTES: usize = 4 << 20;
+/// The size of the database's page cache. Records are read only at startup, so it can be small.
+const CACHE_BYTES: usize = 1 << 19;
 /// The number of records per transaction in a rewrite, which bounds its memory use.
 pub(super) const AT_ONCE: usize = 10_000;
 
