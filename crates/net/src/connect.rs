@@ -14,10 +14,10 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
 use health::{Phase, Reason};
+use rustix::io::Errno;
 use socket2::{Domain, Protocol, Type};
-use tokio::io::ReadBuf;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Interest, ReadBuf};
+use tokio::net::TcpStream;
 
 use crate::endpoint::{Endpoint, Host};
 use crate::guard::Guard;
@@ -25,6 +25,7 @@ use crate::options::Close;
 use crate::options::Family;
 use crate::proxy::Proxy;
 use crate::reach::reach;
+use crate::recycle;
 use crate::resolver::Resolver;
 use crate::tls::error::{RENEGOTIATION, tls_error};
 use crate::tls::{self, TlsStream, TlsTarget};
@@ -110,8 +111,8 @@ thread_local! {
 
 /// A connection, with or without TLS.
 pub enum Socket {
-    /// Without TLS.
-    Plain(TcpStream),
+    /// Without TLS. The flag is set if the socket can be [reused](crate::recycle).
+    Plain(TcpStream, bool),
     /// With TLS.
     Tls(Box<TlsStream>),
 }
@@ -141,7 +142,7 @@ pub async fn connect_and_upgrade(
         let mut socket = connect_directly(connector, endpoint, None, true).await?;
         negotiate(&mut socket).await?;
         match socket {
-            Socket::Plain(stream) => Ok(stream),
+            Socket::Plain(stream, _) => Ok(stream),
             Socket::Tls(_) => unreachable!("the connection was opened without TLS"),
         }
     };
@@ -165,7 +166,10 @@ pub(crate) async fn connect_directly(
         Host::Name(name) => Box::pin(reach(connector, name, endpoint.port, no_delay)).await?,
     };
     match secure {
-        None => Ok(Socket::Plain(stream)),
+        None => Ok(Socket::Plain(
+            stream,
+            is_reusable(address, connector.options.close),
+        )),
         Some(secure) => {
             let reconnect = async move || open(connector, address, true).await;
             Box::pin(tls::connect(connector, secure, stream, reconnect)).await
@@ -210,12 +214,27 @@ pub(crate) async fn dial(
     close: Close,
     no_delay: bool,
 ) -> io::Result<TcpStream> {
-    socket(address, close, no_delay)?.connect(address).await
+    let socket = socket(address, close, no_delay)?;
+    match socket.connect(&address.into()) {
+        Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => return Err(error),
+        Ok(()) | Err(_) => {}
+    }
+    let stream = TcpStream::from_std(socket.into())?;
+    // A failed handshake closes the socket, so a successful one needs no query for its error.
+    if stream.ready(Interest::WRITABLE).await?.is_write_closed()
+        && let Some(error) = stream.take_error()?
+    {
+        return Err(error);
+    }
+    Ok(stream)
 }
 
 /// Records the local address of a new connection.
 pub(crate) fn opened(connector: &Connector<'_>, stream: &TcpStream) {
-    if let Ok(local) = stream.local_addr() {
+    // A loopback address is known to be local without a system call.
+    if !connector.trace.is_local()
+        && let Ok(local) = stream.local_addr()
+    {
         connector.trace.connected_from(local.ip());
     }
 }
@@ -236,26 +255,36 @@ fn source_towards(address: SocketAddr) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.as_socket()?.ip())
 }
 
-fn socket(address: SocketAddr, close: Close, no_delay: bool) -> io::Result<TcpSocket> {
-    let kind = Type::STREAM.nonblocking();
-    let socket = socket2::Socket::new(Domain::for_address(address), kind, Some(Protocol::TCP))?;
-    if close == Close::Reset {
-        socket.set_linger(Some(Duration::ZERO))?;
-    }
+fn is_reusable(address: SocketAddr, close: Close) -> bool {
+    address.is_ipv4() && close == Close::Reset
+}
+
+fn socket(address: SocketAddr, close: Close, no_delay: bool) -> io::Result<socket2::Socket> {
+    let socket = match is_reusable(address, close).then(recycle::take).flatten() {
+        Some(socket) => socket,
+        None => {
+            let (domain, kind) = (Domain::for_address(address), Type::STREAM.nonblocking());
+            let socket = socket2::Socket::new(domain, kind, Some(Protocol::TCP))?;
+            if close == Close::Reset {
+                socket.set_linger(Some(Duration::ZERO))?;
+            }
+            socket
+        }
+    };
     if no_delay {
         socket.set_tcp_nodelay(true)?;
     } else {
         #[cfg(target_os = "linux")]
         socket.set_tcp_quickack(false)?;
     }
-    Ok(TcpSocket::from_std_stream(socket.into()))
+    Ok(socket)
 }
 
 impl Socket {
     /// Writes everything.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
-            Self::Plain(stream) => stream.write_all(bytes).await,
+            Self::Plain(stream, _) => stream.write_all(bytes).await,
             Self::Tls(stream) => {
                 stream.write_all(bytes).await?;
                 stream.flush().await
@@ -287,14 +316,14 @@ impl Socket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         match self {
-            Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
+            Self::Plain(stream, _) => Pin::new(stream).poll_read(cx, buffer),
             Self::Tls(stream) => stream.poll_response(cx, buffer),
         }
     }
 
     fn tcp(&self) -> &TcpStream {
         match self {
-            Self::Plain(stream) => stream,
+            Self::Plain(stream, _) => stream,
             Self::Tls(stream) => stream.tcp(),
         }
     }
@@ -325,6 +354,9 @@ impl Socket {
         if let (Self::Tls(stream), Close::Fin) = (&mut self, close) {
             let mut cx = Context::from_waker(Waker::noop());
             let _ = Pin::new(stream).poll_shutdown(&mut cx);
+        }
+        if let Self::Plain(stream, true) = self {
+            recycle::reset(stream);
         }
     }
 }

@@ -11,6 +11,7 @@ pub mod http_client;
 pub mod options;
 pub mod proxy;
 mod reach;
+pub mod recycle;
 pub mod resolver;
 mod socks;
 pub mod tls;

@@ -1,10 +1,7 @@
-//! Threads that run probes: one per core, one short task per check, outcomes in batches.
+//! Worker threads that run probes: one thread per core and one short-lived task per check.
 //!
-//! A long-lived task per target would cost 4 KiB each; a task per check costs nothing measurable.
-//! Each thread also watches itself: a heartbeat that comes late shows how long the loop stood
-//! still, and a check that timed out meanwhile gets that time back, once.
-//! Start reading at [`Workers::start`], then `Worker::check`.
-//! Does not know schedules or what an outcome leads to.
+//! A long-lived task per target would cost 4 KiB each. Each thread detects its own stalls with a
+//! timer, and extends the deadline of a check that timed out during one, once.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -26,44 +23,42 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use crate::http::idle::Idle;
 use crate::{Prepared, Run, Shared};
 
-/// A loop that stands still is noticed this soon.
+/// The period of the timer that detects stalls.
 const HEARTBEAT: Duration = Duration::from_millis(20);
-/// Later than this a heartbeat counts as a stall.
+/// A timer that fires later than this indicates a stall.
 const TOLERANCE: Duration = Duration::from_millis(5);
-/// So many outcomes are passed on at once.
+/// The most checks that start together, and the most outcomes in one batch.
 const BATCH: usize = 64;
-/// An outcome waits at most this long for others. Three nodes that share what one checked took an
-/// eighth more CPU with 4 ms, a twelfth with 12 (`cargo xtask bench probes --checkers
-/// roundsman,three`): each wakes its driver for fewer outcomes.
+/// The longest that an outcome waits for its batch. Every batch wakes the driver, which costs CPU.
 const FLUSH_AFTER: Duration = Duration::from_millis(12);
 
 /// A probe to run now.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// Comes back with the outcome.
+    /// Returned with the outcome.
     pub check: Check,
-    /// From when a worker takes it up.
+    /// Counted from the moment a worker starts the check.
     pub timeout: Duration,
-    /// What to ask.
+    /// The probe.
     pub prepared: Arc<Prepared>,
 }
 
 /// A probe that was run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finished {
-    /// As in the job.
+    /// The job's check.
     pub check: Check,
-    /// When it began.
+    /// The start time.
     pub started: Time,
-    /// When its outcome was known.
+    /// The time at which the outcome was known.
     pub finished: Time,
-    /// What it found.
+    /// The result.
     pub outcome: Outcome,
-    /// How long the worker's loop stood still meanwhile.
+    /// How long the worker was stalled during the check.
     pub late: Duration,
-    /// As in the job.
+    /// The job's timeout.
     pub timeout: Duration,
-    /// The address that was asked is this machine's own.
+    /// Whether the probed address belongs to this machine.
     pub local: bool,
 }
 
@@ -72,7 +67,7 @@ enum Order {
     Forget(Slot),
 }
 
-/// The worker threads. Dropping them ends all probes under way, without outcomes.
+/// The worker threads. Dropping them cancels all running probes, without outcomes.
 #[derive(Debug)]
 pub struct Workers {
     orders: Vec<UnboundedSender<Order>>,
@@ -80,9 +75,8 @@ pub struct Workers {
 }
 
 impl Workers {
-    /// Starts `count` threads, at least one. `sink` gets outcomes in batches, on a worker's
-    /// thread: it must not block. Times are `clock`'s; at most `idle_max` connections
-    /// of all workers together are kept.
+    /// Starts `count` threads, at least one. `sink` receives batches of outcomes on a worker thread
+    /// and must not block. Together, the workers keep at most `idle_max` idle sockets.
     pub fn start(
         count: usize,
         shared: &Arc<Shared>,
@@ -99,7 +93,7 @@ impl Workers {
             let (sender, orders) = unbounded_channel();
             let shared = Arc::clone(shared);
             let sink = sink.clone();
-            // Built here so that a failure is the caller's, run there because it is not Send.
+            // The runtime is not `Send`, so its thread builds it and reports any error back.
             let mut builder = Builder::new_current_thread();
             builder.enable_all();
             let (ready, is_ready) = std::sync::mpsc::channel();
@@ -122,9 +116,9 @@ impl Workers {
         Ok(workers)
     }
 
-    /// Runs `jobs`. A slot always runs on the same worker, where its kept connection is.
+    /// Runs `jobs`. A slot always runs on the same worker, which holds its idle connection.
     ///
-    /// The queue has no bound of its own: the caller bounds what is in flight.
+    /// The queue is unbounded because the caller limits the checks in flight.
     pub fn submit(&self, jobs: Vec<Job>) {
         if let [only] = self.orders.as_slice() {
             self.order(only, Order::Run(jobs));
@@ -162,7 +156,7 @@ impl Drop for Workers {
     fn drop(&mut self) {
         self.orders.clear();
         for thread in self.threads.drain(..) {
-            // A worker that panicked has said so on standard error.
+            // The panic hook has already logged a worker's panic.
             let _ = thread.join();
         }
     }
@@ -176,48 +170,56 @@ struct Worker<S> {
     idle: Idle,
     done: RefCell<Vec<Finished>>,
     in_flight: Cell<usize>,
-    pulse: Pulse,
+    stalls: StallMeter,
 }
 
 impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
     fn new(shared: Arc<Shared>, clock: Clock, idle_max: usize, sink: S) -> Rc<Self> {
+        let recycled = (idle_max / 8).min(2 * BATCH);
+        net::recycle::keep_at_most(recycled);
         Rc::new(Self {
             shared,
             clock,
             sink,
-            idle: Idle::new(idle_max),
+            idle: Idle::new(idle_max - recycled),
             done: RefCell::default(),
             in_flight: Cell::new(0),
-            pulse: Pulse::new(),
+            stalls: StallMeter::new(),
         })
     }
 
-    /// Takes orders until the last sender is gone.
+    /// Executes orders until the last sender is dropped.
     async fn run(self: Rc<Self>, mut orders: UnboundedReceiver<Order>) {
-        let mut beat = interval(HEARTBEAT);
-        beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = interval(HEARTBEAT);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
                 order = orders.recv() => match order {
                     Some(Order::Run(jobs)) => {
                         if self.in_flight.get() == 0 {
-                            beat.reset();
-                            self.pulse.restart();
+                            tick.reset();
+                            self.stalls.restart();
                         }
-                        self.begin(jobs);
+                        self.begin(jobs).await;
                     }
                     Some(Order::Forget(slot)) => self.idle.forget(slot),
                     None => return,
                 },
-                _ = beat.tick(), if self.in_flight.get() > 0 => self.pulse.beat(),
+                _ = tick.tick(), if self.in_flight.get() > 0 => self.stalls.tick(),
             }
         }
     }
 
-    fn begin(self: &Rc<Self>, jobs: Vec<Job>) {
+    /// Starts `jobs` in groups. Responses are read in between, so that a burst neither inflates
+    /// the measured latencies nor holds a task for each of its checks at once.
+    async fn begin(self: &Rc<Self>, jobs: Vec<Job>) {
         self.in_flight.set(self.in_flight.get() + jobs.len());
-        for job in jobs {
+        for (started, job) in jobs.into_iter().enumerate() {
+            if started > 0 && started % BATCH == 0 {
+                tokio::task::yield_now().await;
+                self.stalls.tick();
+            }
             tokio::task::spawn_local(Rc::clone(self).check(job));
         }
     }
@@ -228,7 +230,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
             job: &job,
             trace: Trace::start(),
             started: Instant::now(),
-            stalled_before: self.pulse.stalled(),
+            stalled_before: self.stalls.stalled(),
             is_finished: false,
         };
         let mut run = Run::new(
@@ -246,7 +248,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
         pending.finish(outcome);
     }
 
-    /// Waits for `probe` until its time is over. What the loop itself lost is given back once.
+    /// Waits for `probe` until its timeout, which is extended once by the length of any stall.
     async fn within(
         &self,
         pending: &Pending<'_, S>,
@@ -280,10 +282,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
         }
     }
 
-    /// Collects an outcome; passes all on when there are many, or shortly after the first.
-    ///
-    /// Every batch wakes the driver: passing on whenever the worker is idle made three times as
-    /// many batches at 5,000 checks per second and saved nobody anything.
+    /// Adds an outcome to the batch, which is sent when it is full or after [`FLUSH_AFTER`].
     fn collect(self: &Rc<Self>, finished: Finished) {
         self.in_flight.set(self.in_flight.get() - 1);
         let count = {
@@ -317,7 +316,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
     }
 }
 
-/// A check under way. If its task panics the outcome says so: nobody waits for ever.
+/// A running check. If its task panics, it still reports an outcome.
 struct Pending<'a, S: Fn(Vec<Finished>) + 'static> {
     worker: &'a Rc<Worker<S>>,
     job: &'a Job,
@@ -330,7 +329,7 @@ struct Pending<'a, S: Fn(Vec<Finished>) + 'static> {
 impl<S: Fn(Vec<Finished>) + 'static> Pending<'_, S> {
     fn late(&self) -> Duration {
         self.worker
-            .pulse
+            .stalls
             .stalled()
             .saturating_sub(self.stalled_before)
     }
@@ -360,13 +359,13 @@ impl<S: Fn(Vec<Finished>) + 'static> Drop for Pending<'_, S> {
     }
 }
 
-/// How long the loop has stood still in all, seen from when its heartbeat comes.
-struct Pulse {
+/// Measures the total time that the worker was stalled, from the lateness of a periodic timer.
+struct StallMeter {
     last: Cell<Instant>,
     stalled: Cell<Duration>,
 }
 
-impl Pulse {
+impl StallMeter {
     fn new() -> Self {
         Self {
             last: Cell::new(Instant::now()),
@@ -374,24 +373,24 @@ impl Pulse {
         }
     }
 
-    /// The heartbeat begins again after a time without checks.
+    /// Restarts the measurement after a period without checks.
     fn restart(&self) {
         self.last.set(Instant::now());
     }
 
-    fn beat(&self) {
+    fn tick(&self) {
         let now = Instant::now();
         self.stalled
             .set(self.stalled.get() + gap(self.last.replace(now), now));
     }
 
-    /// All stalls so far, with one that no heartbeat has noticed yet.
+    /// The total stall time, including a stall that the timer has not yet observed.
     fn stalled(&self) -> Duration {
         self.stalled.get() + gap(self.last.get(), Instant::now())
     }
 }
 
-/// How much later than due a heartbeat at `now` is.
+/// How late a timer that fires at `now` is.
 fn gap(last: Instant, now: Instant) -> Duration {
     let over = now.duration_since(last).saturating_sub(HEARTBEAT);
     if over >= TOLERANCE {

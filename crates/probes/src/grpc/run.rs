@@ -73,7 +73,7 @@ pub(crate) async fn call(
     grpc: &PreparedGrpc,
 ) -> Result<HealthResponse, ProbeError> {
     run.enter(Phase::Processing);
-    let is_plain = matches!(socket, Socket::Plain(_));
+    let is_plain = matches!(socket, Socket::Plain(..));
     let scheme = if is_plain { "http" } else { "https" };
     with_client(socket, async |client| send(client, scheme, grpc).await).await
 }

@@ -33,7 +33,7 @@ pub(crate) async fn once(
     if http2::is_negotiated(&socket) {
         return Box::pin(http2::exchange(run, socket, request, response)).await;
     }
-    let is_tls = !matches!(socket, Socket::Plain(_));
+    let is_tls = !matches!(socket, Socket::Plain(..));
     let request = proxied_request(run, request, is_tls, origin);
     http1(run, &mut socket, &request, response).await?;
     socket.close(run.options.close);

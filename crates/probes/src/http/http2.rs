@@ -52,7 +52,7 @@ pub(crate) async fn with_client<T>(
     call: impl AsyncFnOnce(SendRequest<Bytes>) -> Result<T, ProbeError>,
 ) -> Result<T, ProbeError> {
     match socket {
-        Socket::Plain(stream) => drive(stream, call).await,
+        Socket::Plain(stream, _) => drive(stream, call).await,
         Socket::Tls(stream) => drive(*stream, call).await,
     }
 }
