@@ -1,4 +1,4 @@
-//! Builds, mostly in release, and measures.
+//! Builds and runs the benchmarks, most of them in release mode.
 
 use anyhow::Result;
 use clap::ValueEnum;
@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use crate::process::{self, cargo, root};
 use crate::tools;
 
-/// What can be measured.
+/// The available benchmarks.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Name {
     /// Check results processed per second by the pure core, with 1,000 to 1,000,000 targets
@@ -48,7 +48,7 @@ pub(crate) enum Name {
     Fleet,
 }
 
-/// Builds what `name` needs and runs it; `rest` goes to the bench as it is.
+/// Builds and runs the benchmark `name`, passing `rest` to it unchanged.
 pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
     let (binary, needs): (&str, &[&str]) = match name {
         Name::Fleet => return fleet(rest),
@@ -157,8 +157,8 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
     process::run(command.args(rest).current_dir(root()))
 }
 
-/// The long form of the binary's own tests of a fleet, one after the other; `rest` names some.
-/// With every check of the development build on: no figure here is about speed.
+/// Runs the long form of the fleet tests one at a time; `rest` selects some of them. They use the
+/// development build with all its assertions, because they do not measure speed.
 fn fleet(rest: &[String]) -> Result<()> {
     tools::install(&tools::TOOLS);
     let mut command = cargo(&["test", "--package", "roundsman"]);

@@ -1,4 +1,4 @@
-//! The long runs, for nights and before a release.
+//! Long test runs, for nightly builds and releases.
 
 use anyhow::{Result, ensure};
 
@@ -7,8 +7,8 @@ use crate::process::cargo;
 use crate::specs;
 use crate::tools::{self, CAMPAIGN_TOOLS, REGISTRIES, TOOLS};
 
-/// Runs the ignored tests of every room in release, then all of the simulator's with many
-/// seeds, then the specs with their larger constants.
+/// Runs every crate's ignored tests in release mode, then all simulator tests with many seeds, then
+/// the specs with their larger constants.
 pub(crate) fn run(seeds: u64) -> Result<()> {
     tools::install(&TOOLS);
     let release = |arguments: &[&str]| {

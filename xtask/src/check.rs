@@ -1,4 +1,4 @@
-//! What can be said about the code without running it.
+//! Static checks.
 
 use std::process::Command;
 
@@ -58,7 +58,7 @@ pub(crate) fn deny(checks: &[&str], strict: bool) -> Result<()> {
     }
 }
 
-/// Formats and applies what clippy can mend.
+/// Formats the code and applies clippy's automatic fixes.
 pub(crate) fn fix() -> Result<()> {
     run(cargo(&CLIPPY).args(["--fix", "--allow-dirty", "--allow-staged"]))?;
     run(&mut cargo(&["fmt", "--all"]))

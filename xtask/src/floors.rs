@@ -1,6 +1,6 @@
-//! Imports go downwards only: the arrows that are allowed, and what a core may depend on.
+//! Checks the crate layering and the dependencies of the pure crates.
 //!
-//! ARCHITECTURE.md shows the same floors; a new room is a new line here.
+//! ARCHITECTURE.md shows the same layers. Every new crate needs an entry here.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, Package};
 
 use crate::process::root;
 
-/// The simulated world, which the tests of every room above `base` may use.
+/// The simulated world, which the tests of every crate above `base` may use.
 const WORLD: &str = "roundsman-world";
 /// Test support, which every crate may have as a dev-dependency.
 const TESTKIT: &str = "roundsman-testkit";
@@ -26,7 +26,7 @@ const DISCOVERY: &str = "roundsman-discovery";
 const CONFIG: &str = "roundsman-config";
 const IMPORT: &str = "roundsman-import";
 
-/// Each package of ours, and which of ours it may import.
+/// Each workspace package, with the workspace packages that it may import.
 const ARROWS: [(&str, &[&str]); 27] = [
     (TESTKIT, &[]),
     (BASE, &[]),
@@ -133,7 +133,7 @@ const ARROWS: [(&str, &[&str]); 27] = [
             BASE,
         ],
     ),
-    // Published alone: nothing of the house.
+    // Published separately, so it must not depend on roundsman's crates.
     ("rebalanser-registry", &[]),
     ("rebalanser", &["rebalanser-registry"]),
     ("rebalanser-cli", &["rebalanser", "rebalanser-registry"]),
@@ -144,7 +144,7 @@ const ARROWS: [(&str, &[&str]); 27] = [
     ("xtask", &[]),
 ];
 
-/// Pure rooms: nothing from outside but these, and a `clippy.toml` that bans the rest.
+/// The pure crates, which have restricted dependencies and a restrictive `clippy.toml`.
 const CORES: [&str; 6] = [
     WORLD,
     BASE,
@@ -155,7 +155,7 @@ const CORES: [&str; 6] = [
 ];
 const CORES_MAY_USE: [&str; 1] = ["thiserror"];
 
-/// Folders whose `clippy.toml` must be the same: clippy takes the nearest and merges nothing.
+/// Directories that need identical `clippy.toml` files: clippy reads only the nearest one.
 const PURE_FOLDERS: [&str; 7] = [
     "crates/base",
     "crates/world",
@@ -166,7 +166,7 @@ const PURE_FOLDERS: [&str; 7] = [
     "crates/sim",
 ];
 
-/// Fails when a crate imports what its floor does not allow.
+/// Fails if a crate has a dependency that its layer does not allow.
 pub(crate) fn run() -> Result<()> {
     let metadata = MetadataCommand::new()
         .current_dir(root())

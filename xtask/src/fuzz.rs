@@ -1,8 +1,8 @@
-//! Every decoder under libFuzzer, without cargo-fuzz and on the pinned toolchain.
+//! Fuzzes every decoder with libFuzzer on the pinned toolchain, without cargo-fuzz.
 //!
-//! The instrumentation is that of cargo-fuzz without a sanitizer: the cores forbid unsafe code, so
-//! what is looked for is panics, endless loops and memory, which libFuzzer watches by itself.
-//! What it finds interesting stays in `target/fuzz/corpus`, what breaks in `target/fuzz/broken`.
+//! The instrumentation is cargo-fuzz's, without a sanitizer. The pure crates forbid unsafe code, so
+//! the goal is to find panics, infinite loops and excessive memory use, which libFuzzer detects.
+//! The corpus is kept in `target/fuzz/corpus`, and failing inputs in `target/fuzz/broken`.
 
 use std::fs;
 use std::process::Command;
@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::process::{cargo, root, run};
 
-/// Edge counters and comparisons, for libFuzzer to steer by; checks as in a debug build.
+/// Edge counters and comparison tracing to guide libFuzzer, plus the checks of a debug build.
 const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares -Cdebug-assertions=on -Coverflow-checks=on \
@@ -21,7 +21,7 @@ const INSTRUMENTED: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-covera
 pub(crate) fn run_all(seconds: u64, chosen: &[String]) -> Result<()> {
     let target = root().join("target/fuzz");
     let machine = machine()?;
-    // With an explicit machine, build scripts and macros are not instrumented.
+    // With an explicit target, build scripts and macros are not instrumented.
     run(
         cargo(&["build", "--release", "--package", "roundsman-fuzz"])
             .args(["--features", "libfuzzer", "--bin", "guided"])
@@ -81,7 +81,7 @@ pub(crate) fn run_all(seconds: u64, chosen: &[String]) -> Result<()> {
     )
 }
 
-/// The machine that rustc builds for by default.
+/// The default target triple of rustc.
 fn machine() -> Result<String> {
     let version = Command::new("rustc").arg("-vV").output().context("rustc")?;
     let text = String::from_utf8_lossy(&version.stdout).into_owned();

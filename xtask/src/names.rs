@@ -1,5 +1,4 @@
-//! Every file that a comment or a page names in backticks is there: a file that is renamed takes what is
-//! said of it along.
+//! Checks that every file named in backticks in a comment or a page exists.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,7 +8,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::process::root;
 
-/// What is read, and what may be named.
+/// The kinds of file that are scanned and that may be named.
 const KINDS: [&str; 3] = ["rs", "md", "tla"];
 
 /// Fails when a file is named that does not exist.
@@ -54,7 +53,7 @@ fn is_read(path: &Path) -> bool {
     kind.is_some_and(|kind| KINDS.contains(&kind))
 }
 
-/// The last parts of all paths in backticks; `NAME` in them stands for any.
+/// The file names of all paths in backticks. `NAME` is a wildcard.
 fn named(text: &str) -> impl Iterator<Item = &str> {
     let quoted = text
         .lines()

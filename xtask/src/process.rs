@@ -7,7 +7,7 @@ use std::thread;
 
 use anyhow::{Context, Result, bail};
 
-/// The workspace's root: the folder above this crate.
+/// The workspace root, which is the parent directory of this crate.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
@@ -15,7 +15,7 @@ pub(crate) fn root() -> PathBuf {
         .to_owned()
 }
 
-/// The cargo that runs us, at the workspace's root.
+/// A command for the cargo that started xtask, run in the workspace root.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments).current_dir(root());
@@ -42,7 +42,7 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// What `command` prints; an exit code other than 0 is an error.
+/// Returns the output of `command`. A nonzero exit code is an error.
 pub(crate) fn read(command: &mut Command) -> Result<String> {
     let output = command
         .stderr(Stdio::inherit())
@@ -54,7 +54,7 @@ pub(crate) fn read(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Whether `command` can be started and ends well; its output is dropped.
+/// Whether `command` starts and succeeds. Its output is discarded.
 pub(crate) fn works(command: &mut Command) -> bool {
     command
         .stdin(Stdio::null())
@@ -64,7 +64,7 @@ pub(crate) fn works(command: &mut Command) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// Runs `command`, shows what it prints as it comes, and returns whether it ended well and its lines.
+/// Runs `command` and streams its output. Returns whether it succeeded, and the output lines.
 pub(crate) fn run_and_read(command: &mut Command) -> Result<(bool, Vec<String>)> {
     eprintln!("$ {}", line(command));
     let mut child = command

@@ -1,10 +1,10 @@
-//! The specs in `specs/`, checked by TLC: those that must hold, the variants that must fail, and
-//! recorded traces.
+//! Runs TLC on `specs/`: configurations that must hold, variants that must fail, and recorded
+//! traces.
 //!
-//! The first line of each `.cfg` says what must come out: `\* must hold`, or `\* must fail: NAME`
-//! with the property that has to be violated. A variant that passes is an error of its spec.
-//! Configurations named `…_long.cfg` are for the campaign. Checks run beside each other, one on
-//! each core. Knows nothing of what the specs say.
+//! The first line of each `.cfg` specifies the expected result: `\* must hold`, or `\* must fail:
+//! NAME` with the property that must be violated. A variant that passes indicates a bug in its
+//! spec. Configurations named `…_long.cfg` are for the campaign. Checks run in parallel, one per
+//! core.
 
 mod checked;
 mod configuration;
@@ -66,21 +66,21 @@ impl Options {
     }
 }
 
-/// Traces of each real core that are recorded and checked.
+/// The number of traces that are recorded and checked for each state machine.
 const SEEDS: u64 = 4;
 /// The same with the larger constants.
 const SEEDS_LONG: u64 = 50;
-/// Checks that run beside each other at most: each takes up to 1 GB.
+/// The maximum number of parallel checks. Each uses up to 1 GB.
 const AT_ONCE: usize = 4;
 
-/// One thing to be checked.
+/// A configuration or a trace to check.
 enum Task {
     Configuration(Configuration),
     /// A recorded trace, and whether its spec must allow it.
     Trace(PathBuf, bool),
 }
 
-/// Checks what `options` name; returns how many checks were made, all with the right end.
+/// Runs the checks that `options` select. Returns their number if all had the expected result.
 pub(crate) fn run(options: &Options) -> Result<usize> {
     let tlc = Tlc::find_or_fetch()?;
     let tasks = tasks(options)?;
@@ -114,7 +114,7 @@ pub(crate) fn run(options: &Options) -> Result<usize> {
     Ok(tasks.len())
 }
 
-/// Makes one check; returns the row of the table that it makes, if any.
+/// Runs one check, and returns its table row if it has one.
 fn check(tlc: &Tlc, task: &Task) -> Result<Option<Row>> {
     match task {
         Task::Configuration(configuration) => {
@@ -129,7 +129,7 @@ fn check(tlc: &Tlc, task: &Task) -> Result<Option<Row>> {
     }
 }
 
-/// What is to be checked: what takes long first.
+/// Lists the checks, slowest first.
 fn tasks(options: &Options) -> Result<Vec<Task>> {
     if !options.trace.is_empty() {
         let good = |file: &PathBuf| Task::Trace(file.clone(), true);
@@ -152,8 +152,8 @@ fn tasks(options: &Options) -> Result<Vec<Task>> {
     Ok(tasks)
 }
 
-/// Does `what` with each of `all`, `at_once` at a time, begun in their order; returns what came
-/// of each, in their order.
+/// Applies `what` to each item of `all`, `at_once` at a time. Items start in order, and the results
+/// have the same order.
 fn side_by_side<T: Sync, R: Send>(
     all: &[T],
     at_once: usize,
@@ -180,7 +180,7 @@ fn side_by_side<T: Sync, R: Send>(
     done.into_values().collect()
 }
 
-/// Lets the real cores run in the simulator, `seeds` times, and write down what they do.
+/// Runs the real state machines in the simulator with `seeds` seeds, and records their traces.
 fn record(seeds: u64) -> Result<PathBuf> {
     let folder = root().join("target").join("specs").join("recorded");
     process::run(&mut on_workspace(&[
@@ -195,7 +195,7 @@ fn record(seeds: u64) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// The traces in `folder`: those named `good_…` must be allowed, those named `bad_…` refused.
+/// The traces in `folder`. Those named `good_…` must be accepted, and `bad_…` rejected.
 fn traces(folder: &Path) -> Result<Vec<Task>> {
     let mut files: Vec<PathBuf> = fs::read_dir(folder)
         .with_context(|| folder.display().to_string())?
@@ -210,7 +210,7 @@ fn traces(folder: &Path) -> Result<Vec<Task>> {
     Ok(files.into_iter().map(task).collect())
 }
 
-/// Whether the spec allows the trace in `file`, as it must or must not.
+/// Checks that the spec accepts or rejects the trace in `file` as expected.
 fn check_trace(tlc: &Tlc, file: &Path, must_be_good: bool) -> Result<()> {
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;

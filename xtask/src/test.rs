@@ -17,15 +17,15 @@ use crate::steps::Steps;
 use crate::tools::{self, TOOLS, on_workspace};
 use crate::{check, specs};
 
-/// What needs neither another program nor a process of its own: unit tests, transcripts, and the
-/// simulator's promises. Left to the full run: the labs, and slow tests of the simulator's own workings.
+/// The quick tests, which need no other program or process: unit tests, transcripts and the
+/// simulator's invariants. The labs and the slow tests of the simulator itself are excluded.
 const QUICK: &str = "(kind(lib) | kind(bin) | binary(transcripts) | \
     (package(roundsman-sim) & test(/^(lone|fleet|membership|groups|store)::/))) \
     - package(roundsman-maelstrom) - test(the_same_seed) - test(unaware_of_its_own_stalls)";
-/// How many seeds each promise is held against then.
+/// The number of seeds for each invariant in a quick run.
 const QUICK_SEEDS: &str = "20";
 
-/// The tests for while you work.
+/// Runs the quick tests.
 pub(crate) fn run_quick() -> Result<()> {
     if !works(&mut cargo(&["nextest", "--version"])) {
         bail!("--quick needs nextest: cargo install --locked cargo-nextest");
@@ -152,12 +152,12 @@ fn check_specs(tally: &mut Tally, skips: &Path) -> Result<()> {
     Ok(())
 }
 
-/// How many tests ended how, as their runner says.
+/// The test counts that the runner reported.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Tally {
     passed: usize,
     failed: usize,
-    /// Passed, and not the first time.
+    /// Passed only after a retry.
     flaky: usize,
 }
 
@@ -201,7 +201,7 @@ impl Tally {
                 line.split_once("tests run:")
                     .or_else(|| line.split_once("test run:"))
             } else {
-                // nextest indents what a failed test has said itself.
+                // nextest indents the output of a failed test.
                 line.strip_prefix("test result:")
                     .and_then(|rest| rest.split_once('.'))
             };
@@ -246,7 +246,7 @@ impl Tally {
     }
 }
 
-/// Equal lines once, with how often they stood there.
+/// Merges identical lines and counts them.
 fn counted<'a>(lines: &[&'a str]) -> BTreeMap<&'a str, usize> {
     let mut times = BTreeMap::new();
     for line in lines {

@@ -8,17 +8,17 @@ use crate::process::{root, run, works};
 
 /// A program that some tests or benches need.
 pub(crate) struct Tool {
-    /// What they call it.
+    /// The name that tests use for it.
     pub(crate) name: &'static str,
-    /// Names of the program itself, any of which will do; a whole path for what lies elsewhere.
+    /// Alternative names of the executable, or its absolute path if it is not in `PATH`.
     programs: &'static [&'static str],
     /// Debian's package.
     package: &'static str,
-    /// Where they look for its path.
+    /// The environment variable from which tests read its path.
     pub(crate) variable: &'static str,
 }
 
-/// All that tests need.
+/// The tools that tests need.
 pub(crate) const TOOLS: [Tool; 14] = [
     Tool {
         name: "chromium",
@@ -106,7 +106,7 @@ pub(crate) const TOOLS: [Tool; 14] = [
     },
 ];
 
-/// What only benches need; a bench goes on without.
+/// Optional tools that only benchmarks use.
 pub(crate) const BENCH_TOOLS: [Tool; 1] = [Tool {
     name: "serf",
     programs: &["serf"],
@@ -114,7 +114,7 @@ pub(crate) const BENCH_TOOLS: [Tool; 1] = [Tool {
     variable: "ROUNDSMAN_BENCH_SERF",
 }];
 
-/// What only the campaign needs.
+/// The tools that only the campaign needs.
 pub(crate) const CAMPAIGN_TOOLS: [Tool; 1] = [Tool {
     name: "rabbitmq",
     programs: &["/usr/lib/rabbitmq/bin/rabbitmq-server"],
@@ -123,7 +123,7 @@ pub(crate) const CAMPAIGN_TOOLS: [Tool; 1] = [Tool {
 }];
 
 impl Tool {
-    /// Where the program lies, if it is there.
+    /// The path of the program, if it is installed.
     pub(crate) fn path(&self) -> Option<PathBuf> {
         let path = env::var_os("PATH").unwrap_or_default();
         let sbin = ["/usr/sbin", "/usr/local/sbin"].map(PathBuf::from);
@@ -134,13 +134,13 @@ impl Tool {
     }
 }
 
-/// Whether all tools whose name begins so are there.
+/// Whether all tools whose names have this prefix are installed.
 pub(crate) fn has(name: &str) -> bool {
     let mut named = TOOLS.iter().filter(|tool| tool.name.starts_with(name));
     named.all(|tool| tool.path().is_some())
 }
 
-/// What groups need to meet on every registry.
+/// The Cargo features that enable every registry.
 pub(crate) const REGISTRIES: &str = "rebalanser-registry/log,rebalanser-registry/etcd,\
     rebalanser-registry/zookeeper,rebalanser-cli/etcd,rebalanser-cli/zookeeper";
 
@@ -161,7 +161,7 @@ pub(crate) fn on_workspace(arguments: &[&str]) -> Command {
     command
 }
 
-/// Installs what is missing if we may; whatever is then still missing is named by the caller.
+/// Installs missing tools if permitted. The caller reports those that are still missing.
 pub(crate) fn install<'a>(tools: impl IntoIterator<Item = &'a Tool>) {
     let (names, missing): (Vec<&str>, Vec<&str>) = tools
         .into_iter()

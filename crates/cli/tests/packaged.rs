@@ -1,4 +1,4 @@
-//! What is installed beside the program, held against the program.
+//! Checks the packaged files against the program.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -14,7 +14,7 @@ fn roundsman(arguments: &[&str]) -> std::process::Output {
     command.args(arguments).output().expect("it runs")
 }
 
-/// A config that nobody has touched must start a node.
+/// The unmodified default config must start a node.
 #[test]
 fn the_configs_of_package_and_container_work_as_they_are() {
     let place = tempfile::tempdir().expect("a folder");
@@ -31,7 +31,7 @@ fn the_configs_of_package_and_container_work_as_they_are() {
     }
 }
 
-/// Broken by: an argument that the program does not know any more.
+/// Fails if a packaged file uses an argument that the program no longer accepts.
 #[test]
 fn what_unit_and_container_run_is_what_the_program_understands() {
     let unit = std::fs::read_to_string(packaging("roundsman.service")).expect("the unit");

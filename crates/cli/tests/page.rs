@@ -1,4 +1,4 @@
-//! The page of the real binary in a real Chromium: what a person at two in the morning needs.
+//! Tests the real binary's web UI in Chromium.
 
 #[path = "page/devtools.rs"]
 mod devtools;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use devtools::{Browser, artifacts};
 use tempfile::TempDir;
 
-/// A server that answers; when told so, it closes every connection that asks for `/shop`.
+/// A server that can be switched to close every connection that requests `/shop`.
 fn patient(answers: Arc<AtomicBool>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("bound");

@@ -1,4 +1,4 @@
-//! The binary as people and programs meet it.
+//! Tests the subcommands of the binary.
 
 #[path = "verbs/simulate.rs"]
 mod simulate;
@@ -128,7 +128,7 @@ fn a_reader_of_owners_that_goes_away_ends_it_quietly() {
     let mut child = owners_of(&["a,b"]);
     let mut input = child.stdin.take().expect("piped");
     drop(child.stdout.take());
-    // It ends somewhere in the list; then nobody takes the rest.
+    // The process may exit before it has read the whole list.
     let list: String = (1..=100_000).map(|n| format!("{n}\n")).collect();
     let _ = std::io::Write::write_all(&mut input, list.as_bytes());
     drop(input);

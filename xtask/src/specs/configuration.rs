@@ -1,4 +1,4 @@
-//! The configurations of the specs, what must come out of each, and the table of what did.
+//! The specs' configurations, their expected results, and the table of actual results.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,11 +16,11 @@ const RULE: &str = "|---|---|---|---|---|---|";
 /// One `.cfg`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Configuration {
-    /// Its file's name without the ending.
+    /// The file name without its extension.
     name: String,
     /// The property that must be violated, if any.
     must_fail: Option<String>,
-    /// The properties over whole behaviours that it names.
+    /// The temporal properties that it names.
     properties: Vec<String>,
 }
 
@@ -63,28 +63,28 @@ impl Configuration {
         [format!("{}.cfg", self.name), format!("{}.tla", self.spec())]
     }
 
-    /// Lets TLC say what comes out.
+    /// Runs TLC on this configuration.
     pub(super) fn check(&self, tlc: &Tlc) -> Result<Row> {
         let run = tlc.run(&Check {
             folder: &root().join("specs"),
             module: self.spec(),
             config: &self.name,
             name: &self.name,
-            // A counter-example is soon found.
+            // TLC finds a counterexample quickly.
             is_short: self.must_fail.is_some(),
         })?;
         Ok(self.judge(&run))
     }
 
-    /// Whether `run` ended as it must.
+    /// Whether `run` had the expected result.
     fn judge(&self, run: &Run) -> Row {
-        // TLC doesn't name a violated property over behaviours; with only one there is no doubt.
+        // TLC does not name a violated temporal property, so there must be only one.
         let violated = run.violated.clone().or_else(|| {
             (run.is_temporal && self.properties.len() == 1).then(|| self.properties[0].clone())
         });
         let came = match (&violated, run.holds) {
             (None, true) => "holds".to_owned(),
-            // The larger constants are for as much time as there is.
+            // Configurations with larger constants may run until the time limit.
             (None, false) if run.is_cut_off && self.name.ends_with("_long") => {
                 "holds so far".to_owned()
             }
@@ -127,8 +127,8 @@ impl Row {
     }
 }
 
-/// The configurations in `folder` whose names contain `only`: the ones that must hold first, for
-/// they take longest.
+/// The configurations in `folder` whose names contain `only`. Those that must hold come first,
+/// because they take longest.
 pub(super) fn all(folder: &Path, only: &str, long: bool) -> Result<Vec<Configuration>> {
     let mut files: Vec<PathBuf> = fs::read_dir(folder)
         .with_context(|| folder.display().to_string())?
@@ -157,7 +157,7 @@ pub(super) fn all(folder: &Path, only: &str, long: bool) -> Result<Vec<Configura
 const BEGIN: &str = "<!-- written by cargo xtask specs --write -->";
 const END: &str = "<!-- end -->";
 
-/// Puts `rows` into the table of `file`; what was not checked this time stays as it was.
+/// Updates the table in `file` with `rows`, and keeps the other rows.
 pub(super) fn write_table(file: &Path, rows: &[Row]) -> Result<()> {
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
     let (before, rest) = text
@@ -176,7 +176,7 @@ pub(super) fn write_table(file: &Path, rows: &[Row]) -> Result<()> {
     fs::write(file, text).with_context(|| file.display().to_string())
 }
 
-/// The lines of `table` with those of `rows` in their place, in the order of their names.
+/// Merges `rows` into the lines of `table`, sorted by name.
 fn merged(table: &str, rows: &[Row], is_there: impl Fn(&str) -> bool) -> String {
     let old = table.lines().skip_while(|line| *line != RULE).skip(1);
     let named = old.filter_map(|line| Some((line.split(' ').nth(1)?.to_owned(), line.to_owned())));

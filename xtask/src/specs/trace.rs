@@ -1,6 +1,6 @@
 //! A recorded trace as a TLA+ module that TLC can check against a spec.
 //!
-//! The text format stands in `specs/README.md`. Does not know what a step means, only its shape.
+//! The text format is described in `specs/README.md`. This module checks only the syntax of steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 /// The generated module's name.
 pub(crate) const MODULE: &str = "Recorded";
 
-/// Steps of one trace at most; TLC keeps every claim ever made.
+/// The maximum number of steps in a trace, because TLC keeps every claim ever made.
 const MOST_STEPS: usize = 2_000;
 
 const MEMBERSHIP: [&str; 9] = [
@@ -35,7 +35,7 @@ const STATES: [&str; 4] = ["alive", "suspect", "dead", "left"];
 #[derive(Debug)]
 pub(crate) struct Module {
     spec: &'static str,
-    /// What the spec tells its states apart by, if not by everything.
+    /// The view by which the spec distinguishes states, if it does not use all variables.
     view: &'static str,
     steps: Vec<String>,
     lines: Vec<String>,
@@ -83,7 +83,7 @@ impl Module {
     }
 }
 
-/// Reads a trace. Says the line of the first mistake.
+/// Parses a trace. An error names the first invalid line.
 pub(crate) fn module(text: &str) -> Result<Module> {
     let mut lines = text
         .lines()
@@ -114,7 +114,7 @@ fn is_name(word: &str) -> bool {
     !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric())
 }
 
-/// The node and the action of a step, and its other words.
+/// The node, action and remaining fields of a step.
 fn head<'a>(
     nodes: &[&str],
     actions: &[&str],
@@ -202,7 +202,7 @@ fn membership(nodes: &[&str], lines: &[(usize, &str)]) -> Result<Module> {
 
 // --- store ------------------------------------------------------------------------------------
 
-/// `n1.0` as TLA+ and the life in it.
+/// Converts `n1.0` to TLA+, and also returns its life number.
 fn origin(nodes: &[&str], word: &str) -> Result<(String, u64)> {
     let (node, life) = word
         .split_once('.')
@@ -212,7 +212,7 @@ fn origin(nodes: &[&str], word: &str) -> Result<(String, u64)> {
     Ok((format!("<<\"{node}\", {life}>>"), life))
 }
 
-/// What a store's trace needs of constants.
+/// The constants that a store trace needs.
 #[derive(Debug, Default)]
 struct Extent<'a> {
     lives: u64,
@@ -229,7 +229,7 @@ impl Extent<'_> {
     }
 }
 
-/// What a node shows in one step, each a function of origins but the last two.
+/// A node's state in one step. All fields but the last two are functions of origins.
 #[derive(Debug, Default)]
 struct Shown {
     vector: BTreeMap<String, u64>,
@@ -293,7 +293,7 @@ fn store_step<'a>(nodes: &[&str], line: &'a str, extent: &mut Extent<'a>) -> Res
                 shown.floor.insert(named, seq);
             }
             "closed" => {
-                // The spec counts one more, so that 0 says open.
+                // The spec adds one, so that 0 means open.
                 let (named, seq) = numbered(nodes, word, extent)?;
                 shown.closed.insert(named, seq + 1);
             }

@@ -23,7 +23,7 @@ const RESOLVE_EVERY: Duration = Duration::from_secs(10);
 /// Resolved items by id.
 type Results = BTreeMap<u64, Result<Resolved, String>>;
 
-/// What this node's file contributes.
+/// The items from this node's file.
 #[derive(Default)]
 pub(crate) struct LocalFile {
     shared: SharedSections,
@@ -110,7 +110,7 @@ impl Sections {
         self.is_changed = true;
     }
 
-    /// What the last load changed, for the sections that have anything to report.
+    /// The changes of the last load, for the sections that have any.
     pub(super) fn changes(&self) -> BTreeMap<Arc<str>, Changes> {
         let all = [ALERTS, MAINTENANCE, DISCOVER].into_iter().map(|name| {
             let (before, after) = (
@@ -182,7 +182,7 @@ impl Sections {
         }
     }
 
-    /// What this node does with each item; `None` until all are resolved.
+    /// This node's action for each item; `None` until all are resolved.
     fn assign(&self) -> Option<Assignment> {
         let mut all = Assignment::default();
         for (kind, section, item) in self.all() {

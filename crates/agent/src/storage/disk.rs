@@ -168,7 +168,7 @@ struct Writer {
     store: Store,
     inbox: Arc<Inbox>,
     state: Arc<DiskState>,
-    /// What the next commit writes; more than one batch's after a failure.
+    /// The data for the next commit. After a failure, it spans several batches.
     pending: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// When the last commit failed, if it did.
     failed_at: Option<Instant>,

@@ -31,7 +31,7 @@ pub(crate) use uptime::{Uptime, cell_percent};
 /// How long a reader waits for one batch of targets; peers have 400 ms of that.
 const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// What the history needs to know about its node.
+/// The history thread's access to its node.
 pub trait NodeContext: Send + Sync {
     /// The current view.
     fn view(&self) -> Arc<View>;
@@ -51,7 +51,7 @@ pub struct HistoryHandle {
     progress: Arc<ArcSwap<Progress>>,
 }
 
-/// What the thread publishes after each step.
+/// The status that the thread publishes after each step.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     at: Time,

@@ -1,4 +1,4 @@
-//! `/probe` as Prometheus asks it.
+//! Tests `/probe` with the requests that Prometheus sends.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -39,7 +39,7 @@ fn router_with(modules: &str) -> Router {
     web::router(handle)
 }
 
-/// A server that answers each request with the headers that it got; its address.
+/// Starts a server that echoes the request headers, and returns its address.
 fn echo() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
     let address = listener.local_addr().expect("it is bound").to_string();
@@ -154,7 +154,7 @@ async fn debugging_tells_everything_but_secrets() {
     assert!(!answer.text.contains("hunter2"));
 }
 
-/// A server whose answer to each request `answer` makes of what it heard; its address.
+/// Starts a server that responds with `answer(request)`, and returns its address.
 fn answering(answer: impl Fn(&str) -> String + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has free ports");
     let address = listener.local_addr().expect("it is bound").to_string();
@@ -174,7 +174,7 @@ fn answering(answer: impl Fn(&str) -> String + Send + 'static) -> String {
 #[tokio::test]
 async fn a_module_may_have_a_proxy_and_fetch_a_token() {
     let tokens = answering(|heard| {
-        // "me" and "s3cret", and what is wanted.
+        // The credentials "me" and "s3cret", and the requested grant.
         let is_known = heard.contains("\r\nAuthorization: Basic bWU6czNjcmV0\r\n");
         let is_whole = heard.ends_with("grant_type=client_credentials&scope=read+write");
         match is_known && is_whole {

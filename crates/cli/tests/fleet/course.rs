@@ -1,7 +1,7 @@
-//! One run: a fleet, everybody who watches it, and what must hold in the end.
+//! One test run: a fleet, its observers and the final invariants.
 //!
-//! A test starts a [`Course`], does one thing after the other to its fleet, measures each with
-//! [`Course::gap`] or [`Course::equal`], and ends it with [`Course::end`].
+//! A test starts a [`Course`], injects faults one at a time, measures each with [`Course::gap`] or
+//! [`Course::equal`], and finishes with [`Course::end`].
 
 use std::time::{Duration, Instant};
 
@@ -13,24 +13,23 @@ use crate::targets::Mood;
 use crate::watch::{Fallen, Watch};
 use crate::writer::Writer;
 
-/// A target that is down is shown so on all connected nodes after so long: three failures, two
-/// timeouts and 2 s.
+/// The deadline for all connected nodes to report an outage: three failures, two timeouts and 2 s.
 const SHOWN: Duration = Duration::from_secs(3 + 1 + 2);
 
-/// How big and how long.
+/// The size and duration of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Size {
     /// Targets in the config file.
     pub(crate) targets: usize,
     /// How long a partition lasts.
     pub(crate) partition: Duration,
-    /// How long a process stands still.
+    /// How long a process is stalled.
     pub(crate) pause: Duration,
     /// How many nodes are killed, restarted and so on.
     pub(crate) nodes: usize,
 }
 
-/// For the landing tests.
+/// For the regular test run.
 pub(crate) const SHORT: Size = Size {
     targets: 200,
     partition: Duration::from_secs(14),
@@ -38,7 +37,7 @@ pub(crate) const SHORT: Size = Size {
     nodes: 1,
 };
 
-/// As the requirement says.
+/// The full size that the requirements specify.
 pub(crate) const LONG: Size = Size {
     targets: 500,
     partition: Duration::from_secs(60),
@@ -46,15 +45,15 @@ pub(crate) const LONG: Size = Size {
     nodes: 5,
 };
 
-/// A target that has fallen ill, and when.
+/// A target that started failing, and when.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outage {
     target: usize,
     from: Instant,
 }
 
-/// A check that would be so late is left out, as it should be: where a process was kept waiting for
-/// so long, one beat may be missing.
+/// A check that would be this late is skipped by design, so one check may be missing if a process
+/// was delayed this long.
 const SKIPPED: Duration = Duration::from_millis(100);
 
 /// A fleet with all its watchers.
@@ -102,18 +101,18 @@ impl Course {
         self.machine.processes(ids.collect());
     }
 
-    /// Lets it be for a while.
+    /// Lets the fleet run undisturbed for a while.
     pub(crate) fn rest(&self, span: Duration) {
         self.watch_processes();
         std::thread::sleep(span);
     }
 
-    /// No well target went longer without a request since `from` than `most`.
+    /// Requires that no healthy target went longer than `most` without a request since `from`.
     pub(crate) fn gap(&mut self, what: &str, from: Instant, most: Duration) {
         let until = Instant::now();
         let size = self.size.targets;
         let gaps = self.fleet.targets.gaps(from, until, |nth| nth < size);
-        // The machine may have stood still in another gap than the longest.
+        // The machine may have stalled during a gap other than the longest.
         let over = |gap: &crate::targets::Gap| {
             let mut still = self.machine.stood_still(gap.from, gap.until);
             if still >= SKIPPED {
@@ -151,7 +150,7 @@ impl Course {
         }
     }
 
-    /// A target of `owner`'s, or of anybody, that was well falls ill now.
+    /// Makes a healthy target fail, chosen from those of `owner` if one is given.
     pub(crate) fn outage(&self, owner: Option<usize>) -> Outage {
         let asked = &self.fleet.nodes[owner.unwrap_or(0)].door;
         let is_owned = |nth: &usize| {
@@ -170,8 +169,8 @@ impl Course {
         }
     }
 
-    /// All of `nodes` show it within the promised time and `more`: as down, or where there is no
-    /// majority as unknown. Then it is well again.
+    /// Requires all `nodes` to report the failure within the deadline plus `more`: as down, or as
+    /// unknown without a majority. Then restores the target.
     pub(crate) fn shown(&mut self, what: &str, outage: Outage, nodes: &[usize], more: Duration) {
         let Outage { target, from } = outage;
         let path = format!("/v1/targets/t{target}");
@@ -192,8 +191,8 @@ impl Course {
         self.fleet.targets.set(target, Mood::Well);
     }
 
-    /// A node comes to see exactly these alive: what is meant to be a fault is one. Where few are
-    /// left to confirm a suspicion that takes up to half a minute.
+    /// Waits until a node sees exactly these members alive, which proves that the fault took
+    /// effect. With few members left to confirm a suspicion, this takes up to 30 s.
     pub(crate) fn sees(&mut self, nth: usize, expected: &[usize]) {
         let names: Vec<String> = expected.iter().map(|nth| format!("n{nth}")).collect();
         let end = Instant::now() + Duration::from_secs(30);
@@ -208,7 +207,7 @@ impl Course {
             .line(&what, &required, &measured, alive == names);
     }
 
-    /// All nodes answer equally within 5 s.
+    /// Requires all nodes to agree within 5 s.
     pub(crate) fn equal(&mut self, what: &str, from: Instant) {
         self.writer.rest(true);
         self.watch_processes();
@@ -226,7 +225,7 @@ impl Course {
         self.writer.rest(false);
     }
 
-    /// What must hold over the whole run.
+    /// Checks the invariants of the whole run.
     pub(crate) fn end(mut self) {
         let written = self.writer.end();
         self.fleet.wait_equal(Instant::now());

@@ -58,7 +58,7 @@ fn all_cuts(ground: Ground, size: Size) {
         isolated,
         ..Weather::default()
     });
-    // Nobody is missing: its peers say that its targets answer, and take them.
+    // No member is missing. Its peers can reach its targets, and take them over.
     let outage = course.outage(Some(2));
     let all = [0, 1, 2, 3, 4];
     course.shown("of an isolated node's target", outage, &all, DETECTION);
@@ -73,7 +73,7 @@ fn all_cuts(ground: Ground, size: Size) {
         ..Weather::default()
     });
     course.rest(size.partition);
-    // The one that is alone takes longer to believe it: nobody confirms its suspicions.
+    // The isolated node takes longer, because no peer confirms its suspicions.
     course.sees(0, &[0, 1, 2, 3]);
     heal(&mut course, "n4 reached nothing at all");
     course.gap("n4 reached nothing", from, DETECTION + INTERVAL);

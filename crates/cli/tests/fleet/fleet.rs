@@ -1,4 +1,4 @@
-//! Five nodes with the same config, and what they say.
+//! Runs five nodes with the same config and compares their responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,14 +14,14 @@ use crate::targets::{Mood, Targets};
 
 /// How often each target is checked.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
-/// How long it takes until a node that is gone is known to be, and its successor's grace: what the
-/// simulator's judge of the same nodes allows, too.
+/// The time to detect a dead node, plus its successor's grace period. The simulator uses the same
+/// bound.
 pub(crate) const DETECTION: Duration = Duration::from_secs(8);
-/// The same over bad links, where who is slow is given more time.
+/// The same bound for bad links, where slow members are given more time.
 pub(crate) const ROUGH_DETECTION: Duration = Duration::from_secs(25);
-/// All nodes answer equally so soon after the last fault.
+/// The deadline for all nodes to agree after the last fault.
 pub(crate) const EQUAL: Duration = Duration::from_secs(5);
-/// Of a hundred targets: three are ill, two silent, one cuts connections.
+/// Of every hundred targets, three return errors, two never respond and one drops connections.
 const ILL: [(usize, Mood); 6] = [
     (3, Mood::Ill),
     (31, Mood::Ill),
@@ -31,7 +31,7 @@ const ILL: [(usize, Mood); 6] = [
     (50, Mood::Reset),
 ];
 
-/// Five nodes, their targets, and where they stand.
+/// Five nodes, their targets and their network.
 pub(crate) struct Fleet {
     pub(crate) ground: Ground,
     pub(crate) targets: Targets,
@@ -39,7 +39,7 @@ pub(crate) struct Fleet {
     directory: Option<TempDir>,
 }
 
-/// Whether this target is never well.
+/// Whether this target always fails.
 pub(crate) fn is_ill(nth: usize) -> bool {
     ILL.iter().any(|(of, _)| *of == nth % 100)
 }
@@ -79,9 +79,9 @@ impl Fleet {
         self.nodes[nth].start(command, more);
     }
 
-    /// Waits until every running node says the same of every target, sees those alive that run,
-    /// and calls nothing stale. How long after `from` they began to say the same, and how long
-    /// after it all that was so. Nobody may make targets meanwhile.
+    /// Waits until all running nodes agree on every target, see each other alive and report nothing
+    /// as stale. Returns the times from `from` until they agreed and until all of this held. No
+    /// targets may be created meanwhile.
     pub(crate) fn wait_equal(&self, from: Instant) -> (Duration, Duration) {
         let running: Vec<&Node> = self.nodes.iter().filter(|node| node.is_running()).collect();
         let first = *running.first().expect("somebody runs");
@@ -116,7 +116,7 @@ impl Fleet {
         (equal.expect("they say the same"), took)
     }
 
-    /// Whom a node sees alive.
+    /// The members that a node sees alive.
     pub(crate) fn seen_by(&self, nth: usize) -> Vec<String> {
         let members = self.nodes[nth].door.get("/v1/members");
         let items = members.map(|(_, m)| m["items"].as_array().cloned().unwrap_or_default());
@@ -127,7 +127,7 @@ impl Fleet {
             .collect()
     }
 
-    /// What the logs of all nodes say of changes: target, number, from, to; each once.
+    /// The distinct state changes in all nodes' logs: target, number, from and to.
     pub(crate) fn changes(&self) -> BTreeSet<(String, u64, String, String)> {
         let mut all = BTreeSet::new();
         for node in &self.nodes {
@@ -195,7 +195,7 @@ fn config(ground: &Ground, targets: &Targets, nth: usize, count: usize, path: &P
     text
 }
 
-/// What a node says of each target, and whom it sees alive.
+/// A node's status of each target, and the members that it sees alive.
 #[derive(PartialEq, Eq)]
 struct Said {
     targets: BTreeMap<String, [Value; 4]>,
@@ -225,7 +225,7 @@ fn said(node: &Node) -> Option<Said> {
     })
 }
 
-/// Whoever is not as sure as it should be in the end.
+/// Reports anything that has not settled yet.
 fn unsettled(nodes: &[&Node], all: &[Option<Said>]) -> Option<String> {
     let said = nodes.iter().zip(all.iter().flatten());
     let unsettled = |(node, said): (&&Node, &Said)| {

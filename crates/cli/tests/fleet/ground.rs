@@ -1,8 +1,8 @@
-//! Where the nodes stand: on addresses of loopback, or each in a network namespace of its own.
+//! The nodes' network: loopback addresses, or one network namespace per node.
 //!
-//! In namespaces a bridge joins five nodes; targets and the test itself sit at the bridge's own
-//! namespace, so that a cut among the nodes leaves the targets in reach of all, and the test too.
-//! Cuts and loss are rules of nftables on what a node receives. Does not know what the nodes do.
+//! With namespaces, a bridge connects five nodes. The targets and the test run in the bridge's
+//! namespace, so partitions between nodes do not affect them. Partitions and packet loss are
+//! nftables rules on each node's incoming traffic.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -23,25 +23,25 @@ pub(crate) struct Ground {
     front: [u8; 3],
     /// The first target's address.
     pub(crate) targets: Ipv4Addr,
-    /// Whom the API may have checked.
+    /// The addresses that targets created through the API may use.
     pub(crate) allowed: &'static str,
 }
 
-/// What is between the nodes.
+/// The network faults between the nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Weather {
     /// Packets from the first never reach the second.
     pub(crate) cuts: BTreeSet<(usize, usize)>,
     /// These nodes reach no target and no other node; only the test reaches them.
     pub(crate) alone: BTreeSet<usize>,
-    /// These nodes reach no target, and each other as ever.
+    /// These nodes reach each other, but no target.
     pub(crate) isolated: BTreeSet<usize>,
-    /// Of each hundred packets between nodes, so many are lost.
+    /// The percentage of packets between nodes that is lost.
     pub(crate) loss: u8,
 }
 
 impl Weather {
-    /// Nobody of these hears anybody else, and the other way round.
+    /// Partitions these nodes from all others, in both directions.
     pub(crate) fn parted(some: &[usize]) -> Self {
         let is_in = |node: &usize| some.contains(node);
         let pairs = (0..NODES).flat_map(|a| (0..NODES).map(move |b| (a, b)));
@@ -107,7 +107,7 @@ impl Ground {
         SocketAddr::from(([a, b, c, last], port))
     }
 
-    /// A command that runs `program` where node `nth` stands.
+    /// A command that runs `program` in the network of node `nth`.
     pub(crate) fn command(&self, nth: usize, program: &str) -> Command {
         match self.nets.get(nth) {
             Some(net) => net.command(program),
@@ -115,7 +115,7 @@ impl Ground {
         }
     }
 
-    /// From now on it is so between the nodes; how many packets were dropped until now.
+    /// Applies these network faults, and returns how many packets were dropped so far.
     pub(crate) fn make(&self, weather: &Weather) -> u64 {
         let mut dropped = 0;
         let front = Ipv4Addr::from([self.front[0], self.front[1], self.front[2], 0]);
@@ -146,7 +146,7 @@ impl Ground {
     }
 }
 
-/// Rules that cut nothing: whether the kernel knows them.
+/// Rules that drop nothing, to test whether the kernel supports them.
 const HARMLESS: &str = "table ip cut {\n chain in {\n type filter hook input priority 0;\n ip saddr 10.99.0.1 numgen random mod 100 < 1 drop\n }\n}\n";
 
 /// The bridge, and a cable to each node.
@@ -168,7 +168,7 @@ fn inner(nth: usize) -> String {
     )
 }
 
-/// A network namespace; it goes when its holder goes.
+/// A network namespace that exists until its holder process exits.
 struct Net {
     holder: Child,
 }
@@ -222,7 +222,7 @@ impl Net {
             .sum()
     }
 
-    /// Runs a program with `script` on its standard input; whether it ended well.
+    /// Runs a program with `script` on its standard input, and returns whether it succeeded.
     fn run(&self, program: &str, script: &str) -> bool {
         let mut words = program.split(' ');
         let mut command = self.command(words.next().expect("a program"));
@@ -242,7 +242,7 @@ impl Net {
     }
 }
 
-/// Where programs are, also for those who are not root.
+/// A search path that includes root's programs for other users too.
 fn programs() -> String {
     let path = std::env::var("PATH").unwrap_or_default();
     format!("{path}:/usr/sbin:/sbin")

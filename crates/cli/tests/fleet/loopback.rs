@@ -1,4 +1,4 @@
-//! Faults that need no rights: kill -9, SIGSTOP, drain, and all at once.
+//! Faults that need no privileges: kill -9, SIGSTOP, drain, and all nodes at once.
 
 use std::time::{Duration, Instant};
 
@@ -6,10 +6,10 @@ use crate::course::{Course, LONG, SHORT, Size};
 use crate::fleet::{DETECTION, INTERVAL};
 use crate::ground::{Ground, NODES};
 
-/// A gap that is longer holds a beat that nobody made.
+/// A longer gap means that a check was missed.
 pub(crate) const BEAT: Duration = Duration::from_millis(1_500);
 
-/// Each of some nodes is killed, missed, and comes back.
+/// Kills several nodes in turn, and restarts each after its failure is detected.
 fn kill_some(course: &mut Course, nodes: usize) {
     for nth in 0..nodes {
         let outage = course.outage(Some(nth));
@@ -27,7 +27,7 @@ fn kill_some(course: &mut Course, nodes: usize) {
     }
 }
 
-/// Each of some nodes is killed and started at once, before anybody has missed it.
+/// Kills several nodes in turn, and restarts each before its failure is detected.
 fn bounce(course: &mut Course, nodes: usize) {
     for nth in 0..nodes {
         let from = Instant::now();
@@ -41,7 +41,7 @@ fn bounce(course: &mut Course, nodes: usize) {
     }
 }
 
-/// One stands still, and goes on.
+/// Stalls one node, then resumes it.
 fn pause_one(course: &mut Course, span: Duration) {
     let outage = course.outage(Some(2));
     let from = Instant::now();
@@ -55,7 +55,7 @@ fn pause_one(course: &mut Course, span: Duration) {
     course.gap("SIGSTOP", from, DETECTION + INTERVAL);
 }
 
-/// One after the other hands over, ends, and comes back.
+/// Drains, stops and restarts the nodes in turn.
 fn roll(course: &mut Course, nodes: usize) {
     for nth in 0..nodes {
         let from = Instant::now();

@@ -1,10 +1,9 @@
-//! How late this machine itself is: what a promise of the product is exceeded by because nothing
-//! ran is not the product's.
+//! Measures this machine's scheduling delays, so that they do not count against the product.
 //!
-//! Two witnesses. A thread that only sleeps writes down when it overslept: the whole machine stood
-//! still. And the kernel counts, for each thread of each node and of this process, how long it could
-//! have run and was not let: with other programs on two cores that is most of it. Only what was
-//! measured is allowed for, and it is printed. Does not know the product.
+//! There are two sources. A sleeping thread records when it wakes late, which means that the whole
+//! machine stalled. The kernel also counts how long each thread of the nodes and of this process
+//! waited for a CPU, which dominates on a busy machine. Bounds are extended only by the measured
+//! delay, which is printed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 
 /// How long it sleeps.
 const NAP: Duration = Duration::from_millis(5);
-/// Less is not worth a line.
+/// Shorter delays are not recorded.
 const LATE: Duration = Duration::from_millis(10);
 /// How often the kernel's counts are read.
 const EVERY: Duration = Duration::from_millis(100);
@@ -21,7 +20,7 @@ const EVERY: Duration = Duration::from_millis(100);
 /// From when to when, which process, how long.
 type Wait = (Instant, Instant, u32, Duration);
 
-/// The watch; it ends when this is dropped.
+/// The monitor, which stops when it is dropped.
 pub(crate) struct Machine {
     lates: Arc<Mutex<Vec<(Instant, Duration)>>>,
     waits: Arc<Mutex<Vec<Wait>>>,
@@ -61,8 +60,8 @@ impl Machine {
         *self.processes.lock().expect("nobody panics") = ids;
     }
 
-    /// For how long what was watched could not run in this span: the machine's own pauses, or the
-    /// waits of this process and of the node that waited longest, added up; whichever is more.
+    /// The delay within this span: the machine's own stalls, or the CPU waits of this process plus
+    /// those of the most delayed node, whichever is greater.
     pub(crate) fn stood_still(&self, from: Instant, until: Instant) -> Duration {
         let lates = self.lates.lock().expect("nobody panics");
         let within = |(at, late): &&(Instant, Duration)| *at + *late >= from && *at <= until;
@@ -95,7 +94,7 @@ impl Drop for Machine {
     }
 }
 
-/// Writes down, for each process, by how much its most hindered thread was hindered.
+/// Records the delay of each process's most delayed thread.
 fn count_waits(log: &Mutex<Vec<Wait>>, processes: &Mutex<Vec<u32>>, over: &AtomicBool) {
     let mut before: BTreeMap<(u32, u32), u64> = BTreeMap::new();
     let mut last = Instant::now();
@@ -119,7 +118,7 @@ fn count_waits(log: &Mutex<Vec<Wait>>, processes: &Mutex<Vec<u32>>, over: &Atomi
     }
 }
 
-/// The threads of a process, and for how many nanoseconds each could have run and did not.
+/// The threads of a process, with the nanoseconds that each has waited for a CPU.
 fn threads(process: u32) -> Vec<(u32, u64)> {
     let Ok(folder) = std::fs::read_dir(format!("/proc/{process}/task")) else {
         return Vec::new();

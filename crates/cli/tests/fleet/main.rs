@@ -1,10 +1,9 @@
-//! Five real nodes, real faults, and what the targets themselves saw of it.
+//! Injects faults into five real nodes, and verifies the effects at the targets.
 //!
-//! The landing tests here are short; `cargo xtask bench fleet` runs the long form of each
-//! and prints every requirement beside what was measured. Nothing here measures speed: the
-//! bounds are promises of the product, and what the machine itself stood still is measured
-//! (`machine.rs`), printed, and allowed for.
-//! Start reading at `course.rs`; `loopback.rs`, `cuts.rs` and `versions.rs` are the faults.
+//! These tests are short. `cargo xtask bench fleet` runs their long form and prints each
+//! requirement with its measurement. The bounds are product guarantees rather than speed
+//! measurements, and are extended by the machine's own stalls (`machine.rs`). Start reading at
+//! `course.rs`; the faults are in `loopback.rs`, `cuts.rs` and `versions.rs`.
 
 mod course;
 mod cuts;

@@ -1,4 +1,4 @@
-//! One real process: started, asked, signalled, killed.
+//! Starts, queries, signals and kills one node process.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,12 @@ pub(crate) const TOKEN: &str = "for-tests-only";
 /// How long any wait may take before the test gives up.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// What one may ask of a node from any thread, whether it runs or not.
+/// A client for a node's API, usable from any thread even while the node is stopped.
 #[derive(Clone)]
 pub(crate) struct Door {
     pub(crate) name: String,
     pub(crate) address: SocketAddr,
-    /// Whether it should answer now.
+    /// Whether the node is expected to respond.
     pub(crate) is_open: Arc<AtomicBool>,
     agent: ureq::Agent,
 }
@@ -43,7 +43,7 @@ impl Door {
         format!("http://{}{path}", self.address)
     }
 
-    /// Status and body, if it answers.
+    /// The status and body, if the node responds.
     pub(crate) fn get(&self, path: &str) -> Option<(u16, Value)> {
         let answer = self.agent.get(self.url(path)).call().ok()?;
         read(answer)
@@ -70,7 +70,7 @@ impl Door {
         Some(answer.status().as_u16())
     }
 
-    /// All targets with what `query` asks for.
+    /// Lists all targets with the parameters in `query`.
     pub(crate) fn targets(&self, query: &str) -> Option<Vec<Value>> {
         let (status, list) = self.get(&format!("/v1/targets?limit=1000{query}"))?;
         assert!(list["next"].is_null() || status != 200, "more than a page");
@@ -105,7 +105,7 @@ impl Node {
         }
     }
 
-    /// Starts it by `command`, which runs the binary where the node stands.
+    /// Starts the node with `command`, which runs the binary in the node's network.
     pub(crate) fn start(&mut self, mut command: Command, more: &[&str]) {
         assert!(self.child.is_none(), "{} runs", self.door.name);
         let log = std::fs::File::options()

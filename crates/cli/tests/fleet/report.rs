@@ -1,4 +1,4 @@
-//! Each requirement beside what was measured.
+//! Reports each requirement with its measurement.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -11,7 +11,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// What is measured next.
+    /// Starts the next section of the report.
     pub(crate) fn part(&mut self, title: &str) {
         let _ = writeln!(self.text, "{title}");
         show(title);
@@ -28,7 +28,7 @@ impl Report {
         }
     }
 
-    /// A span that may not be longer than `most`, beside what the machine itself stood still.
+    /// Requires a duration to be at most `most`, plus the time that the machine stalled.
     pub(crate) fn span(&mut self, what: &str, most: Duration, took: Duration, still: Duration) {
         let required = format!("at most {:.2} s", most.as_secs_f64());
         let mut measured = format!("{:.2} s", took.as_secs_f64());

@@ -1,4 +1,4 @@
-//! One fault after the other, two at a time at the worst, drawn from a seed: what nobody thought of.
+//! Injects a random sequence of faults from a seed, at most two at a time.
 //!
 //! `ROUNDSMAN_STORM_SEED` draws the same faults again; their effects depend on the machine.
 
@@ -11,10 +11,10 @@ use crate::course::{Course, LONG};
 use crate::fleet::{INTERVAL, ROUGH_DETECTION};
 use crate::ground::{Ground, NODES, Weather};
 
-/// How many times something is done.
+/// The number of rounds.
 const STEPS: usize = 40;
 
-/// What is done to one or all of the nodes.
+/// A fault that affects one node or all of them.
 #[derive(Clone, Copy, Debug)]
 enum Blow {
     Kill,
@@ -56,7 +56,7 @@ fn blow(rng: &mut Rng) -> Blow {
     }
 }
 
-/// Deals a blow in the midst of the weather, for a while, and undoes it.
+/// Injects a node fault during a network fault, waits, and undoes it.
 fn deal(course: &mut Course, blow: Blow, nth: usize, span: Duration) {
     let nodes = &mut course.fleet.nodes;
     let hit: Vec<usize> = match blow {
@@ -110,7 +110,7 @@ fn storm(ground: Ground) {
         for node in &course.fleet.nodes {
             node.wait_ready();
         }
-        // Whoever was started within the fault is ready after it.
+        // A node that started during the fault must be ready after it.
         let calm = if matches!(blow, Blow::Pause | Blow::None) {
             healed
         } else {

@@ -1,7 +1,7 @@
 //! Many real HTTP servers in one process: each has an address of its own and logs every request.
 //!
-//! One socket listens on a port of all addresses; what an address answers can be changed at any
-//! time. The log is the only witness of when something was checked. Does not know who asks.
+//! One socket listens on all addresses, and each address's response can be changed at any time. The
+//! request log is the only evidence of when a target was checked.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,14 +10,14 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// How one target answers.
+/// How one target responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mood {
     /// 200.
     Well,
     /// 503.
     Ill,
-    /// Takes the request and says nothing.
+    /// Accepts the request and never responds.
     Silent,
     /// Cuts the connection.
     Reset,
@@ -131,7 +131,7 @@ impl Targets {
         gaps
     }
 
-    /// When, relative to `zero`, and by whom a target was asked around a gap.
+    /// The requests to a target around a gap: their times relative to `zero`, and their nodes.
     pub(crate) fn around(&self, gap: &Gap, zero: Instant) -> String {
         let near = Duration::from_secs(3);
         let all = self.lock();
@@ -150,7 +150,7 @@ impl Targets {
     }
 }
 
-/// The number of the node that asks: its config has it say so.
+/// The number of the requesting node, which its config adds to the request.
 fn asker(request: &[u8]) -> char {
     let text = String::from_utf8_lossy(request).to_ascii_lowercase();
     let by = text

@@ -7,10 +7,10 @@ use crate::fleet::INTERVAL;
 use crate::ground::{Ground, NODES};
 use crate::loopback::BEAT;
 
-/// What a node of the previous release speaks.
+/// The wire version of the previous release.
 const PREVIOUS: [&str; 2] = ["--wire-version", "1"];
 
-/// One node after the other hands over, ends, and is back as another release.
+/// Drains each node in turn and restarts it as another release.
 fn replace_all(course: &mut Course, what: &str, more: &[&str], rest: Duration) {
     let from = Instant::now();
     for nth in 0..NODES {

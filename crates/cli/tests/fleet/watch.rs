@@ -1,7 +1,6 @@
-//! Asks every node all the time, whatever happens to it: who is called down that is well?
+//! Polls every node throughout a run to detect healthy targets that are reported as down.
 //!
-//! One thread a node, so that a node that stands still keeps nobody from being asked. Does not
-//! know what is done to the nodes.
+//! Each node has its own thread, so a stalled node does not delay the polling of the others.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -12,10 +11,10 @@ use std::time::{Duration, Instant};
 use crate::fleet::{Fleet, is_ill};
 use crate::node::Door;
 
-/// How often a node is asked.
+/// The polling interval.
 const EVERY: Duration = Duration::from_millis(300);
 
-/// Targets that have fallen ill in the run.
+/// Targets that were made to fail during the run.
 pub(crate) type Fallen = Arc<Mutex<BTreeSet<usize>>>;
 
 /// The watch over all nodes.
@@ -59,7 +58,7 @@ impl Watch {
         watch
     }
 
-    /// Ends it: every false answer, and how many were asked for.
+    /// Stops polling, and returns every false alarm and the number of requests.
     pub(crate) fn end(mut self) -> (Vec<String>, u64) {
         self.is_over.store(true, Relaxed);
         for thread in self.threads.drain(..) {
@@ -71,15 +70,15 @@ impl Watch {
     }
 }
 
-/// Targets of the config file that are well and that a node calls down or, confirmed or not,
-/// unknown. Without an answer: nothing.
+/// The healthy targets from the config file that a node reports as down or unknown. Empty if the
+/// node does not respond.
 fn false_alarms(door: &Door, fallen: &Fallen) -> Option<Vec<String>> {
     let mut found = Vec::new();
     for state in ["down", "unknown"] {
         for target in door.targets(&format!("&state={state}"))? {
             let name = target["name"].as_str().expect("a name");
             let number = name.strip_prefix('t').and_then(|n| n.parse().ok());
-            // What has never been checked is no alarm.
+            // A target that has never been checked is not a false alarm.
             let is_new = state == "unknown" && target["transition"] == 0;
             let may_be = |nth| is_ill(nth) || fallen.lock().expect("nobody panics").contains(&nth);
             if number.is_some_and(|nth: usize| !may_be(nth)) && !is_new {

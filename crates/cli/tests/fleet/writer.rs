@@ -1,8 +1,8 @@
-//! Makes and deletes targets through any node's API during the faults, and remembers what was
-//! acknowledged.
+//! Creates and deletes targets through any node's API during the faults, and records which writes
+//! were acknowledged.
 //!
-//! Each name is made once and deleted at most once, so that there is one right answer for it, or,
-//! where an answer never came, two. Does not know what is done to the nodes.
+//! Each name is created once and deleted at most once, so it has one correct final state, or two if
+//! a request got no response.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -18,20 +18,20 @@ use crate::node::Door;
 /// How often something is written.
 const EVERY: Duration = Duration::from_millis(250);
 
-/// What became of one name.
+/// The outcome of the writes to one name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// Its making was not answered, or refused in doubt.
+    /// Its creation got no response, or an error with an unknown outcome.
     Asked,
-    /// Its making was acknowledged.
+    /// Its creation was acknowledged.
     Made,
-    /// Its deletion was not answered.
+    /// Its deletion got no response.
     Doubtful,
     /// Its deletion was acknowledged.
     Deleted,
 }
 
-/// Who writes.
+/// The background writer.
 pub(crate) struct Writer {
     fates: Arc<Mutex<BTreeMap<String, Fate>>>,
     is_over: Arc<AtomicBool>,
@@ -39,7 +39,7 @@ pub(crate) struct Writer {
     thread: JoinHandle<()>,
 }
 
-/// What was written, once all is calm.
+/// The record of all writes, for verification after the faults.
 pub(crate) struct Written {
     fates: BTreeMap<String, Fate>,
 }
@@ -79,7 +79,7 @@ impl Writer {
         }
     }
 
-    /// Writes nothing for now, or goes on.
+    /// Pauses or resumes writing.
     pub(crate) fn rest(&self, rests: bool) {
         self.rests.store(rests, Relaxed);
     }
@@ -114,7 +114,7 @@ fn write<'a>(
         log().insert(name.clone(), Fate::Doubtful);
         match door.delete(name) {
             Some(204) => log().insert(name.clone(), Fate::Deleted),
-            // It has not heard of it yet: nothing was done.
+            // The node does not know the target yet, so nothing was deleted.
             Some(404) => log().insert(name.clone(), Fate::Made),
             _ => None,
         };
@@ -131,14 +131,14 @@ fn write<'a>(
 }
 
 impl Written {
-    /// How much was acknowledged: made, deleted.
+    /// The numbers of acknowledged creations and deletions.
     pub(crate) fn acknowledged(&self) -> (usize, usize) {
         let count = |of: &[Fate]| self.fates.values().filter(|f| of.contains(f)).count();
         let made = count(&[Fate::Made, Fate::Doubtful, Fate::Deleted]);
         (made, count(&[Fate::Deleted]))
     }
 
-    /// Whatever a node answers against it: made and not there, deleted and there.
+    /// A node's inconsistencies: created targets that are missing, and deleted ones that remain.
     pub(crate) fn against(&self, door: &Door) -> Vec<String> {
         let list = door.targets("").expect("it is calm, so it answers");
         let labels: BTreeMap<&str, &str> = list

@@ -1,4 +1,4 @@
-//! Alerts of real nodes: a webhook of the test's own as judge, and Debian's Alertmanager.
+//! Tests alerts from real nodes, with a test webhook and Debian's Alertmanager.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -12,7 +12,7 @@ use crate::cluster::{Fleet, config};
 use crate::server::{Mode, Targets};
 use crate::support::{Node, TOKEN, free_address};
 
-/// What a webhook has heard: how often each trouble began and ended, by its key.
+/// A webhook's record of how often each incident started and ended, by key.
 #[derive(Clone, Default)]
 pub(crate) struct Judge {
     pub(crate) heard: Arc<Mutex<BTreeMap<String, (u32, u32)>>>,
@@ -34,7 +34,7 @@ impl Judge {
         (judge, address)
     }
 
-    /// A sender may die in the middle: then it has said nothing.
+    /// Ignores an incomplete request, because the sender may have been killed.
     fn hear(&self, mut stream: BufReader<std::net::TcpStream>) -> Option<()> {
         let mut length = 0;
         loop {
@@ -69,7 +69,7 @@ impl Judge {
         stream.get_mut().write_all(answer).ok()
     }
 
-    /// How often outages of a target began and ended, as this has heard.
+    /// How often this webhook was notified of the start and end of a target's outages.
     pub(crate) fn of(&self, target: &str) -> (u32, u32) {
         let heard = self.heard.lock().expect("nobody panics here");
         let prefix = format!("target/{target}/outage/");
@@ -103,7 +103,7 @@ fn every_outage_and_its_end_are_told_though_each_sender_is_killed() {
         targets.set(first, Mode::Status503);
         let name = format!("t{first}");
         fleet.wait_until("its outage is told", |_| judge.of(&name).0 > 0);
-        // The sender dies; what goes down and comes back now is its successor's to tell.
+        // The sender is killed, so its successor must send the next alerts and recoveries.
         let who = sender(&fleet.nodes[0]);
         let at: usize = who
             .strip_prefix('n')
@@ -126,7 +126,7 @@ fn every_outage_and_its_end_are_told_though_each_sender_is_killed() {
     let doubled = heard
         .values()
         .filter(|(begins, ends)| *begins > 1 || *ends > 1);
-    // Each kill may cost one message that was heard and not noted.
+    // Each kill may duplicate one message that was delivered but not recorded.
     assert!(doubled.count() <= 4, "{heard:?}");
     let unpaired = heard.iter().filter(|(key, _)| key.starts_with("target/"));
     let mut unpaired = unpaired.filter(|(_, (begins, ends))| *begins == 0 || *ends == 0);
@@ -136,7 +136,7 @@ fn every_outage_and_its_end_are_told_though_each_sender_is_killed() {
 #[test]
 fn pain_7_a_sink_that_hangs_holds_up_no_check_and_no_other_sink() {
     let (targets, (judge, hook)) = (Targets::start(), Judge::start());
-    // It takes connections and never answers.
+    // It accepts connections and never responds.
     let hangs = TcpListener::bind("127.0.0.1:0").expect("a port");
     let silent = hangs.local_addr().expect("an address");
     let sinks = format!(
@@ -189,7 +189,7 @@ fn silences_acknowledgements_and_tests_go_through_the_command_line() {
     assert!(ask(&["explain", "t1"]).contains("acknowledged by eve"));
 }
 
-/// An Alertmanager with nobody behind it.
+/// An Alertmanager without receivers.
 struct Manager {
     child: Child,
     address: SocketAddr,
@@ -319,7 +319,7 @@ fn amtool_silences_a_node_and_lists_what_it_did() {
     let held = || node.get("/v1/targets/t0/explain")["quiet"]["id"] == *id;
     node.wait("it holds", held);
     assert_eq!(node.get("/v1/targets/t0")["quiet"]["kind"], "silence");
-    // Whoever forgot the token is told so.
+    // A request without the token gets an error that explains the cause.
     let output = Command::new(&amtool)
         .arg(format!("--alertmanager.url=http://{}", node.address))
         .args(["silence", "expire", id])

@@ -1,4 +1,4 @@
-//! A backup is whole however much is written meanwhile, and a restored node harms nobody.
+//! A backup is consistent despite concurrent writes, and a restored node does not harm its cluster.
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -43,7 +43,7 @@ fn lose(node: &Node) {
     std::fs::remove_dir_all(node.data()).expect("it was there");
 }
 
-/// Broken by: a copy of the store file, taken while it is written.
+/// Fails if the backup copies the store file while it is being written.
 #[test]
 fn what_was_answered_before_a_backup_is_in_it_however_much_is_written() {
     let mut node = Node::start("");
@@ -122,8 +122,8 @@ fn a_restore_refuses_what_would_lose_something_and_names_the_way_out() {
     assert_eq!(names(&node), ["kept"]);
 }
 
-/// Numbers of events that readers know must not come again for others. Broken by: the store's own
-/// origin is restored, too.
+/// Event numbers that readers have seen must not be reused. Fails if the store's own origin is
+/// restored too.
 #[test]
 fn a_restored_node_gives_its_events_and_writes_other_names() {
     let mut node = Node::start("");
@@ -146,7 +146,7 @@ fn a_restored_node_gives_its_events_and_writes_other_names() {
     assert_ne!(new.split('-').next(), lost.split('-').next());
 }
 
-/// Broken by: a restored store that others take for newer than what they hold.
+/// Fails if other nodes consider a restored store newer than their own data.
 #[test]
 fn a_node_restored_beside_others_takes_from_them_what_changed_since() {
     let mut fleet = Fleet::start(2, "targets: []\n");
@@ -176,7 +176,7 @@ fn a_node_restored_beside_others_takes_from_them_what_changed_since() {
     fleet.wait_until("its writes count", |fleet| {
         fleet.nodes.iter().all(|node| names(node).len() == 5)
     });
-    // What was deleted does not come back with the next rounds either.
+    // Deleted targets do not reappear in later rounds either.
     std::thread::sleep(std::time::Duration::from_secs(3));
     assert!(fleet.nodes.iter().all(|node| names(node).len() == 5));
 }

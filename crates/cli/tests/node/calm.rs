@@ -1,4 +1,4 @@
-//! Nothing about the checker becomes a false alarm.
+//! Problems on the checking node must not cause false alarms.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ fn config(targets: &Targets) -> String {
     format!("defaults: {{ interval: 2s, timeout: 1s, fall: 2, rise: 1 }}\ntargets:\n{list}")
 }
 
-/// Watches for `span` that nothing is ever shown down.
+/// Asserts that no target is reported as down during `span`.
 fn stays_calm(node: &Node, span: Duration) {
     let end = Instant::now() + span;
     while Instant::now() < end {

@@ -1,4 +1,4 @@
-//! Several real nodes on loopback: they share targets, answer for each other, and take over.
+//! Real nodes on loopback share targets, report each other's results and fail over.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ impl Fleet {
         fleet
     }
 
-    /// Every node says the same of every target, and none of it is stale.
+    /// All nodes agree on every target, and no status is stale.
     pub(crate) fn agrees(&self) -> bool {
         let said: Vec<Option<Vec<Value>>> = self.nodes.iter().map(said).collect();
         said.iter().all(|s| s.is_some() && *s == said[0])
@@ -60,7 +60,7 @@ fn start(at: usize, addresses: &[SocketAddr], config: &str) -> Node {
     Node::start_with(&more, config)
 }
 
-/// What a node says of all targets, where it is fresh: name, state, transition, owner.
+/// A node's fresh statuses: name, state, transition and owner.
 pub(crate) fn said(node: &Node) -> Option<Vec<Value>> {
     let list = node.get("/v1/targets?limit=1000");
     let items = list["items"].as_array()?;
@@ -251,7 +251,7 @@ fn nodes_with_another_key_or_label_are_not_heard() {
     let _ = (std::fs::remove_file(ours), std::fs::remove_file(theirs));
 }
 
-/// The number of outcomes that two lists share, each as when and what it was.
+/// The number of outcomes that two lists share, compared by time and result.
 fn shared(one: &Value, other: &Value) -> usize {
     let all = |list: &Value| list.as_array().cloned().unwrap_or_default();
     let theirs = all(other);
@@ -361,7 +361,7 @@ fn every_node_streams_every_change_and_a_place_on_another_node_is_a_gap() {
             });
         }
     }
-    // A machine that stalls for seconds makes a target fail in earnest: such a change counts too.
+    // If the machine stalls for seconds, a target really fails. That change counts too.
     let all_stream = |fleet: &Fleet| {
         let (_, first) = changes(&fleet.nodes[0], None);
         let others = &fleet.nodes[1..];
@@ -402,7 +402,7 @@ fn every_node_streams_every_change_and_a_place_on_another_node_is_a_gap() {
                 .iter()
                 .all(|other| changes(other, Some(&id)) == (true, first.clone()))
     });
-    // A restart keeps places: whoever had seen nearly all is not told all again.
+    // Stream positions survive a restart, so a client does not receive old events again.
     let (_, text) = fleet.nodes[0]
         .try_get("/v1/events?follow=false")
         .expect("events");
@@ -419,7 +419,7 @@ fn every_node_streams_every_change_and_a_place_on_another_node_is_a_gap() {
     assert!(!is_gap && (2..8).contains(&count), "{later:?}");
 }
 
-/// What is forgotten is gone on all nodes, and comes back as a new member with nothing lost.
+/// A forgotten member is removed on all nodes, and rejoins as a new member without data loss.
 #[test]
 fn a_forgotten_node_is_gone_everywhere_and_may_come_back() {
     let targets = Targets::start();

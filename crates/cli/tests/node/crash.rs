@@ -1,4 +1,4 @@
-//! kill -9 at any moment: the store opens, and nothing that was answered is lost.
+//! After kill -9 at any moment, the store opens and no acknowledged write is lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn config(targets: &Targets) -> String {
     format!("defaults: {{ interval: 100ms, timeout: 100ms, fall: 1, rise: 1 }}\ntargets:\n{list}")
 }
 
-/// What the API said of a target: its last transition's number, and since when.
+/// The number and time of a target's last transition, as reported by the API.
 type Said = BTreeMap<String, (u64, String)>;
 
 fn hear(node: &Node) -> Option<Said> {
@@ -143,7 +143,7 @@ fn a_missing_store_file_is_reported_in_a_used_data_directory_only() {
 fn a_disk_that_fails_hides_nothing_and_is_used_again_when_it_works() {
     let targets = Targets::start();
     let config = config(&targets);
-    // The limit on a file's length plays the full disk; its signal would end the process.
+    // A file size limit acts as a full disk; its signal would end the process.
     let prefix = ["sh", "-c", "trap '' XFSZ; exec \"$@\"", "sh"];
     let mut node = Node::start_under(&prefix, &config);
     node.wait("all up", || node.count("up") == u64::from(N));

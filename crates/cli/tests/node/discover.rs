@@ -1,5 +1,5 @@
-//! Targets that other programs list, in files and behind a URL: found on all nodes, kept while a list
-//! can't be read, and followed by another node when the one that asks has died.
+//! Targets discovered from files and URLs appear on all nodes and are kept while a list is
+//! unreadable. If the polling node dies, another node takes over.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -30,7 +30,7 @@ fn groups(addresses: &BTreeSet<String>) -> String {
     serde_json::json!([{ "targets": addresses, "labels": { "env": "test" } }]).to_string()
 }
 
-/// As careful programs write: the file is there whole, or not at all.
+/// Writes the file atomically.
 fn replace(path: &Path, text: &str) {
     let next = path.with_extension("next");
     std::fs::write(&next, text).expect("a file");
@@ -54,7 +54,7 @@ fn what_a_file_lists_is_checked_on_all_nodes_and_the_death_of_any_changes_nothin
         fleet.nodes.iter().all(|node| found(node) == *expected)
     };
     fleet.wait_until("all have the targets", |fleet| everywhere(fleet, &some));
-    // On loopback, where whoever writes to the API may not send a node.
+    // On loopback, which is denied to targets created through the API.
     fleet.wait_until("all are up", |fleet| fleet.nodes[0].count("up") == 6);
     let first = some.first().expect("six");
     let path = format!("vms%2F{first}");
@@ -68,7 +68,7 @@ fn what_a_file_lists_is_checked_on_all_nodes_and_the_death_of_any_changes_nothin
     let put = fleet.nodes[0].put("forged", forged).expect("an answer");
     assert_eq!(put.0, 400, "{}", put.1);
 
-    // Whoever of them asks: in the end a node follows the list that did not at first.
+    // Whichever node polls the list at first, another one eventually takes over.
     for round in 1..3 {
         let mut gone = fleet.nodes.remove(0);
         gone.kill();
@@ -89,7 +89,7 @@ fn what_a_file_lists_is_checked_on_all_nodes_and_the_death_of_any_changes_nothin
     fleet.wait_until("all are gone", |fleet| everywhere(fleet, &BTreeSet::new()));
 }
 
-/// What the broken file had is not known any more: nothing may be taken for gone.
+/// The contents of the invalid file are unknown, so no target may be removed.
 #[test]
 fn a_restart_beside_a_broken_file_takes_no_target_away() {
     let targets = Targets::start();
@@ -121,7 +121,7 @@ fn a_restart_beside_a_broken_file_takes_no_target_away() {
     });
 }
 
-/// What a service answers: status, type and body.
+/// A service's response: status, content type and body.
 type Said = Arc<Mutex<(u16, &'static str, String)>>;
 
 fn service(said: &Said) -> SocketAddr {
@@ -183,7 +183,7 @@ fn what_a_service_lists_stays_until_it_says_otherwise_and_goes_with_the_config()
     *said.lock().expect("no panic") = (200, "application/json; charset=utf-8", groups(&fewer));
     node.wait("one is gone", || found(&node) == fewer);
 
-    // A file that says nothing of lists takes nothing away.
+    // A config without a `discover` section removes nothing.
     node.write_config("targets: []\n");
     assert_eq!(node.post("/-/reload"), Some(202));
     std::thread::sleep(Duration::from_secs(1));
@@ -193,7 +193,7 @@ fn what_a_service_lists_stays_until_it_says_otherwise_and_goes_with_the_config()
     node.wait("they went with their list", || found(&node).is_empty());
 }
 
-/// While a tenth of them changes, no beat of those that stay is missed.
+/// While a tenth of the targets change, the others miss no check.
 #[test]
 #[ignore = "minutes; part of the campaign"]
 fn a_hundred_thousand_targets_behind_a_url_change_within_one_refresh() {
@@ -230,7 +230,7 @@ fn a_hundred_thousand_targets_behind_a_url_change_within_one_refresh() {
             .step_by(500)
             .all(|i| !is_there(i) && is_there(ALL + i))
     });
-    // Every one of those that stay has its beat in this time.
+    // Every remaining target is due for a check within this time.
     std::thread::sleep(Duration::from_secs(60));
     let missed = skipped() - before;
     let figures = format!(

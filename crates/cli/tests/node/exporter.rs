@@ -1,4 +1,4 @@
-//! A real Prometheus that asks a node where it asked blackbox_exporter before.
+//! A real Prometheus scrapes a node in place of blackbox_exporter.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -44,7 +44,7 @@ fn prometheus_changes_nothing_but_the_port() {
     ));
     let (good, bad) = (targets.url(0), targets.url(1));
     let tcp = format!("{}:{}", Targets::address(0), targets.port);
-    // As everybody has it, but for the address of the exporter.
+    // The usual scrape config, with the node's address in place of the exporter's.
     let config = format!(
         "global: {{ scrape_interval: 1s, scrape_timeout: 1s }}\nscrape_configs:\n\
          - job_name: blackbox\n  metrics_path: /probe\n  params: {{ module: [http_2xx] }}\n  static_configs:\n  \

@@ -1,4 +1,4 @@
-//! Somebody who has the key, and joins under thousands of names.
+//! A peer that has the cluster key joins under thousands of names.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::support::{Node, free_address};
 
 /// How many join in one flood: far more than a node remembers.
 const FLOOD: u64 = 12_000;
-/// Of how many one datagram tells.
+/// The number of members that one datagram announces.
 const AT_ONCE: usize = 12;
 /// The limit on living members, and the separate limit on dead ones.
 const MEMBERS_MAX: usize = 4_096;
 
-/// Some ask to join, each is sent the whole table; of the others they bring news.
+/// Some members request to join and receive the whole table. They announce the others.
 fn flood(from: &Transport, to: SocketAddr, numbers: std::ops::Range<u64>) {
     let (sender, address) = (from.sender(), from.address());
     for number in numbers.clone().take(50) {
@@ -63,7 +63,7 @@ fn a_flood_of_joins_with_the_key_fills_a_bounded_room_and_stops_no_check() {
         keyring: Keyring::parse(&text).expect("a key"),
         traffic: Arc::new(Traffic::default()),
     };
-    // Whatever comes back is dropped.
+    // Responses are discarded.
     let attacker = Transport::open(settings, |_| Ok(())).expect("it opens");
     let refused = || node.metric("roundsman_cluster_ignored_total{reason=\"members\"}");
     let mut resident = Vec::new();
@@ -81,7 +81,7 @@ fn a_flood_of_joins_with_the_key_fills_a_bounded_room_and_stops_no_check() {
         assert!(dead <= MEMBERS_MAX, "{dead} dead members");
         resident.push(resident_kib(&node));
     }
-    // The first fills the room, the others find it full.
+    // The first flood fills the member table, and the others find it full.
     let (first, last) = (resident[0], resident[2]);
     assert!(last < first + first / 2, "{resident:?} KiB");
     let before = node.metric("roundsman_checks_total{result=\"passed\"}");

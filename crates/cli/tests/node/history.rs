@@ -85,7 +85,7 @@ fn every_node_tells_uptime_and_a_handover_loses_next_to_nothing() {
     assert_eq!(gone.wait_end(), Some(0));
     for node in [0, 1] {
         let after = told(&fleet, node);
-        // The last check of the node that left, and a beat until the next one's first.
+        // The last check of the node that left, plus one interval until its successor's first.
         let lost = after
             .iter()
             .zip(&before)

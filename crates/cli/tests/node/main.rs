@@ -1,8 +1,8 @@
 //! The real binary with real sockets, signals and a real disk.
 //!
-//! One target server in this process answers on every 127.x.y.z address; each test runs nodes of
-//! its own with a data directory, a config and ports of its own. No test measures speed: waits
-//! end as soon as what is waited for is there, and give up after a generous time.
+//! One target server in this process responds on every 127.x.y.z address. Each test runs its own
+//! nodes with their own data directory, config and ports. No test measures speed: a wait ends as
+//! soon as its condition holds, and has a generous timeout.
 
 mod alerts;
 mod backup;

@@ -1,5 +1,5 @@
-//! The whole measure of alerts: hundreds of outages over five nodes of which one after another is
-//! killed, stands still, is cut off or restarted.
+//! Tests alerts for hundreds of outages while five nodes are killed, stalled, partitioned or
+//! restarted in turn.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use crate::alerts::{Judge, with_hook};
 use crate::cluster::Fleet;
 use crate::server::{Mode, Targets};
 
-/// Lets nothing through to a node and back but what it begins over TCP; without one all goes again.
+/// Blocks a node's traffic except for its outgoing TCP connections. `None` removes the block.
 fn cut(node: Option<SocketAddr>) {
     let mut rules = "table inet cut; delete table inet cut;".to_owned();
     if let Some(port) = node.map(|node| node.port()) {
@@ -30,7 +30,7 @@ fn two_hundred_outages_are_told_within_seconds() {
         return;
     }
     let (targets, (judge, hook)) = (Targets::start(), Judge::start());
-    // Each is down once: who is down three times in ten minutes flaps.
+    // Each target fails only once, because three outages in ten minutes count as flapping.
     let mut fleet = Fleet::start(5, &with_hook(&targets, 300, hook));
     fleet.wait_until("all answer alike", |fleet| fleet.agrees());
     let outages = std::env::var("ROUNDSMAN_OUTAGES").ok();

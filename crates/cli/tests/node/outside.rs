@@ -1,5 +1,4 @@
-//! What stands still around a node: its log's reader, the disk with its config, files with secrets.
-//! And how it begins and ends.
+//! Tests startup and shutdown, and stalls in a node's log reader, config file and secret files.
 
 use std::fs::OpenOptions;
 use std::io::Write;
@@ -10,7 +9,7 @@ use crate::cluster::{self, Fleet};
 use crate::server::{Mode, Targets};
 use crate::support::Node;
 
-/// Broken by writing log lines where they arise: the driver stands still once the pipe is full.
+/// Fails if logging is synchronous, because the driver then stalls once the pipe is full.
 #[test]
 fn a_log_reader_that_stands_still_holds_up_no_check_and_no_stop() {
     let targets = Targets::start();
@@ -20,7 +19,7 @@ fn a_log_reader_that_stands_still_holds_up_no_check_and_no_stop() {
     let (_reader, writer) = std::io::pipe().expect("a pipe");
     node.spawn_with_log(writer.into());
     node.wait_ready();
-    // Every reload of this says a hundred lines.
+    // Every reload of this config logs a hundred lines.
     let wrong = "x".repeat(60);
     let wrong: String = (0..100).map(|n| format!("{wrong}{n}: 1\n")).collect();
     node.write_config(&wrong);
@@ -39,7 +38,7 @@ fn a_log_reader_that_stands_still_holds_up_no_check_and_no_stop() {
     assert_eq!(node.wait_end(), Some(0));
 }
 
-/// A config on a disk that hangs: a pipe that nobody writes to yet.
+/// Simulates a config on a stalled disk with a pipe that has no writer yet.
 #[test]
 fn signals_count_from_the_first_moment() {
     let mut node = Node::prepare(&[], &[], "");
@@ -62,7 +61,7 @@ fn signals_count_from_the_first_moment() {
     pipe.write_all(&first).expect("the node reads");
     drop(pipe);
     node.wait_ready();
-    // The reload that was asked for so early comes now.
+    // The reload that was requested during startup runs now.
     let again = path.clone();
     std::thread::spawn(move || std::fs::write(again, second));
     node.wait("the reload is done", || {
@@ -92,7 +91,7 @@ fn a_node_that_loads_says_how_far_it_is() {
         said.contains(" of 40,000 targets") || said == "ok\n"
     });
     assert!(said.starts_with("loading, "), "{said}");
-    // Nobody takes a node that loads for one without targets.
+    // A loading node must not look like a node without targets.
     let (status, text) = node.try_get("/v1/targets").expect("it answers");
     let is_whole = node
         .try_get("/readyz")
@@ -102,7 +101,7 @@ fn a_node_that_loads_says_how_far_it_is() {
     assert_eq!(node.count("paused"), 40_000);
 }
 
-/// Broken by waiting for heirs as long as where there are any.
+/// Fails if a node without successors waits for a handover anyway.
 #[test]
 fn nodes_that_are_all_told_to_end_at_once_do_not_wait_for_each_other() {
     let targets = Targets::start();

@@ -1,4 +1,4 @@
-//! Targets that tell by themselves how they are, and programs that tell it of others.
+//! Tests heartbeat targets and plugins.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -28,7 +28,7 @@ fn a_job_is_up_while_its_heartbeats_come_whichever_node_takes_them() {
         let known = fleet.nodes[0].get("/v1/targets/backup/explain");
         known.to_string().contains("12 files")
     });
-    // It says itself that it failed, then falls silent.
+    // The job reports a failure, then stops sending heartbeats.
     assert_eq!(
         fleet.nodes[1].post("/v1/push/backup?exit=3&msg=disk%20full"),
         Some(200)
@@ -55,7 +55,7 @@ fn a_job_is_up_while_its_heartbeats_come_whichever_node_takes_them() {
         "heartbeat_missed"
     );
 
-    // Its own token, the writers', and nothing less.
+    // Only the target's own token and the write token are accepted.
     let node = &fleet.nodes[0];
     let plain = |path: &str| {
         let url = format!("http://{}{path}", node.address);
@@ -75,7 +75,7 @@ fn a_job_is_up_while_its_heartbeats_come_whichever_node_takes_them() {
     assert_eq!(plain("/v1/push/nobody"), 404);
     assert!(!TOKEN.is_empty() && node.post("/v1/push/nightly") == Some(200));
     fleet.wait_until("it is up", |fleet| states(fleet, "nightly", "up"));
-    // Whoever took it is gone: the others know.
+    // The other nodes know the heartbeat after the node that received it is gone.
     fleet.nodes.remove(0).kill();
     std::thread::sleep(Duration::from_secs(2));
     assert!(states(&fleet, "nightly", "up"));

@@ -1,5 +1,5 @@
-//! Reading what was written: a version token of one node, shown to another, while nodes stand
-//! still and die; and answers within a given time that say what is missing.
+//! Tests reading one node's writes on another with a version token while nodes stall and die.
+//! Responses must arrive in time and report any missing data.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -15,10 +15,10 @@ use crate::support::{Node, TOKEN};
 
 /// Pairs of a write and a read elsewhere.
 const PAIRS: u64 = 300;
-/// What an answer may take beyond what was asked.
+/// How long a response may take beyond the requested wait.
 const BEYOND: Duration = Duration::from_millis(50);
 
-/// How long this machine lets a thread wait that wanted to sleep for a moment.
+/// Measures how much this machine delays a sleeping thread.
 struct Pulse {
     worst_us: Arc<AtomicU64>,
     ends: Arc<AtomicBool>,
@@ -48,7 +48,7 @@ impl Pulse {
         }
     }
 
-    /// The longest stall since the last question.
+    /// The longest stall since the last call.
     fn stall(&self) -> Duration {
         Duration::from_micros(self.worst_us.swap(0, Ordering::Relaxed))
     }
@@ -60,7 +60,7 @@ impl Drop for Pulse {
     }
 }
 
-/// One answer: status, kind of content, body.
+/// A response: status, content type and body.
 struct Said {
     status: u16,
     kind: String,
@@ -115,7 +115,7 @@ fn label(target: &Value) -> Option<u64> {
     target["labels"]["n"].as_str()?.parse().ok()
 }
 
-/// Lets a node stand still for a while, or kills and restarts it.
+/// Stalls a node for a while, or kills and restarts it.
 fn disturb(fleet: &mut Fleet, at: usize, kills: bool) {
     if kills {
         fleet.nodes[at].kill();
@@ -124,7 +124,7 @@ fn disturb(fleet: &mut Fleet, at: usize, kills: bool) {
     }
     let pid = fleet.nodes[at].pid();
     let script = format!("kill -STOP {pid}; sleep 1; kill -CONT {pid}");
-    // It goes on by itself; whoever asks meanwhile has to wait or ask another.
+    // It resumes automatically. Until then, clients must wait or use another node.
     std::thread::spawn(move || Command::new("sh").arg("-c").arg(script).status());
 }
 
@@ -135,7 +135,7 @@ fn a_version_shown_to_another_node_is_answered_with_it_or_with_a_time_out() {
     let mut fleet = Fleet::start(3, &config(&targets, 3));
     fleet.wait_until("all members are there", Fleet::alive);
     let (client, pulse) = (Client::new(), Pulse::start());
-    // By put: which one it took the place of.
+    // For each put, the put that it replaced.
     let mut before: BTreeMap<u64, Option<u64>> = BTreeMap::new();
     let (mut shown, mut late, mut lost, mut timely) = (0, 0, 0, 0);
     let mut latest = Duration::ZERO;
@@ -195,7 +195,7 @@ fn a_version_shown_to_another_node_is_answered_with_it_or_with_a_time_out() {
                 latest = latest.max(over);
                 timely += u64::from(over <= BEYOND + pulse.stall());
             }
-            // Who was killed is loading.
+            // A node that was killed is still loading.
             503 => lost += 1,
             // A node that has just been started does not have the target yet, nor the version.
             other => panic!("put {n}: {other}: {}", said.body),
@@ -247,7 +247,7 @@ fn an_answer_within_a_time_comes_then_and_says_who_is_missing() {
         );
         number("members_seen") == 2
     });
-    // What it has not seen of the one that stands still it says is missing.
+    // It reports the data from the stalled node as missing.
     let pulse = Pulse::start();
     let never = format!("{}-1", "0123456789abcdef");
     let path = format!("/v1/targets?min_version={never}&within=100ms");

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// How one address answers.
+/// How one address responds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     Up,
@@ -96,7 +96,7 @@ impl Targets {
             .unwrap_or(0)
     }
 
-    /// How many different targets were asked since `from`.
+    /// How many different targets received a request since `from`.
     pub(crate) fn asked_since(&self, from: Instant) -> usize {
         let state = self.state.lock().expect("no panic");
         let mut who: Vec<Ipv4Addr> = state

@@ -1,5 +1,5 @@
-//! Who does not belong: strangers on the cluster port, an open port without a key, copied data
-//! directories, old configs; and secrets, which stay where they are.
+//! Tests unauthenticated traffic on the cluster port, an open port without a key, copied data
+//! directories, outdated configs and secret leaks.
 
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
@@ -47,7 +47,7 @@ fn a_cluster_port_that_all_can_reach_is_refused_without_a_key() {
     }
 }
 
-/// Bytes that follow from a number, and look like nothing.
+/// Pseudorandom bytes from a seed.
 fn noise(seed: u64, len: usize) -> Vec<u8> {
     let mut word = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {
@@ -81,7 +81,7 @@ fn shoot(at: SocketAddr) {
     }
     for n in 0..60_u64 {
         let mut stream = TcpStream::connect(at).expect("it listens");
-        // Who is turned away early hears nothing more.
+        // The node may close the connection early.
         let _ = stream.write_all(&noise(n, usize::try_from(n * 40).expect("small")));
     }
 }
@@ -136,7 +136,7 @@ fn what_strangers_send_is_counted_and_said_once_and_changes_nothing() {
     }
 }
 
-/// All that lies under a directory.
+/// The contents of all files below a directory.
 fn contents(directory: &Path) -> Vec<u8> {
     let mut all = Vec::new();
     for entry in std::fs::read_dir(directory).expect("a directory") {
@@ -293,7 +293,7 @@ fn a_copied_data_directory_makes_no_second_node_of_the_first() {
             .iter()
             .all(|n| members(n) == three)
     });
-    // Under the same name it ends, and says where the first is.
+    // With the same name, it exits and reports the first node's address.
     twin.spawn();
     assert_eq!(twin.wait_end(), Some(1), "{}", twin.log());
     let log = twin.log();
@@ -331,7 +331,7 @@ fn a_config_that_was_rolled_back_on_one_node_is_not_taken_and_a_reload_of_it_is(
         fleet.nodes[1].log().contains("config_not_in_effect")
     });
     assert!(fleet.nodes.iter().all(|n| count(n) == 5));
-    // A log rotation, say: the file is as this node read it last.
+    // As after a log rotation, the file has not changed since this node last read it.
     assert_eq!(fleet.nodes[1].post("/-/reload"), Some(202));
     assert!(fleet.nodes.iter().all(|n| count(n) == 5));
     assert_eq!(fleet.nodes[1].post("/-/reload?force=true"), Some(202));

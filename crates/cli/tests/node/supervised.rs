@@ -1,4 +1,4 @@
-//! What a node tells whoever supervises it, as systemd hears it.
+//! Tests the notifications that a node sends to systemd.
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -8,7 +8,7 @@ use crate::support::Node;
 
 const CONFIG: &str = "targets: [{ name: a, tcp: \"127.0.0.1:1\" }]\n";
 
-/// A node whose supervisor listens at `address`, and ends it when it is silent for a second.
+/// A node whose supervisor listens at `address`, with a watchdog timeout of one second.
 fn start(socket: &UnixDatagram, address: &str, config: &str) -> Node {
     socket
         .set_read_timeout(Some(Duration::from_secs(30)))
@@ -20,7 +20,7 @@ fn start(socket: &UnixDatagram, address: &str, config: &str) -> Node {
     node
 }
 
-/// The next message that has a line which begins so.
+/// The next message that has a line with this prefix.
 fn hear(socket: &UnixDatagram, line: &str) -> String {
     let mut bytes = [0; 4_096];
     loop {
@@ -32,7 +32,8 @@ fn hear(socket: &UnixDatagram, line: &str) -> String {
     }
 }
 
-/// Broken by: ready is said before the API answers; a refused config leaves the unit reloading.
+/// Fails if readiness is reported before the API responds, or if a rejected config leaves the unit
+/// reloading.
 #[test]
 fn a_supervisor_hears_when_the_node_is_ready_lives_reloads_and_stops() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -70,8 +71,8 @@ fn an_abstract_socket_is_one_too() {
     hear(&socket, "READY=1");
 }
 
-/// A first node waits for nobody: else no cluster could be started by a supervisor that has each
-/// node ready before it starts the next.
+/// The first node does not wait for peers. Otherwise, a supervisor that waits for each node before
+/// starting the next could never start a cluster.
 #[test]
 fn a_node_among_others_is_ready_before_it_has_met_them() {
     let directory = tempfile::tempdir().expect("a directory");

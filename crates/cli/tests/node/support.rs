@@ -1,4 +1,4 @@
-//! A node to play with: the real binary, its files, and its API.
+//! Runs the real binary as a test node, with access to its files and API.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -186,7 +186,7 @@ impl Node {
         ))
     }
 
-    /// Has the node do something; the status of its answer.
+    /// Sends a write request and returns the response status.
     pub(crate) fn post(&self, path: &str) -> Option<u16> {
         let request = self.agent.post(format!("http://{}{path}", self.address));
         let request = request.header("Authorization", format!("Bearer {TOKEN}"));
@@ -246,7 +246,7 @@ impl Node {
             .code()
     }
 
-    /// Runs another verb of the binary against this node.
+    /// Runs another subcommand against this node.
     pub(crate) fn ask(&self, arguments: &[&str]) -> std::process::Output {
         Command::new(env!("CARGO_BIN_EXE_roundsman"))
             .args(arguments)

@@ -1,4 +1,4 @@
-//! What goes down is shown down, and up again, for the reason that it is.
+//! Outages and recoveries are reported with the correct reason.
 
 use crate::server::{Mode, Targets};
 use crate::support::Node;

@@ -1,7 +1,7 @@
 //! A real Chromium, headless, driven over its DevTools protocol.
 //!
-//! One page in one browser; calls block until the browser has answered. Used by the tests of the
-//! page around the binary and around a router of invented targets.
+//! Controls one page in one browser. Calls block until the browser responds. The web UI tests use
+//! it with the binary and with a router that serves fake targets.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tungstenite::{Message, WebSocket};
 
-/// Keeps Chromium to itself: no network of its own, no first-run pages, nothing on screen.
+/// Disables Chromium's background networking, first-run pages and window.
 const ARGUMENTS: [&str; 13] = [
     "--headless",
     "--no-sandbox",
@@ -100,7 +100,7 @@ impl Browser {
         }
     }
 
-    /// Calls `method` and waits for what it yields.
+    /// Calls `method` and waits for its result.
     pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
         self.calls += 1;
         let mut request = json!({ "id": self.calls, "method": method, "params": params });
@@ -151,7 +151,7 @@ impl Browser {
         ));
     }
 
-    /// What `script` yields in the page.
+    /// Evaluates `script` in the page.
     pub(crate) fn eval(&mut self, script: &str) -> Value {
         let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
         let done = self.call("Runtime.evaluate", params);
@@ -198,7 +198,7 @@ impl Browser {
         self.call("Input.insertText", json!({ "text": text }));
     }
 
-    /// Makes the window so large, light or dark.
+    /// Sets the window size and the colour scheme.
     pub(crate) fn appear(&mut self, width: u32, height: u32, scheme: &str) {
         let size =
             json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
@@ -210,7 +210,7 @@ impl Browser {
         );
     }
 
-    /// Keeps a picture of the window as `file`.
+    /// Saves a screenshot as `file`.
     pub(crate) fn picture(&mut self, file: &Path) {
         let taken = self.call("Page.captureScreenshot", json!({ "format": "png" }));
         let bytes = BASE64_STANDARD

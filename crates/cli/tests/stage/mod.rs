@@ -1,4 +1,4 @@
-//! The real binary and a node that only pretends.
+//! Runs the real binary against a fake node.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// What the binary printed, and how it ended.
+/// The binary's output and exit status.
 #[derive(Debug)]
 pub(crate) struct Ended {
     pub(crate) code: i32,
@@ -21,7 +21,7 @@ impl Ended {
     }
 }
 
-/// Runs the binary away from the settings of whoever runs the tests.
+/// Runs the binary without the current user's settings.
 pub(crate) fn roundsman(arguments: &[&str]) -> Ended {
     roundsman_with(arguments, &[])
 }
@@ -44,7 +44,7 @@ pub(crate) fn roundsman_with(arguments: &[&str], variables: &[(&str, &str)]) -> 
     }
 }
 
-/// What the node is asked.
+/// A request that the node received.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
     /// "GET /v1/targets?limit=1".
@@ -60,7 +60,7 @@ impl Asked {
     }
 }
 
-/// A node that answers from a function and remembers what it was asked.
+/// A fake node that computes its responses with a function and records the requests.
 pub(crate) struct Node {
     /// For `--api`.
     pub(crate) url: String,
@@ -93,7 +93,7 @@ impl Node {
         Self { url, asked }
     }
 
-    /// What it was asked so far.
+    /// The requests received so far.
     pub(crate) fn asked(&self) -> Vec<Asked> {
         self.asked.lock().expect("nobody panics with it").clone()
     }

@@ -13,7 +13,7 @@ const SMALL: [&str; 5] = [
     "--outages=4",
 ];
 
-/// A small run with these words, which take the place of those of the same name.
+/// A small run. These arguments override the defaults of the same name.
 fn simulate(words: &[&str]) -> Ended {
     let name = |word: &str| word.split('=').next().map(str::to_owned);
     let given: Vec<_> = words.iter().map(|word| name(word)).collect();
@@ -45,7 +45,7 @@ fn the_same_words_give_the_same_bytes_and_another_seed_gives_others() {
     }
 }
 
-/// What a newcomer types first.
+/// The first command that a new user runs.
 #[test]
 fn the_fleet_that_the_readme_rehearses_keeps_every_promise() {
     let readme = include_str!("../../../../README.md");

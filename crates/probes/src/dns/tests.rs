@@ -82,7 +82,7 @@ fn servers_that_misbehave_fail_the_check_in_time() {
     let timeout = Reason::Timeout(Phase::Processing);
     assert_failed(&query(&at, "shop.test", |_| {}), timeout, "");
     let responder = std::thread::spawn(move || {
-        // An answer to another question, and no message at all.
+        // A response to another query, and bytes that are not a DNS message.
         let (length, peer) = silent.recv_from(&mut [0; 512]).unwrap();
         silent.send_to(&vec![0xFF; length], peer).unwrap();
         silent.send_to(b"hello", peer).unwrap();

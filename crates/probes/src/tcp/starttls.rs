@@ -1,7 +1,6 @@
-//! TLS that is asked for in a protocol's own words, as mail servers want it.
+//! Upgrades a plain connection to TLS with STARTTLS or the protocol's equivalent.
 //!
-//! Start reading at [`secured`].
-//! Does not know TLS itself.
+//! The entry point is [`secured`].
 
 use std::net::IpAddr;
 
@@ -13,12 +12,12 @@ use net::trace::ProbeError;
 use super::StartTls;
 use crate::Run;
 
-/// The longest that a server says before it answers.
+/// The maximum size of a server's response in bytes.
 const HEARD_MAX: usize = 64 << 10;
-/// What PostgreSQL takes for the wish to speak TLS: a length and a code.
+/// PostgreSQL's SSLRequest message: a length and a code.
 const POSTGRES: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
-/// Opens a connection that is secured after the protocol's own words.
+/// Opens a connection and upgrades it to TLS as `protocol` specifies.
 pub(crate) async fn secured(
     run: &Run<'_>,
     protocol: StartTls,
@@ -74,7 +73,7 @@ async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeE
     }
     match talk.heard.is_empty() {
         true => Ok(()),
-        // Whatever comes before the handshake could have been slipped in by anybody.
+        // Data received before the handshake could have been injected by an attacker.
         false => Err(ProbeError::new(
             Reason::Unexpected,
             "the server went on in plain text after it had agreed to TLS",
@@ -82,7 +81,7 @@ async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeE
     }
 }
 
-/// Says goodbye: mail servers note whoever hangs up as a connection that was lost.
+/// Ends the session, because mail servers log an abrupt close as a lost connection.
 pub(crate) async fn take_leave(socket: &mut Socket, protocol: StartTls) {
     let words: &[u8] = match protocol {
         StartTls::Smtp | StartTls::Pop3 | StartTls::Ftp => b"QUIT\r\n",
@@ -95,7 +94,7 @@ pub(crate) async fn take_leave(socket: &mut Socket, protocol: StartTls) {
     }
 }
 
-/// A greeting names the one who comes, by its address where it has no name (RFC 5321).
+/// The address literal that identifies a client without a name in EHLO (RFC 5321).
 fn literal(local: Option<IpAddr>) -> String {
     match local.map(|ip| ip.to_canonical()) {
         Some(IpAddr::V4(ip)) => format!("[{ip}]"),
@@ -108,7 +107,7 @@ fn not_offered(words: &str) -> ProbeError {
     ProbeError::new(Reason::TlsHandshake, words)
 }
 
-/// Lines in plain text.
+/// The plain-text exchange before the handshake.
 struct Talk<'s> {
     socket: &'s mut Socket,
     heard: Vec<u8>,
@@ -141,7 +140,7 @@ impl Talk<'_> {
         }
     }
 
-    /// An error of Postgres, whose fields end with a zero each; `M` is for people.
+    /// Reads a PostgreSQL error. Its fields are zero-terminated, and `M` is the message.
     async fn complaint(&mut self) -> ProbeError {
         while self.heard.len() < 6 && self.more().await.is_ok() {}
         let text = String::from_utf8_lossy(self.heard.get(4..).unwrap_or_default()).into_owned();
@@ -164,12 +163,12 @@ impl Talk<'_> {
         Ok(self.heard.remove(0))
     }
 
-    /// The whole answer that begins with one of these; lines before it that go on, as `250-…`, or
-    /// that nobody asked for, as IMAP's `* …`, belong to it.
+    /// Reads a response whose last line begins with one of `starts`. It includes any preceding
+    /// continuation lines (`250-…`) and untagged IMAP lines (`* …`).
     async fn expect(&mut self, starts: &[&str], what: &str) -> Result<String, ProbeError> {
         let mut answer = String::new();
-        // The code of an answer of several lines: what stands between the first and the last is free
-        // text to FTP (RFC 959, 4.2).
+        // The code of a multiline response. In FTP, the lines between the first and the last are
+        // free text (RFC 959, 4.2).
         let mut open: Option<Vec<u8>> = None;
         loop {
             let Some(end) = self.heard.iter().position(|&b| b == b'\n') else {

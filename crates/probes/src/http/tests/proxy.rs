@@ -14,7 +14,7 @@ use crate::tests::servers::{
 };
 use crate::{Shared, prepare};
 
-/// Answers plain requests itself, if they name the whole URL, and opens tunnels.
+/// An HTTP proxy that opens tunnels, and responds itself to requests with an absolute URL.
 pub(super) fn proxy() -> SocketAddr {
     serve(|mut stream| {
         let mut request = String::new();
@@ -42,7 +42,7 @@ pub(super) fn proxy() -> SocketAddr {
     })
 }
 
-/// Speaks SOCKS 5 with whoever is "me" with "pw", and passes everything on.
+/// A SOCKS5 proxy that requires the user "me" and the password "pw".
 pub(super) fn socks() -> SocketAddr {
     serve(|mut stream| {
         let mut heard = |count: usize| {

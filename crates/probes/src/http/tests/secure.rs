@@ -1,4 +1,4 @@
-//! Certificates of every wrong kind, and sessions that are resumed.
+//! Tests invalid certificates and session resumption.
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -96,7 +96,7 @@ pub(crate) fn server(chain: Vec<CertificateDer<'static>>, key: &KeyPair) -> Arc<
     Arc::new(config)
 }
 
-/// A TLS server that answers 200, and counts resumed handshakes.
+/// A TLS server that returns 200 and counts resumed handshakes.
 pub(crate) fn serve_tls(config: Arc<ServerConfig>) -> (SocketAddr, Arc<AtomicUsize>) {
     let resumed = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&resumed);
@@ -126,7 +126,7 @@ fn ask_with(chain: Vec<CertificateDer<'static>>, key: &KeyPair, tls: Tls) -> Out
 
 const DAY: Duration = Duration::from_hours(24);
 
-/// A server that wants to see a certificate of the same authority.
+/// A server that requires a client certificate from the same CA.
 fn curious(authority: &Authority) -> SocketAddr {
     let mut roots = rustls::RootCertStore::empty();
     let pem = std::fs::read(authority.file.path()).unwrap();
@@ -347,7 +347,7 @@ fn a_peer_that_speaks_no_tls_fails_the_handshake() {
 fn only_the_verified_path_counts_whatever_else_is_sent() {
     let (authority, old) = (Authority::new(), Authority::called("Old Root"));
     let (mut chain, key) = authority.leaf(|_| {});
-    // The trusted root once more, signed by an older one, and over since yesterday.
+    // A copy of the trusted root that is cross-signed by an older one and expired yesterday.
     let mut params = named("Test Root");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.not_after = (SystemTime::now() - DAY).into();

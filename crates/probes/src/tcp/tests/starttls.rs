@@ -1,4 +1,4 @@
-//! Mail servers and others that speak TLS only when they are asked for it.
+//! Tests STARTTLS with mail servers and other protocols.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -13,7 +13,7 @@ use crate::http::tests::secure::{Authority, server};
 use crate::tcp::{StartTls, Tcp};
 use crate::tests::servers::{assert_failed, assert_passed, run_tcp, serve};
 
-/// What is heard (the beginning of a line) and said, in turn; the last is said before TLS.
+/// Pairs of an expected line prefix and its response. TLS starts after the last response.
 type Script = &'static [(&'static str, &'static str)];
 
 const SMTP: Script = &[
@@ -42,7 +42,7 @@ fn talk(stream: &TcpStream, script: Script) -> bool {
     })
 }
 
-/// Talks by the script, then speaks TLS, and says what it hears there in capitals.
+/// Follows the script, then starts TLS and echoes its input in upper case.
 fn upgrade(config: Arc<ServerConfig>, script: Script) -> SocketAddr {
     serve(move |stream| {
         if !talk(&stream, script) {
@@ -121,7 +121,7 @@ fn postgres_is_asked_by_eight_bytes() {
     tcp.tls = Some(authority.tls());
     tcp.starttls = Some(StartTls::Postgres);
     assert_passed(&run_tcp(tcp.clone()));
-    // The same as a probe for the sake of the certificate.
+    // The same exchange in a `tls` probe.
     let outcome = crate::tests::servers::run_probe(
         Probe::Tls(Box::new(crate::tls::TlsProbe(tcp))),
         std::time::Duration::from_secs(10),
@@ -129,7 +129,7 @@ fn postgres_is_asked_by_eight_bytes() {
     assert!(outcome.cert_expiry.is_some());
 }
 
-/// ProFTPD shows a page of its own before it greets.
+/// ProFTPD sends a multiline banner before its greeting.
 #[test]
 fn between_the_first_and_the_last_line_ftp_may_say_anything() {
     const WORDY: Script = &[

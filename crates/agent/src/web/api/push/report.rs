@@ -13,7 +13,7 @@ use crate::web::api::Query;
 /// The most unknown parameters that a response names.
 const UNKNOWN_MAX: usize = 8;
 
-/// What has been read of a request body.
+/// The part of a request body that has been read.
 #[derive(Default)]
 pub(super) struct Report {
     /// The token of the request. Output may contain it, for example under `set -x`.
