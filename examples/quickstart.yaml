@@ -1,11 +1,11 @@
-# A node that needs nothing but itself: `cargo run --release -- run examples/quickstart.yaml`
-# Then open http://127.0.0.1:7717/ or ask: `cargo run --release -- status`
+# A node that checks itself: `cargo run --release -- run examples/quickstart.yaml`
+# Then open http://127.0.0.1:7717/ or run: `cargo run --release -- status`
 node: { name: quickstart }
 api: { listen: "127.0.0.1:7717" }
 defaults: { interval: 1s, timeout: 500ms, fall: 2, rise: 2 }
 
 targets:
-  # This node's own API: an HTTP check with every default, in short form.
+  # This node's own API: an HTTP check with default settings, in short form.
   - name: roundsman api
     http: http://127.0.0.1:7717/healthz
     group: this node
@@ -21,7 +21,7 @@ targets:
     group: this node
     labels: { team: you }
 
-  # A page that must say something.
+  # A page whose body must match a regex.
   - name: status page
     http:
       url: http://127.0.0.1:7717/
@@ -34,12 +34,12 @@ targets:
     tcp: 127.0.0.1:7717
     group: this node
 
-  # Nothing listens on port 1: this one is down, so that you see what that looks like.
+  # Nothing listens on port 1, so this target demonstrates an outage.
   - name: nobody there
     tcp: 127.0.0.1:1
     group: on purpose
 
-  # Defined, but not asked.
+  # A paused target is not checked.
   - name: being repaired
     http: http://127.0.0.1:7717/readyz
     paused: true
