@@ -49,7 +49,7 @@ pub(crate) use sections::LocalFile;
 pub(crate) use shortage::Capacity;
 
 /// The shortest sleep between scheduled turns. A longer one delays checks; a shorter one costs CPU.
-pub(crate) const TICK: Duration = Duration::from_millis(4);
+pub(crate) const TICK: Duration = Duration::from_millis(8);
 /// The most messages that are handled between two turns.
 const BATCH: usize = 256;
 const WALL_CLOCK_EVERY: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -241,9 +241,11 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
             job.timeout,
         );
         run.idle = Some((&self.idle, job.check.slot, &job.prepared));
-        let found = self
-            .within(&pending, job.timeout, job.prepared.run(&run))
-            .await;
+        let found = {
+            // Pinned here, because a future that is passed by value is stored twice.
+            let probe = pin!(job.prepared.run(&run));
+            self.within(&pending, job.timeout, probe).await
+        };
         let outcome = job.prepared.outcome(&pending.trace, found);
         pending.finish(outcome);
     }
@@ -253,9 +255,8 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
         &self,
         pending: &Pending<'_, S>,
         timeout: Duration,
-        probe: impl Future<Output = Result<(), ProbeError>>,
+        mut probe: Pin<&mut impl Future<Output = Result<(), ProbeError>>>,
     ) -> Result<(), ProbeError> {
-        let mut probe = pin!(probe);
         let mut deadline = pending.started + timeout;
         let mut is_extended = false;
         loop {

@@ -107,7 +107,7 @@ fn rustls_failure(error: &TlsError) -> Failure {
         TlsError::InvalidCertificate(_) => invalid(&error.to_string()),
         TlsError::InvalidMessage(
             InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
-        ) => Failure::Fatal(handshake_error("the server does not speak TLS")),
+        ) => Failure::Fatal(handshake_error("the server's response is not TLS")),
         TlsError::General(detail) => Failure::Fatal(handshake_error(detail)),
         TlsError::AlertReceived(alert) => alert_failure(*alert),
         TlsError::PeerIncompatible(why) => Failure::Rejected(handshake_error(format!(

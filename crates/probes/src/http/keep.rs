@@ -36,9 +36,6 @@ pub(crate) async fn reuse(
     run: &Run<'_>,
     http: &PreparedHttp,
 ) -> Option<Result<Response, ProbeError>> {
-    if !http.keep_alive {
-        return None;
-    }
     let (idle, slot, who) = run.idle?;
     let kept = idle.take(slot, who)?;
     if !is_certificate_valid(run, &kept) {

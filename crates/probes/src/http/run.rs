@@ -52,7 +52,11 @@ pub(crate) async fn run(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeE
 
 /// Sends the request, follows redirects if configured, and evaluates the final response.
 async fn request(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeError> {
-    let response = match keep::reuse(run, http).await {
+    let reused = match http.keep_alive {
+        true => Box::pin(keep::reuse(run, http)).await,
+        false => None,
+    };
+    let response = match reused {
         Some(result) => result?,
         None => over_new_connection(run, http).await?,
     };

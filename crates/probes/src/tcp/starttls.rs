@@ -40,34 +40,38 @@ async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeE
             talk.expect(&["220"], "a greeting").await?;
             let hello = format!("EHLO {}\r\n", literal(talk.socket.local()));
             talk.send(hello.as_bytes()).await?;
-            let offers = talk.expect(&["250"], "an answer to EHLO").await?;
+            let offers = talk.expect(&["250"], "a response to EHLO").await?;
             if !offers.to_ascii_uppercase().contains("STARTTLS") {
-                return Err(not_offered("the server offers no STARTTLS"));
+                return Err(not_offered("the server does not offer STARTTLS"));
             }
             talk.send(b"STARTTLS\r\n").await?;
-            talk.expect(&["220"], "leave for TLS").await?;
+            talk.expect(&["220"], "confirmation of the TLS upgrade")
+                .await?;
         }
         StartTls::Imap => {
             talk.expect(&["* OK", "* PREAUTH"], "a greeting").await?;
             talk.send(b"a STARTTLS\r\n").await?;
-            talk.expect(&["a OK"], "leave for TLS").await?;
+            talk.expect(&["a OK"], "confirmation of the TLS upgrade")
+                .await?;
         }
         StartTls::Pop3 => {
             talk.expect(&["+OK"], "a greeting").await?;
             talk.send(b"STLS\r\n").await?;
-            talk.expect(&["+OK"], "leave for TLS").await?;
+            talk.expect(&["+OK"], "confirmation of the TLS upgrade")
+                .await?;
         }
         StartTls::Ftp => {
             talk.expect(&["220"], "a greeting").await?;
             talk.send(b"AUTH TLS\r\n").await?;
-            talk.expect(&["234"], "leave for TLS").await?;
+            talk.expect(&["234"], "confirmation of the TLS upgrade")
+                .await?;
         }
         StartTls::Postgres => {
             talk.send(&POSTGRES).await?;
             match talk.byte().await? {
                 b'S' => {}
                 b'E' => return Err(talk.complaint().await),
-                _ => return Err(not_offered("the server speaks no TLS")),
+                _ => return Err(not_offered("the server does not support TLS")),
             }
         }
     }
@@ -76,7 +80,7 @@ async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeE
         // Data received before the handshake could have been injected by an attacker.
         false => Err(ProbeError::new(
             Reason::Unexpected,
-            "the server went on in plain text after it had agreed to TLS",
+            "the server sent plain text after accepting the TLS upgrade",
         )),
     }
 }
@@ -131,11 +135,12 @@ impl Talk<'_> {
         match count {
             0 => Err(ProbeError::new(
                 Reason::ClosedEarly,
-                "closed before TLS began",
+                "connection closed before the TLS handshake",
             )),
-            _ if self.heard.len() > HEARD_MAX => {
-                Err(ProbeError::new(Reason::TooLarge, "64 KiB before TLS began"))
-            }
+            _ if self.heard.len() > HEARD_MAX => Err(ProbeError::new(
+                Reason::TooLarge,
+                "received more than 64 KiB before the TLS handshake",
+            )),
             _ => Ok(()),
         }
     }
@@ -153,7 +158,7 @@ impl Talk<'_> {
             .take(120)
             .flat_map(char::escape_debug)
             .collect();
-        ProbeError::new(Reason::Unexpected, format!("the server said \"{told}\""))
+        ProbeError::new(Reason::Unexpected, format!("received \"{told}\""))
     }
 
     async fn byte(&mut self) -> Result<u8, ProbeError> {
@@ -208,7 +213,7 @@ impl Talk<'_> {
                 .take(120)
                 .flat_map(char::escape_debug)
                 .collect();
-            let detail = format!("expected {what}, the server said \"{told}\"");
+            let detail = format!("expected {what}, received \"{told}\"");
             return Err(ProbeError::new(Reason::Unexpected, detail));
         }
     }

@@ -331,7 +331,7 @@ fn a_peer_that_speaks_no_tls_fails_the_handshake() {
         let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
     });
     let outcome = run_http(https(plain, Tls::default()));
-    assert_failed(&outcome, Reason::TlsHandshake, "does not speak TLS");
+    assert_failed(&outcome, Reason::TlsHandshake, "response is not TLS");
     let closing = serve(drop);
     let outcome = run_http(https(closing, Tls::default()));
     assert!(

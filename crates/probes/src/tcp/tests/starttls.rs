@@ -98,7 +98,7 @@ fn a_server_that_offers_no_tls_says_so() {
         ("EHLO", "250-mail.test\r\n250 SIZE 1\r\n"),
     ];
     let outcome = ask(StartTls::Smtp, PLAIN, &[]);
-    assert_failed(&outcome, Reason::TlsHandshake, "offers no STARTTLS");
+    assert_failed(&outcome, Reason::TlsHandshake, "does not offer STARTTLS");
     const BUSY: Script = &[("", "421 too many connections\r\n")];
     let outcome = ask(StartTls::Smtp, BUSY, &[]);
     assert_failed(&outcome, Reason::Unexpected, "421 too many connections");
