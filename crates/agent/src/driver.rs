@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 
 use base::{Duration, Slot, Time};
@@ -317,16 +316,14 @@ impl Driver {
         match message {
             Message::Finished(finished) => self.finished(finished),
             Message::Alerted(id, answer) => self.feed(Input::Alerted(id, answer)),
-            Message::Persisted(batch) => {
-                self.persisted(batch);
-            }
+            Message::Persisted(batch) => self.persisted(batch),
             Message::Request(request) => self.handle_request(request),
             Message::Arrived(Arrival { from, way, bytes }) => {
                 self.feed(Input::Received(from, way, bytes));
             }
             Message::Post(to, bytes) => self.feed(Input::Post(to, bytes)),
             Message::Found(addresses) => self.feed(Input::Join(addresses)),
-            Message::Leave => self.leave(),
+            Message::Leave => self.drain_and_leave(),
             Message::Reload => self.reload(Cause::Asked),
             Message::Reloaded(outcome) => self.reloaded(outcome),
             Message::Prepared(slot, definition, compiled) => {
@@ -394,13 +391,6 @@ impl Driver {
         while let Some(output) = self.node.poll() {
             self.execute(output);
         }
-    }
-
-    /// Hands over all targets and then exits. A standalone node exits immediately.
-    fn leave(&mut self) {
-        self.is_leaving = true;
-        self.handle.ready.store(false, Relaxed);
-        self.drain_and_leave();
     }
 
     /// Flushes pending writes, waiting at most a second for the disk.

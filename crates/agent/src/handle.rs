@@ -290,31 +290,10 @@ impl NodeHandle {
         self.call(|tx| NodeRequest::Delete(name.into(), tx)).await
     }
 
-    /// Hands over all targets to other nodes.
-    pub async fn drain(&self) -> Response<Answer> {
-        self.call(NodeRequest::Drain).await
-    }
-
-    /// Hands over all targets, leaves the cluster and exits.
-    pub async fn leave(&self) -> Response<Answer> {
-        self.call(NodeRequest::Leave).await
-    }
-
-    /// Removes a dead member permanently.
-    pub async fn forget(&self, name: &str) -> Response<Answer> {
-        self.call(|tx| NodeRequest::Forget(name.into(), tx)).await
-    }
-
     /// Fetches a target's details from its owner. Takes at most half a second unless this node's
     /// own queue is stalled.
     pub async fn account(&self, name: &str) -> Response<AccountResult> {
         self.call(|tx| NodeRequest::Account(name.into(), tx)).await
-    }
-
-    /// Stores a silence. Completes once another node has stored it too.
-    pub async fn silence(&self, silence: Silence) -> Response<Answer> {
-        self.call(|tx| NodeRequest::Silence(Box::new(silence), tx))
-            .await
     }
 
     /// Submits a heartbeat at once, even if the future is dropped. The future completes when
@@ -330,11 +309,6 @@ impl NodeHandle {
         self.requests
             .try_send(NodeRequest::Heartbeats(Arc::clone(&self.heartbeats)));
         self.response(answer)
-    }
-
-    /// Returns a snapshot of the store that includes all earlier writes.
-    pub async fn backup(&self) -> Response<Snapshot> {
-        self.call(NodeRequest::Backup).await
     }
 
     /// Sends a test notification. Returns `None` if the sink does not exist.
@@ -400,7 +374,11 @@ impl NodeHandle {
         self.requests.try_send(NodeRequest::Post(to, message));
     }
 
-    async fn call<T>(&self, make: impl FnOnce(oneshot::Sender<T>) -> NodeRequest) -> Response<T> {
+    /// Sends a request to the driver. A write completes once it is stored.
+    pub(crate) async fn call<T>(
+        &self,
+        make: impl FnOnce(oneshot::Sender<T>) -> NodeRequest,
+    ) -> Response<T> {
         let (reply, answer) = oneshot::channel();
         if !self.requests.try_send(make(reply)) {
             return Err(if *self.stopping.borrow() {

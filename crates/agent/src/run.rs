@@ -156,7 +156,8 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     };
     let config = with_options(config, &options)?;
     let limits = Limits::take(config.cluster.listen.is_some());
-    let listener = listen(config.api.listen).await?;
+    let listener = TcpListener::bind(config.api.listen).await;
+    let listener = listener.map_err(|source| RunError::Listen(config.api.listen, source))?;
     let address = listener
         .local_addr()
         .map_err(|error| RunError::Machine(error.to_string()))?;
@@ -298,12 +299,6 @@ pub fn check(config: &Config) -> Result<(), RunError> {
         Some(_) => config::check_cluster_node(&config.node).map_err(RunError::Name),
         None => Ok(()),
     }
-}
-
-async fn listen(address: SocketAddr) -> Result<TcpListener, RunError> {
-    TcpListener::bind(address)
-        .await
-        .map_err(|source| RunError::Listen(address, source))
 }
 
 fn handle(

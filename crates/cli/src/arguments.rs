@@ -509,10 +509,7 @@ fn wire_version() -> impl TypedValueParser<Value = u8> {
 }
 
 fn label(text: &str) -> Result<String, String> {
-    match text.split_once('=') {
-        Some((key, _)) if !key.is_empty() => Ok(text.to_owned()),
-        _ => Err("expected KEY=VALUE".to_owned()),
-    }
+    pair(text).map(|_| text.to_owned())
 }
 
 /// The tool whose configuration is imported.

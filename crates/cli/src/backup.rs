@@ -3,8 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::path::Path;
 
 use agent::storage::backup::InvalidBackup;
 use agent::storage::disk::{self, RestoreError};
@@ -16,13 +15,13 @@ use crate::out;
 use crate::table::thousands;
 
 /// Backs up a running node through its API.
-pub(crate) fn online(node: &Client, file: &Path) -> Result<ExitCode, Failure> {
+pub(crate) fn online(node: &Client, file: &Path) -> Result<(), Failure> {
     let mut from = node.download("/v1/backup")?;
     write(file, |mut to| io::copy(&mut from, &mut to).map(drop))
 }
 
 /// Backs up the data directory of a stopped node.
-pub(crate) fn offline(directory: &Path, file: &Path) -> Result<ExitCode, Failure> {
+pub(crate) fn offline(directory: &Path, file: &Path) -> Result<(), Failure> {
     let found = disk::at_rest(directory).map_err(|error| match error {
         disk::OpenError::InUse(path) => Failure::Other(format!(
             "{} is in use by a running node; omit --data-dir to back it up through the API",
@@ -44,41 +43,26 @@ pub(crate) fn offline(directory: &Path, file: &Path) -> Result<ExitCode, Failure
 }
 
 /// Writes a backup with `fill`. `file` is replaced only if the backup is complete.
-fn write(
-    file: &Path,
-    fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> Result<ExitCode, Failure> {
+fn write(file: &Path, fill: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Result<(), Failure> {
     let failed = |why: String| Failure::Other(format!("backup failed: {why}"));
     if file.as_os_str() == "-" {
         let mut stdout = io::stdout().lock();
         let filled = fill(&mut stdout).and_then(|()| stdout.flush());
-        return filled
-            .map(|()| ExitCode::SUCCESS)
-            .map_err(|error| failed(error.to_string()));
+        return filled.map_err(|error| failed(error.to_string()));
     }
-    let new = temporary_path(file);
-    let made = fill_and_check(&new, fill).and_then(|records| {
+    let mut new = file.as_os_str().to_owned();
+    new.push(".unfinished");
+    let made = fill_and_check(new.as_ref(), fill).and_then(|records| {
         fs::rename(&new, file)?;
         Ok(records)
     });
-    match made {
-        Ok(records) => {
-            let (file, records) = (file.display(), thousands_of(records));
-            out::print_line(format!("{file}: backed up {records} records"));
-            Ok(ExitCode::SUCCESS)
-        }
-        Err(error) => {
-            drop(fs::remove_file(&new));
-            Err(failed(format!("{}: {error}", file.display())))
-        }
-    }
-}
-
-/// The path of the temporary file.
-fn temporary_path(file: &Path) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(".unfinished");
-    name.into()
+    let records = made.map_err(|error| {
+        drop(fs::remove_file(&new));
+        failed(format!("{}: {error}", file.display()))
+    })?;
+    let (file, records) = (file.display(), thousands(records));
+    out::print_line(format!("{file}: backed up {records} records"));
+    Ok(())
 }
 
 /// Writes the file, verifies it by reading it back, and returns the number of records.
@@ -98,13 +82,13 @@ fn fill_and_check(
 }
 
 /// Restores a backup into a data directory.
-pub(crate) fn restore(arguments: &Restore) -> Result<ExitCode, Failure> {
+pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
     let restored = disk::restore(&arguments.data_dir, &arguments.file, arguments.force);
     let restored = restored.map_err(|error| match error {
         RestoreError::InvalidBackup(..) => Failure::Input(error.to_string()),
         other => Failure::Other(other.to_string()),
     })?;
-    let (directory, records) = (arguments.data_dir.display(), thousands_of(restored.records));
+    let (directory, records) = (arguments.data_dir.display(), thousands(restored.records));
     out::print_line(format!("{directory}: {records} records restored"));
     if let Some(former) = restored.former {
         out::print_line(format!(
@@ -112,9 +96,5 @@ pub(crate) fn restore(arguments: &Restore) -> Result<ExitCode, Failure> {
             former.display()
         ));
     }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn thousands_of(records: u64) -> String {
-    thousands(usize::try_from(records).unwrap_or(usize::MAX))
+    Ok(())
 }

@@ -169,20 +169,11 @@ impl Checked {
     }
 
     fn lines(&self) -> Vec<String> {
-        let Outcome {
-            phases,
-            detail,
-            address,
-            http_status,
-            cert_expiry,
-            tls_fallback,
-            ..
-        } = &self.outcome;
+        let (outcome, phases) = (&self.outcome, &self.outcome.phases);
         let (result, why) = self.summary();
         let why = why.map_or_else(String::new, |why| format!(": {why}"));
-        let detail = detail
-            .as_deref()
-            .map_or_else(String::new, |detail| format!(" ({detail})"));
+        let detail = outcome.detail.as_deref();
+        let detail = detail.map_or_else(String::new, |detail| format!(" ({detail})"));
         let took = millis(in_millis(phases.total()));
         let mut lines = vec![plain(&format!(
             "{} {result}{why}{detail} in {took}",
@@ -196,16 +187,13 @@ impl Checked {
             };
             lines.push(format!("  {} {time:>9}", pad(phase.name(), 11)));
         }
+        let tls = outcome.tls_fallback.as_ref();
+        let fallback = tls.map(|tls| format!("OpenSSL, {}, {}", tls.version, tls.cipher));
         let extra = [
-            ("address", address.map(|address| address.to_string())),
-            ("status", http_status.map(|status| status.to_string())),
-            ("certificate", cert_expiry.map(expiry)),
-            (
-                "fallback",
-                tls_fallback
-                    .as_ref()
-                    .map(|tls| format!("OpenSSL, {}, {}", tls.version, tls.cipher)),
-            ),
+            ("address", outcome.address.map(|ip| ip.to_string())),
+            ("status", outcome.http_status.map(|code| code.to_string())),
+            ("certificate", outcome.cert_expiry.map(expiry)),
+            ("fallback", fallback),
         ];
         for (title, value) in extra {
             lines.extend(value.map(|value| format!("  {} {value}", pad(title, 11))));

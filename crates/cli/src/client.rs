@@ -17,7 +17,7 @@ use ureq::{Agent, Body, BodyReader, RequestBuilder};
 
 use crate::arguments::NodeAddress;
 use crate::failure::Failure;
-use crate::table::plain;
+use crate::table::{items, plain, prefixed};
 
 /// Maximum response size in bytes. A page of targets is much smaller.
 const RESPONSE_MAX: u64 = 256 << 20;
@@ -311,21 +311,17 @@ pub(crate) fn query(pairs: &[(&str, &str)]) -> String {
         .iter()
         .map(|(key, value)| format!("{key}={}", segment(value)))
         .collect();
-    match pairs.is_empty() {
-        true => String::new(),
-        false => format!("?{}", pairs.join("&")),
-    }
+    prefixed("?", &pairs.join("&"))
 }
 
 /// Reads `application/problem+json`.
 fn read_problem(status: u16, problem: &Value) -> RequestError {
     let text = |key| plain(problem[key].as_str().unwrap_or_default());
-    let errors = problem["errors"].as_array();
     RequestError::Problem {
         status,
         title: text("title"),
         detail: text("detail"),
-        errors: errors.map_or_else(Vec::new, |all| all.iter().map(error_line).collect()),
+        errors: items(&problem["errors"]).iter().map(error_line).collect(),
     }
 }
 

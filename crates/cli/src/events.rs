@@ -1,7 +1,6 @@
 //! `events`: prints state changes from the server-sent event stream, one per line.
 
 use std::io::BufRead;
-use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use crate::arguments::Events;
 use crate::client::{Client, Lines, RequestError};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::text;
+use crate::table::{prefixed, text};
 
 /// Delay before reconnecting to the stream.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
@@ -19,7 +18,7 @@ const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 const LINE_MAX: u64 = 1 << 20;
 
 /// Prints past events and, with `--follow`, new ones.
-pub(crate) fn events(mut node: Client, events: &Events) -> Result<ExitCode, Failure> {
+pub(crate) fn events(mut node: Client, events: &Events) -> Result<(), Failure> {
     let mut stream = Stream::default();
     let print = |event: &Received| {
         if events.json {
@@ -30,7 +29,7 @@ pub(crate) fn events(mut node: Client, events: &Events) -> Result<ExitCode, Fail
     };
     if !events.follow {
         stream.read(node.stream("/v1/events?follow=false", None)?, print);
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
     let mut lines = node.stream("/v1/events", None)?;
     loop {
@@ -161,10 +160,7 @@ impl Received {
             false => vec![error],
         };
         let why: Vec<String> = reasons.into_iter().filter(|why| !why.is_empty()).collect();
-        let why = match why.is_empty() {
-            true => String::new(),
-            false => format!(": {}", why.join(", ")),
-        };
+        let why = prefixed(": ", &why.join(", "));
         let (at, from, to) = (part("at"), part("from"), part("to"));
         format!("{at}  {target}  {from} -> {to}{why}")
     }

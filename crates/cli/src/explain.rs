@@ -1,6 +1,5 @@
 //! `explain`: shows why a target is in its current state.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -8,19 +7,17 @@ use serde_json::Value;
 use crate::client::{Client, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{ago, millis, pad, plain, span, text};
+use crate::table::{ago, items, millis, pad, plain, prefixed, scalar, span, text};
 
 /// Prints the node's explanation for `target`.
-pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<ExitCode, Failure> {
+pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<(), Failure> {
     let document = node.get(&format!("/v1/targets/{}/explain", segment(target)))?;
     if json {
         out::json(&document);
     } else {
-        for line in details(&document) {
-            out::print_line(line);
-        }
+        details(&document).iter().for_each(out::print_line);
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn details(document: &Value) -> Vec<String> {
@@ -42,39 +39,26 @@ fn details(document: &Value) -> Vec<String> {
             "{why}; showing only the data available from other nodes"
         ));
     }
-    section(&mut lines, "last check", last(&document["last"]));
-    section(
-        &mut lines,
-        "recent checks",
-        each(&document["recent"], recent),
-    );
-    section(
-        &mut lines,
-        "transitions",
-        each(&document["transitions"], transition),
-    );
-    section(&mut lines, "votes", each(&document["votes"], vote));
-    section(
-        &mut lines,
-        "reported as unreachable",
-        each(&document["accused"], accused),
-    );
     let mut definition = Vec::new();
     flatten("", &document["definition"], &mut definition);
-    section(&mut lines, "definition", definition);
-    lines
-}
-
-fn section(lines: &mut Vec<String>, title: &str, body: Vec<String>) {
-    if !body.is_empty() {
-        lines.extend([String::new(), title.to_owned()]);
-        lines.extend(body.into_iter().map(|line| format!("  {line}")));
+    let each = |key: &str, line: fn(&Value) -> String| items(&document[key]).iter().map(line);
+    for (title, body) in [
+        ("last check", last(&document["last"])),
+        ("recent checks", each("recent", recent).collect()),
+        ("transitions", each("transitions", transition).collect()),
+        ("votes", each("votes", vote).collect()),
+        (
+            "reported as unreachable",
+            each("accused", accused).collect(),
+        ),
+        ("definition", definition),
+    ] {
+        if !body.is_empty() {
+            lines.extend([String::new(), title.to_owned()]);
+            lines.extend(body.into_iter().map(|line| format!("  {line}")));
+        }
     }
-}
-
-fn each(list: &Value, line: fn(&Value) -> String) -> Vec<String> {
-    let items = list.as_array().map_or(&[][..], Vec::as_slice);
-    items.iter().map(line).collect()
+    lines
 }
 
 /// "shop is down since …, for 3m20s: status 503".
@@ -90,10 +74,7 @@ fn headline(target: &Value) -> Vec<String> {
         error if error.is_empty() => text(target, "reason").replace('_', " "),
         error => error,
     };
-    if !why.is_empty() {
-        line += &format!(": {why}");
-    }
-    let mut lines = vec![line];
+    let mut lines = vec![line + &prefixed(": ", &why)];
     let doubt = text(target, "doubt");
     if !doubt.is_empty() {
         lines.push(format!("the last check was inconclusive: {doubt}"));
@@ -134,20 +115,16 @@ fn next(document: &Value) -> Vec<String> {
     let mut lines = Vec::new();
     let owner = text(document, "owner");
     if !owner.is_empty() {
-        let order = document["order"].as_array().map_or(&[][..], Vec::as_slice);
-        let others: Vec<String> = order
+        let others: Vec<String> = items(&document["order"])
             .iter()
             .filter_map(Value::as_str)
             .map(plain)
             .filter(|name| *name != owner)
             .collect();
-        let then = match others.is_empty() {
-            true => String::new(),
-            false => format!(", then {}", others.join(", ")),
-        };
+        let then = prefixed(", then ", &others.join(", "));
         lines.push(format!("checked by {owner}{then}"));
     }
-    let unable = document["unable"].as_array().map_or(&[][..], Vec::as_slice);
+    let unable = items(&document["unable"]);
     for name in unable.iter().filter_map(Value::as_str).map(plain) {
         lines.push(format!(
             "not checked by {name}: that node cannot probe the target or was outvoted"
@@ -203,9 +180,7 @@ fn last(last: &Value) -> Vec<String> {
 fn recent(check: &Value) -> String {
     let mut line = format!("{}  {}", text(check, "at"), text(check, "result"));
     let reason = text(check, "reason").replace('_', " ");
-    if !reason.is_empty() {
-        line += &format!(": {reason}");
-    }
+    line += &prefixed(": ", &reason);
     if let Some(ms) = check["latency_ms"].as_f64() {
         line += &format!("  {}", millis(ms));
     }
@@ -270,10 +245,4 @@ fn flatten(path: &str, value: &Value, lines: &mut Vec<String>) {
         }
         one => lines.push(plain(&format!("{path}: {}", scalar(one)))),
     }
-}
-
-fn scalar(value: &Value) -> String {
-    value
-        .as_str()
-        .map_or_else(|| value.to_string(), str::to_owned)
 }

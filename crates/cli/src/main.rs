@@ -10,7 +10,6 @@ mod client;
 mod events;
 mod explain;
 mod failure;
-mod keygen;
 mod leave;
 mod logs;
 mod manual;
@@ -66,12 +65,12 @@ fn execute(
     log: Option<agent::telemetry::log::Log>,
 ) -> Result<ExitCode, Failure> {
     let node = || Client::new(&arguments.node, arguments.command.is_for_one_node());
-    match &arguments.command {
+    let done = match &arguments.command {
         Command::Run(run) => run::run(run, signals, log),
         Command::Validate { config } => run::validate(config),
         Command::Import { from, files } => run::import(*from, files),
-        Command::Check(check) => check::check(check),
-        Command::Status(status) => status::status(&node()?, status),
+        Command::Check(check) => return check::check(check),
+        Command::Status(status) => return status::status(&node()?, status),
         Command::Uptime(uptime) => uptime::uptime(&node()?, uptime),
         Command::Owners(owners) => owners::owners(owners),
         Command::Members { json } => members::members(&node()?, *json),
@@ -84,14 +83,20 @@ fn execute(
         Command::Silence(silence) => silence::silence(&node()?, silence),
         Command::Ack(ack) => silence::ack(&node()?, ack),
         Command::Alert { command } => silence::alert(&node()?, command),
-        Command::Simulate(simulate) => simulate::simulate(simulate),
+        Command::Simulate(simulate) => return simulate::simulate(simulate),
         Command::Backup(options) => match &options.data_dir {
             Some(directory) => backup::offline(directory, &options.file),
             None => backup::online(&node()?, &options.file),
         },
         Command::Restore(options) => backup::restore(options),
-        Command::Keygen => Ok(keygen::keygen()),
-        Command::Completions { shell } => Ok(manual::completions(*shell)),
+        Command::Keygen => keygen(),
+        Command::Completions { shell } => manual::completions(*shell),
         Command::Man => manual::man(),
-    }
+    };
+    done.map(|()| ExitCode::SUCCESS)
+}
+
+fn keygen() -> Result<(), Failure> {
+    out::print_line(transport::fresh_key().expose());
+    Ok(())
 }

@@ -1,7 +1,5 @@
 //! Shell completions and the man page, both generated from the argument definitions.
 
-use std::process::ExitCode;
-
 use clap::{Command, CommandFactory};
 use clap_mangen::Man;
 
@@ -10,15 +8,15 @@ use crate::failure::Failure;
 use crate::out;
 
 /// Prints completions for `shell`.
-pub(crate) fn completions(shell: clap_complete::Shell) -> ExitCode {
+pub(crate) fn completions(shell: clap_complete::Shell) -> Result<(), Failure> {
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut Arguments::command(), "roundsman", &mut text);
     out::bytes(&text);
-    ExitCode::SUCCESS
+    Ok(())
 }
 
 /// Prints one man page that covers every subcommand.
-pub(crate) fn man() -> Result<ExitCode, Failure> {
+pub(crate) fn man() -> Result<(), Failure> {
     let failure =
         |error: std::io::Error| Failure::Other(format!("cannot generate the man page: {error}"));
     let mut command = Arguments::command();
@@ -35,7 +33,7 @@ pub(crate) fn man() -> Result<ExitCode, Failure> {
         page.extend(section(subcommand).map_err(failure)?);
     }
     out::bytes(&page);
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Renders a subcommand's synopsis, description and non-global options.

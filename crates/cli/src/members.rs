@@ -1,7 +1,5 @@
 //! `members`: lists the cluster's nodes as seen by one node.
 
-use std::process::ExitCode;
-
 use serde_json::Value;
 
 use crate::client::Client;
@@ -10,11 +8,11 @@ use crate::out;
 use crate::table::{rows, text};
 
 /// Lists the nodes.
-pub(crate) fn members(node: &Client, json: bool) -> Result<ExitCode, Failure> {
+pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
     let document = node.get("/v1/members")?;
     if json {
         out::json(&document);
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
     let keys = [
         "name", "state", "address", "zone", "weight", "owned", "version",
@@ -30,10 +28,12 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<ExitCode, Failure> {
         .filter(differs)
         .map(|m| text(m, "name"))
         .collect();
-    let headings = [
-        "NAME", "STATE", "ADDRESS", "ZONE", "WEIGHT", "OWNED", "VERSION",
-    ];
-    for line in rows(headings, &cells, out::columns()) {
+    let headings = keys.map(str::to_uppercase);
+    for line in rows(
+        headings.each_ref().map(String::as_str),
+        &cells,
+        out::columns(),
+    ) {
         out::print_line(line);
     }
     if !differing.is_empty() {
@@ -43,5 +43,5 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<ExitCode, Failure> {
             differing.join(", ")
         ));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{self, BufRead, IsTerminal};
-use std::process::ExitCode;
 
 use health::owners::{Member, WEIGHT_MAX, order};
 use serde::Serialize;
@@ -22,7 +21,7 @@ const LINE_MAX: usize = 64 << 10;
 const BATCH_SIZE: usize = 1_000;
 
 /// Prints the owners of every target, or the number of targets per member.
-pub(crate) fn owners(owners: &Owners) -> Result<ExitCode, Failure> {
+pub(crate) fn owners(owners: &Owners) -> Result<(), Failure> {
     let members = members(&owners.members)?;
     let mut output = Output::new(owners, &members);
     if owners.targets.is_empty() {
@@ -41,7 +40,7 @@ pub(crate) fn owners(owners: &Owners) -> Result<ExitCode, Failure> {
         targets.for_each(|target| output.target(target));
     }
     output.end();
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Parses `a,b=2,c@zone`. Weight and zone may be in either order.

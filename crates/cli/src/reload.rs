@@ -1,16 +1,14 @@
 //! `reload`: makes a node reload its config file and prints the changes.
 
-use std::process::ExitCode;
-
 use serde_json::Value;
 
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{plain, thousands};
+use crate::table::{items, plain, scalar, thousands};
 
 /// Reloads the node's config file.
-pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<ExitCode, Failure> {
+pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<(), Failure> {
     // Older releases reject the parameter, so send it only when needed.
     let diff = node.post(if force {
         "/-/reload?force=true"
@@ -19,27 +17,19 @@ pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<ExitCode,
     })?;
     if json {
         out::json(&diff);
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
     let mut counts = Vec::new();
     for (key, sign) in [("added", "+"), ("changed", "~"), ("removed", "-")] {
-        let names = diff[key].as_array().map_or(&[][..], Vec::as_slice);
-        for name in names {
-            let name = name
-                .as_str()
-                .map_or_else(|| name.to_string(), str::to_owned);
-            out::print_line(format!("{sign} {}", plain(&name)));
+        for name in items(&diff[key]) {
+            out::print_line(format!("{sign} {}", plain(&scalar(name))));
         }
         counts.push(format!("{} {key}", count(&diff[key])));
     }
-    diff["sections"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .for_each(print_section);
+    items(&diff["sections"]).iter().for_each(print_section);
     counts.push(format!("{} unchanged", count(&diff["unchanged"])));
     out::print_line(format!("reloaded: {}", counts.join(", ")));
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Prints the changes of `alerts`, `maintenance` or `discover`.
@@ -52,8 +42,7 @@ fn print_section(changes: &Value) {
         ("removed", "-", ""),
         ("differing", "!", differs),
     ] {
-        let names = changes[key].as_array().into_iter().flatten();
-        for name in names.filter_map(Value::as_str) {
+        for name in items(&changes[key]).iter().filter_map(Value::as_str) {
             out::print_line(format!("{sign} {section}: {}{note}", plain(name)));
         }
     }

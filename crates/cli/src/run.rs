@@ -1,7 +1,6 @@
 //! Subcommands that read a config file: `run`, `validate` and `import`.
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use agent::telemetry::log::Log;
 use agent::{EarlySignals, RunError, RunOptions};
@@ -12,7 +11,7 @@ use crate::failure::Failure;
 use crate::out;
 
 /// Runs a node until it is stopped.
-pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<ExitCode, Failure> {
+pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<(), Failure> {
     let options = RunOptions {
         config: run.config.clone(),
         data_dir: run.data_dir.clone(),
@@ -25,7 +24,7 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
         log,
     };
     agent::run(options).map_err(failure)?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn failure(error: RunError) -> Failure {
@@ -40,7 +39,7 @@ fn failure(error: RunError) -> Failure {
 }
 
 /// Validates a config file and prints its errors and warnings.
-pub(crate) fn validate(path: &Path) -> Result<ExitCode, Failure> {
+pub(crate) fn validate(path: &Path) -> Result<(), Failure> {
     let config = config::load_nonempty(path).map_err(Failure::Config)?;
     agent::check(&config).map_err(failure)?;
     let targets = match config.targets.len() {
@@ -56,11 +55,11 @@ pub(crate) fn validate(path: &Path) -> Result<ExitCode, Failure> {
     for remark in config.warnings(net::clock::Clock::start().wall()) {
         out::print_line(remark);
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Converts another tool's configuration.
-pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<ExitCode, Failure> {
+pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<(), Failure> {
     let source = match from {
         Origin::Gatus => Source::Gatus,
         Origin::Kuma => Source::Kuma,
@@ -72,5 +71,5 @@ pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<ExitCode, Failur
         out::eprint_line(format!("left out: {what}"));
     }
     out::bytes(imported.config.as_bytes());
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

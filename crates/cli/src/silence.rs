@@ -1,6 +1,5 @@
 //! `silence`, `ack` and `alert`: control notifications.
 
-use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
@@ -9,16 +8,16 @@ use crate::arguments::{Ack, AlertCommand, Silence, SilenceCommand};
 use crate::client::{Client, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{plain, text};
+use crate::table::{items, plain, prefixed, text};
 
 /// Creates, lists or ends silences.
-pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<ExitCode, Failure> {
+pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {
     match &silence.command {
         Some(SilenceCommand::List { json }) => return list(node, *json),
         Some(SilenceCommand::End { id }) => {
             node.delete(&format!("/api/v2/silence/{}", segment(id)))?;
             out::print_line(format!("ended silence {}", plain(id)));
-            return Ok(ExitCode::SUCCESS);
+            return Ok(());
         }
         None => {}
     }
@@ -61,7 +60,7 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<ExitCode, Fail
         "silenced{since} until {until}{of}; to end the silence early, run `roundsman \
              silence end {id}`"
     ));
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Escapes `text` for use in a regular expression.
@@ -89,20 +88,18 @@ fn current_user() -> String {
     std::env::var("USER").unwrap_or_else(|_| "unknown".to_owned())
 }
 
-fn list(node: &Client, json: bool) -> Result<ExitCode, Failure> {
+fn list(node: &Client, json: bool) -> Result<(), Failure> {
     let board = node.get("/v1/alerts")?;
     if json {
         out::json(&board);
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
-    let items = |key: &str| board[key].as_array().cloned().unwrap_or_default();
-    for silence in items("silences") {
+    for silence in items(&board["silences"]) {
         let state = text(&silence["status"], "state");
         if state == "expired" {
             continue;
         }
-        let matchers = silence["matchers"].as_array().cloned().unwrap_or_default();
-        let of = matchers.iter().map(|m| {
+        let of = items(&silence["matchers"]).iter().map(|m| {
             let sign = match (m["isEqual"] == true, m["isRegex"] == true) {
                 (true, false) => "=",
                 (true, true) => "=~",
@@ -111,20 +108,17 @@ fn list(node: &Client, json: bool) -> Result<ExitCode, Failure> {
             };
             format!("{}{sign}{}", text(m, "name"), text(m, "value"))
         });
-        let why = match text(&silence, "comment") {
-            why if why.is_empty() => String::new(),
-            why => format!(": {why}"),
-        };
+        let why = prefixed(": ", &text(silence, "comment"));
         out::print_line(format!(
             "{}  {state}  {}  until {}  by {}{why}",
-            text(&silence, "id"),
+            text(silence, "id"),
             of.collect::<Vec<_>>().join(" "),
-            text(&silence, "endsAt"),
-            text(&silence, "createdBy"),
+            text(silence, "endsAt"),
+            text(silence, "createdBy"),
         ));
     }
     let mut named = Vec::new();
-    for window in &items("windows") {
+    for window in items(&board["windows"]) {
         let part = |key| text(window, key);
         // Show only the current or next occurrence of each window; `validate` shows more.
         if named.contains(&part("id")) {
@@ -138,11 +132,11 @@ fn list(node: &Client, json: bool) -> Result<ExitCode, Failure> {
             part("until")
         ));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Acknowledges an outage.
-pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<ExitCode, Failure> {
+pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<(), Failure> {
     let by = ack.by.clone().unwrap_or_else(current_user);
     let body = json!({ "by": by, "why": ack.why.clone().unwrap_or_default() });
     node.post_json(&format!("/v1/targets/{}/ack", segment(&ack.target)), &body)?;
@@ -150,15 +144,15 @@ pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<ExitCode, Failure> {
     out::print_line(format!(
         "acknowledged {name}: no further notifications will be sent until it recovers"
     ));
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Sends a test notification.
-pub(crate) fn alert(node: &Client, command: &AlertCommand) -> Result<ExitCode, Failure> {
+pub(crate) fn alert(node: &Client, command: &AlertCommand) -> Result<(), Failure> {
     let AlertCommand::Test { sink } = command;
     node.post_with_long_timeout(&format!("/v1/alerts/{}/test", segment(sink)))?;
     out::print_line(format!("test notification delivered to {}", plain(sink)));
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Parses a duration such as `2h`.

@@ -27,10 +27,5 @@ pub(crate) fn simulate(simulate: &Simulate) -> Result<ExitCode, Failure> {
         let lines = report::lines(&rehearsal, &forecast, out::prose_columns());
         lines.iter().for_each(out::print_line);
     }
-    let is_ok = forecast.broken.is_empty();
-    Ok(if is_ok {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::from(1)
-    })
+    Ok(ExitCode::from(u8::from(!forecast.broken.is_empty())))
 }

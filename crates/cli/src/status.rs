@@ -179,21 +179,15 @@ fn totals(targets: &[Target]) -> String {
         .into_iter()
         .map(|state| format!("{} {}", thousands(count(state)), state.name()))
         .collect();
-    let stale = |target: &&Target| target.stale;
-    let unowned = |target: &&Target| target.owner.is_none();
-    let listed = || targets.iter();
+    let number_of = |is: fn(&Target) -> bool| targets.iter().filter(|target| is(target)).count();
     for (number, what) in [
-        (listed().filter(stale).count(), "stale"),
-        (listed().filter(unowned).count(), "unowned"),
+        (number_of(|target| target.stale), "stale"),
+        (number_of(|target| target.owner.is_none()), "unowned"),
+        (number_of(is_unconfirmed), "unconfirmed"),
     ] {
         if number > 0 {
             parts.push(format!("{number} {what}"));
         }
-    }
-    let unconfirmed = targets.iter().filter(|target| is_unconfirmed(target));
-    let unconfirmed = unconfirmed.count();
-    if unconfirmed > 0 {
-        parts.push(format!("{unconfirmed} unconfirmed"));
     }
     let noun = if all == 1 { "target" } else { "targets" };
     format!("{} {noun}: {}", thousands(all), parts.join(", "))
@@ -279,7 +273,7 @@ impl Layout {
     }
 
     fn heading(&self) -> String {
-        self.cells("STATE", "NAME", "FOR", "LATENCY", "ERROR", "STATE")
+        self.cells("STATE", ["STATE", "NAME", "FOR", "LATENCY", "ERROR"])
     }
 
     fn line(&self, row: &Row, coloured: bool) -> String {
@@ -288,25 +282,11 @@ impl Layout {
         } else {
             row.state.clone()
         };
-        self.cells(
-            &shown,
-            &row.name,
-            &row.span,
-            &row.latency,
-            &row.error,
-            &row.state,
-        )
+        let cells = [&row.state, &row.name, &row.span, &row.latency, &row.error];
+        self.cells(&shown, cells.map(String::as_str))
     }
 
-    fn cells(
-        &self,
-        shown: &str,
-        name: &str,
-        span: &str,
-        latency: &str,
-        error: &str,
-        state: &str,
-    ) -> String {
+    fn cells(&self, shown: &str, [state, name, span, latency, error]: [&str; 5]) -> String {
         let fill = Self::STATE.saturating_sub(state.chars().count());
         let line = format!(
             "{shown}{:fill$}  {}  {:>span_width$}  {:>latency_width$}  {}",

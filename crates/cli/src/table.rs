@@ -4,6 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
+pub(crate) use config_reader::text::thousands;
+
 /// Replaces control and bidirectional characters, so that a server's response cannot control the
 /// terminal.
 pub(crate) fn plain(text: &str) -> String {
@@ -56,12 +58,8 @@ pub(crate) fn rows<const N: usize>(
             .collect();
         cut(cells.join("  ").trim_end(), columns)
     };
-    std::iter::once(line(headings))
-        .chain(
-            rows.iter()
-                .map(|row| line(row.each_ref().map(String::as_str))),
-        )
-        .collect()
+    let rows = rows.iter().map(|row| row.each_ref().map(String::as_str));
+    std::iter::once(headings).chain(rows).map(line).collect()
 }
 
 /// Formats a duration in its two largest units: "45s", "3m20s", "4h05m", "12d3h".
@@ -96,22 +94,28 @@ pub(crate) fn millis(ms: f64) -> String {
 pub(crate) fn text(document: &Value, key: &str) -> String {
     match &document[key] {
         Value::Null => String::new(),
-        Value::String(text) => plain(text),
-        other => plain(&other.to_string()),
+        other => plain(&scalar(other)),
     }
 }
 
-/// Formats a count with thousands separators: "1,234".
-pub(crate) fn thousands(count: usize) -> String {
-    let digits = count.to_string();
-    let mut grouped = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(digit);
+/// The elements of an array; empty for any other value.
+pub(crate) fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// A string without its quotes, or any other value as JSON.
+pub(crate) fn scalar(value: &Value) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// `text` after `prefix`, or "" if `text` is empty.
+pub(crate) fn prefixed(prefix: &str, text: &str) -> String {
+    match text.is_empty() {
+        true => String::new(),
+        false => format!("{prefix}{text}"),
     }
-    grouped
 }
 
 #[cfg(test)]

@@ -1,6 +1,5 @@
 //! `uptime`: prints uptime and latency statistics, lowest uptime first.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use agent::storage::history::percent_in_words;
@@ -16,14 +15,14 @@ use crate::table::{millis, rows, span, text};
 const PAGE: &str = "400";
 
 /// Lists uptime.
-pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<ExitCode, Failure> {
+pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<(), Failure> {
     let mut items = match arguments.targets.is_empty() {
         true => all(node, arguments)?,
         false => named(node, arguments)?,
     };
     if arguments.json {
         out::json(&json!({ "items": items }));
-        return Ok(ExitCode::SUCCESS);
+        return Ok(());
     }
     let percent = |item: &Value| item["uptime_percent"].as_f64().unwrap_or(f64::INFINITY);
     items.sort_by(|a, b| percent(a).total_cmp(&percent(b)));
@@ -34,7 +33,7 @@ pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<ExitCode, Fail
     for line in rows(headings, &cells, out::columns()) {
         out::print_line(line);
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 fn named(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {

@@ -24,10 +24,7 @@ const THREADS_MAX: usize = 2_048;
 const RETRY: Duration = Duration::from_secs(10);
 
 /// A message and the receiver of its result.
-struct Delivery {
-    message: Box<Message>,
-    done: Done,
-}
+type Delivery = (Box<Message>, Done);
 
 type Done = Box<dyn FnOnce(Answer) + Send>;
 
@@ -71,9 +68,9 @@ impl Dispatcher {
 
     /// Sends a message. `done` is always called with the result.
     pub(crate) fn send(&self, message: Box<Message>, done: impl FnOnce(Answer) + Send + 'static) {
-        let done = Box::new(done);
+        let done: Done = Box::new(done);
         // The thread outlives `self`, so this cannot fail.
-        let _ = self.deliveries.send(Delivery { message, done });
+        let _ = self.deliveries.send((message, done));
     }
 
     /// Sends a test notification. Replies `None` if the sink does not exist.
@@ -88,8 +85,8 @@ impl Dispatcher {
         let deliveries = self.deliveries.clone();
         let done = move |answer| {
             if let Some(over) = over.filter(|_| matches!(answer, Answer::Heard | Answer::Lost(_))) {
-                let (message, done) = (Box::new(over), Box::new(|_| ()));
-                let _ = deliveries.send(Delivery { message, done });
+                let (message, done): Delivery = (Box::new(over), Box::new(|_| ()));
+                let _ = deliveries.send((message, done));
             }
             let _ = reply.send(Some(answer));
         };
@@ -146,7 +143,7 @@ impl Worker {
         loop {
             tokio::select! {
                 delivery = inbox.recv() => match delivery {
-                    Some(Delivery { message, done }) => self.deliver(*message, done),
+                    Some((message, done)) => self.deliver(*message, done),
                     None => return,
                 },
                 now = second.tick() => self.call_switches(now, &mut calls),

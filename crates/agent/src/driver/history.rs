@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use base::{Duration, Slot, Time, Wall};
 use health::history::{Note, Seen, Terms};
@@ -105,6 +106,8 @@ impl Driver {
 
     /// Gives all targets away. The node leaves once peers have their history, or after [`DRAIN`].
     pub(super) fn drain_and_leave(&mut self) {
+        self.is_leaving = true;
+        self.handle.ready.store(false, Relaxed);
         self.history
             .leaving_since
             .get_or_insert(self.handle.clock.now());

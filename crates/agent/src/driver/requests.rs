@@ -50,7 +50,7 @@ impl Driver {
                 };
                 let _ = reply.send(answer);
                 if self.cluster.is_some() {
-                    self.leave();
+                    self.drain_and_leave();
                 }
             }
             NodeRequest::Account(name, reply) => {

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 pub const CAPACITY: usize = 8_192;
 
 /// The log.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Events {
     log: Mutex<Log>,
     last: watch::Sender<u64>,
@@ -39,15 +39,6 @@ pub struct EventBatch {
     pub events: Vec<Arc<Event>>,
     /// The position after these events.
     pub newest: Version,
-}
-
-impl Default for Events {
-    fn default() -> Self {
-        Self {
-            log: Mutex::default(),
-            last: watch::channel(0).0,
-        }
-    }
 }
 
 impl Events {

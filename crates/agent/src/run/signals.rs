@@ -72,18 +72,13 @@ impl Signals {
             signal(kind)
                 .map_err(|error| RunError::Machine(format!("cannot listen for signals: {error}")))
         };
-        let (hangup, terminate, interrupt) = (
-            listen(SignalKind::hangup())?,
-            listen(SignalKind::terminate())?,
-            listen(SignalKind::interrupt())?,
-        );
         Ok(Self {
+            hangup: listen(SignalKind::hangup())?,
+            terminate: listen(SignalKind::terminate())?,
+            interrupt: listen(SignalKind::interrupt())?,
             // Read these after the listeners exist, so that no signal is missed.
             has_hung_up: early.hangup.load(Relaxed),
             has_ended: early.end.load(Relaxed),
-            hangup,
-            terminate,
-            interrupt,
         })
     }
 

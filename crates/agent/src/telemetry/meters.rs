@@ -107,7 +107,7 @@ impl Meters {
 
     /// Registers sinks, so that their counters are exported before the first notification.
     pub(crate) fn has_sinks<'a>(&self, names: impl Iterator<Item = &'a str>) {
-        let mut alerts = self.alerts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut alerts = self.alerts();
         for name in names {
             alerts.entry(name.into()).or_default();
         }
@@ -115,17 +115,15 @@ impl Meters {
 
     /// Counts a notification. `result` is one of [`ALERTED`].
     pub(crate) fn alerted(&self, sink: &str, result: &str) {
-        let mut alerts = self.alerts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut alerts = self.alerts();
         let counts = alerts.entry(sink.into()).or_default();
         let at = ALERTED.iter().position(|name| *name == result);
         counts[at.expect("it is one of them")] += 1;
     }
 
     /// Alerts by sink, each with its counts in the order of [`ALERTED`].
-    #[must_use]
-    pub fn alerts(&self) -> BTreeMap<Box<str>, [u64; ALERTED.len()]> {
-        let alerts = self.alerts.lock().unwrap_or_else(PoisonError::into_inner);
-        alerts.clone()
+    pub(crate) fn alerts(&self) -> MutexGuard<'_, BTreeMap<Box<str>, [u64; ALERTED.len()]>> {
+        self.alerts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The discovery sources that this node polls, by name.

@@ -18,7 +18,7 @@ pub const RECENT: usize = 24;
 const PAGE: usize = 256;
 
 /// The statistics of all checked slots, in pages that never move.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Statistics {
     pages: ArcSwap<Vec<Page>>,
 }
@@ -59,14 +59,6 @@ struct Entry {
     address: [AtomicU64; 2],
     detail: ArcSwapOption<Arc<str>>,
     recent: [[AtomicU64; 2]; RECENT],
-}
-
-impl Default for Statistics {
-    fn default() -> Self {
-        Self {
-            pages: ArcSwap::from_pointee(Vec::new()),
-        }
-    }
 }
 
 impl Statistics {
@@ -189,11 +181,8 @@ impl Entry {
         let bits = outcome
             .address
             .map_or(0, |address| to_v6(address).to_bits());
-        self.address[0].store(u64::try_from(bits >> 64).expect("the upper half"), Relaxed);
-        self.address[1].store(
-            u64::try_from(bits & u128::from(u64::MAX)).expect("the lower half"),
-            Relaxed,
-        );
+        self.address[0].store((bits >> 64) as u64, Relaxed);
+        self.address[1].store(bits as u64, Relaxed);
         if outcome.tls_fallback.is_some() || self.tls_fallback.load().is_some() {
             self.tls_fallback.store(outcome.tls_fallback.clone());
         }

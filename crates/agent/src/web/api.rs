@@ -7,7 +7,6 @@ pub(crate) mod access;
 mod alerts;
 mod backup;
 mod badge;
-mod definition;
 mod detail;
 mod events;
 mod extract;
@@ -36,7 +35,6 @@ use tokio::sync::Semaphore;
 use crate::handle::NodeHandle;
 
 pub(crate) use alerts::{quiet as suppression, suppression_label, warnings};
-pub(crate) use definition::to_json as definition_to_json;
 pub(crate) use detail::{Change, TargetDetails, missing};
 pub(crate) use extract::{App, Name};
 use extract::{Authorized, NoQuery};

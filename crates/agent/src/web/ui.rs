@@ -23,13 +23,13 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use maud::{Markup, html};
 
 use crate::handle::NodeHandle;
-use crate::web::api::AppState;
+use crate::web::api::{AppState, Problem};
 use layout::Frame;
 
 pub(crate) use assets::is_asset;
@@ -55,6 +55,10 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
 /// The 404 page.
 pub(crate) fn not_found(app: &AppState, why: &str) -> Response {
     error_page(app, StatusCode::NOT_FOUND, "Not found", why)
+}
+
+fn bad_request(app: &AppState, title: &str, why: &Problem) -> Response {
+    error_page(app, StatusCode::BAD_REQUEST, title, why.detail())
 }
 
 /// The page shown during startup. The browser reloads it automatically.
@@ -99,17 +103,10 @@ fn with_prefix(handle: &NodeHandle, markup: Markup) -> String {
 }
 
 fn html_response(body: Body) -> Response {
-    let policy = HeaderValue::from_static(POLICY);
     let headers = [
-        (
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("text/html; charset=utf-8"),
-        ),
-        (header::CONTENT_SECURITY_POLICY, policy),
-        (
-            header::REFERRER_POLICY,
-            HeaderValue::from_static("same-origin"),
-        ),
+        (header::CONTENT_TYPE, "text/html; charset=utf-8"),
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::REFERRER_POLICY, "same-origin"),
     ];
     (headers, body).into_response()
 }

@@ -12,9 +12,15 @@ use crate::handle::{NodeHandle, Settings};
 
 /// The token in the header, if there is one.
 pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
-    let credentials = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, token) = credentials.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+    credentials(headers, "bearer")
+}
+
+fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (given, credentials) = value.split_once(' ')?;
+    given
+        .eq_ignore_ascii_case(scheme)
+        .then(|| credentials.trim())
 }
 
 /// Whether a request carries the write token.
@@ -30,23 +36,14 @@ pub(crate) fn may_read(
     settings: &Settings,
     headers: &HeaderMap,
 ) -> bool {
-    let credentials = headers.get(header::AUTHORIZATION);
-    let Some((scheme, credentials)) =
-        credentials.and_then(|value| value.to_str().ok()?.split_once(' '))
-    else {
-        return false;
-    };
-    let credentials = credentials.trim();
-    if scheme.eq_ignore_ascii_case("bearer") {
+    if let Some(credentials) = bearer_token(headers) {
         let known = [&readers.token, &settings.token].into_iter().flatten();
         return known.fold(false, |is, token| {
             is | constant_time_eq(credentials.as_bytes(), token.expose().as_bytes())
         });
     }
-    let Some((user, password)) = readers
-        .basic
-        .as_ref()
-        .filter(|_| scheme.eq_ignore_ascii_case("basic"))
+    let (Some((user, password)), Some(credentials)) =
+        (&readers.basic, credentials(headers, "basic"))
     else {
         return false;
     };

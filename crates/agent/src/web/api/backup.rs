@@ -14,6 +14,7 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{App, Authorized, NoQuery, Problem};
+use crate::handle::NodeRequest;
 
 /// The chunk size, and the number of chunks buffered for a slow client.
 const PIECE: usize = 64 << 10;
@@ -25,7 +26,7 @@ pub(super) async fn backup(
     _: Authorized,
     _: NoQuery,
 ) -> Result<Response, Problem> {
-    let snapshot = app.handle.backup().await?;
+    let snapshot = app.handle.call(NodeRequest::Backup).await?;
     let (sender, receiver) = mpsc::channel(AHEAD);
     tokio::task::spawn_blocking(move || {
         let out = BufWriter::with_capacity(PIECE, Pieces(sender));

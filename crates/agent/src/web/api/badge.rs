@@ -1,7 +1,7 @@
 //! SVG badges that show a target's state, uptime or latency.
 
 use axum::extract::State;
-use axum::http::{HeaderValue, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use base::Duration;
 use config_reader::text;
@@ -72,7 +72,6 @@ pub(super) async fn badge(
         (header::CACHE_CONTROL, "no-cache, max-age=0"),
         (header::CONTENT_SECURITY_POLICY, "default-src 'none'"),
     ];
-    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
     let picture = draw(&label, &text, colour).into_string();
     Ok((headers, picture).into_response())
 }

@@ -8,14 +8,12 @@ use base::{Time, Wall};
 use config_reader::text::{
     finding_code, finding_name, millis, parse_rfc3339, rfc3339, whole_millis,
 };
-use health::{
-    Account, Explanation, Finding, Missing, OpenRow, Past, Phase, State as Condition, Transition,
-};
-use serde_json::{Map, Value, json};
+use health::{Explanation, Finding, Missing, OpenRow, Past, Phase, State as Condition, Transition};
+use serde_json::{Value, json};
 
 use super::failure::{code, failure};
 use super::target::{Target, ballots, order};
-use super::{App, JsonResult, Name, NoQuery, Problem, Query, definition};
+use super::{App, JsonResult, Name, NoQuery, Problem, Query};
 use crate::handle::{AccountResult, NodeHandle};
 use crate::telemetry::statistics::Reading;
 
@@ -81,7 +79,8 @@ pub(crate) fn transitions(handle: &NodeHandle, row: &OpenRow) -> Vec<Change> {
 /// `GET /v1/targets/{name}/history`.
 pub(super) async fn history(State(app): App, Name(name): Name, query: Query) -> JsonResult {
     query.allow(&["since"], &[])?;
-    let since = since(&query)?;
+    let expected = "an RFC 3339 time such as 2026-01-31T12:00:00Z";
+    let since = query.parse("since", expected, parse_rfc3339)?;
     let handle = &*app.handle;
     let view = handle.view.load_full();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
@@ -122,14 +121,6 @@ async fn outcomes(handle: &NodeHandle, row: &OpenRow) -> Result<(Arc<str>, Vec<P
     Ok((account.by, account.findings.recent))
 }
 
-/// The node that provided the details.
-fn source_node<'a>(handle: &'a NodeHandle, account: &'a Account) -> &'a str {
-    match &*account.by {
-        "" => &handle.identity.name,
-        by => by,
-    }
-}
-
 /// Explains why the owner's details are unavailable.
 pub(crate) fn missing(why: &Missing) -> String {
     match why {
@@ -141,17 +132,6 @@ pub(crate) fn missing(why: &Missing) -> String {
         }
         Missing::TooMany => "too many requests are pending on this node; try again".to_owned(),
     }
-}
-
-fn since(query: &Query) -> Result<Option<Wall>, Problem> {
-    let Some(text) = query.get("since") else {
-        return Ok(None);
-    };
-    parse_rfc3339(text).map(Some).ok_or_else(|| {
-        Problem::bad_request(format!(
-            "'since' must be an RFC 3339 time such as 2026-01-31T12:00:00Z, not '{text}'"
-        ))
-    })
 }
 
 fn past_to_json(past: &Past) -> Value {
@@ -209,7 +189,8 @@ impl TargetDetails {
             unable: account.map_or_else(Vec::new, |account| account.unable.clone()),
             accusations: accusations(handle, row),
             by: match &result {
-                Ok(account) => Ok(source_node(handle, account).to_owned()),
+                Ok(account) if account.by.is_empty() => Ok(handle.identity.name.to_string()),
+                Ok(account) => Ok(account.by.to_string()),
                 Err(why) => Err(why.clone()),
             },
             changes: transitions(handle, row),
@@ -247,7 +228,7 @@ impl TargetDetails {
             "why": self.why(),
             "quiet": super::alerts::quiet(handle, &self.row),
             "warnings": super::alerts::warnings(handle, &self.row),
-            "definition": definition::to_json(&self.row.definition),
+            "definition": probes::target::target_to_json(&self.row.definition),
             "shadowed": self.row.shadowed(),
             "by": self.by.as_ref().ok(),
             "partial": counters.is_none(),
@@ -257,20 +238,14 @@ impl TargetDetails {
 
     fn last_to_json(&self) -> Option<Value> {
         let (reading, last) = (&self.reading, self.reading.last?);
-        let phase = |phase: Phase| {
-            (
-                phase.name().into(),
-                millis(reading.phases.get(phase)).into(),
-            )
-        };
-        let phases: Map<String, Value> = Phase::ALL.into_iter().map(phase).collect();
+        let phases = Phase::ALL.map(|phase| (phase.name(), millis(reading.phases.get(phase))));
         Some(json!({
             "at": rfc3339(last.at),
             "result": finding_name(last.finding),
             "reason": finding_code(last.finding),
             "detail": reading.detail.as_deref(),
             "latency_ms": millis(last.latency),
-            "phases_ms": phases,
+            "phases_ms": Value::from_iter(phases),
             "address": reading.address.map(|address| address.to_string()),
             "http_status": reading.http_status,
             "cert_expires": reading.cert_expiry.map(rfc3339),
@@ -296,7 +271,7 @@ impl TargetDetails {
             Condition::Up => {
                 let from = self.changes.last().map(|change| change.transition.from);
                 let because = if from == Some(Condition::Down) {
-                    format!("{} (rise {})", passed(rule.rise), rule.rise)
+                    format!("{} (rise {})", checks(rule.rise, "passed"), rule.rise)
                 } else {
                     "a check passed".to_owned()
                 };
@@ -307,7 +282,7 @@ impl TargetDetails {
                     let failed = format!("{} of {} checks in a row failed", rule.fall, rule.of);
                     (failed, format!("fall {} of {}", rule.fall, rule.of))
                 } else {
-                    (failed(rule.fall), format!("fall {}", rule.fall))
+                    (checks(rule.fall, "failed"), format!("fall {}", rule.fall))
                 };
                 format!(
                     "down since {since} because {checks} ({demand}){}",
@@ -340,7 +315,7 @@ impl TargetDetails {
             Condition::Down if successes > 0 => {
                 format!(
                     "; {} since, {} needed to recover",
-                    passed(successes),
+                    checks(successes, "passed"),
                     rule.rise
                 )
             }
@@ -349,7 +324,7 @@ impl TargetDetails {
                 let reason = reason.unwrap_or_default();
                 format!(
                     "; {} since{reason}, {} needed to mark it down",
-                    failed(failures),
+                    checks(failures, "failed"),
                     rule.fall
                 )
             }
@@ -416,20 +391,6 @@ fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accusation> {
         .collect()
 }
 
-fn passed(checks: u16) -> String {
-    match checks {
-        1 => "1 check passed".to_owned(),
-        n => format!("{n} checks in a row passed"),
-    }
-}
-
-fn failed(checks: u16) -> String {
-    match checks {
-        1 => "1 check failed".to_owned(),
-        n => format!("{n} checks in a row failed"),
-    }
-}
-
 /// "02:14:03 UTC", with the day before it unless it was today.
 fn moment(at: Wall, is_today: bool) -> String {
     let text = rfc3339(at);
@@ -438,5 +399,12 @@ fn moment(at: Wall, is_today: bool) -> String {
         format!("{time} UTC")
     } else {
         format!("{day} {time} UTC")
+    }
+}
+
+fn checks(count: u16, result: &str) -> String {
+    match count {
+        1 => format!("1 check {result}"),
+        n => format!("{n} checks in a row {result}"),
     }
 }

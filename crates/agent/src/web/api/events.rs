@@ -22,22 +22,12 @@ use super::failure::{code, failure, with_sole_voter};
 use super::target::Labels;
 use super::{App, Problem, Query};
 use crate::handle::NodeHandle;
-use crate::handle::events::{EventBatch, parse_id};
+use crate::handle::events::parse_id;
 
 /// The interval of keep-alive comments.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How many events wait for a slow reader before its task waits too.
 const AHEAD: usize = 16;
-
-/// Where a stream begins.
-enum Start {
-    /// At the oldest event in the log.
-    Backlog,
-    /// After this id.
-    After(Version),
-    /// At the end of the log.
-    Now,
-}
 
 /// `GET /v1/events`.
 pub(super) async fn stream(
@@ -51,11 +41,10 @@ pub(super) async fn stream(
         .get("last-event-id")
         .map(|id| id.to_str().unwrap_or("?"));
     // A browser that reconnects keeps the address and adds the header: the header is newer.
-    let start = match last.or(query.get("after")) {
-        Some(id) => Start::After(parse_id(id).ok_or_else(|| no_id(id))?),
-        None if follows => Start::Now,
-        None => Start::Backlog,
-    };
+    let after = last
+        .or(query.get("after"))
+        .map(|id| parse_id(id).ok_or_else(|| no_id(id)));
+    let after = after.transpose()?;
     let permit = Arc::clone(&app.streams).try_acquire_owned();
     let permit = permit.map_err(|_| {
         Problem::new(
@@ -66,11 +55,8 @@ pub(super) async fn stream(
     let (sender, receiver) = mpsc::channel(AHEAD);
     let handle = Arc::clone(&app.handle);
     // Read the position before responding, so that the client misses nothing after the headers.
-    let (position, is_new) = match start {
-        Start::Backlog => (None, false),
-        Start::After(id) => (Some(id), false),
-        Start::Now => (Some(handle.events.newest()), true),
-    };
+    let is_new = after.is_none() && follows;
+    let position = after.or_else(|| is_new.then(|| handle.events.newest()));
     tokio::spawn(async move {
         // An error only means that the client has disconnected.
         let _gone = send(&handle, (position, is_new), follows, &sender).await;
@@ -121,13 +107,6 @@ async fn send(
     }
 }
 
-fn id(batch: &EventBatch, event: &Event) -> Version {
-    Version {
-        origin: batch.origin,
-        seq: event.transition.seq,
-    }
-}
-
 async fn catch_up(
     handle: &NodeHandle,
     position: Option<Version>,
@@ -145,7 +124,10 @@ async fn catch_up(
         reader.send(gap.into()).await?;
     }
     for event in &batch.events {
-        let id = id(&batch, event);
+        let id = Version {
+            origin: batch.origin,
+            seq: event.transition.seq,
+        };
         reader.send(transition(handle, id, event)).await?;
     }
     Ok(Some(batch.newest))

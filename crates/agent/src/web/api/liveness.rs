@@ -3,6 +3,7 @@
 use axum::extract::State;
 use axum::http::StatusCode;
 use base::Duration;
+use config_reader::text::thousands;
 
 use super::{App, AppState, Problem};
 use crate::telemetry::liveness::Liveness;
@@ -54,18 +55,14 @@ fn stalled(since: Duration) -> String {
 pub(crate) fn loading(liveness: Liveness) -> String {
     match liveness {
         Liveness::Loading(loaded, Some(of)) => {
-            format!("loading, {} of {} targets", grouped(loaded), grouped(of))
+            format!(
+                "loading, {} of {} targets",
+                thousands(loaded),
+                thousands(of)
+            )
         }
         Liveness::Loading(..) | Liveness::Running | Liveness::Stalled(_) => "loading".to_owned(),
     }
-}
-
-/// Formats a count with thousands separators: "1,234".
-fn grouped(count: u64) -> String {
-    let digits = count.to_string();
-    let groups = digits.as_bytes().rchunks(3).rev();
-    let groups: Vec<_> = groups.map(String::from_utf8_lossy).collect();
-    groups.join(",")
 }
 
 pub(crate) fn unavailable(detail: String) -> Problem {

@@ -35,7 +35,7 @@ pub(crate) struct Overview {
 }
 
 /// The counts of one group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
     /// `None` for the targets without one.
     pub(crate) name: Option<Arc<str>>,
@@ -89,15 +89,15 @@ impl Overview {
 
     fn of(handle: &NodeHandle, view: Arc<View>, now: Time) -> Self {
         let (mut stale, mut unowned, mut unconfirmed) = (0, 0, 0);
-        let mut groups: BTreeMap<Option<&str>, (Counts, usize, usize)> = BTreeMap::new();
+        let mut groups: BTreeMap<Option<&str>, Group> = BTreeMap::new();
         for row in view.rows(None) {
             let is_stale = usize::from(handle.is_stale(row, now));
             let group = groups.entry(row.group()).or_default();
-            group.0.add(row.state());
-            group.1 += is_stale;
+            group.counts.add(row.state());
+            group.stale += is_stale;
             stale += is_stale;
             let is_unconfirmed = usize::from(row.is_unconfirmed());
-            group.2 += is_unconfirmed;
+            group.unconfirmed += is_unconfirmed;
             unconfirmed += is_unconfirmed;
             let freshness = view.freshness(row, now);
             unowned += usize::from(freshness.is_some_and(|freshness| !freshness.is_owned));
@@ -106,11 +106,9 @@ impl Overview {
         let groups = groups
             .into_iter()
             .chain(ungrouped)
-            .map(|(name, (counts, stale, unconfirmed))| Group {
+            .map(|(name, group)| Group {
                 name: name.map(Arc::from),
-                counts,
-                stale,
-                unconfirmed,
+                ..group
             })
             .collect();
         Self {

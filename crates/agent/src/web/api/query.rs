@@ -64,16 +64,27 @@ impl Query {
             .map(|(_, value)| value.as_str())
     }
 
+    /// Parses the value of `key`, if it is given. `expected` describes the valid values.
+    pub(crate) fn parse<T>(
+        &self,
+        key: &str,
+        expected: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>, Problem> {
+        let invalid =
+            |text| Problem::bad_request(format!("'{key}' must be {expected}, not '{text}'"));
+        let parse = |text| parse(text).ok_or_else(|| invalid(text));
+        self.get(key).map(parse).transpose()
+    }
+
     /// `true` or `false`; `otherwise` when not given.
     pub(crate) fn flag(&self, key: &str, otherwise: bool) -> Result<bool, Problem> {
-        match self.get(key) {
-            None => Ok(otherwise),
-            Some("true" | "1") => Ok(true),
-            Some("false" | "0") => Ok(false),
-            Some(other) => Err(Problem::bad_request(format!(
-                "'{key}' must be 'true' or 'false', not '{other}'"
-            ))),
-        }
+        let flag = self.parse(key, "'true' or 'false'", |text| match text {
+            "true" | "1" => Some(true),
+            "false" | "0" => Some(false),
+            _ => None,
+        })?;
+        Ok(flag.unwrap_or(otherwise))
     }
 }
 

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
-use base::{Duration, Wall};
+use base::Duration;
 use config_reader::text::{parse_rfc3339, rfc3339};
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence, Subject};
 use notify::patterns::{self, PATTERNS_MAX};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::extract::read_body;
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query};
-use crate::handle::NodeHandle;
+use crate::handle::{NodeHandle, NodeRequest};
 
 /// The most matchers in one silence.
 const MATCHERS_MAX: usize = 100;
@@ -206,25 +206,23 @@ pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> JsonResult {
         why = &*silence.why,
         "silence set"
     );
-    let updated = silence.updated;
-    handle.silence(silence).await?;
-    wait_until_visible(handle, &id, updated).await;
+    save(handle, silence).await?;
     Ok(Json(json!({ "silenceID": &*id })))
 }
 
-/// Waits until the silence is visible, so that a client can read its own write.
-async fn wait_until_visible(handle: &NodeHandle, id: &str, updated: Wall) {
-    let is_there = || {
-        let board = handle.board.load();
-        let silence = board.quiet.silences.get(id);
-        silence.is_some_and(|silence| silence.updated >= updated)
-    };
+/// Stores a silence and waits until it is visible, so that a client can read its own write.
+async fn save(handle: &NodeHandle, silence: Silence) -> Result<(), Problem> {
+    let (id, updated) = (Arc::clone(&silence.id), silence.updated);
+    let request = |reply| NodeRequest::Silence(Box::new(silence), reply);
+    handle.call(request).await?;
     for _ in 0..100 {
-        if is_there() {
-            return;
+        let stored = handle.board.load().quiet.silences.get(&*id).cloned();
+        if stored.is_some_and(|silence| silence.updated >= updated) {
+            break;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+    Ok(())
 }
 
 fn silence(handle: &NodeHandle, posted: Posted) -> Result<Silence, Problem> {
@@ -351,8 +349,7 @@ pub(super) async fn end(
         updated: now,
         ..Silence::clone(&silence)
     };
-    app.handle.silence(ended).await?;
-    wait_until_visible(&app.handle, &id, now).await;
+    save(&app.handle, ended).await?;
     tracing::info!(event = "silence_ended", id, "silence ended");
     Ok(StatusCode::OK)
 }

@@ -6,7 +6,7 @@ use base::Time;
 use config_reader::text::{millis, rfc3339, whole_millis};
 use health::{Finding, OpenRow, Row};
 use serde::Serialize;
-use serde::ser::{SerializeMap, Serializer};
+use serde::ser::Serializer;
 use serde_json::Value;
 
 use super::failure::{code, error_of};
@@ -78,11 +78,7 @@ pub(crate) struct Labels<'a>(pub(crate) &'a [(std::sync::Arc<str>, std::sync::Ar
 
 impl Serialize for Labels<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(Some(self.0.len()))?;
-        for (key, value) in self.0 {
-            map.serialize_entry(&**key, &**value)?;
-        }
-        map.end()
+        serializer.collect_map(self.0.iter().map(|(key, value)| (&**key, &**value)))
     }
 }
 

@@ -84,17 +84,9 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
 
 /// Waits until this node has applied the write `min_version`, for at most `within`.
 async fn wait_for_version(handle: &NodeHandle, query: &Query) -> Result<(), Problem> {
-    let within = match query.get("within") {
-        None => WAIT,
-        Some(text) => parse_span(text)
-            .filter(|span| *span <= WAIT_MAX)
-            .ok_or_else(|| {
-                Problem::bad_request(format!(
-                    "'within' must be a duration of at most 60s, such as 50ms or 2s, not \
-                         '{text}'"
-                ))
-            })?,
-    };
+    let expected = "a duration of at most 60s, such as 50ms or 2s";
+    let parse = |text: &str| parse_span(text).filter(|span| *span <= WAIT_MAX);
+    let within = query.parse("within", expected, parse)?.unwrap_or(WAIT);
     let Some(text) = query.get("min_version") else {
         return Ok(());
     };
@@ -137,8 +129,10 @@ pub(super) struct Page {
 
 impl Page {
     pub(super) fn read(query: &Query) -> Result<Self, Problem> {
+        let expected = format!("a number from 1 to {LIMIT_MAX}");
+        let parse = |text: &str| text.parse().ok().filter(|n| (1..=LIMIT_MAX).contains(n));
         Ok(Self {
-            limit: limit(query)?,
+            limit: query.parse("limit", &expected, parse)?.unwrap_or(LIMIT),
             after: cursor(query)?,
         })
     }
@@ -165,20 +159,6 @@ impl Page {
         let next = last.map(|row| BASE64_URL_SAFE_NO_PAD.encode(row.name()));
         (rows, next)
     }
-}
-
-fn limit(query: &Query) -> Result<usize, Problem> {
-    let Some(text) = query.get("limit") else {
-        return Ok(LIMIT);
-    };
-    text.parse()
-        .ok()
-        .filter(|limit| (1..=LIMIT_MAX).contains(limit))
-        .ok_or_else(|| {
-            Problem::bad_request(format!(
-                "'limit' must be a number from 1 to {LIMIT_MAX}, not '{text}'"
-            ))
-        })
 }
 
 fn cursor(query: &Query) -> Result<Option<String>, Problem> {

@@ -65,16 +65,12 @@ pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
 
 /// The requested window; one day by default.
 pub(super) fn over(query: &Query) -> Result<Duration, Problem> {
-    let Some(text) = query.get("over") else {
-        return Ok(DAY);
-    };
-    let span = humantime::parse_duration(text).ok();
-    span.filter(|span| (LEAST..=MOST).contains(span))
-        .ok_or_else(|| {
-            Problem::bad_request(format!(
-                "'over' must be a duration from 5m to 365d, such as 24h or 30d, not '{text}'"
-            ))
-        })
+    let expected = "a duration from 5m to 365d, such as 24h or 30d";
+    let over = query.parse("over", expected, |text| {
+        let span = humantime::parse_duration(text).ok();
+        span.filter(|span| (LEAST..=MOST).contains(span))
+    })?;
+    Ok(over.unwrap_or(DAY))
 }
 
 /// The requested window as the client wrote it.

@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 
 use super::extract::read_body;
 use super::target::Target;
-use super::{App, Authorized, Name, NoQuery, Problem, Query, definition, token};
-use crate::handle::{NodeHandle, found_by};
+use super::{App, Authorized, Name, NoQuery, Problem, Query, token};
+use crate::handle::{NodeHandle, NodeRequest, found_by};
 
 /// The header that carries a deletion's version, because that response has no body.
 const VERSION: &str = "roundsman-version";
@@ -38,8 +38,9 @@ pub(super) async fn put(
             "the body is not JSON: {wrong}"
         )));
     }
-    let definition =
-        definition::parse(&name, &body).map_err(|errors| Problem::invalid_body(&errors))?;
+    // API clients must not read the node's environment, so no variable is defined.
+    let definition = probes::target::parse_target(&name, &body, &|_| None)
+        .map_err(|errors| Problem::invalid_body(&errors))?;
     if found_by(&definition).is_some() {
         let why = format!("the label '{FOUND_BY}' is reserved for discovered targets; remove it");
         return Err(Problem::bad_request(why));
@@ -56,12 +57,8 @@ pub(super) async fn put(
     };
     tracing::info!(event = "target_defined", target = name, %version, "target defined through the API");
     let place = format!("/v1/targets/{}", encode_segment(&name));
-    Ok((
-        status,
-        [(header::LOCATION, place)],
-        Json(written(handle, &name, version)),
-    )
-        .into_response())
+    let body = Json(written(handle, &name, version));
+    Ok((status, [(header::LOCATION, place)], body).into_response())
 }
 
 /// Rejects a change to a discovered target, which the next discovery run would undo.
@@ -107,12 +104,12 @@ pub(super) async fn delete(
 
 /// `POST /v1/drain`.
 pub(super) async fn drain(State(app): App, _: Authorized, _: NoQuery) -> Result<Response, Problem> {
-    accepted("draining", app.handle.drain().await?, "")
+    accepted("draining", app.handle.call(NodeRequest::Drain).await?, "")
 }
 
 /// `POST /v1/leave`.
 pub(super) async fn leave(State(app): App, _: Authorized, _: NoQuery) -> Result<Response, Problem> {
-    accepted("leaving", app.handle.leave().await?, "")
+    accepted("leaving", app.handle.call(NodeRequest::Leave).await?, "")
 }
 
 /// `POST /v1/members/{name}/forget`.
@@ -122,7 +119,8 @@ pub(super) async fn forget(
     Name(name): Name,
     _: NoQuery,
 ) -> Result<Response, Problem> {
-    accepted("forgotten", app.handle.forget(&name).await?, &name)
+    let request = |reply| NodeRequest::Forget(name.as_str().into(), reply);
+    accepted("forgotten", app.handle.call(request).await?, &name)
 }
 
 fn accepted(what: &str, answer: Answer, name: &str) -> Result<Response, Problem> {
@@ -159,9 +157,7 @@ pub(super) async fn reload(
     let is_forced = query.flag("force", false)?;
     let diff = app.handle.reload(is_forced).await?;
     let diff = diff.map_err(|errors| Problem::invalid_config(&errors))?;
-    let names = |names: &[Arc<str>]| names.iter().map(|name| Value::from(&**name)).collect();
-    let (added, changed): (Vec<Value>, Vec<Value>) = (names(&diff.added), names(&diff.changed));
-    let removed: Vec<Value> = names(&diff.removed);
+    let names = |names: &[Arc<str>]| Value::from_iter(names.iter().map(|name| &**name));
     let sections = diff.sections.iter().map(|(section, changes)| {
         json!({
             "section": &**section,
@@ -173,9 +169,9 @@ pub(super) async fn reload(
     });
     let body = json!({
         "sections": sections.collect::<Value>(),
-        "added": added,
-        "changed": changed,
-        "removed": removed,
+        "added": names(&diff.added),
+        "changed": names(&diff.changed),
+        "removed": names(&diff.removed),
         "unchanged": diff.unchanged,
     });
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())

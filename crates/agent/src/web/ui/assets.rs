@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use axum::extract::{Path, State};
-use axum::http::{HeaderValue, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 
 use super::not_found;
@@ -57,9 +57,9 @@ pub(super) async fn serve(State(app): App, Path(file): Path<String>) -> Response
     let Some(asset) = ALL.iter().find(|asset| asset.file == file) else {
         return not_found(&app, "There is no such file in this version.");
     };
-    let forever = HeaderValue::from_static("public, max-age=31536000, immutable");
+    let forever = "public, max-age=31536000, immutable";
     let headers = [
-        (header::CONTENT_TYPE, HeaderValue::from_static(asset.kind)),
+        (header::CONTENT_TYPE, asset.kind),
         (header::CACHE_CONTROL, forever),
     ];
     (headers, asset.text).into_response()

@@ -6,21 +6,19 @@ mod outages;
 mod quiet;
 
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::Response;
 use base::{Duration, Time, Wall};
 use config_reader::text::encode_segment;
 use health::history::Past;
 use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condition, View};
 use maud::{Markup, html};
+use probes::target::target_to_json;
 
 use super::layout::Frame;
-use super::{error_page, format, not_found, parts, respond};
+use super::{bad_request, format, not_found, parts, respond};
 use crate::handle::{NodeHandle, found_by};
 use crate::storage::history::{Uptime, slice};
-use crate::web::api::{
-    App, Change, Name, Problem, Query, TargetDetails, definition_to_json, failure, missing, order,
-};
+use crate::web::api::{App, Change, Name, Problem, Query, TargetDetails, failure, missing, order};
 
 /// The timeout for the owner's details. The driver waits half a second for the owner.
 const DETAILS_TIMEOUT: Duration = Duration::from_millis(750);
@@ -29,14 +27,7 @@ const DETAILS_TIMEOUT: Duration = Duration::from_millis(750);
 pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Query) -> Response {
     let name = match name {
         Ok(Name(name)) => name,
-        Err(why) => {
-            return error_page(
-                &app,
-                StatusCode::BAD_REQUEST,
-                "Invalid target name",
-                why.detail(),
-            );
-        }
+        Err(why) => return bad_request(&app, "Invalid target name", &why),
     };
     let handle = &*app.handle;
     if handle.view.load().get(&name).is_none() {
@@ -317,7 +308,7 @@ fn one_change(change: &Change, next: Option<&Change>, now: Wall) -> Markup {
 
 fn definition(details: &TargetDetails) -> Markup {
     let definition = &details.row.definition;
-    let json = serde_json::to_string_pretty(&definition_to_json(definition)).unwrap_or_default();
+    let json = serde_json::to_string_pretty(&target_to_json(definition)).unwrap_or_default();
     let api = format!("/v1/targets/{}", encode_segment(details.row.name()));
     html! {
         section.card.wide aria-label="Definition" {

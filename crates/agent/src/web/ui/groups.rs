@@ -1,9 +1,10 @@
 //! A strip of groups: each with its counts as a bar, the worst first.
 
-use health::{Counts, State};
+use health::State;
 use maud::{Markup, html};
 
 use super::options::ListOptions;
+use super::parts;
 use crate::web::api::{Group, Overview};
 
 /// How many groups are shown; the rest are found by search.
@@ -41,7 +42,7 @@ fn one(group: &Group, options: &ListOptions) -> Markup {
                 @if count > 0 { span class=(state.name()) { (count) " " (state.name()) } " " }
             }
         }
-        (bar(&group.counts))
+        (parts::shares("share", &State::ALL.map(|state| (state.name(), group.counts.of(state) as u64))))
     };
     let Some(name) = group.name.as_deref() else {
         return html! { span.group { (inside) } };
@@ -50,22 +51,5 @@ fn one(group: &Group, options: &ListOptions) -> Markup {
     html! {
         a.group href=(options.address("group", (!is_chosen).then_some(name)))
             aria-current=[is_chosen.then_some("true")] { (inside) }
-    }
-}
-
-fn bar(counts: &Counts) -> Markup {
-    let total = counts.total().max(1);
-    let mut from = 0;
-    let parts = State::ALL.map(|state| {
-        let (start, count) = (from, counts.of(state));
-        from += count;
-        (state.name(), start, count)
-    });
-    html! {
-        svg.share viewBox={ "0 0 " (total) " 1" } preserveAspectRatio="none" aria-hidden="true" {
-            @for (name, start, count) in parts {
-                @if count > 0 { rect class=(name) x=(start) width=(count) height="1" {} }
-            }
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use url::form_urlencoded::Serializer;
 
-use crate::web::api::{Filter, Query};
+use crate::web::api::{Filter, Problem, Query};
 
 /// Parameters of the page besides the filter's.
 const OWN: [&str; 3] = ["page", "fragment", "wall"];
@@ -18,20 +18,14 @@ pub(super) struct ListOptions {
 }
 
 impl ListOptions {
-    pub(super) fn read(query: Query) -> Result<Self, String> {
+    pub(super) fn read(query: Query) -> Result<Self, Problem> {
         let known: Vec<&str> = Filter::ONCE.into_iter().chain(OWN).collect();
-        let filter = query
-            .allow(&known, &Filter::REPEATED)
-            .and_then(|()| Filter::read(&query))
-            .map_err(|problem| problem.detail().to_owned())?;
-        let page = match query.get("page") {
-            None => 1,
-            Some(text) => text
-                .parse()
-                .ok()
-                .filter(|page| (1..=1_000_000).contains(page))
-                .ok_or_else(|| format!("'page' must be a positive number, not '{text}'"))?,
-        };
+        query.allow(&known, &Filter::REPEATED)?;
+        let filter = Filter::read(&query)?;
+        let parse = |text: &str| text.parse().ok().filter(|n| (1..=1_000_000).contains(n));
+        let page = query
+            .parse("page", "a positive number", parse)?
+            .unwrap_or(1);
         let is_fragment = query.get("fragment").is_some();
         Ok(Self {
             filter,

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::Response;
 use base::Time;
 use health::{Row, View};
@@ -12,7 +11,7 @@ use maud::{Markup, html};
 use super::layout::Frame;
 use super::list::Buckets;
 use super::options::ListOptions;
-use super::{error_page, groups, list, nodes, parts, respond, sinks, wall};
+use super::{bad_request, groups, list, nodes, parts, respond, sinks, wall};
 use crate::handle::NodeHandle;
 use crate::handle::latency;
 use crate::storage::history::slice;
@@ -22,9 +21,7 @@ use crate::web::api::{App, Filter, Freshness, Overview, Query};
 pub(super) async fn show(State(app): App, query: Query) -> Response {
     let options = match ListOptions::read(query) {
         Ok(options) => options,
-        Err(why) => {
-            return error_page(&app, StatusCode::BAD_REQUEST, "Invalid query", &why);
-        }
+        Err(why) => return bad_request(&app, "Invalid query", &why),
     };
     let handle = &*app.handle;
     let overview = app.overview(Freshness::ThisView);

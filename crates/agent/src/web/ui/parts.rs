@@ -66,3 +66,15 @@ pub(super) fn ago(at: Wall, now: Wall) -> Markup {
 pub(super) fn moment(at: Wall) -> Markup {
     html! { time datetime=(rfc3339(at)) data-as="second" { (format::moment(at)) } }
 }
+
+/// A bar of segments, each with its class and width.
+pub(super) fn shares(class: &str, segments: &[(&str, u64)]) -> Markup {
+    let sum = |count| segments[..count].iter().map(|it| it.1).sum::<u64>();
+    html! {
+        svg class=(class) viewBox={ "0 0 " (sum(segments.len()).max(1)) " 1" } preserveAspectRatio="none" aria-hidden="true" {
+            @for (at, (name, width)) in segments.iter().enumerate() {
+                @if *width > 0 { rect class=(name) x=(sum(at)) width=(width) height="1" {} }
+            }
+        }
+    }
+}

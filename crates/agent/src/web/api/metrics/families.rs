@@ -1,10 +1,9 @@
 //! The families of `/metrics`: names, help, and where each number comes from.
 
-use base::{Duration, Time, Way};
+use base::{Time, Way};
 use health::alerting::label_name;
 use health::{Finding, Phase, Row, State, View};
 use transport::Reason;
-use transport::traffic::Lane;
 
 use super::writer::Writer;
 use crate::handle::NodeHandle;
@@ -91,7 +90,11 @@ fn success(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 fn duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
     if let Some(last) = handle.statistics.read(row.slot).last {
         let labels = [("target", row.name())];
-        out.sample("probe_duration_seconds", &labels, seconds(last.latency));
+        out.sample(
+            "probe_duration_seconds",
+            &labels,
+            last.latency.as_secs_f64(),
+        );
     }
 }
 
@@ -103,7 +106,7 @@ fn http_duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
     for phase in Phase::ALL {
         let labels = [("target", row.name()), ("phase", phase.name())];
         let span = reading.phases.get(phase);
-        out.sample("probe_http_duration_seconds", &labels, seconds(span));
+        out.sample("probe_http_duration_seconds", &labels, span.as_secs_f64());
     }
 }
 
@@ -128,10 +131,6 @@ fn tls_fallback(row: &Row, handle: &NodeHandle, out: &mut Writer) {
         ];
         out.sample("roundsman_target_tls_fallback_info", &labels, 1);
     }
-}
-
-fn seconds(span: Duration) -> f64 {
-    span.as_secs_f64()
 }
 
 /// Writes the metrics that are not per target.
@@ -193,12 +192,9 @@ fn targets(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
     let name = "roundsman_targets_unconfirmed";
     let help = "Failing targets whose state is unknown because too few members respond to \
              confirm the outage.";
-    let unconfirmed = view.rows(None).filter(|row| row.is_unconfirmed());
-    out.single(name, "gauge", help, unconfirmed.count());
-    let stale = view
-        .rows(None)
-        .filter(|row| handle.is_stale(row, now))
-        .count();
+    let count = |is: &dyn Fn(&Row) -> bool| view.rows(None).filter(|row| is(row)).count();
+    out.single(name, "gauge", help, count(&Row::is_unconfirmed));
+    let stale = count(&|row| handle.is_stale(row, now));
     let help = "Targets whose next conclusive check is overdue.";
     out.single("roundsman_targets_stale", "gauge", help, stale);
     let help = "Targets that no live node checks.";
@@ -206,10 +202,7 @@ fn targets(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
     let unowned = freshness.filter(|freshness| !freshness.is_owned).count();
     out.single("roundsman_targets_unowned", "gauge", help, unowned);
     let help = "Targets that this node checks.";
-    let owned = view
-        .rows(None)
-        .filter(|row| handle.is_checked_here(row))
-        .count();
+    let owned = count(&|row| handle.is_checked_here(row));
     out.single("roundsman_owned_targets", "gauge", help, owned);
 }
 
@@ -246,28 +239,24 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
         out.sample(name, &sample("in"), lane.messages_in.get());
         out.sample(name, &sample("out"), lane.messages_out.get());
     }
+    let mut dropped = |name, help, reasons: &[Reason], way| {
+        out.family(name, "counter", help);
+        for &reason in reasons {
+            let count = meters.traffic.of(way).dropped(reason).get();
+            out.sample(name, &[("reason", reason.name())], count);
+        }
+    };
     let name = "roundsman_datagrams_dropped_total";
-    out.family(name, "counter", "Dropped datagrams, by reason.");
-    dropped(name, &Reason::OF_DATAGRAMS, lanes[0].1, out);
+    let help = "Dropped datagrams, by reason.";
+    dropped(name, help, &Reason::OF_DATAGRAMS, Way::Datagram);
     let name = "roundsman_streams_dropped_total";
     let help = "Dropped connections and stream messages between nodes, by reason.";
-    out.family(name, "counter", help);
-    dropped(name, &Reason::OF_STREAMS, lanes[1].1, out);
+    dropped(name, help, &Reason::OF_STREAMS, Way::Stream);
     let name = "roundsman_cluster_ignored_total";
     let help = "Messages from other members that this node ignored, by reason.";
     out.family(name, "counter", help);
     for (reason, meter) in IGNORED.into_iter().zip(&meters.ignored) {
         out.sample(name, &[("reason", reason)], meter.get());
-    }
-}
-
-fn dropped(name: &str, reasons: &[Reason], lane: &Lane, out: &mut Writer) {
-    for &reason in reasons {
-        out.sample(
-            name,
-            &[("reason", reason.name())],
-            lane.dropped(reason).get(),
-        );
     }
 }
 
@@ -300,10 +289,11 @@ fn queues(meters: &Meters, out: &mut Writer) {
 }
 
 fn alerts(handle: &NodeHandle, out: &mut Writer) {
+    let alerts = handle.meters.alerts().clone();
     let name = "roundsman_alerts_total";
     let help = "Notifications sent by this node, by sink and result.";
     out.family(name, "counter", help);
-    for (sink, counts) in handle.meters.alerts() {
+    for (sink, counts) in alerts {
         for (result, count) in ALERTED.into_iter().zip(counts) {
             out.sample(name, &[("sink", &sink), ("result", result)], count);
         }

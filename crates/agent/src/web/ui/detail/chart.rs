@@ -7,25 +7,13 @@ use maud::{Markup, html};
 
 use crate::telemetry::statistics::RECENT;
 use crate::web::api::failure;
-use crate::web::ui::format;
+use crate::web::ui::{format, parts};
 
 /// The phases of one check, side by side, as long as they took.
 pub(super) fn phases(phases: &Phases) -> Markup {
-    let total = phases.0.iter().map(|&p| u64::from(p)).sum::<u64>();
-    let mut from = 0;
-    let parts = Phase::ALL.map(|phase| {
-        let (start, width) = (from, u64::from(phases.0[phase as usize]));
-        from += width;
-        (phase, start, width)
-    });
+    let shares = Phase::ALL.map(|phase| (phase.name(), u64::from(phases.0[phase as usize])));
     html! {
-        @if total > 0 {
-            svg.phases viewBox={ "0 0 " (total) " 1" } preserveAspectRatio="none" aria-hidden="true" {
-                @for (phase, start, width) in parts {
-                    @if width > 0 { rect class=(phase.name()) x=(start) width=(width) height="1" {} }
-                }
-            }
-        }
+        @if !phases.total().is_zero() { (parts::shares("phases", &shares)) }
         ul.legend {
             @for phase in Phase::ALL {
                 @let span = phases.get(phase);
