@@ -191,7 +191,6 @@ impl Follower {
         is_owner || is_unserved
     }
 
-    /// Logs the invalid targets whenever they change.
     fn log_target_errors(&mut self, errors: Vec<String>) {
         if errors != self.target_errors {
             for why in errors.iter().take(LOGGED_ERRORS_MAX) {

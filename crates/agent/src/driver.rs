@@ -55,7 +55,6 @@ const WALL_CLOCK_EVERY: Duration = Duration::from_secs(1);
 /// A disk that confirms no write for this long is treated as failing.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An event for the driver.
 #[derive(Debug)]
 pub(crate) enum Message {
     /// Probes have finished.
@@ -84,7 +83,6 @@ pub(crate) enum Message {
     Stop,
 }
 
-/// The loop's state.
 pub(crate) struct Driver {
     node: Node,
     handle: Arc<NodeHandle>,
@@ -130,7 +128,6 @@ pub(crate) struct Driver {
     synced: Batch,
     /// When the oldest unconfirmed write was queued.
     unsynced_since: Option<Time>,
-    /// The node's drop counters at the last measurement.
     dropped: Dropped,
     /// How many refused API connections the node has been informed of.
     api_refused: u64,
@@ -143,18 +140,13 @@ pub(crate) enum ExitReason {
     /// It left the cluster.
     Left,
     /// Another live node has its name.
-    Refused {
-        name: Arc<str>,
-        /// The other node's address.
-        at: SocketAddr,
-    },
+    Refused { name: Arc<str>, at: SocketAddr },
 }
 
 /// The longest handover. With the rest of the shutdown it must fit the 10 s that container runtimes
 /// allow.
 const DRAIN: Duration = Duration::from_secs(6);
 
-/// The components that startup passes to the driver.
 pub(crate) struct Parts {
     pub(crate) node: Node,
     pub(crate) handle: Arc<NodeHandle>,

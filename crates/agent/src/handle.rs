@@ -81,10 +81,8 @@ pub struct NodeHandle {
     pub board: ArcSwap<Board>,
     /// The uptime history.
     pub history: HistoryHandle,
-    /// Heartbeats that wait for the driver.
     pub(crate) heartbeats: Arc<Inbox>,
     pub(crate) latencies: Latencies,
-    /// The cluster-wide sections in effect.
     pub(crate) applied: Applied,
     requests: Box<dyn RequestQueue>,
 }

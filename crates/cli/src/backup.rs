@@ -81,7 +81,6 @@ fn fill_and_check(
     agent::storage::backup::read(back, |_| Ok::<_, InvalidBackup>(()))
 }
 
-/// Restores a backup into a data directory.
 pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
     let restored = disk::restore(&arguments.data_dir, &arguments.file, arguments.force);
     let restored = restored.map_err(|error| match error {

@@ -151,7 +151,6 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
     })
 }
 
-/// The result of checking one target.
 struct Checked {
     target: Arc<str>,
     at: SystemTime,

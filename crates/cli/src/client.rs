@@ -40,7 +40,6 @@ pub(crate) struct Client {
     token: Option<String>,
 }
 
-/// The reason that a request failed.
 #[derive(Debug, Error)]
 pub(crate) enum RequestError {
     /// The connection failed or timed out.
@@ -128,7 +127,6 @@ impl Client {
         }
     }
 
-    /// Sends a GET request and parses the JSON response.
     pub(crate) fn get(&self, path: &str) -> Result<Value, RequestError> {
         let request = || self.http.get(format!("{}{path}", self.base));
         self.document(self.read(request))
@@ -153,7 +151,6 @@ impl Client {
         }
     }
 
-    /// Sends a POST request without a body.
     pub(crate) fn post(&self, path: &str) -> Result<Value, RequestError> {
         let request = self.http.post(format!("{}{path}", self.base));
         self.document(self.with_token(request).send_empty())
@@ -166,13 +163,11 @@ impl Client {
         self.document(self.with_token(request).send_empty())
     }
 
-    /// Sends a POST request with a JSON body.
     pub(crate) fn post_json(&self, path: &str, body: &Value) -> Result<Value, RequestError> {
         let request = self.http.post(format!("{}{path}", self.base));
         self.document(self.with_token(request).send_json(body))
     }
 
-    /// Sends a DELETE request.
     pub(crate) fn delete(&self, path: &str) -> Result<Value, RequestError> {
         let request = self.http.delete(format!("{}{path}", self.base));
         self.document(self.with_token(request).call())

@@ -12,7 +12,6 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{prefixed, text};
 
-/// Delay before reconnecting to the stream.
 const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// Maximum line length in bytes.
 const LINE_MAX: u64 = 1 << 20;

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use config_reader::error::ConfigError;
 
-/// The reason that a subcommand failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// Invalid input: exit status 2.
@@ -16,7 +15,6 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// The lines to print on standard error.
     pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
         match self {
             Self::Input(text) | Self::Other(text) => vec![format!("roundsman: {text}")],

@@ -5,7 +5,6 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::plain;
 
-/// Makes the node hand over all its targets.
 pub(crate) fn drain(node: &Client) -> Result<(), Failure> {
     node.post("/v1/drain")?;
     out::print_line(
@@ -24,7 +23,6 @@ pub(crate) fn leave(node: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Permanently removes a dead member.
 pub(crate) fn forget(node: &Client, member: &str) -> Result<(), Failure> {
     let name = segment(member);
     node.post(&format!("/v1/members/{name}/forget"))?;

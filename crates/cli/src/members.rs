@@ -7,7 +7,6 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{rows, text};
 
-/// Lists the nodes.
 pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
     let document = node.get("/v1/members")?;
     if json {

@@ -10,14 +10,12 @@ use std::time::Duration;
 
 use agent::telemetry::log::Log;
 
-/// Prints one line on standard output.
 pub(crate) fn print_line(line: impl AsRef<str>) {
     let mut text = line.as_ref().to_owned();
     text.push('\n');
     bytes(text.as_bytes());
 }
 
-/// Writes raw bytes to standard output.
 pub(crate) fn bytes(bytes: &[u8]) {
     let mut stdout = io::stdout().lock();
     match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
@@ -32,7 +30,6 @@ pub(crate) fn bytes(bytes: &[u8]) {
     }
 }
 
-/// Prints a JSON document on one line.
 pub(crate) fn json(document: &impl serde::Serialize) {
     print_line(serde_json::to_string(document).expect("output has string keys and finite numbers"));
 }
@@ -48,7 +45,6 @@ pub(crate) fn route_stderr_to(log: Log) {
     let _ = LOG.set(log);
 }
 
-/// Prints one line on standard error.
 pub(crate) fn eprint_line(line: impl AsRef<str>) {
     let line = format!("{}\n", line.as_ref());
     match LOG.get() {
@@ -79,7 +75,6 @@ pub(crate) fn columns() -> usize {
     known_columns().unwrap_or(usize::MAX)
 }
 
-/// The width at which text is wrapped.
 pub(crate) fn prose_columns() -> usize {
     known_columns().unwrap_or(80)
 }

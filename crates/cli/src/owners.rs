@@ -136,7 +136,6 @@ struct Item<'a> {
     owners: Vec<&'a str>,
 }
 
-/// Buffered output.
 struct Output<'a> {
     members: &'a [Member],
     form: Form,

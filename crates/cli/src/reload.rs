@@ -7,7 +7,6 @@ use crate::failure::Failure;
 use crate::out;
 use crate::table::{items, plain, scalar, thousands};
 
-/// Reloads the node's config file.
 pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<(), Failure> {
     // Older releases reject the parameter, so send it only when needed.
     let diff = node.post(if force {

@@ -10,7 +10,6 @@ use crate::arguments::{Origin, Run};
 use crate::failure::Failure;
 use crate::out;
 
-/// Runs a node until it is stopped.
 pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<(), Failure> {
     let options = RunOptions {
         config: run.config.clone(),
@@ -58,7 +57,6 @@ pub(crate) fn validate(path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Converts another tool's configuration.
 pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<(), Failure> {
     let source = match from {
         Origin::Gatus => Source::Gatus,

@@ -135,7 +135,6 @@ fn list(node: &Client, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Acknowledges an outage.
 pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<(), Failure> {
     let by = ack.by.clone().unwrap_or_else(current_user);
     let body = json!({ "by": by, "why": ack.why.clone().unwrap_or_default() });
@@ -147,7 +146,6 @@ pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Sends a test notification.
 pub(crate) fn alert(node: &Client, command: &AlertCommand) -> Result<(), Failure> {
     let AlertCommand::Test { sink } = command;
     node.post_with_long_timeout(&format!("/v1/alerts/{}/test", segment(sink)))?;

@@ -46,7 +46,6 @@ struct Target {
     quiet: Value,
 }
 
-/// Lists the targets.
 pub(crate) fn status(node: &Client, status: &Status) -> Result<ExitCode, Failure> {
     let targets = if status.json {
         print_json(&fetch(node, status)?)?
@@ -105,7 +104,6 @@ fn print_table(targets: &mut [Target]) {
     out::print_line(totals(targets));
 }
 
-/// The query parameters for the group and the labels.
 fn selectors(status: &Status) -> Vec<(&str, &str)> {
     let group = status.group.as_deref().map(|group| ("group", group));
     let labels = status.label.iter().map(|label| ("label", label.as_str()));
@@ -242,7 +240,6 @@ impl Row {
     }
 }
 
-/// Column widths that make every line fit.
 struct Layout {
     name: usize,
     error: usize,

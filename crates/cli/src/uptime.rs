@@ -14,7 +14,6 @@ use crate::table::{millis, rows, span, text};
 /// Number of targets per request.
 const PAGE: &str = "400";
 
-/// Lists uptime.
 pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<(), Failure> {
     let mut items = match arguments.targets.is_empty() {
         true => all(node, arguments)?,

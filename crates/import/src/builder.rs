@@ -34,7 +34,6 @@ impl Node {
         Self::List(texts.into_iter().map(Self::Text).collect())
     }
 
-    /// A mapping with one entry.
     pub(crate) fn single(key: &str, value: Self) -> Self {
         Self::Map(vec![(key.to_owned(), value)])
     }

@@ -2,7 +2,6 @@
 
 use crate::builder::{Keys, Node};
 
-/// The combined conditions of an endpoint.
 #[derive(Debug)]
 pub(crate) struct Expected {
     /// Whether each status, starting at 100, is accepted.
@@ -15,7 +14,6 @@ pub(crate) struct Expected {
     pub(crate) slowest: Option<u64>,
     /// Whether the connection is expected to fail.
     pub(crate) is_inverted: bool,
-    /// The conditions that cannot be converted.
     pub(crate) unsupported: Vec<String>,
     /// The converted conditions, each with the part that it examines.
     converted: Vec<(Part, String)>,

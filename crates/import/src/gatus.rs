@@ -109,7 +109,6 @@ fn providers(endpoint: &Value) -> Vec<String> {
     alerts.filter_map(|alert| text(alert, "type")).collect()
 }
 
-/// Converts an external endpoint to a push target.
 fn external_endpoint(endpoint: &Value) -> Entry {
     let name = text(endpoint, "name").unwrap_or_default();
     let interval = text(&endpoint["heartbeat"], "interval");

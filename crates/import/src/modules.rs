@@ -42,7 +42,6 @@ pub(crate) fn probe(name: &str, module: Option<&Value>, target: &str, hostname: 
 /// A probe's kind and settings, and the module's keys that were ignored.
 type Part = (&'static str, Node, Vec<String>);
 
-/// The keys that all probers accept.
 const COMMON_KEYS: [&str; 3] = [
     "preferred_ip_protocol",
     "ip_protocol_fallback",

@@ -163,7 +163,6 @@ fn labelled(job: &Value, group: &Value, address: &str) -> Option<Labels> {
     relabel(initial(job, group, address), items(job, "relabel_configs"))
 }
 
-/// The labels of a target before relabeling.
 fn initial(job: &Value, group: &Value, address: &str) -> Labels {
     let mut labels: Labels = pairs(group.get("labels")).into_iter().collect();
     let mut add = |name: &str, value: String| {

@@ -135,7 +135,6 @@ pub(crate) fn from_gatus(kind: &str, settings: &Value) -> Entry {
     sink
 }
 
-/// Converts an Uptime Kuma notification.
 pub(crate) fn from_kuma(name: &str, settings: &Value) -> Entry {
     let kind = text(settings, "type").unwrap_or_default();
     let mut sink = sink(&KUMA_SERVICES, name, &kind, settings);

@@ -14,7 +14,6 @@ use url::Url;
 use crate::kind::Parser;
 use crate::redact::Redactor;
 
-/// The longest delay that a rate limit can impose.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(15);
 
 // The statuses that errors in a response body are mapped to.
@@ -23,7 +22,6 @@ pub(crate) const BAD_SINK: u16 = 403;
 pub(crate) const THROTTLED: u16 = 429;
 pub(crate) const UNKNOWN: u16 = 502;
 
-/// A URL with its headers and route.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub(crate) url: Url,
@@ -33,7 +31,6 @@ pub(crate) struct Endpoint {
     route: Route,
 }
 
-/// Reads an HTTP URL.
 pub(crate) fn url(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Url> {
     let url = Url::parse(&decoder.expanded(key, node)?).ok();
     let url = url.filter(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
@@ -158,7 +155,6 @@ impl Endpoint {
     }
 }
 
-/// A sink's response.
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) text: String,

@@ -38,7 +38,6 @@ pub(crate) trait Service: Sized {
     }
 }
 
-/// Determines the priority of a notification.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Urgency {
     Outage,

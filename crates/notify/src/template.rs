@@ -24,7 +24,6 @@ const OUTPUT_PER_ITEM: usize = 8 << 10;
 /// Enough stack for the deepest template that the sandbox accepts, even without optimization.
 const STACK: usize = 64 << 20;
 
-/// The body of a webhook.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) enum Template {
     /// All variables as JSON.

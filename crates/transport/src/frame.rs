@@ -19,7 +19,6 @@ use crate::traffic::reason::Reason;
 pub const MESSAGE_MAX: usize = 1 << 20;
 /// The overhead of a stream message in bytes (length, kind and seal), excluding TCP's.
 pub const MESSAGE_EXTRA: usize = 4 + 1 + SEAL;
-/// The largest sealed message in bytes.
 pub(crate) const FRAME_MAX: usize = MESSAGE_MAX + 1 + SEAL;
 /// The largest sealed hello, which is all that is read before authentication.
 pub(crate) const HELLO_MAX: usize = 256;

@@ -18,13 +18,10 @@ use crate::entropy;
 
 /// The most keys in a keyring. Rotation needs two.
 const KEYS_MAX: usize = 16;
-/// The key length in bytes.
 const KEY: usize = 32;
 /// The nonce length in bytes, long enough for random nonces never to collide.
 pub(crate) const NONCE: usize = 24;
-/// The length of the authentication tag in bytes.
 pub(crate) const TAG: usize = 16;
-/// The key hint of unencrypted packets.
 pub(crate) const PLAIN: u8 = 0;
 
 /// An invalid key file. The message never includes its content.

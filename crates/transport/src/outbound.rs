@@ -20,13 +20,10 @@ use crate::frame::{Frame, GREETING, MESSAGE_MAX, Position};
 use crate::port::Port;
 use crate::traffic::reason::Reason;
 
-/// The most outbound connections.
 const CONNECTIONS_MAX: usize = 256;
 /// The most messages queued for one peer.
 const QUEUED_MAX: usize = 64;
-/// The most bytes queued for one peer.
 const PEER_BYTES: usize = 4 << 20;
-/// The most bytes queued for all peers.
 const BYTES: usize = 32 << 20;
 /// Includes the greeting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -46,7 +43,6 @@ struct OutboundConnection {
     capacity: Arc<Semaphore>,
 }
 
-/// All outbound connections.
 #[derive(Debug)]
 pub(crate) struct Outbound {
     connections: Mutex<HashMap<SocketAddr, OutboundConnection>>,

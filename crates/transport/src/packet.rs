@@ -10,7 +10,6 @@ use crate::traffic::reason::Reason;
 
 /// The largest datagram in bytes. With IPv6 headers it fits an MTU of 1,448.
 pub const PACKET_MAX: usize = 1_400;
-/// The header length in bytes.
 const HEADER: usize = 25;
 /// The overhead of a datagram in bytes: header, seal, and the UDP and IPv4 headers.
 pub const DATAGRAM_EXTRA: usize = SEAL + HEADER + 28;

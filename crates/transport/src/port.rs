@@ -25,7 +25,6 @@ const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 /// Receives messages, and returns those for which it has no capacity.
 pub(crate) type Sink = Box<dyn Fn(Arrival) -> Result<(), Arrival> + Send + Sync>;
 
-/// One cluster address.
 pub(crate) struct Port {
     pub(crate) address: SocketAddr,
     pub(crate) seal: Seal,
@@ -100,7 +99,6 @@ impl Port {
         }
     }
 
-    /// Handles a received datagram.
     pub(crate) fn receive(&self, from: SocketAddr, sealed: &mut [u8]) {
         let from = canonical(from);
         self.traffic

@@ -4,7 +4,6 @@
 pub(crate) const SPAN: u64 = 1_024;
 const WORDS: usize = 16;
 
-/// The window of one sender's session.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplayWindow {
     highest: u64,

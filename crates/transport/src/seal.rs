@@ -23,7 +23,6 @@ use crate::traffic::reason::Reason;
 pub(crate) const VERSION: u8 = 1;
 /// The header length in bytes: version, key hint and label.
 const HEADER: usize = 6;
-/// The checksum length in bytes.
 const CHECKSUM: usize = 8;
 /// The overhead of encryption in bytes. A checksum adds less.
 pub(crate) const SEAL: usize = HEADER + NONCE + TAG;

@@ -26,7 +26,6 @@ const SENT_MAX: usize = 512;
 /// The most resend requests sent per second.
 const RESEND_REQUESTS_MAX: u32 = 1_000;
 
-/// The action to take for an authenticated datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Accept,
@@ -48,7 +47,6 @@ struct Sent {
     bytes: Option<Vec<u8>>,
 }
 
-/// The local session and the sessions of peers.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     session: u64,

@@ -56,12 +56,10 @@ impl Dispatcher {
         Ok(Self { deliveries, config })
     }
 
-    /// Replaces the config.
     pub(crate) fn configure(&self, alerting: Alerting) {
         self.config.store(Arc::new(alerting));
     }
 
-    /// The config in effect.
     pub(crate) fn alerting(&self) -> Arc<Alerting> {
         self.config.load_full()
     }

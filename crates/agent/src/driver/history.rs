@@ -17,7 +17,6 @@ use crate::storage::history::name_of;
 #[derive(Debug, Default)]
 pub(super) struct HistoryBuffer {
     notes: Vec<Note>,
-    /// Forces a flush in this turn.
     pub(super) is_due: bool,
     at: Time,
     /// Whether any maintenance window is active. Usually none is, which saves a lookup per check.
@@ -36,7 +35,6 @@ pub(super) struct HistoryBuffer {
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of notes that triggers an early flush.
 const NOTES: usize = 16_384;
-/// The default Apdex threshold.
 const APDEX_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// An unconfirmed outage counts as downtime, because users of the target experience it.

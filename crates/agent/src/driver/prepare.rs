@@ -186,7 +186,6 @@ impl Driver {
         true
     }
 
-    /// The files of a target were read.
     pub(super) fn prepared(
         &mut self,
         slot: Slot,

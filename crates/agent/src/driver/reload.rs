@@ -154,7 +154,6 @@ impl Driver {
         }
     }
 
-    /// Logs the changed settings that need a restart.
     fn warn_about_restart_settings(&self, config: &Config) {
         if self.config_path.is_none() {
             return;

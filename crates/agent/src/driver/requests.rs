@@ -10,7 +10,6 @@ use tokio::sync::oneshot::Sender;
 use super::{Driver, Message};
 use crate::handle::{AccountResult, NodeRequest, RequestQueue, found_by};
 
-/// The API's end of the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Queue(pub(crate) SyncSender<Message>);
 
@@ -20,7 +19,6 @@ impl RequestQueue for Queue {
     }
 }
 
-/// The channel for the response to a pending request.
 #[derive(Debug)]
 pub(super) enum Reply {
     Put(Sender<Result<Answer, Vec<String>>>),

@@ -20,7 +20,6 @@ use crate::handle::applied::{Availability, Lists};
 /// How often other nodes' items are resolved again: a secret file may appear or change.
 const RESOLVE_EVERY: Duration = Duration::from_secs(10);
 
-/// Resolved items by id.
 type Results = BTreeMap<u64, Result<Resolved, String>>;
 
 /// The items from this node's file.
@@ -81,7 +80,6 @@ fn items(section: Option<&Arc<Section>>) -> &[Item] {
 }
 
 impl Sections {
-    /// Takes the file that is about to be loaded.
     pub(super) fn load(&mut self, local: LocalFile) {
         self.local = Arc::new(local);
         self.before_load.clone_from(&self.current);

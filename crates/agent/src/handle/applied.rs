@@ -20,7 +20,6 @@ pub(crate) struct Applied {
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
 }
 
-/// Where an item can be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Availability {
     /// The live nodes that have not reported it as unusable.
@@ -38,7 +37,6 @@ pub(crate) struct Lists {
     pub(crate) all: Option<Vec<Arc<str>>>,
 }
 
-/// The name of the discovery source that found a target.
 pub(crate) fn found_by(definition: &Definition) -> Option<&str> {
     let mut labels = definition.labels.iter();
     labels.find_map(|(key, value)| (**key == *FOUND_BY).then_some(&**value))

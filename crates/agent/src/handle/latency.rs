@@ -32,7 +32,6 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 /// How long readers do not wait for a node that has timed out, unless it responds again.
 const BACKOFF: Duration = Duration::from_secs(30);
 
-/// The latencies received from other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
     cache: Mutex<Cache>,

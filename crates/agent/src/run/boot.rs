@@ -66,7 +66,6 @@ impl Boot {
         }
     }
 
-    /// Reads the rest of a large config.
     fn read(&self, rest: &DeferredTargets) -> Result<Config, RunError> {
         let liveness = &self.handle.liveness;
         liveness.expect(rest.targets_expected());

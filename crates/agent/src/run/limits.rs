@@ -8,9 +8,7 @@ const CLUSTER: u64 = 580;
 /// The descriptor budget of each component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Limits {
-    /// The total.
     pub(super) descriptors: usize,
-    /// Connections to the API.
     pub(super) connections: usize,
     /// Concurrent checks.
     pub(super) in_flight: u32,

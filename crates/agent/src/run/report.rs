@@ -7,7 +7,6 @@ use base::Duration;
 use crate::handle::NodeHandle;
 use crate::telemetry::liveness::Liveness;
 
-/// The reporting interval during startup.
 const WHILE_LOADING: Duration = Duration::from_millis(100);
 /// The extension of the start timeout that each report requests.
 const MORE_TIME: Duration = Duration::from_secs(30);

@@ -56,9 +56,7 @@ impl EarlySignals {
     }
 }
 
-/// The signals that a node listens to.
 pub(super) struct Signals {
-    /// Signals that were recorded before the listeners existed.
     has_hung_up: bool,
     has_ended: bool,
     hangup: Signal,

@@ -26,7 +26,6 @@ pub type Piece = (u64, Vec<u8>);
 /// Since format 2, a record whose key is this and an offset holds a [`Piece`]. No store key starts so.
 const HISTORY: &[u8] = b"\xffhistory";
 
-/// The record that holds a piece of the history file.
 pub(crate) fn history_record((at, bytes): Piece) -> Pair {
     ([HISTORY, &at.to_be_bytes()].concat(), bytes)
 }
@@ -178,7 +177,6 @@ fn read_trailer(mut from: Hashing<impl Read>, count: u64) -> io::Result<()> {
     }
 }
 
-/// Hashes the bytes that pass through.
 struct Hashing<T> {
     inner: T,
     sum: Context,

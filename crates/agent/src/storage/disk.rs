@@ -46,7 +46,6 @@ pub struct Disk {
     thread: Option<JoinHandle<()>>,
 }
 
-/// The writer thread's queue.
 #[derive(Debug, Default)]
 struct Inbox {
     waiting: Mutex<Waiting>,
@@ -172,7 +171,6 @@ struct Writer {
     pending: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// When the last commit failed, if it did.
     failed_at: Option<Instant>,
-    /// The delay before the next attempt.
     pause: Duration,
 }
 

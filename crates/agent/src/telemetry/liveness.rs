@@ -14,7 +14,6 @@ const PER_TARGET: Duration = Duration::from_micros(100);
 /// Written by the driver and read by any thread.
 #[derive(Debug, Default)]
 pub struct LivenessMonitor {
-    /// Startup is complete.
     is_running: AtomicBool,
     /// Completed startup steps. Each target takes two: parsing and loading.
     done: Meter,
@@ -37,7 +36,6 @@ pub enum Liveness {
 }
 
 impl LivenessMonitor {
-    /// Sets the number of targets that startup will load.
     pub(crate) fn expect(&self, targets: usize) {
         self.expected.set(targets as u64);
     }

@@ -26,9 +26,7 @@ struct Queue {
 #[derive(Debug, Default)]
 struct Waiting {
     bytes: Vec<u8>,
-    /// Lines that were dropped since the start.
     dropped: u64,
-    /// Dropped lines that have been reported.
     reported: u64,
     is_writing: bool,
 }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use base::Duration;
 use health::{Event, Finding, Notice};
 
-/// Logs a target's state change.
 pub(crate) fn transition(event: &Event) {
     let transition = &event.transition;
     tracing::info!(
@@ -23,7 +22,6 @@ pub(crate) fn transition(event: &Event) {
         );
 }
 
-/// Logs a notice from the node.
 pub(crate) fn log(notice: &Notice) {
     match notice {
         Notice::Accused { member, by } => {
@@ -217,7 +215,6 @@ pub(crate) fn log(notice: &Notice) {
     }
 }
 
-/// Logs that too few members respond to confirm outages.
 fn lacking(members: usize, silent: &[Arc<str>], unmet: usize) {
     let first = silent.first().map_or("NAME", |name| name);
     if unmet > 0 {
@@ -240,7 +237,6 @@ fn lacking(members: usize, silent: &[Arc<str>], unmet: usize) {
     }
 }
 
-/// Logs a change of ownership.
 fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>]) {
     let first = first.join(" ");
     if is_taken {
@@ -264,7 +260,6 @@ fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>
     }
 }
 
-/// Logs that an owner's results became stale or fresh again.
 fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool) {
     let (interval_ms, age_ms) = (interval.as_millis(), age.as_millis());
     if is_late {

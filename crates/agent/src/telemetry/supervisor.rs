@@ -15,9 +15,7 @@ use base::Duration;
 
 /// How long a service manager that does not read can block the sender.
 const SEND_TIMEOUT: Duration = Duration::from_millis(100);
-/// The longest interval between reports of a running node.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// The status of a stopping node.
 const STOPPING: &str = "stopping; other nodes, if any, take over its targets first";
 
 /// The connection to the service manager, if there is one.
@@ -71,13 +69,11 @@ impl Supervisor {
         }
     }
 
-    /// Reports that shutdown has started.
     pub(crate) fn stops(&self) {
         self.is_stopping.store(true, Relaxed);
         self.send(&format!("STOPPING=1\nSTATUS={STOPPING}"));
     }
 
-    /// Whether there is a service manager.
     pub(crate) const fn is_connected(&self) -> bool {
         self.socket.is_some()
     }

@@ -48,15 +48,12 @@ pub(crate) use target::order;
 /// The description of the API, OpenAPI 3.1.
 pub const OPENAPI: &str = include_str!("api/openapi.json");
 
-/// The result of a handler that returns JSON.
 type JsonResult = Result<axum::Json<serde_json::Value>, Problem>;
 
-/// The state shared by all handlers.
 #[derive(Debug)]
 pub(crate) struct AppState {
     pub(crate) handle: Arc<NodeHandle>,
     overview: overview::OverviewCache,
-    /// Limits concurrent event streams.
     streams: Arc<Semaphore>,
 }
 
@@ -69,7 +66,6 @@ impl AppState {
         }
     }
 
-    /// Returns the cached or recomputed overview of all targets.
     pub(crate) fn overview(&self, freshness: Freshness) -> Arc<Overview> {
         self.overview.get(&self.handle, freshness)
     }

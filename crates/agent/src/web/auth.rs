@@ -13,7 +13,6 @@ use crate::web::api::access::may_read;
 use crate::web::api::{App, Problem};
 use crate::web::ui::{is_asset, public_name};
 
-/// Rejects reads without valid credentials.
 pub(super) async fn admit(State(app): App, request: Request, next: Next) -> Response {
     let settings = app.handle.settings.load_full();
     let reads =
@@ -27,7 +26,6 @@ pub(super) async fn admit(State(app): App, request: Request, next: Next) -> Resp
     }
 }
 
-/// Whether a path is exempt from read authentication.
 fn is_open(handle: &NodeHandle, path: &str) -> bool {
     match path {
         "/healthz" | "/readyz" | "/status" => true,
@@ -42,7 +40,6 @@ fn is_open(handle: &NodeHandle, path: &str) -> bool {
     }
 }
 
-/// The target name in a badge path.
 fn badge_of(path: &str) -> Option<String> {
     let name = path
         .strip_prefix("/v1/targets/")?

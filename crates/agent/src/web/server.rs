@@ -74,7 +74,6 @@ pub async fn serve(listener: TcpListener, handle: Arc<NodeHandle>, max_connectio
     }
 }
 
-/// Returns once the node is stopping.
 async fn stopped(handle: &NodeHandle) {
     // The handle owns the sender, so the channel cannot close.
     let mut stopping = handle.stopping.subscribe();

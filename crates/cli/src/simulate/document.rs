@@ -11,7 +11,6 @@ use world::Host;
 use super::scenario::command;
 use super::traffic::Traffic;
 
-/// Builds the report.
 pub(super) fn document(rehearsal: &Rehearsal, forecast: &Forecast) -> Value {
     let bounds = forecast.bounds;
     json!({

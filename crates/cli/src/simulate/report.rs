@@ -44,7 +44,6 @@ pub(super) fn lines(rehearsal: &Rehearsal, forecast: &Forecast, columns: usize) 
     lines
 }
 
-/// Describes the scenario.
 fn scenario(rehearsal: &Rehearsal) -> String {
     let lost = match rehearsal.loss {
         0 => String::new(),
@@ -294,7 +293,6 @@ fn broken(breach: &Breach) -> String {
     )
 }
 
-/// A short description of an invariant.
 const fn invariant(promise: Promise) -> &'static str {
     match promise {
         Promise::NoFalseAlarm => "no false alarm",

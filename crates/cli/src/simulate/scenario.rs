@@ -11,7 +11,6 @@ use super::spans::given;
 use crate::arguments::Simulate;
 use crate::table::{plain, thousands};
 
-/// Maximum simulated duration.
 const SPAN_MAX: Duration = Duration::from_hours(24);
 
 const DEFECTS: [(&str, Defect); 8] = [

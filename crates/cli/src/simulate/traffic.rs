@@ -4,7 +4,6 @@ use sim::fleet::rehearsal::Share;
 use transport::{DATAGRAM_EXTRA, MESSAGE_EXTRA};
 use world::Bytes;
 
-/// The traffic of one node in one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Traffic {
     /// Includes encryption overhead and UDP and IPv4 headers, but not TCP overhead.

@@ -8,7 +8,6 @@ use crate::markdown::escape;
 use crate::service::{Content, Service, utf16_len};
 
 const CONTENT_MAX: usize = 2_000;
-/// The message flag that turns link previews off.
 const SUPPRESS_EMBEDS: u32 = 1 << 2;
 
 #[derive(Clone, PartialEq, Eq)]

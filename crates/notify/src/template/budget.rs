@@ -17,7 +17,6 @@ const PER_ITEM: usize = 16 << 10;
 /// The cost of a value without its content, and of an operation without its operands.
 const VALUE: usize = 32;
 const STEP: usize = 128;
-/// The deepest nesting of lists and maps.
 const DEPTH_MAX: usize = 32;
 
 /// Operations that do not look into the elements of their input.
@@ -28,7 +27,6 @@ const SHALLOW: [&str; 10] = [
 /// The work that rendering one message may still do.
 pub(crate) struct Budget(AtomicUsize);
 
-/// The error for a template that exceeds a limit.
 pub(crate) fn exceeded(limit: &'static str) -> Error {
     Error::new(ErrorKind::InvalidOperation, limit)
 }

@@ -18,7 +18,6 @@ use super::budget::{Budget, exceeded};
 const SOURCE_MAX: usize = 256 << 10;
 /// Limits tokens per tag and `elif` branches, on which the parser recurses, and names.
 const CHAIN_MAX: usize = 1_000;
-/// The name of the template in MiniJinja.
 const NAME: &str = "body";
 
 /// An environment whose templates share one budget.
@@ -54,7 +53,6 @@ impl Sandbox {
         }
     }
 
-    /// Renders a template.
     pub(crate) fn render(&self, source: &str, context: &Value) -> Result<String, Error> {
         let source = self.prepare(source, false)?;
         let tree = machinery::parse(&source, NAME, SyntaxConfig, WhitespaceConfig::default())?;
@@ -63,7 +61,6 @@ impl Sandbox {
         self.run(code, context).map(|(_, text)| text)
     }
 
-    /// Evaluates an expression.
     pub(crate) fn evaluate(&self, source: &str, context: &Value) -> Result<Value, Error> {
         let source = self.prepare(source, true)?;
         let mut code = CodeGenerator::new(NAME, &source);

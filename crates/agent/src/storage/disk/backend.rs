@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use redb::backends::FileBackend;
 use redb::{BackendError, DatabaseError, StorageBackend};
 
-/// The results of a file's syncs.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
     /// After a failed sync, earlier writes may be lost even if later syncs succeed.

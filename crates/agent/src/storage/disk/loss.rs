@@ -11,7 +11,6 @@ fn marker(store: &Path) -> PathBuf {
     store.with_extension("created")
 }
 
-/// Records that the store file is initialized.
 pub(super) fn mark_created(store: &Path) {
     // This can fail on a full disk. `detect` then reports an empty file instead of refusing it.
     let _ = fs::File::create_new(marker(store));

@@ -11,11 +11,9 @@ use health::history::{Broken, Format, History, Pages};
 
 use crate::storage::backup::Piece;
 
-/// The file's name.
 pub(crate) const FILE: &str = "history";
 /// The extension of a converted file until it is complete.
 pub(crate) const MIGRATING: &str = "new";
-/// How often a lasting error is logged.
 const LOG_EVERY: Duration = Duration::from_mins(10);
 
 /// Opens the history, and returns whether [`finish_migration`] is due once all of it is written.

@@ -121,7 +121,6 @@ pub fn percent_in_words(percent: f64) -> String {
     format!("{cut:.*} %", digits as usize)
 }
 
-/// The uptime percentage of one period.
 pub(crate) fn cell_percent(cell: &Cell) -> Option<f64> {
     percent(cell.up_ms.into(), cell.down_ms.into())
 }

@@ -23,14 +23,12 @@ fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
         .then(|| credentials.trim())
 }
 
-/// Whether a request carries the write token.
 pub(super) fn has_writers_token(settings: &Settings, headers: &HeaderMap) -> bool {
     let credentials = bearer_token(headers).unwrap_or_default().as_bytes();
     let token = settings.token.as_ref();
     token.is_some_and(|token| constant_time_eq(credentials, token.expose().as_bytes()))
 }
 
-/// Whether a request carries valid read credentials.
 pub(crate) fn may_read(
     readers: &ReadCredentials,
     settings: &Settings,
@@ -52,7 +50,6 @@ pub(crate) fn may_read(
     constant_time_eq(&credentials, &expected)
 }
 
-/// Requires the write token.
 pub(super) fn authorize(handle: &NodeHandle, headers: &HeaderMap) -> Result<(), Problem> {
     let settings = handle.settings.load();
     let Some(token) = settings.token.as_ref() else {

@@ -201,7 +201,6 @@ pub(super) async fn test(
     }
 }
 
-/// The body of an acknowledgement.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Acknowledgement {

@@ -25,7 +25,6 @@ pub(crate) struct Change {
 }
 
 impl Change {
-    /// The reason as a message.
     pub(crate) fn error(&self) -> Option<String> {
         failure(self.transition.reason, self.detail.as_deref())
     }
@@ -121,7 +120,6 @@ async fn outcomes(handle: &NodeHandle, row: &OpenRow) -> Result<(Arc<str>, Vec<P
     Ok((account.by, account.findings.recent))
 }
 
-/// Explains why the owner's details are unavailable.
 pub(crate) fn missing(why: &Missing) -> String {
     match why {
         Missing::NoTarget => "the target no longer exists".to_owned(),
@@ -253,7 +251,6 @@ impl TargetDetails {
         }))
     }
 
-    /// Explains the target's state in one sentence.
     pub(crate) fn why(&self) -> String {
         let (status, rule) = (&self.row.status, self.row.definition.rule);
         let since = moment(status.since, self.is_of_today());

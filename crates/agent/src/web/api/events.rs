@@ -24,7 +24,6 @@ use super::{App, Problem, Query};
 use crate::handle::NodeHandle;
 use crate::handle::events::parse_id;
 
-/// The interval of keep-alive comments.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How many events wait for a slow reader before its task waits too.
 const AHEAD: usize = 16;

@@ -11,12 +11,9 @@ use base::Duration;
 use super::access::authorize;
 use super::{AppState, Problem, Query};
 
-/// The longest body of a write.
 const BODY_MAX: usize = 64 << 10;
-/// The timeout for receiving a body.
 const BODY_WAIT: Duration = Duration::from_secs(10);
 
-/// The state shared by all handlers.
 pub(crate) type App = State<Arc<AppState>>;
 
 /// Requires the write token.
@@ -25,7 +22,6 @@ pub(super) struct Authorized;
 /// The decoded path parameter, which must be UTF-8.
 pub(crate) struct Name(pub(crate) String);
 
-/// Rejects any query parameter.
 pub(super) struct NoQuery;
 
 impl FromRequestParts<Arc<AppState>> for Authorized {
@@ -55,7 +51,6 @@ impl<S: Sync> FromRequestParts<S> for NoQuery {
     }
 }
 
-/// Reads a request body within the size and time limits.
 pub(super) async fn read_body(body: Body) -> Result<String, Problem> {
     let too_slow = |_| {
         Problem::new(

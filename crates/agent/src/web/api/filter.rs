@@ -16,14 +16,11 @@ pub(crate) struct Filter {
     pub(crate) stale: Option<bool>,
     pub(crate) group: Option<String>,
     labels: Vec<(String, String)>,
-    /// Lower case.
     text: Option<String>,
 }
 
 impl Filter {
-    /// Parameters that may be given once.
     pub(crate) const ONCE: [&'static str; 4] = ["state", "stale", "group", "q"];
-    /// Parameters that may be repeated.
     pub(crate) const REPEATED: [&'static str; 1] = ["label"];
 
     /// Reads the filter's part of `query`.
@@ -40,7 +37,6 @@ impl Filter {
         })
     }
 
-    /// Whether the filter matches every target.
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -16,7 +16,6 @@ const MAX_AGE: Duration = Duration::from_millis(250);
 /// How long lists reuse an overview, per target: 5 s at 100,000 targets.
 const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(50);
 
-/// The aggregate counts at one moment.
 #[derive(Debug)]
 pub(crate) struct Overview {
     /// The view that was counted.
@@ -34,7 +33,6 @@ pub(crate) struct Overview {
     pub(crate) groups: Vec<Group>,
 }
 
-/// The counts of one group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
     /// `None` for the targets without one.
@@ -53,7 +51,6 @@ pub(crate) enum Freshness {
     ThisView,
 }
 
-/// The last overview.
 #[derive(Debug, Default)]
 pub(super) struct OverviewCache(Mutex<Option<Arc<Overview>>>);
 
@@ -73,7 +70,6 @@ impl OverviewCache {
 }
 
 impl Overview {
-    /// The number of confirmed and unconfirmed outages.
     pub(crate) fn outages(&self) -> usize {
         self.view.counts().down + self.unconfirmed
     }

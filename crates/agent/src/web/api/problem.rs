@@ -20,7 +20,6 @@ pub(crate) struct Problem {
     header: Option<(&'static str, &'static str)>,
 }
 
-/// One validation error in a request body or a config file.
 #[derive(Debug, Serialize)]
 struct ValidationError {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,7 +68,6 @@ impl Problem {
         Self::new(StatusCode::CONFLICT, detail)
     }
 
-    /// There is no target of this name.
     pub(crate) fn no_target(name: &str) -> Self {
         Self::not_found(format!("there is no target '{name}'"))
     }
@@ -82,7 +80,6 @@ impl Problem {
         }))
     }
 
-    /// The config file is invalid.
     pub(crate) fn invalid_config(errors: &[ConfigError]) -> Self {
         Self::validation(errors.iter().map(ValidationError::of))
     }
@@ -109,7 +106,6 @@ impl Problem {
         }
     }
 
-    /// Adds a response header.
     pub(crate) fn with(self, name: &'static str, value: &'static str) -> Self {
         Self {
             header: Some((name, value)),
@@ -125,7 +121,6 @@ impl Problem {
         }
     }
 
-    /// The human-readable description.
     pub(crate) fn detail(&self) -> &str {
         &self.detail
     }

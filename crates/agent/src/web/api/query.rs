@@ -46,7 +46,6 @@ impl Query {
         Ok(())
     }
 
-    /// The names of all parameters.
     pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(key, _)| key.as_str())
     }

@@ -17,12 +17,10 @@ use super::extract::read_body;
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query};
 use crate::handle::{NodeHandle, NodeRequest};
 
-/// The most matchers in one silence.
 const MATCHERS_MAX: usize = 100;
 /// The longest text field, in bytes.
 const TEXT_MAX: usize = 4_096;
 
-/// The body of a new or changed silence.
 #[derive(Debug, Deserialize)]
 struct Posted {
     id: Option<String>,

@@ -61,7 +61,6 @@ pub(crate) fn order(handle: &NodeHandle, row: &Row) -> Vec<String> {
     view.owners(row.slot).map(ToString::to_string).collect()
 }
 
-/// The votes of the last decision.
 pub(crate) fn ballots(row: &OpenRow) -> Vec<Ballot<'_>> {
     let votes = row.votes.iter().flat_map(|votes| &votes.votes);
     votes

@@ -120,7 +120,6 @@ fn parse_span(text: &str) -> Option<Duration> {
         .map(Duration::from_secs)
 }
 
-/// The pagination parameters of a list.
 #[derive(Debug)]
 pub(super) struct Page {
     limit: usize,

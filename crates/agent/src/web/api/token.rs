@@ -19,13 +19,11 @@ const AHEAD_MAX: u64 = 1 << 32;
 /// Describes a version that did not arrive in time.
 #[derive(Debug, serde::Serialize)]
 pub(super) struct Missing {
-    /// The token.
     version: String,
     /// The last write of the same origin that this node has applied, or `null`.
     seen: Option<u64>,
     /// The number of reachable members, including this node.
     members_seen: usize,
-    /// The total number of members.
     members_known: usize,
 }
 

@@ -79,7 +79,6 @@ async fn read_history(handle: &NodeHandle, name: &str) -> Past {
     history.pasts.into_iter().next().unwrap_or_default()
 }
 
-/// Where the target's definition comes from.
 fn origin(row: &OpenRow) -> String {
     match (found_by(&row.definition), row.source) {
         (Some(list), _) => format!("discovered by {list}"),

@@ -6,7 +6,6 @@ use maud::{DOCTYPE, Markup, html};
 use super::{assets, format, parts};
 use crate::web::api::{AppState, Freshness};
 
-/// The layout of one page.
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
     pub(super) app: &'a AppState,

@@ -14,7 +14,6 @@ use crate::web::api::{error_of, suppression, suppression_label};
 
 const ROWS: usize = 100;
 
-/// An example config for the empty state.
 const FIRST_STEPS: &str = "\
 targets:
   - name: shop
@@ -30,7 +29,6 @@ pub(super) const WINDOW: Duration = Duration::from_hours(24);
 /// The matching targets in five buckets, worst first.
 pub(super) type Buckets<'a> = [Vec<&'a Row>; 5];
 
-/// The rows of the requested page.
 #[derive(Debug)]
 pub(super) struct Shown<'a> {
     pub(super) rows: Vec<&'a Row>,

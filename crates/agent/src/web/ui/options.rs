@@ -7,7 +7,6 @@ use crate::web::api::{Filter, Problem, Query};
 /// Parameters of the page besides the filter's.
 const OWN: [&str; 3] = ["page", "fragment", "wall"];
 
-/// The parsed query string.
 #[derive(Debug)]
 pub(super) struct ListOptions {
     pub(super) filter: Filter,

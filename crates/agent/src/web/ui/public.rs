@@ -30,7 +30,6 @@ pub(crate) use service::public_name;
 const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(100);
 const MAX_AGE_LIMITS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 
-/// The cache of the public page.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PublicPage(Arc<Mutex<Cache>>);
 

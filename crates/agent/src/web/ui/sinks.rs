@@ -5,7 +5,6 @@ use maud::{Markup, html};
 
 use super::parts;
 
-/// Renders the failing sinks with their errors.
 pub(super) fn strip(board: &Board) -> Markup {
     let failing = board
         .sinks

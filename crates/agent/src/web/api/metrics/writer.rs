@@ -4,7 +4,6 @@ use std::fmt::{Display, Write};
 
 use axum::body::Bytes;
 
-/// Collects lines.
 #[derive(Debug, Default)]
 pub(super) struct Writer(String);
 
@@ -21,7 +20,6 @@ impl Writer {
         self.sample(name, &[], value);
     }
 
-    /// One sample.
     pub(super) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         self.0.push_str(name);
         for (at, (label, text)) in labels.iter().enumerate() {
@@ -37,7 +35,6 @@ impl Writer {
         self.line(format_args!(" {value}"));
     }
 
-    /// Returns the text written so far.
     pub(super) fn into_bytes(self) -> Bytes {
         self.0.into()
     }

@@ -5,7 +5,6 @@ const KEPT: usize = 8 << 10;
 /// The most bytes and lines shown from the end. With the summary they fit 1 KiB.
 const TAIL_BYTES: usize = 600;
 const TAIL_LINES: usize = 10;
-/// The longest summary.
 const SUMMARY_CHARS: usize = 200;
 const SUMMARY_BYTES: usize = 360;
 

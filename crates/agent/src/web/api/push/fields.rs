@@ -8,7 +8,6 @@ use percent_encoding::percent_decode;
 
 use super::excerpt::Excerpt;
 
-/// The names of the fields.
 pub(super) const NAMES: [&str; 4] = ["status", "exit", "msg", "ping"];
 const SUCCESS: [&str; 6] = ["up", "ok", "success", "succeeded", "true", "0"];
 const FAILURE: [&str; 7] = ["down", "fail", "failed", "failure", "error", "false", "1"];
@@ -26,7 +25,6 @@ enum Format {
     Text,
 }
 
-/// The state of a scan.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     format: Format,
@@ -36,7 +34,6 @@ pub(super) struct Fields {
     pub(super) has_stray_text: bool,
     /// Whether `status` and `exit` have reported a failure.
     has_failed: [bool; 2],
-    /// The key being read.
     key: Vec<u8>,
     /// The index of the value being read.
     current: Option<usize>,

@@ -10,7 +10,6 @@ use super::excerpt::{Excerpt, summary, tail};
 use super::fields::{Fields, NAMES, result_of};
 use crate::web::api::Query;
 
-/// The most unknown parameters that a response names.
 const UNKNOWN_MAX: usize = 8;
 
 /// The part of a request body that has been read.

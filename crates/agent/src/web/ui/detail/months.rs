@@ -8,7 +8,6 @@ use maud::{Markup, html};
 use crate::storage::history::{Uptime, cell_percent, percent_in_words};
 use crate::web::ui::{format, timeline};
 
-/// The label of each window.
 const NAMES: [&str; 6] = ["hour", "24 hours", "7 days", "30 days", "90 days", "year"];
 /// The index of the default window.
 const FIRST: usize = 1;
@@ -66,7 +65,6 @@ fn statistics(uptime: &Uptime) -> Markup {
     }
 }
 
-/// The chart data of one period.
 struct Point {
     period: u32,
     cell: Cell,

@@ -7,7 +7,6 @@ use health::{Row, State, View};
 
 use crate::handle::NodeHandle;
 
-/// The label that makes a target public.
 const LABEL: &str = "status_page";
 /// How people, YAML and template languages spell false or unset. Labels are text, so any other
 /// value is a public name.
@@ -74,7 +73,6 @@ pub(super) struct Service<'a> {
     pub(super) down_since: Option<Wall>,
 }
 
-/// Services by their public name.
 pub(super) type Services<'a> = BTreeMap<&'a str, Service<'a>>;
 
 /// All services in `view`.
