@@ -195,9 +195,13 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
             event = "node_leaving",
             "handing over targets to other nodes; send a second signal to exit immediately"
         );
+        let handover = async {
+            send(&queue, || Message::Leave).await;
+            std::future::pending::<()>().await;
+        };
         ended = tokio::select! {
             () = signals.wait_for_end(&queue) => None,
-            () = leave(&queue) => None,
+            _ = tokio::time::timeout(LEAVE_WITHIN, handover) => None,
             ended = &mut driver => Some(ended),
         };
     }
@@ -242,15 +246,6 @@ fn start(
         };
         thread.join().unwrap_or_else(panicked)
     })
-}
-
-/// Starts the handover and returns only when it has timed out.
-async fn leave(queue: &SyncSender<Message>) {
-    let handover = async {
-        send(queue, || Message::Leave).await;
-        std::future::pending::<()>().await;
-    };
-    let _ = tokio::time::timeout(LEAVE_WITHIN, handover).await;
 }
 
 /// Queues a message for the driver, retrying while the queue is full.

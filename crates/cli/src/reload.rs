@@ -49,7 +49,5 @@ fn print_section(changes: &Value) {
 
 /// Formats a number, or the length of a list.
 fn count(value: &Value) -> String {
-    let number = value.as_array().map(Vec::len);
-    let number = number.or_else(|| usize::try_from(value.as_u64()?).ok());
-    thousands(number.unwrap_or(0))
+    thousands(value.as_u64().unwrap_or(items(value).len() as u64))
 }

@@ -2,7 +2,7 @@
 
 use crate::builder::{Keys, Node};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Expected {
     /// Whether each status, starting at 100, is accepted.
     statuses: Vec<bool>,
@@ -35,7 +35,7 @@ const FIRST: usize = 100;
 const LAST: usize = 599;
 
 /// Gatus operators and the corresponding roundsman keys.
-const OPERATORS: [(&str, &str); 6] = [
+pub(crate) const OPERATORS: [(&str, &str); 6] = [
     ("==", "equals"),
     ("!=", "not_equals"),
     ("<=", "at_most"),
@@ -48,14 +48,7 @@ impl Expected {
     pub(crate) fn parse(conditions: &[String]) -> Self {
         let mut expected = Self {
             statuses: vec![true; LAST + 1 - FIRST],
-            matches: Vec::new(),
-            not_matches: Vec::new(),
-            json: Vec::new(),
-            valid_for: None,
-            slowest: None,
-            is_inverted: false,
-            unsupported: Vec::new(),
-            converted: Vec::new(),
+            ..Self::default()
         };
         for condition in conditions {
             match expected.add(condition) {
@@ -324,22 +317,11 @@ fn path(expression: &str) -> Option<String> {
 
 /// The ranges of accepted statuses, such as `200` or `"200-299"`.
 fn ranges(statuses: &[bool]) -> Vec<Node> {
-    let mut ranges = Vec::new();
-    let mut start = None;
-    for (at, is_accepted) in statuses.iter().copied().chain([false]).enumerate() {
-        match (start, is_accepted) {
-            (None, true) => start = Some(at),
-            (Some(first), false) => {
-                let (first, last) = (FIRST + first, FIRST + at - 1);
-                ranges.push(if first == last {
-                    Node::plain(first)
-                } else {
-                    Node::text(format!("{first}-{last}"))
-                });
-                start = None;
-            }
-            _ => {}
-        }
-    }
-    ranges
+    let accepted = (FIRST..).zip(statuses).filter(|(_, accepted)| **accepted);
+    let codes: Vec<usize> = accepted.map(|(code, _)| code).collect();
+    let ranges = codes.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
+        [first, .., last] => Node::text(format!("{first}-{last}")),
+        one => Node::plain(one[0]),
+    });
+    ranges.collect()
 }

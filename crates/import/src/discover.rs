@@ -271,14 +271,7 @@ fn rules(job: &Value, sample: &Labels) -> Node {
 /// Converts a JSON value unchanged.
 fn to_node(value: &Value) -> Node {
     match value {
-        Value::Object(object) => {
-            let pairs = object.iter();
-            Node::Map(
-                pairs
-                    .map(|(key, value)| (key.clone(), to_node(value)))
-                    .collect(),
-            )
-        }
+        Value::Object(map) => Node::Map(map.iter().map(|(k, v)| (k.clone(), to_node(v))).collect()),
         Value::Array(items) => Node::List(items.iter().map(to_node).collect()),
         Value::String(text) => Node::text(&**text),
         other => Node::plain(other),

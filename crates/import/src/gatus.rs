@@ -31,17 +31,12 @@ pub(crate) fn convert(files: &[(&Path, Value)]) -> Result<Builder, Vec<ConfigErr
     defaults.put_plain("rise", rise.filter(|rise| rise != "2"));
     builder.section("defaults", defaults.map());
     for (path, tree) in files {
+        let invalid = |message| Err(vec![file_error(path, message)]);
         let Some(sections) = tree.as_object() else {
-            return Err(vec![file_error(
-                path,
-                "not a Gatus config: expected a mapping",
-            )]);
+            return invalid("not a Gatus config: expected a mapping");
         };
         if !sections.contains_key("endpoints") && !sections.contains_key("external-endpoints") {
-            return Err(vec![file_error(
-                path,
-                "not a Gatus config: 'endpoints' is missing",
-            )]);
+            return invalid("not a Gatus config: 'endpoints' is missing");
         }
         for endpoint in items(tree, "endpoints") {
             builder.targets.push(target(endpoint));
@@ -229,7 +224,7 @@ fn target(endpoint: &Value) -> Entry {
             return target;
         }
     }
-    schedule(&mut target, endpoint, client, slowest);
+    schedule(&mut target.keys, endpoint, client, slowest);
     let is_set = |key: &str| client.get(key).is_some_and(|value| !value.is_null());
     let unsupported = [
         (is_set("oauth2"), "OAuth2 authentication"),
@@ -295,16 +290,10 @@ fn ignored_keys(endpoint: &Value, client: &Value) -> Vec<String> {
         "ssh-tunnel",
         "network",
     ];
-    let mut ignored_keys = unknown_keys(endpoint, &ENDPOINT_KEYS);
-    ignored_keys.extend(
-        unknown_keys(client, &CLIENT_KEYS)
-            .iter()
-            .map(|key| format!("client.{key}")),
-    );
-    let ignored_keys = ignored_keys.into_iter();
-    ignored_keys
-        .map(|key| format!("'{key}' is ignored"))
-        .collect()
+    let of_client = unknown_keys(client, &CLIENT_KEYS).into_iter();
+    let keys = unknown_keys(endpoint, &ENDPOINT_KEYS).into_iter();
+    let keys = keys.chain(of_client.map(|key| format!("client.{key}")));
+    keys.map(|key| format!("'{key}' is ignored")).collect()
 }
 
 /// The steps of a TCP or UDP dialogue.
@@ -415,20 +404,13 @@ fn tls_settings(tls: &mut Keys, client: &Value) {
     tls.put_text("key_file", text(own, "private-key-file"));
 }
 
-fn schedule(target: &mut Entry, endpoint: &Value, client: &Value, slowest: Option<u64>) {
+fn schedule(keys: &mut Keys, endpoint: &Value, client: &Value, slowest: Option<u64>) {
     let interval = text(endpoint, "interval");
     let timeout = text(client, "timeout");
-    let interval_ms = interval
-        .as_deref()
-        .and_then(quantity::millis)
-        .unwrap_or(60_000);
-    let timeout_ms = timeout
-        .as_deref()
-        .and_then(quantity::millis)
-        .unwrap_or(10_000);
-    target
-        .keys
-        .put_plain("interval", interval.filter(|_| interval_ms != 60_000));
+    let millis = |text: &Option<String>| text.as_deref().and_then(quantity::millis);
+    let interval_ms = millis(&interval).unwrap_or(60_000);
+    let timeout_ms = millis(&timeout).unwrap_or(10_000);
+    keys.put_plain("interval", interval.filter(|_| interval_ms != 60_000));
     // A limit on the response time becomes the timeout.
     let limit = slowest.map_or(timeout_ms, |slowest| timeout_ms.min(slowest));
     let limit = limit.min(interval_ms);
@@ -438,14 +420,10 @@ fn schedule(target: &mut Entry, endpoint: &Value, client: &Value, slowest: Optio
         } else {
             format!("{limit}ms")
         };
-        target.keys.put("timeout", Node::plain(written));
+        keys.put("timeout", Node::plain(written));
     }
     let alert = items(endpoint, "alerts").first();
     let threshold = |key| alert.and_then(|alert| text(alert, key));
-    target
-        .keys
-        .put_plain("fall", threshold("failure-threshold"));
-    target
-        .keys
-        .put_plain("rise", threshold("success-threshold"));
+    keys.put_plain("fall", threshold("failure-threshold"));
+    keys.put_plain("rise", threshold("success-threshold"));
 }

@@ -10,6 +10,7 @@ use serde_json::Value;
 use url::Url;
 
 use crate::builder::{Builder, Entry, Keys, Node};
+use crate::conditions::OPERATORS;
 use crate::{file_error, is_set, items, pairs, sinks, text};
 
 pub(crate) fn convert(files: &[(&Path, Value)]) -> Result<Builder, Vec<ConfigError>> {
@@ -124,25 +125,19 @@ fn target(monitor: &Value, names: &HashMap<String, String>, proxies: &[Value]) -
             return target;
         }
     }
-    let seconds = text(monitor, "interval")
-        .and_then(|s| s.parse::<f64>().ok())
-        .unwrap_or(60.0);
+    let seconds: f64 = number(monitor, "interval").unwrap_or(60.0);
     if (seconds - 60.0).abs() > f64::EPSILON {
         target
             .keys
             .put("interval", Node::plain(format!("{seconds}s")));
     }
     // Kuma's default timeout is 80% of the interval.
-    let limit = text(monitor, "timeout")
-        .and_then(|s| s.parse::<f64>().ok())
-        .filter(|&s| s > 0.0);
+    let limit = number::<f64>(monitor, "timeout").filter(|&s| s > 0.0);
     let limit = limit.unwrap_or((seconds * 0.8).min(48.0)).min(seconds);
     if (limit - 48.0).abs() > f64::EPSILON {
         target.keys.put("timeout", Node::plain(format!("{limit}s")));
     }
-    let retries = text(monitor, "maxretries")
-        .and_then(|n| n.parse::<u32>().ok())
-        .unwrap_or(0);
+    let retries: u32 = number(monitor, "maxretries").unwrap_or(0);
     if retries > 0 {
         target.keys.put("fall", Node::plain(retries + 1));
     }
@@ -342,21 +337,12 @@ fn http(target: &mut Entry, monitor: &Value, name: &str, kind: &str, proxies: &[
 
 /// Reads `["200-299", "401"]`, as a list or as JSON in a string. The default yields an empty list.
 fn statuses(monitor: &Value) -> Node {
-    let list = match monitor
-        .get("accepted_statuscodes_json")
-        .and_then(Value::as_str)
-    {
+    let list = match monitor["accepted_statuscodes_json"].as_str() {
         Some(text) => serde_json::from_str(text).unwrap_or_default(),
-        None => monitor
-            .get("accepted_statuscodes")
-            .cloned()
-            .unwrap_or_default(),
+        None => monitor["accepted_statuscodes"].clone(),
     };
-    let codes = list
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
+    let codes = list.as_array().into_iter().flatten();
+    let codes = codes.filter_map(Value::as_str);
     let codes: Vec<Node> = codes
         .map(|code| match code.parse::<u16>() {
             Ok(_) => Node::plain(code),
@@ -376,15 +362,9 @@ fn json(monitor: &Value) -> Option<Node> {
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || "$_.[]".contains(c));
     let operator = either(monitor, ["jsonPathOperator", "json_path_operator"]);
-    let operator = match operator.as_deref() {
-        None | Some("==") => "equals",
-        Some("!=") => "not_equals",
-        Some("<") => "less",
-        Some("<=") => "at_most",
-        Some(">") => "greater",
-        Some(">=") => "at_least",
-        Some("contains") => "matches",
-        _ => return None,
+    let operator = match operator.as_deref().unwrap_or("==") {
+        "contains" => "matches",
+        sign => OPERATORS.iter().find(|(known, _)| *known == sign)?.1,
     };
     let path = path.trim_start_matches('$').trim_start_matches('.');
     let expected = either(monitor, ["expectedValue", "expected_value"])?;
@@ -393,23 +373,16 @@ fn json(monitor: &Value) -> Option<Node> {
         _ => expected,
     };
     let mut rule = Keys::default();
-    rule.put(
-        "path",
-        Node::text(if path.is_empty() || path.starts_with('[') {
-            format!("${path}")
-        } else {
-            format!("$.{path}")
-        }),
-    );
+    let is_bare = path.is_empty() || path.starts_with('[');
+    let dot = if is_bare { "" } else { "." };
+    rule.put("path", Node::text(format!("${dot}{path}")));
     let is_number = operator != "matches" && expected.parse::<f64>().is_ok();
     let is_plain = is_number || matches!(&*expected, "true" | "false");
-    rule.put(
-        operator,
-        if is_plain {
-            Node::plain(expected)
-        } else {
-            Node::text(expected)
-        },
-    );
+    let node = if is_plain { Node::Plain } else { Node::Text };
+    rule.put(operator, node(expected));
     is_path.then(|| rule.map())
+}
+
+fn number<T: std::str::FromStr>(monitor: &Value, key: &str) -> Option<T> {
+    text(monitor, key)?.parse().ok()
 }

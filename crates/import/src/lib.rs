@@ -156,10 +156,7 @@ fn has_header<T>(headers: &[(String, T)], name: &str) -> bool {
 }
 
 fn items<'v>(value: &'v Value, key: &str) -> &'v [Value] {
-    value
-        .get(key)
-        .and_then(Value::as_array)
-        .map_or(&[], Vec::as_slice)
+    value[key].as_array().map_or(&[], Vec::as_slice)
 }
 
 /// The entries of a mapping as strings.

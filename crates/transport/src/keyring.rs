@@ -192,12 +192,8 @@ impl Keyring {
 
 impl PartialEq for Keyring {
     fn eq(&self, other: &Self) -> bool {
-        self.0.len() == other.0.len()
-            && self
-                .0
-                .iter()
-                .zip(&other.0)
-                .all(|(a, b)| a.fingerprint == b.fingerprint)
+        let id = |key: &Key| key.fingerprint;
+        self.0.iter().map(id).eq(other.0.iter().map(id))
     }
 }
 

@@ -26,7 +26,7 @@ use std::thread::JoinHandle;
 
 use base::{Duration, Way};
 use thiserror::Error;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Builder;
 use tokio::sync::{Semaphore, oneshot};
 
 use outbound::Outbound;
@@ -142,15 +142,11 @@ impl Transport {
         ));
         let frames = Arc::new(Semaphore::new(FRAMES_MAX));
         let (stop, stopped) = oneshot::channel();
-        let sockets = Sockets {
-            port: Arc::clone(&port),
-            datagrams: bound.datagrams,
-            listener: bound.listener,
-            frames: Arc::clone(&frames),
-        };
+        let sockets = (bound.datagrams, bound.listener);
+        let serving = serve(Arc::clone(&port), sockets, Arc::clone(&frames), stopped);
         let thread = std::thread::Builder::new()
             .name("cluster".into())
-            .spawn(move || sockets.listen(&runtime, stopped))
+            .spawn(move || runtime.block_on(serving))
             .map_err(OpenError::Thread)?;
         Ok(Self {
             sender: Sender { port, outbound },
@@ -236,32 +232,6 @@ fn require_key(address: SocketAddr, keyring: &Keyring) -> Result<(), OpenError> 
     Ok(())
 }
 
-/// The receiving side of a transport.
-struct Sockets {
-    port: Arc<Port>,
-    datagrams: UdpSocket,
-    listener: TcpListener,
-    frames: Arc<Semaphore>,
-}
-
-impl Sockets {
-    /// Listens until `stopped` resolves. Open connections close when `runtime` is dropped.
-    fn listen(self, runtime: &Runtime, stopped: oneshot::Receiver<()>) {
-        runtime.block_on(async {
-            let datagrams = tokio::net::UdpSocket::from_std(self.datagrams);
-            let listener = tokio::net::TcpListener::from_std(self.listener);
-            let (Ok(datagrams), Ok(listener)) = (datagrams, listener) else {
-                unreachable!("both sockets are non-blocking, and the runtime has I/O enabled");
-            };
-            tokio::select! {
-                () = receive_datagrams(&self.port, datagrams) => {}
-                () = inbound::accept_connections(Arc::clone(&self.port), listener, self.frames) => {}
-                _ = stopped => {}
-            }
-        });
-    }
-}
-
 async fn receive_datagrams(port: &Port, socket: tokio::net::UdpSocket) {
     // The extra byte detects oversized datagrams.
     let mut buffer = vec![0; PACKET_MAX + 1];
@@ -313,4 +283,23 @@ fn bind_both(address: SocketAddr) -> io::Result<Bound> {
         datagrams,
         listener,
     })
+}
+
+/// Listens until `stopped` resolves. Open connections close when the runtime is dropped.
+async fn serve(
+    port: Arc<Port>,
+    (datagrams, listener): (UdpSocket, TcpListener),
+    frames: Arc<Semaphore>,
+    stopped: oneshot::Receiver<()>,
+) {
+    let datagrams = tokio::net::UdpSocket::from_std(datagrams);
+    let listener = tokio::net::TcpListener::from_std(listener);
+    let (Ok(datagrams), Ok(listener)) = (datagrams, listener) else {
+        unreachable!("both sockets are non-blocking, and the runtime has I/O enabled");
+    };
+    tokio::select! {
+        () = receive_datagrams(&port, datagrams) => {}
+        () = inbound::accept_connections(Arc::clone(&port), listener, frames) => {}
+        _ = stopped => {}
+    }
 }

@@ -1,9 +1,8 @@
 //! Executes the node's outputs.
 
-use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
-use base::{Duration, Slot, Way};
+use base::{Duration, Slot};
 use health::{Cause, Finding, Input, Output};
 
 use super::{Driver, ExitReason, Reply};
@@ -27,7 +26,12 @@ impl Driver {
                 }
                 self.handle.view.store(view);
             }
-            Output::Send(to, way, bytes) => self.send(to, way, bytes),
+            Output::Send(to, way, bytes) => {
+                // The transport is already closed during shutdown.
+                if let Some(transport) = &self.cluster {
+                    transport.sender().send(to, way, bytes);
+                }
+            }
             Output::Notice(notice) => notices::log(&notice),
             Output::Alert(message) => self.alert(message),
             Output::Heartbeat(check, outcome) => {
@@ -87,13 +91,6 @@ impl Driver {
             }
             Output::ReadFile => self.reload(Cause::Wanted),
             Output::Section(name, section) => self.sections.set(name, section),
-        }
-    }
-
-    fn send(&self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
-        // The transport is already closed during shutdown.
-        if let Some(transport) = &self.cluster {
-            transport.sender().send(to, way, bytes);
         }
     }
 

@@ -31,13 +31,11 @@ impl RestartSettings {
         let join = self.join.as_ref().is_some_and(|join| *join != file.join);
         let label = self.label != file.label;
         let keys = [
-            (listen, "cluster.listen"),
-            (join, "cluster.join"),
-            (label, "cluster.label"),
+            listen.then_some("cluster.listen"),
+            join.then_some("cluster.join"),
+            label.then_some("cluster.label"),
         ];
-        keys.into_iter()
-            .filter_map(|(is_changed, key)| is_changed.then_some(key))
-            .collect()
+        keys.into_iter().flatten().collect()
     }
 }
 

@@ -45,7 +45,9 @@ pub(super) fn others(
                     let all = results.values().flatten().copied().collect();
                     let _ = queue.try_send(Message::Found(all));
                 }
-                tokio::time::sleep(pause(&handle)).await;
+                let seen = handle.view.load().fleet().map(|it| it.seen_of_known().0);
+                let has_peers = seen.is_some_and(|seen| seen > 1);
+                tokio::time::sleep(if has_peers { WITH_PEERS } else { WHILE_ALONE }).await;
             }
         });
     }
@@ -57,15 +59,4 @@ async fn look_up(name: Address, own: SocketAddr) -> Option<Vec<SocketAddr>> {
         (!found.is_empty()).then(|| peers_among(found, own))
     };
     tokio::task::spawn_blocking(lookup).await.ok()?
-}
-
-fn pause(handle: &NodeHandle) -> Duration {
-    let view = handle.view.load();
-    match view
-        .fleet()
-        .is_some_and(|fleet| fleet.seen_of_known().0 > 1)
-    {
-        true => WITH_PEERS,
-        false => WHILE_ALONE,
-    }
 }

@@ -71,10 +71,20 @@ fn error_page(app: &AppState, status: StatusCode, title: &str, why: &str) -> Res
     message_page(app, status, title, &content)
 }
 
+/// A page that the script keeps up to date.
+fn live_page(app: &AppState, title: &str, content: &Markup, is_fragment: bool) -> Response {
+    let frame = Frame {
+        app,
+        title,
+        is_live: true,
+    };
+    respond(&app.handle, frame.render(content, is_fragment))
+}
+
 fn message_page(app: &AppState, status: StatusCode, title: &str, content: &Markup) -> Response {
     let frame = Frame {
         app,
-        title: title.to_owned(),
+        title,
         is_live: false,
     };
     let markup = frame.render(&html! { section.empty { (content) } }, false);

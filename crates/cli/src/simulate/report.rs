@@ -75,42 +75,38 @@ fn failing(rehearsal: &Rehearsal) -> String {
             format!("No target fails: with this interval, outages require --for {least} or more.")
         }
         1 => "1 target fails once.".to_owned(),
-        count => format!("{} targets fail once each.", thousands(count as usize)),
+        count => format!("{} targets fail once each.", thousands(count)),
     }
 }
 
 fn spans(forecast: &Forecast) -> Vec<[String; 6]> {
     let bounds = forecast.bounds;
-    let later = |bound: Duration| bound + bounds.detection;
-    let mut spans = vec![
-        row("outage visible on all nodes", forecast.shown, bounds.outage),
-        row(
-            "recovery visible on all nodes",
-            forecast.recovered,
-            bounds.recovery,
-        ),
-    ];
-    if forecast.shown_late.count > 0 {
-        let bound = later(bounds.outage);
-        spans.push(row(
-            "outage near an injected fault",
-            forecast.shown_late,
-            bound,
-        ));
-    }
-    if forecast.recovered_late.count > 0 {
-        let bound = later(bounds.recovery);
-        spans.push(row(
+    let mut spans = Vec::new();
+    let mut add = |what, spread, bound| spans.push(row(what, spread, bound));
+    let (outage, recovery) = (bounds.outage, bounds.recovery);
+    add("outage visible on all nodes", forecast.shown, outage);
+    add(
+        "recovery visible on all nodes",
+        forecast.recovered,
+        recovery,
+    );
+    for (what, spread, bound) in [
+        ("outage near an injected fault", forecast.shown_late, outage),
+        (
             "recovery near an injected fault",
             forecast.recovered_late,
-            bound,
-        ));
+            recovery,
+        ),
+    ] {
+        if spread.count > 0 {
+            add(what, spread, bound + bounds.detection);
+        }
     }
     let longest = forecast.gap.map(|gap| measured(gap.span));
     let none = || "-".to_owned();
     spans.push([
         "gap between two checks".to_owned(),
-        thousands(forecast.checks as usize),
+        thousands(forecast.checks),
         none(),
         none(),
         longest.unwrap_or_else(none),
@@ -138,10 +134,10 @@ fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
     let mut texts = vec![format!(
         "False alarms: {}. Outages missed: {}. Transitions to down: {}. Transitions to \
              unknown for lack of votes: {}.",
-        thousands(forecast.false_alarms as usize),
-        thousands(forecast.missed as usize),
-        thousands(forecast.downs as usize),
-        thousands(forecast.unconfirmed as usize),
+        thousands(forecast.false_alarms),
+        thousands(forecast.missed),
+        thousands(forecast.downs),
+        thousands(forecast.unconfirmed),
     )];
     if forecast.unseen > 0 {
         texts.push(format!(
@@ -156,8 +152,8 @@ fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
     });
     texts.push(format!(
         "Checks: {} run, {} scheduled.{}",
-        thousands(forecast.checks as usize),
-        thousands(forecast.due as usize),
+        thousands(forecast.checks),
+        thousands(forecast.due),
         most.unwrap_or_default()
     ));
     if let Some(gap) = forecast.gap {
@@ -284,7 +280,7 @@ fn broken(breach: &Breach) -> String {
         .map_or(String::new(), |host| format!(" on n{}", host.0 + 1));
     let count = match breach.count {
         1 => String::new(),
-        count => format!(" ({} times in total)", thousands(count as usize)),
+        count => format!(" ({} times in total)", thousands(count)),
     };
     let name = invariant(breach.promise);
     format!(
@@ -308,7 +304,7 @@ const fn invariant(promise: Promise) -> &'static str {
 
 fn counted(count: u64, what: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
-    format!("{} {what}{plural}", thousands(count as usize))
+    format!("{} {what}{plural}", thousands(count))
 }
 
 /// Wraps `text` at `columns`. If it contains a double space, continuation lines are indented to the

@@ -74,7 +74,7 @@ fn sizes(rehearsal: &Rehearsal) -> Result<(), String> {
         return Err(format!(
             "--targets {targets}: the limit for {nodes} nodes is {}; reduce --targets or \
                  --nodes",
-            thousands(usize::try_from(most).unwrap_or(usize::MAX))
+            thousands(most)
         ));
     }
     let span = rehearsal.span;

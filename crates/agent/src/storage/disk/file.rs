@@ -121,11 +121,7 @@ fn builder() -> redb::Builder {
 }
 
 fn open_checked(path: &Path) -> Result<(Store, Vec<Record>), OpenError> {
-    let mut store = Store {
-        path: path.to_owned(),
-        database: None,
-        syncs: Arc::default(),
-    };
+    let mut store = Store::closed(path);
     // An unfinished rewrite means that the previous process did not trust the file.
     let is_suspect = store.new_path().exists();
     store.syncs.has_failed.store(is_suspect, Relaxed);
@@ -184,6 +180,14 @@ fn checked(mut database: Database) -> Result<(Database, Vec<Record>), redb::Erro
 }
 
 impl Store {
+    pub(super) fn closed(path: &Path) -> Self {
+        Self {
+            path: path.to_owned(),
+            database: None,
+            syncs: Arc::default(),
+        }
+    }
+
     fn open(&self) -> Result<Database, redb::Error> {
         self.open_at(&self.path)
     }

@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::io::{self, BufReader};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use base::Origin;
 use health::Key;
@@ -125,11 +124,7 @@ fn fill(new: &Path, new_history: &Path, from: BufReader<File>) -> Result<u64, re
     remove_if_exists(new_history)?;
     let history = File::create(new_history)?;
     history.set_permissions(fs::Permissions::from_mode(0o600))?;
-    let store = Store {
-        path: new.to_owned(),
-        database: None,
-        syncs: Arc::default(),
-    };
+    let store = Store::closed(new);
     let database = store.open_at(new)?;
     fs::set_permissions(new, fs::Permissions::from_mode(0o600))?;
     begin(&database)?;
@@ -137,18 +132,15 @@ fn fill(new: &Path, new_history: &Path, from: BufReader<File>) -> Result<u64, re
     let mut waiting = Vec::new();
     let count = backup::read(from, |pair| {
         if let Some(at) = backup::history_offset(&pair.0) {
-            return history
-                .write_all_at(&pair.1, at)
-                .map_err(|error| Failed(error.into()));
+            return Ok(history.write_all_at(&pair.1, at)?);
         }
         waiting.push(renumbered(pair, origin));
         match waiting.len() < AT_ONCE {
             true => Ok(()),
             false => insert(&database, &mut waiting),
         }
-    })
-    .map_err(|Failed(error)| error)?;
-    insert(&database, &mut waiting).map_err(|Failed(error)| error)?;
+    })?;
+    insert(&database, &mut waiting)?;
     match history.metadata()?.len() {
         0 => fs::remove_file(new_history)?,
         _ => history.sync_all()?,
@@ -165,28 +157,22 @@ fn renumbered((key, value): Pair, origin: Origin) -> Pair {
     (key, counted.unwrap_or(value))
 }
 
-/// A database error, or a backup error converted to one.
-struct Failed(redb::Error);
-
-impl From<InvalidBackup> for Failed {
+impl From<InvalidBackup> for redb::Error {
     fn from(error: InvalidBackup) -> Self {
-        Self(io::Error::other(error).into())
+        io::Error::other(error).into()
     }
 }
 
-fn insert(database: &Database, pairs: &mut Vec<Pair>) -> Result<(), Failed> {
-    let mut try_insert = || -> Result<(), redb::Error> {
-        let write = database.begin_write()?;
-        {
-            let mut table = write.open_table(RECORDS)?;
-            for (key, value) in pairs.drain(..) {
-                table.insert(key.as_slice(), value.as_slice())?;
-            }
+fn insert(database: &Database, pairs: &mut Vec<Pair>) -> Result<(), redb::Error> {
+    let write = database.begin_write()?;
+    {
+        let mut table = write.open_table(RECORDS)?;
+        for (key, value) in pairs.drain(..) {
+            table.insert(key.as_slice(), value.as_slice())?;
         }
-        write.commit()?;
-        Ok(())
-    };
-    try_insert().map_err(Failed)
+    }
+    write.commit()?;
+    Ok(())
 }
 
 /// Replaces the old file with the new one and keeps the old one under another name.

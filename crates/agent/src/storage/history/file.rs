@@ -81,7 +81,7 @@ pub fn at_rest(directory: &Path) -> io::Result<impl Iterator<Item = io::Result<P
 }
 
 /// A file that is opened for writing by the first write that succeeds in doing so.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct HistoryFile {
     path: PathBuf,
     file: Option<File>,
@@ -93,9 +93,7 @@ impl HistoryFile {
     fn open(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
-            file: None,
-            is_writable: false,
-            logged_at: None,
+            ..Self::default()
         }
     }
 

@@ -5,11 +5,12 @@
 //! issued is rejected without waiting.
 
 use axum::http::StatusCode;
-use base::{Duration, Origin, Version, hash64};
+use base::{Duration, Version, hash64};
 use health::{Reach, View};
 
 use super::Problem;
 use crate::handle::NodeHandle;
+use crate::handle::events::parse_id;
 
 /// The longest token: 16 digits, a number of 20, a fingerprint of 4.
 const LENGTH_MAX: usize = 42;
@@ -54,13 +55,8 @@ pub(super) fn parse(handle: &NodeHandle, text: &str) -> Result<Version, Problem>
         return refuse("…: it is too long");
     }
     let mut parts = text.split('-');
-    let origin = parts.next().filter(|origin| origin.len() == 16);
-    let is_plain = |part: &&str| part.bytes().all(|b| b.is_ascii_hexdigit());
-    let origin = origin
-        .filter(is_plain)
-        .and_then(|o| u64::from_str_radix(o, 16).ok());
-    let seq = parts.next().filter(is_plain).and_then(|s| s.parse().ok());
-    let (Some(origin), Some(seq)) = (origin, seq) else {
+    let id = Vec::from_iter(parts.by_ref().take(2)).join("-");
+    let Some(version) = parse_id(&id) else {
         return refuse("");
     };
     let mine = fingerprint(handle);
@@ -73,11 +69,7 @@ pub(super) fn parse(handle: &NodeHandle, text: &str) -> Result<Version, Problem>
         _ if parts.next().is_some() => return refuse(""),
         _ => {}
     }
-    let version = Version {
-        origin: Origin(origin),
-        seq,
-    };
-    if !is_plausible(seq, handle.view.load().reach(version)) {
+    if !is_plausible(version.seq, handle.view.load().reach(version)) {
         return refuse(": the number is too far ahead of any known write");
     }
     Ok(version)

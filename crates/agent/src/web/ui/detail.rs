@@ -14,8 +14,7 @@ use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condi
 use maud::{Markup, html};
 use probes::target::target_to_json;
 
-use super::layout::Frame;
-use super::{bad_request, format, not_found, parts, respond};
+use super::{bad_request, format, live_page, not_found, parts};
 use crate::handle::{NodeHandle, found_by};
 use crate::storage::history::{Uptime, slice};
 use crate::web::api::{App, Change, Name, Problem, Query, TargetDetails, failure, missing, order};
@@ -57,13 +56,7 @@ pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Qu
             }
         }
     };
-    let frame = Frame {
-        app: &app,
-        title: name,
-        is_live: true,
-    };
-    let is_fragment = query.get("fragment").is_some();
-    respond(handle, frame.render(&content, is_fragment))
+    live_page(&app, &name, &content, query.get("fragment").is_some())
 }
 
 /// Reads a target's history for all uptime windows.

@@ -9,7 +9,7 @@ use crate::web::api::{AppState, Freshness};
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
     pub(super) app: &'a AppState,
-    pub(super) title: String,
+    pub(super) title: &'a str,
     /// Whether the script keeps it up to date.
     pub(super) is_live: bool,
 }
@@ -19,7 +19,7 @@ impl Frame<'_> {
     pub(super) fn render(&self, content: &Markup, is_fragment: bool) -> Markup {
         let down = self.app.overview(Freshness::ThisView).outages();
         if is_fragment {
-            return html! { (title(down, &self.title)) (self.pulse()) (content) };
+            return html! { (title(down, self.title)) (self.pulse()) (content) };
         }
         html! {
             (DOCTYPE)
@@ -28,7 +28,7 @@ impl Frame<'_> {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     meta name="color-scheme" content="light dark";
-                    (title(down, &self.title))
+                    (title(down, self.title))
                     link rel="icon" href=(assets::ICON.path());
                     link rel="stylesheet" href=(assets::STYLE.path());
                     script defer src=(assets::CLOCK.path()) {}

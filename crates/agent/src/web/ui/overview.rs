@@ -8,10 +8,9 @@ use base::Time;
 use health::{Row, View};
 use maud::{Markup, html};
 
-use super::layout::Frame;
 use super::list::Buckets;
 use super::options::ListOptions;
-use super::{bad_request, groups, list, nodes, parts, respond, sinks, wall};
+use super::{bad_request, groups, list, live_page, nodes, parts, sinks, wall};
 use crate::handle::NodeHandle;
 use crate::handle::latency;
 use crate::storage::history::slice;
@@ -47,12 +46,7 @@ pub(super) async fn show(State(app): App, query: Query) -> Response {
             }
         }
     };
-    let frame = Frame {
-        app: &app,
-        title: String::new(),
-        is_live: true,
-    };
-    respond(handle, frame.render(&content, options.is_fragment))
+    live_page(&app, "", &content, options.is_fragment)
 }
 
 fn bucket<'a>(handle: &NodeHandle, view: &'a View, filter: &Filter, now: Time) -> Buckets<'a> {
@@ -66,7 +60,7 @@ fn bucket<'a>(handle: &NodeHandle, view: &'a View, filter: &Filter, now: Time) -
     buckets
 }
 
-fn rank(handle: &NodeHandle, row: &Row, now: Time) -> usize {
+pub(super) fn rank(handle: &NodeHandle, row: &Row, now: Time) -> usize {
     match row.state() {
         health::State::Down => 0,
         health::State::Unknown if row.is_unconfirmed() => 0,

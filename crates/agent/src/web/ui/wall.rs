@@ -13,6 +13,8 @@ use crate::handle::NodeHandle;
 
 /// With fewer targets, the table is enough.
 const FROM: usize = 200;
+/// The class of each bucket: down, unknown, stale, up and paused.
+const LETTERS: [&str; 5] = ["d", "q", "s", "u", "p"];
 const SQUARES: usize = 5_000;
 const BYTES: usize = 900_000;
 /// The approximate size of a square's markup, excluding its name.
@@ -37,7 +39,7 @@ pub(super) fn show(
     rows.sort_unstable_by(|a, b| a.name().cmp(b.name()));
     let letters: Vec<(&Row, &str)> = rows
         .iter()
-        .map(|row| (*row, letter(handle, row, now)))
+        .map(|row| (*row, LETTERS[super::overview::rank(handle, row, now)]))
         .collect();
     let version = version(&letters);
     if seen == Some(&version) {
@@ -68,17 +70,6 @@ fn square(row: &Row, letter: &str) -> Markup {
     html! {
         a class=(letter) href={ "/targets/" (encode_segment(name)) } tabindex="-1"
             title={ (name) ": " (label) } aria-label={ (name) " " (label) } {}
-    }
-}
-
-fn letter(handle: &NodeHandle, row: &Row, now: Time) -> &'static str {
-    match row.state() {
-        health::State::Down => "d",
-        health::State::Unknown if row.is_unconfirmed() => "d",
-        health::State::Unknown => "q",
-        health::State::Up if handle.is_stale(row, now) => "s",
-        health::State::Up => "u",
-        health::State::Paused => "p",
     }
 }
 
