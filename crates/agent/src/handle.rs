@@ -159,13 +159,13 @@ pub enum NodeRequest {
     Forget(Arc<str>, oneshot::Sender<Answer>),
     /// Fetch a target's details from its owner.
     Account(Arc<str>, oneshot::Sender<AccountResult>),
-    /// Silence alerts, or change or end a silence.
+    /// Create, change or end a silence. Completes once another node has stored it too.
     Silence(Box<Silence>, oneshot::Sender<Answer>),
     /// Heartbeats wait in this inbox.
     Heartbeats(Arc<Inbox>),
     /// Send a test notification. The result is `None` if the sink does not exist.
     Test(Arc<str>, oneshot::Sender<Option<alerting::Answer>>),
-    /// Take a snapshot of the store for a backup.
+    /// Take a snapshot of the store that includes all earlier writes.
     Backup(oneshot::Sender<Snapshot>),
     /// Send a message to the node with this name.
     Post(Arc<str>, Vec<u8>),

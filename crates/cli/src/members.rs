@@ -27,12 +27,10 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
         .filter(differs)
         .map(|m| text(m, "name"))
         .collect();
-    let headings = keys.map(str::to_uppercase);
-    for line in rows(
-        headings.each_ref().map(String::as_str),
-        &cells,
-        out::columns(),
-    ) {
+    let headings = [
+        "NAME", "STATE", "ADDRESS", "ZONE", "WEIGHT", "OWNED", "VERSION",
+    ];
+    for line in rows(headings, &cells, out::columns()) {
         out::print_line(line);
     }
     if !differing.is_empty() {

@@ -33,7 +33,9 @@ const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The history thread's access to its node.
 pub trait NodeContext: Send + Sync {
+    /// The current view.
     fn view(&self) -> Arc<View>;
+    /// The node's name.
     fn name(&self) -> &Arc<str>;
     /// Whether the node has loaded its targets and checks them.
     fn is_checking(&self) -> bool;

@@ -78,6 +78,6 @@ mod tests {
         let text = loading(Liveness::Loading(340_000, Some(1_000_000)));
         assert_eq!(text, "loading, 340,000 of 1,000,000 targets");
         assert_eq!(loading(Liveness::Loading(0, None)), "loading");
-        assert_eq!([1, 999, 1_000].map(grouped), ["1", "999", "1,000"]);
+        assert_eq!([1, 999, 1_000].map(thousands), ["1", "999", "1,000"]);
     }
 }
