@@ -8,10 +8,9 @@ use std::net::Ipv6Addr;
 use health::redact::HIDDEN;
 use url::Url;
 
-use crate::decode::Env;
 use crate::expand::expand;
 use crate::host::{check_address, is_host};
-use crate::regexes;
+use crate::{Env, regexes};
 
 /// The error for a secret that was copied from redacted output.
 pub const PLACEHOLDER_ERROR: &str =

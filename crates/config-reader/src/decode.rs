@@ -12,13 +12,11 @@ use std::sync::Arc;
 use base::Duration;
 use health::SecretSource;
 
-use crate::check::Check;
-use crate::error::{Errors, Position, quote, quote_key};
+use crate::error::Errors;
 use crate::expand::expand;
-use crate::quantity;
 use crate::regexes::TARGET_SIZE_MAX;
-use crate::secret::{Secret, resolve};
-use crate::yaml::{Key, Kind, Node};
+use crate::secret::resolve;
+use crate::{Check, Key, Kind, Node, Position, Secret, quantity, quote, quote_key};
 
 /// Looks up an environment variable.
 pub type Env<'e> = &'e dyn Fn(&str) -> Option<String>;
@@ -71,6 +69,25 @@ impl<'e> Decoder<'e> {
         self.errors.push(at, message.into());
     }
 
+    /// Records an error and returns `None`.
+    pub fn fail<T>(&mut self, at: Position, message: impl Into<String>) -> Option<T> {
+        self.error(at, message);
+        None
+    }
+
+    /// Records an error if the collection `key` has more than `limit` of `what`.
+    pub fn at_most(
+        &mut self,
+        at: Position,
+        key: &str,
+        count: usize,
+        what: &str,
+        limit: usize,
+    ) -> Option<()> {
+        let message = || format!("'{key}' has {count} {what} (limit: {limit})");
+        self.value(at, (count <= limit).then_some(()).ok_or_else(message))
+    }
+
     /// Returns the value of `result`, or records its error.
     pub fn value<T>(&mut self, at: Position, result: Result<T, String>) -> Option<T> {
         result.map_err(|message| self.error(at, message)).ok()
@@ -106,8 +123,7 @@ impl<'e> Decoder<'e> {
             Kind::Map(_) => format!("'{key}' must be a single value, not a mapping"),
             Kind::Refused => return None,
         };
-        self.error(node.at, message);
-        None
+        self.fail(node.at, message)
     }
 
     /// A scalar's text with its variables replaced.
@@ -152,8 +168,7 @@ impl<'e> Decoder<'e> {
         self.compiled = self.compiled.map(|total| total + size);
         self.value(at, result)?;
         if self.compiled > Some(TARGET_SIZE_MAX) {
-            self.error(at, "the regexes and JSON paths of this target compile to more than 32 MiB; use fewer or simpler ones");
-            return None;
+            return self.fail(at, "the regexes and JSON paths of this target compile to more than 32 MiB; use fewer or simpler ones");
         }
         Some(())
     }
@@ -186,11 +201,10 @@ impl<'e> Decoder<'e> {
             return Some(false);
         }
         let text = quote(&text);
-        self.error(
+        self.fail(
             node.at,
             format!("'{key}' must be true or false, not {text}"),
-        );
-        None
+        )
     }
 
     /// A duration longer than zero.
@@ -236,8 +250,7 @@ impl<'e> Decoder<'e> {
         match node.kind {
             Kind::List(items) if items.is_empty() => {
                 let message = format!("'{key}' is an empty list; add an item or remove the key");
-                self.error(node.at, message);
-                None
+                self.fail(node.at, message)
             }
             Kind::List(items) => Some(items),
             Kind::Refused => None,
@@ -251,8 +264,7 @@ impl<'e> Decoder<'e> {
             Kind::List(items) => Some(items),
             Kind::Refused => None,
             Kind::Scalar { .. } | Kind::Map(_) => {
-                self.error(node.at, format!("'{key}' must be a list, such as [a, b]"));
-                None
+                self.fail(node.at, format!("'{key}' must be a list, such as [a, b]"))
             }
         }
     }
@@ -268,8 +280,7 @@ impl<'e> Decoder<'e> {
                 } else {
                     format!("{place} must be a mapping, such as {{ key: value }}")
                 };
-                self.error(node.at, message);
-                None
+                self.fail(node.at, message)
             }
         }
     }
@@ -350,6 +361,16 @@ impl<'a> Fields<'a> {
             );
         }
         self
+    }
+
+    /// Like [`Self::text`], but a missing key is an error.
+    pub fn required_text(
+        &mut self,
+        decoder: &mut Decoder<'_>,
+        key: &'static str,
+        check: Check,
+    ) -> Option<Box<str>> {
+        self.require(decoder, key).text(decoder, key, check)
     }
 
     /// Whether `key` is present and has not been read.

@@ -4,7 +4,7 @@
 
 use encoding_rs::{UTF_16BE, UTF_16LE};
 
-use crate::error::Position;
+use crate::Position;
 
 /// Decodes UTF-16, with or without a byte order mark. Returns `None` for other encodings.
 pub(crate) fn utf_16(bytes: &[u8]) -> Option<Result<String, (Position, String)>> {

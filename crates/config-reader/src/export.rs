@@ -4,7 +4,7 @@ use base::Duration;
 use health::redact::{HIDDEN, hide};
 use serde_json::{Map, Value};
 
-use crate::quantity::duration_text;
+use crate::duration_text;
 
 /// A JSON object.
 pub type Object = Map<String, Value>;

@@ -21,3 +21,13 @@ pub mod source;
 pub mod text;
 pub mod values;
 pub mod yaml;
+
+pub use check::{Check, is_token};
+pub use decode::{Decoder, Env, Fields, is_empty, narrow, one_of};
+pub use error::{ConfigError, Position, quote, quote_key};
+pub use expand::{escape, expand_env, process_env};
+pub use export::{Object, choice_name, hide_sent, put, put_duration, put_if, put_object, put_some};
+pub use quantity::duration_text;
+pub use secret::Secret;
+pub use values::{network, sent_text};
+pub use yaml::{Key, Kind, Node};

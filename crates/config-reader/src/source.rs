@@ -4,9 +4,9 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use crate::encoding;
-use crate::error::{ConfigError, Errors, Position};
-use crate::yaml::{Node, Reader, SyntaxError};
+use crate::error::Errors;
+use crate::yaml::{Reader, SyntaxError};
+use crate::{ConfigError, Node, Position, encoding};
 
 /// The maximum size of a config file in bytes.
 pub(crate) const FILE_MAX: u64 = 256 << 20;

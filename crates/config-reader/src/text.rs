@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base::{Duration, Wall};
-use health::{Doubt, Finding};
+use health::Finding;
 use humantime::format_rfc3339_millis;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -83,12 +83,8 @@ pub fn finding_code(finding: Finding) -> Option<String> {
     match finding {
         Finding::Passed => None,
         Finding::Failed(reason) => Some(reason.code()),
-        Finding::Inconclusive(doubt) => Some(doubt_code(doubt)),
+        Finding::Inconclusive(doubt) => Some(doubt.words().replace(' ', "_")),
     }
-}
-
-fn doubt_code(doubt: Doubt) -> String {
-    doubt.words().replace(' ', "_")
 }
 
 /// A duration in fractional milliseconds, at microsecond precision.

@@ -7,11 +7,8 @@ use health::redact::HIDDEN;
 use ipnet::IpNet;
 use jiff::tz::TimeZone;
 
-use crate::check::{Check, PLACEHOLDER_ERROR};
-use crate::decode::{Decoder, Fields};
-use crate::error::{Position, quote};
-use crate::secret::Secret;
-use crate::yaml::{Kind, Node};
+use crate::check::PLACEHOLDER_ERROR;
+use crate::{Check, Decoder, Fields, Kind, Node, Position, Secret, quote};
 
 /// Reads a secret from one of `keys`, as text or as a file name, and resolves it now.
 pub fn secret(
@@ -87,8 +84,7 @@ pub fn network(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<IpNet> {
             "{network} has host bits set; did you mean {}?",
             network.trunc()
         );
-        decoder.error(node.at, message);
-        return None;
+        return decoder.fail(node.at, message);
     }
     Some(network)
 }

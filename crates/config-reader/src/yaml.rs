@@ -12,7 +12,8 @@ use base::hash64;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 use serde_json::Value;
 
-use crate::error::{Errors, Position, quote};
+use crate::error::Errors;
+use crate::{Position, quote};
 
 /// The maximum nesting depth of lists and mappings.
 pub(crate) const DEPTH_MAX: usize = 32;

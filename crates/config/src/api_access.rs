@@ -1,9 +1,7 @@
 //! The `api.read` and `api.tls` sections.
 
-use config_reader::decode::{Decoder, Fields};
-use config_reader::secret::Secret;
 use config_reader::values::secret;
-use config_reader::yaml::Node;
+use config_reader::{Decoder, Fields, Node, Secret};
 use health::SecretSource;
 
 use crate::tls::ServerTls;

@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use config_reader::decode::{self, Decoder, unknown_key};
-use config_reader::encoding;
-use config_reader::error::{ConfigError, Position, quote};
+use config_reader::decode::{self, unknown_key};
 use config_reader::source::TARGETS_MAX;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError, duplicate_key};
+use config_reader::{ConfigError, Decoder, Position, encoding, quote};
 use health::section;
 use probes::blackbox::modules;
 use probes::target;

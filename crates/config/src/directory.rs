@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use config_reader::error::{ConfigError, Position};
 use config_reader::source::read_named;
+use config_reader::{ConfigError, Position};
 
 /// The maximum number of config files in a directory.
 const FILES_MAX: usize = 10_000;

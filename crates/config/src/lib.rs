@@ -22,9 +22,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use config_reader::error::{ConfigError, Position};
-use config_reader::expand::process_env;
-use config_reader::secret::Secret;
+use config_reader::{ConfigError, Position, Secret, process_env};
 use discovery::config::Discovery;
 use health::{Cause, Definition, Targets};
 use ipnet::IpNet;

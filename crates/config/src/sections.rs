@@ -2,11 +2,8 @@
 
 use std::sync::Arc;
 
-use config_reader::decode::{Decoder, Env, Fields, narrow};
-use config_reader::error::quote;
-use config_reader::secret::Secret;
-use config_reader::values::network;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError};
+use config_reader::{Decoder, Env, Fields, Secret, narrow, network, quote};
 use health::ClusterConfig;
 use probes::target::defaults::{Defaults, defaults};
 use transport::{Address, Keyring, KeyringError};

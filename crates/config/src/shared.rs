@@ -12,10 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use config_reader::decode::{Decoder, Env};
-use config_reader::error::Position;
-use config_reader::expand::{Piece, Pieces, escape, expand};
-use config_reader::yaml::{Key, Kind, Node};
+use config_reader::expand::{Piece, Pieces, expand};
+use config_reader::{Decoder, Env, Key, Kind, Node, Position, escape};
 use discovery::config::Discovery;
 use health::section::{BYTES_MAX, Item, MAINTENANCE};
 use notify::{MaintenanceWindow, SinkConfig};

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use config_reader::error::ConfigError;
-use config_reader::expand::process_env;
+use config_reader::{ConfigError, process_env};
 
 use crate::builder::parse_all;
 use crate::{Config, borrowed, directory, parse};

@@ -8,10 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Duration;
-use config_reader::decode::Decoder;
-use config_reader::error::{Position, quote};
-use config_reader::values::network;
-use config_reader::yaml::{Key, Kind, Node};
+use config_reader::{Decoder, Key, Kind, Node, Position, network, quote};
 use probes::target::defaults::Defaults;
 
 use crate::source::{self, Fetcher, Source};
@@ -231,11 +228,10 @@ fn probe(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Probe> {
     }
     let mut pairs = decoder.pairs("'probe'", node)?;
     let (Some((kind, settings)), true) = (pairs.pop(), pairs.is_empty()) else {
-        decoder.error(
+        return decoder.fail(
             at,
             "'probe' must have exactly one kind, such as { http: { path: /healthz } }",
         );
-        return None;
     };
     let settings = match config_reader::decode::is_empty(&settings) {
         true => Vec::new(),

@@ -4,12 +4,9 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config_reader::decode::{Decoder, Env};
-use config_reader::error::{Position, quote};
-use config_reader::yaml::{Key, Kind, Node};
+use config_reader::{Decoder, Env, Key, Kind, Node, Position, quote};
 use health::Definition;
-use probes::discovered::Discovered;
-use probes::target;
+use probes::{Discovered, target};
 
 use crate::config::{Discovery, FOUND_BY, MODULE, Probe, Template};
 use crate::credentials::{Credentials, userinfo, without_credentials};

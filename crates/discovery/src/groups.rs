@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use config_reader::decode::{Decoder, is_empty};
 use config_reader::error::Errors;
-use config_reader::yaml::{Container, Node, Reader, SyntaxError};
+use config_reader::yaml::{Container, Reader, SyntaxError};
+use config_reader::{Decoder, Node, is_empty};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, SeqAccess, Visitor};
 

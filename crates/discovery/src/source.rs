@@ -9,8 +9,7 @@ mod http;
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time};
-use config_reader::decode::{Decoder, Fields, one_of};
-use config_reader::yaml::Node;
+use config_reader::{Decoder, Fields, Node, one_of};
 
 /// A kind of discovery source, implemented by the type that holds its settings.
 pub(crate) trait SourceKind: Sized {
@@ -99,17 +98,15 @@ pub(crate) fn parse(
     if let [(first, _), (second, _), ..] = given[..] {
         let (first, second) = (first.key, second.key);
         let message = format!("'{first}' and '{second}' are mutually exclusive; use two items");
-        decoder.error(item.at, message);
-        return None;
+        return decoder.fail(item.at, message);
     }
     let Some((kind, node)) = given.pop() else {
         let keys: Vec<String> = KINDS.iter().map(|it| format!("'{}'", it.key)).collect();
         let keys = one_of(&keys.iter().map(String::as_str).collect::<Vec<_>>());
-        decoder.error(
+        return decoder.fail(
             item.at,
             format!("a 'discover' item requires a source: {keys}"),
         );
-        return None;
     };
     let mut fields = decoder.fields(format!("'{}'", kind.key), node)?;
     let source = (kind.parse)(decoder, &mut fields);

@@ -7,7 +7,7 @@ pub mod route;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use base::Duration;
 use base64::Engine as _;
@@ -28,7 +28,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
-use crate::tls;
+use crate::{lock, tls};
 
 pub use route::{Proxy, Route};
 
@@ -178,19 +178,14 @@ impl HttpClient {
         let why = match found {
             Ok(Ok(addresses)) => {
                 let addresses: Vec<SocketAddr> = addresses.collect();
-                self.known()
-                    .insert((host.to_owned(), port), addresses.clone());
+                lock(&self.known).insert((host.to_owned(), port), addresses.clone());
                 return Ok(addresses);
             }
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the name server did not respond".to_owned(),
         };
-        let known = self.known().get(&(host.to_owned(), port)).cloned();
+        let known = lock(&self.known).get(&(host.to_owned(), port)).cloned();
         known.ok_or_else(|| format!("cannot resolve '{host}': {why}"))
-    }
-
-    fn known(&self) -> std::sync::MutexGuard<'_, HashMap<(String, u16), Vec<SocketAddr>>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,10 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 
 use base::wire::{DecodeError, Reader};
-use config_reader::decode::{Decoder, Fields};
-use config_reader::export::{Object, choice_name, put_if};
+use config_reader::{Decoder, Fields, Object, choice_name, put_if};
 
-/// The values of `ip`.
+/// The values of `ip`, in the order of their stored numbers.
 pub const FAMILIES: [(&str, Family); 5] = [
     ("any", Family::Any),
     ("prefer_ipv4", Family::PreferV4),
@@ -84,29 +83,24 @@ pub enum Family {
     OnlyV6,
 }
 
-/// Families in the order of their stored numbers.
-pub const FAMILY_CODES: [Family; 5] = [
-    Family::Any,
-    Family::PreferV4,
-    Family::PreferV6,
-    Family::OnlyV4,
-    Family::OnlyV6,
-];
-
-/// The stored number of `family`.
-pub fn family_number(family: Family) -> u64 {
-    FAMILY_CODES
-        .iter()
-        .position(|&f| f == family)
-        .expect("every family has a code") as u64
+/// The stored number of `value`, which is its position in `choices`.
+pub fn choice_number<T: PartialEq>(choices: &[(&str, T)], value: T) -> u64 {
+    let at = choices.iter().position(|(_, it)| *it == value);
+    at.expect("the table names every value") as u64
 }
 
-/// The inverse of [`family_number`].
-pub fn get_family(mut r: Reader<'_>) -> Result<Family, DecodeError> {
+/// The inverse of [`choice_number`]. `what` names the setting in the error.
+pub fn get_choice<T: Copy>(
+    r: &mut Reader<'_>,
+    what: &'static str,
+    choices: &[(&str, T)],
+) -> Result<T, DecodeError> {
     let value = r.number()?;
-    let at = usize::try_from(value).unwrap_or(usize::MAX);
-    FAMILY_CODES.get(at).copied().ok_or(DecodeError::Unknown {
-        what: "address family",
-        value,
-    })
+    let known = usize::try_from(value).ok().and_then(|at| choices.get(at));
+    Ok(known.ok_or(DecodeError::Unknown { what, value })?.1)
+}
+
+/// Reads a stored address family.
+pub fn get_family(mut r: Reader<'_>) -> Result<Family, DecodeError> {
+    get_choice(&mut r, "address family", &FAMILIES)
 }

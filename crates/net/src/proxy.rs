@@ -11,11 +11,11 @@ use health::{Phase, Reason};
 use percent_encoding::percent_decode_str;
 use url::Url;
 
-use crate::connect::{Connector, Socket, connect_and_upgrade, connect_directly, io_error};
-use crate::endpoint::{Endpoint, Host, endpoint_of};
-use crate::socks;
-use crate::tls::TlsTarget;
-use crate::trace::ProbeError;
+use crate::connect::connect_directly;
+use crate::{
+    Connector, Endpoint, Host, ProbeError, Socket, TlsTarget, connect_and_upgrade, endpoint_of,
+    io_error, socks,
+};
 
 /// The header value for basic authentication.
 pub fn basic(user: &str, password: &str) -> String {

@@ -16,8 +16,8 @@ use health::{Doubt, Finding, Phase};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::connect::{Connector, allowed, dial, not_opened, opened};
-use crate::trace::ProbeError;
+use crate::connect::{dial, not_opened, opened};
+use crate::{Connector, ProbeError, allowed};
 
 /// The maximum number of addresses that are tried per name.
 const ADDRESSES: usize = 16;

@@ -17,20 +17,18 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use health::{Doubt, Finding, Reason};
 
-use crate::options::Family;
-use crate::trace::ProbeError;
+use crate::{Family, ProbeError, lock};
 use cache::{Cache, Cached};
 use history::LookupHistory;
 use servers::LookupError;
 use system::{Stamp, SystemConfig};
 
-pub use exchange::{exchange, is_response_to, request};
 pub(super) use system::Files;
 
 /// How often the files are checked for changes.
@@ -59,7 +57,7 @@ pub struct Resolvers(Mutex<BTreeMap<ServerAddress, Weak<Resolver>>>);
 impl Resolvers {
     /// Returns the resolver for this server. It is dropped with the last target that uses it.
     pub fn get(&self, resolver: ServerAddress) -> Arc<Resolver> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         if let Some(names) = known.get(&resolver).and_then(Weak::upgrade) {
             return names;
         }
@@ -202,10 +200,7 @@ impl Resolver {
         if let (Some(system), true) = (self.system.load_full(), self.is_fixed) {
             return system;
         }
-        let mut last_checked = self
-            .last_checked
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_checked = lock(&self.last_checked);
         let is_due = last_checked.is_none_or(|(at, _)| at.elapsed() >= RELOAD_INTERVAL);
         let known = self.system.load_full();
         if let (Some(system), false) = (&known, is_due) {

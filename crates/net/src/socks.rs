@@ -7,9 +7,7 @@ use std::net::IpAddr;
 
 use health::{Phase, Reason};
 
-use crate::connect::{Socket, io_error};
-use crate::endpoint::{Endpoint, Host};
-use crate::trace::ProbeError;
+use crate::{Endpoint, Host, ProbeError, Socket, io_error};
 
 const VERSION: u8 = 5;
 const NO_LOGIN: u8 = 0;

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use base::Wall;
-use config_reader::quantity::duration_text;
+use config_reader::duration_text;
 use health::{Phase, Reason};
 use rustls::HandshakeKind;
 use rustls::client::Resumption;
@@ -28,8 +28,7 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::connect::{Connector, Socket};
-use crate::trace::ProbeError;
+use crate::{Connector, ProbeError, Socket};
 use certificate::date;
 pub use error::RENEGOTIATION;
 use fallback::Offer;

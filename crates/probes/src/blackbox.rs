@@ -22,12 +22,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
-use net::connect::{ConnectOptions, Socket};
-use net::endpoint::{Endpoint, Host, parse_address};
-use net::guard::Guard;
-use net::options::{Close, Family};
-use net::tls::TlsTarget;
-use net::trace::{ProbeError, Trace};
+use net::{
+    Close, ConnectOptions, Endpoint, Family, Guard, Host, ProbeError, Socket, TlsTarget, Trace,
+    parse_address,
+};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{mpsc, oneshot};
 

@@ -3,12 +3,12 @@
 //! A worker thread runs many probes, so it must not spend long on one response. Expensive rules are
 //! evaluated on a separate thread. Neither that work nor any wait here counts as the target's time.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use health::Doubt;
-use net::trace::ProbeError;
+use net::{ProbeError, lock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -107,12 +107,7 @@ impl Run<'_> {
         work: impl FnOnce(Instant) -> T + Send + 'static,
     ) -> Result<T, ProbeError> {
         let capacity = &self.shared.capacity;
-        let overruns = || {
-            capacity
-                .overruns
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
+        let overruns = || lock(&capacity.overruns);
         let probe = std::ptr::from_ref(self.options).addr();
         overruns().retain(|(_, thread)| thread.strong_count() > 0);
         // A dialogue evaluates after every read, which could stop its clock indefinitely.

@@ -1,16 +1,12 @@
 //! The `dialogue` of TCP and UDP probes: data to send and patterns to expect.
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::check::Check;
-use config_reader::decode::{Decoder, Fields, is_empty};
-use config_reader::export::hide_sent;
-use config_reader::values::sent_text;
-use config_reader::yaml::Node;
+use config_reader::{Check, Decoder, Fields, Node, hide_sent, is_empty, sent_text};
 use health::redact::{HIDDEN, hide};
+use net::lock;
 use serde_json::{Value, json};
 
-use crate::pattern::Pattern;
-use crate::prepare::{Preparer, patterns};
+use crate::{Pattern, Preparer};
 
 /// The maximum number of steps in a dialogue.
 const STEPS_MAX: usize = 100;
@@ -36,19 +32,14 @@ pub(crate) enum PreparedStep<P = Pattern> {
 pub(crate) fn dialogue(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Step]>> {
     let at = node.at;
     let items = decoder.list("dialogue", node)?;
-    if items.len() > STEPS_MAX {
-        let message = format!("'dialogue' has {} steps (limit: {STEPS_MAX})", items.len());
-        decoder.error(at, message);
-        return None;
-    }
+    decoder.at_most(at, "dialogue", items.len(), "steps", STEPS_MAX)?;
     Some(items.into_iter().filter_map(|n| step(decoder, n)).collect())
 }
 
 fn step(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Step> {
     let at = node.at;
     if is_empty(&node) {
-        decoder.error(at, ONE_OF_THREE);
-        return None;
+        return decoder.fail(at, ONE_OF_THREE);
     }
     let mut fields = decoder.fields("a step", node)?;
     let keys = ["send", "send_hex", "expect"];
@@ -150,7 +141,7 @@ impl Preparer<'_> {
             }
             Step::Expect(pattern) => {
                 self.hide_variables(pattern);
-                let compiled = patterns(self.shared).line(pattern, &self.expander());
+                let compiled = lock(&self.shared.patterns).line(pattern, &self.expander());
                 let compiled = compiled.map_err(|error| self.error(error));
                 compiled.ok().map(PreparedStep::Expect)
             }

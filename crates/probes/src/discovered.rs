@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use config_reader::yaml::{Key, Kind, Node};
+use config_reader::{Key, Kind, Node};
 
 use crate::KINDS;
 

@@ -1,15 +1,10 @@
 //! The interface of a probe kind, and the macro that registers the kinds.
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use net::connect::ConnectOptions;
-use net::trace::ProbeError;
+use config_reader::{Decoder, Node, Object};
+use net::{ConnectOptions, ProbeError};
 
-use crate::Run;
-use crate::discovered::Discovered;
-use crate::prepare::Preparer;
+use crate::{Discovered, Preparer, Run};
 
 /// A kind of probe, implemented by the type that holds its settings as written in the config.
 ///

@@ -32,8 +32,11 @@ pub mod udp;
 pub mod websocket;
 
 use kind::ProbeKind;
+use pattern::Pattern;
+use prepare::Preparer;
 use run::Run;
 
+pub use discovered::Discovered;
 pub use lookup::{PROBE_KINDS, kind_of, safe_address};
 pub use prepare::{PrepareError, Prepared, prepare, reads_outside};
 pub use run::{Shared, probe_once};

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use config_reader::regexes;
-use net::trace::ProbeError;
+use net::ProbeError;
 use regex::bytes::Regex;
 
 use crate::Run;

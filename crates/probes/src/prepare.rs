@@ -6,19 +6,17 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use config_reader::expand::{self, expand_env, process_env};
 use config_reader::files::read_with_timeout;
 use config_reader::secret::{self, Redactor};
+use config_reader::{expand, expand_env, process_env};
 use health::{Definition, SecretSource};
-use net::connect::ConnectOptions;
-use net::endpoint::{Endpoint, Host, name_of, parse_address};
-use net::guard::{Guard, Trust};
-use net::options::Family;
-use net::tls::options::Tls;
-use net::tls::{Alpn, TlsOptions, TlsTarget};
+use net::{
+    Alpn, ConnectOptions, Endpoint, Family, Guard, Host, Tls, TlsOptions, TlsTarget, Trust,
+    name_of, parse_address,
+};
 use rustls::pki_types::ServerName;
 use thiserror::Error;
 
@@ -182,10 +180,7 @@ impl Preparer<'_> {
             None => name_of(host),
         };
         if name.is_none() {
-            self.error(
-                "invalid TLS server name; set 'server_name' to a host name or IP address"
-                    .to_owned(),
-            );
+            self.error("invalid TLS server name; set 'server_name' to a host name or IP address");
         }
         let client = match &tls.client {
             Some(client) => Some((self.file(&client.0)?, self.file(&client.1)?)),
@@ -215,8 +210,7 @@ impl Preparer<'_> {
     /// Reads a PEM file.
     fn file(&mut self, path: &str) -> Option<Vec<u8>> {
         if !self.is_trusted {
-            self.error(format!("file {path}: {UNTRUSTED}"));
-            return None;
+            return self.fail(format!("file {path}: {UNTRUSTED}"));
         }
         let path = self.expanded(path)?;
         let read = read_with_timeout(&path, |path| std::fs::read(path)).flatten();
@@ -244,23 +238,21 @@ impl Preparer<'_> {
         match source {
             SecretSource::Text(text) => self.expanded(text),
             SecretSource::File(_) if !self.is_trusted => {
-                self.error(format!("secret file: {UNTRUSTED}"));
-                None
+                self.fail(format!("secret file: {UNTRUSTED}"))
             }
             SecretSource::File(_) => secret(source).map_err(|error| self.error(error)).ok(),
         }
     }
 
-    pub(crate) fn error(&mut self, message: String) {
-        self.errors.push(message);
+    pub(crate) fn error(&mut self, message: impl Into<String>) {
+        self.errors.push(message.into());
     }
-}
 
-pub(crate) fn patterns(shared: &Shared) -> std::sync::MutexGuard<'_, crate::pattern::Patterns> {
-    shared
-        .patterns
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
+    /// Records an error and returns `None`.
+    pub(crate) fn fail<T>(&mut self, message: impl Into<String>) -> Option<T> {
+        self.error(message);
+        None
+    }
 }
 
 fn secret(source: &SecretSource) -> Result<String, String> {

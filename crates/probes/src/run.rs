@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 use base::Slot;
 use config_reader::secret::ENVIRONMENT;
 use health::Outcome;
-use net::connect::{ConnectOptions, Connector};
-use net::trace::{ProbeError, Trace};
-use net::{resolver, tls};
+use net::{ConnectOptions, Connector, ProbeError, Trace, resolver, tls};
 
 use crate::capacity::Capacity;
 use crate::exec::run::Programs;

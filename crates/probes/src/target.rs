@@ -6,12 +6,12 @@ pub mod defaults;
 use std::sync::Arc;
 
 use base::Duration;
-use config_reader::decode::{Decoder, Fields, one_of};
-use config_reader::error::{ConfigError, Position, quote};
-use config_reader::expand::escape;
-use config_reader::export::{Object, pair, put, put_if};
-use config_reader::quantity::duration_text;
-use config_reader::yaml::{Node, Reader, SyntaxError};
+use config_reader::export::pair;
+use config_reader::yaml::{Reader, SyntaxError};
+use config_reader::{
+    ConfigError, Decoder, Fields, Node, Object, Position, duration_text, escape, one_of, put,
+    put_if, quote,
+};
 use health::{Definition, check_name};
 use serde_json::{Value, json};
 
@@ -68,10 +68,7 @@ pub fn parse_target(
     let text = config_reader::json::to_yaml(json_or_yaml);
     let definition = match only_node(&text, &mut decoder) {
         Ok(node) => from_request(&mut decoder, node, name),
-        Err(SyntaxError { at, message }) => {
-            decoder.error(at, message);
-            None
-        }
+        Err(SyntaxError { at, message }) => decoder.fail(at, message),
     };
     match definition {
         Some(definition) if decoder.errors.count() == 0 => Ok(definition),
@@ -214,8 +211,7 @@ fn schedule(
     if own.is_none() {
         message.push_str(" (the timeout comes from 'defaults')");
     }
-    decoder.error(place, message);
-    None
+    decoder.fail(place, message)
 }
 
 /// The names of all probe kinds, as a list in English.
@@ -236,12 +232,10 @@ fn probe(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Probe> {
                  into two targets"
         );
         let last = given.iter().map(|(_, _, node)| node.at).max();
-        decoder.error(last.unwrap_or(fields.at), message);
-        return None;
+        return decoder.fail(last.unwrap_or(fields.at), message);
     }
     let Some((_, read, node)) = given.pop() else {
-        decoder.error(fields.at, format!("a target requires a probe: {}", kinds()));
-        return None;
+        return decoder.fail(fields.at, format!("a target requires a probe: {}", kinds()));
     };
     read(decoder, node)
 }
@@ -251,15 +245,7 @@ type Labels = Box<[(Arc<str>, Arc<str>)]>;
 fn labels(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Labels> {
     let at = node.at;
     let pairs = decoder.pairs("'labels'", node)?;
-    if pairs.len() > Definition::LABELS_MAX {
-        let message = format!(
-            "'labels' has {} entries (limit: {})",
-            pairs.len(),
-            Definition::LABELS_MAX
-        );
-        decoder.error(at, message);
-        return None;
-    }
+    decoder.at_most(at, "labels", pairs.len(), "entries", Definition::LABELS_MAX)?;
     let mut labels = Vec::with_capacity(pairs.len());
     for (key, value) in pairs {
         if key.text.is_empty() || key.text.contains(char::is_control) {

@@ -5,11 +5,9 @@
 use std::collections::BTreeSet;
 
 use base::Duration;
-use config_reader::check::Check;
-use config_reader::decode::{Decoder, Fields, narrow};
-use config_reader::expand::expand_env;
+use config_reader::{Check, Decoder, Fields, expand_env, narrow};
 use net::resolver::query::{Record, RecordResolver};
-use probes::dns::config::dns_name;
+use probes::dns::dns_name;
 
 use super::{ListedTarget, Listing, Poll, SourceKind, Update};
 

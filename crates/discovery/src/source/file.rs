@@ -11,9 +11,8 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use base::Duration;
-use config_reader::decode::{Decoder, Fields};
 use config_reader::files::matches_glob;
-use config_reader::yaml::Node;
+use config_reader::{Decoder, Fields, Node};
 
 use super::{ListedTarget, Listing, Poll, SourceKind, Update};
 use crate::groups;
@@ -70,8 +69,7 @@ fn pattern(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<Box<str>> {
     } else {
         return Some(path.into());
     };
-    decoder.error(node.at, message);
-    None
+    decoder.fail(node.at, message)
 }
 
 /// The files that matched at the last poll.

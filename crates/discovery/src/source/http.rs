@@ -3,10 +3,7 @@
 use std::fmt;
 
 use base::Duration;
-use config_reader::check::Check;
-use config_reader::decode::{Decoder, Fields};
-use config_reader::expand::{expand_env, process_env};
-use config_reader::secret;
+use config_reader::{Check, Decoder, Fields, expand_env, process_env, secret};
 use health::SecretSource;
 use hyper::http::response::Parts;
 use hyper::{Method, header};
@@ -49,9 +46,7 @@ impl SourceKind for HttpSd {
     type State = Option<HttpClient>;
 
     fn parse(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Self> {
-        let url = fields
-            .require(decoder, "url")
-            .text(decoder, "url", Check::URL);
+        let url = fields.required_text(decoder, "url", Check::URL);
         let headers = fields.take("headers").and_then(|it| headers(decoder, it));
         let (headers, header_files) = headers.unwrap_or_default();
         let auth = fields.take("auth").and_then(|it| auth(decoder, it));

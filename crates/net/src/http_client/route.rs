@@ -7,8 +7,7 @@ use std::future::{Ready, ready};
 use std::io;
 use std::task::{Context, Poll};
 
-use config_reader::decode::{Decoder, Fields};
-use config_reader::secret::Secret;
+use config_reader::{Decoder, Fields, Secret};
 use hyper::Uri;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
@@ -17,7 +16,7 @@ use tower::{Service, ServiceExt as _};
 use url::{Host, Url};
 
 use super::Stream;
-use crate::tls::options::{Tls, parse_tls};
+use crate::{Tls, parse_tls};
 
 /// Reads the keys `proxy` and `tls`; `None` if both are absent.
 pub fn route(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Route> {

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::history::LookupHistory;
 use super::servers::{Answer, Found, LookupError};
+use crate::lock;
 
 /// The maximum number of names. Expired entries are evicted first.
 const NAMES_MAX: usize = 262_144;
@@ -79,7 +80,7 @@ impl Entry {
 impl Cache {
     /// The result for `name`, unless it has expired.
     pub(crate) fn fresh(&self, name: &str) -> Option<Cached> {
-        self.names().get(name)?.fresh().cloned()
+        lock(&self.names).get(name)?.fresh().cloned()
     }
 
     /// Refreshes `name`, unless a concurrent check just did.
@@ -92,7 +93,7 @@ impl Cache {
         let came = Instant::now();
         let turn = self.turn(name);
         let _turn = turn.lock().await;
-        if let Some(entry) = self.names().get(name) {
+        if let Some(entry) = lock(&self.names).get(name) {
             if let Some(known) = entry.fresh() {
                 return Ok(known.clone());
             }
@@ -102,7 +103,7 @@ impl Cache {
             }
         }
         let found = query.await;
-        let mut names = self.names();
+        let mut names = lock(&self.names);
         let entry = names.entry(name.into()).or_default();
         let now = Instant::now();
         match found {
@@ -147,7 +148,7 @@ impl Cache {
     /// Expires the entry for `name`, unless it was just refreshed.
     pub(crate) fn invalidate(&self, name: &str) {
         let least = Duration::from_secs(TTL_MIN.into());
-        if let Some(entry) = self.names().get_mut(name)
+        if let Some(entry) = lock(&self.names).get_mut(name)
             && entry.learned.is_some_and(|at| at.elapsed() >= least)
             && !matches!(entry.known, Some(Cached::Addresses(_, Some(_))))
         {
@@ -157,13 +158,13 @@ impl Cache {
 
     /// Expires all entries.
     pub(crate) fn expire(&self) {
-        for entry in self.names().values_mut() {
+        for entry in lock(&self.names).values_mut() {
             entry.until = None;
         }
     }
 
     fn turn(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut names = self.names();
+        let mut names = lock(&self.names);
         if names.len() >= NAMES_MAX && !names.contains_key(name) {
             names.retain(|_, entry| entry.fresh().is_some());
             if names.len() >= NAMES_MAX {
@@ -171,10 +172,6 @@ impl Cache {
             }
         }
         Arc::clone(&names.entry(name.into()).or_default().turn)
-    }
-
-    fn names(&self) -> MutexGuard<'_, HashMap<Box<str>, Entry>> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,7 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use hickory_proto::op::{Message, MessageType, Query};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
 /// The largest UDP response that is read completely.
@@ -12,8 +12,7 @@ const DATAGRAM_MAX: usize = 4_096;
 
 /// Queries `server`. The caller enforces the timeout.
 pub async fn exchange(server: SocketAddr, question: &Query, by_tcp: bool) -> io::Result<Message> {
-    let (request, _) = request(question)?;
-    send(server, &request, by_tcp).await
+    send(server, &request(question.clone(), true), by_tcp).await
 }
 
 /// Sends a prepared request. The caller enforces the timeout.
@@ -33,23 +32,27 @@ pub async fn send(server: SocketAddr, request: &Message, by_tcp: bool) -> io::Re
     }
 }
 
-/// Builds the request for `question`, and its encoding.
-pub fn request(question: &Query) -> io::Result<(Message, Vec<u8>)> {
+/// A request with a random ID.
+pub fn request(question: Query, recursion_desired: bool) -> Message {
     let mut request = Message::query();
-    request.metadata.recursion_desired = true;
-    request.add_query(question.clone());
-    let bytes = request.to_vec().map_err(io::Error::other)?;
-    Ok((request, bytes))
+    request.metadata.recursion_desired = recursion_desired;
+    request.add_query(question);
+    request
 }
 
-async fn over_udp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Result<Message> {
+/// Opens a UDP socket that has a random port and receives only from `server`.
+pub async fn open_udp(server: SocketAddr) -> io::Result<UdpSocket> {
     let any = match server {
         SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
         SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
     };
-    // A new socket has a random port and receives only from this server.
     let socket = UdpSocket::bind(any).await?;
     socket.connect(server).await?;
+    Ok(socket)
+}
+
+async fn over_udp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Result<Message> {
+    let socket = open_udp(server).await?;
     socket.send(bytes).await?;
     let mut room = vec![0; DATAGRAM_MAX];
     loop {
@@ -63,17 +66,9 @@ async fn over_udp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Re
     }
 }
 
+/// Over TCP, each message has a length prefix.
 async fn over_tcp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Result<Message> {
     let mut stream = TcpStream::connect(server).await?;
-    over_stream(&mut stream, request, bytes).await
-}
-
-/// Sends a request over a stream, where each message has a length prefix.
-pub async fn over_stream(
-    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    request: &Message,
-    bytes: &[u8],
-) -> io::Result<Message> {
     let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
     let framed = [&length.to_be_bytes(), bytes].concat();
     stream.write_all(&framed).await?;

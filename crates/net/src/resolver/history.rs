@@ -3,8 +3,10 @@
 //! A resolver without an uplink returns the same errors as a healthy resolver does for a broken
 //! domain. Recent results for other names distinguish the two.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use crate::lock;
 
 /// Older failures of other names are ignored.
 const WINDOW: Duration = Duration::from_mins(1);
@@ -23,13 +25,13 @@ struct State {
 impl LookupHistory {
     /// Records a conclusive response, positive or negative.
     pub(crate) fn resolved(&self, now: Instant) {
-        self.lock().resolved = Some(now);
+        lock(&self.0).resolved = Some(now);
     }
 
     /// Records a failure of `name`, which has been failing since `since`. Returns true if no other
     /// name failed recently, or if another name has resolved since then.
     pub(crate) fn is_name_specific(&self, name: &str, since: Instant, now: Instant) -> bool {
-        let mut state = self.lock();
+        let mut state = lock(&self.0);
         let [first, second] = &mut state.failed;
         if !matches!(first, Some((_, last)) if **last == *name) {
             *second = first.take();
@@ -41,13 +43,9 @@ impl LookupHistory {
 
     /// Whether any lookup succeeded in the `period` before `now`.
     pub(crate) fn has_resolved_within(&self, period: Duration, now: Instant) -> bool {
-        self.lock()
+        lock(&self.0)
             .resolved
             .is_some_and(|at| now.duration_since(at) < period)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

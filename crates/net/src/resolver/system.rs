@@ -6,10 +6,12 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use resolv_conf::{Config, ScopedIp};
+
+use crate::lock;
 
 /// The C library uses at most this many servers.
 const SERVERS_MAX: usize = 3;
@@ -100,7 +102,7 @@ impl Server {
     }
 
     pub(crate) fn record_response(&self, is_heard: bool) {
-        let mut since = self.lock();
+        let mut since = lock(&self.silent_since);
         *since = match (is_heard, *since) {
             (true, _) => None,
             (false, since) => since.or_else(|| Some(Instant::now())),
@@ -109,14 +111,7 @@ impl Server {
 
     /// Whether it has been unresponsive for so long that the next server's NXDOMAIN is trusted.
     pub(crate) fn is_dead(&self) -> bool {
-        self.lock()
-            .is_some_and(|since| since.elapsed() > DEAD_AFTER)
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
-        self.silent_since
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.silent_since).is_some_and(|since| since.elapsed() > DEAD_AFTER)
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use base::Wall;
@@ -26,6 +26,7 @@ use x509_parser::prelude::FromDer;
 use x509_parser::x509::X509Name;
 
 use super::certificate::explain;
+use crate::lock;
 
 /// The maximum length of a path that is built here.
 const DEPTH: usize = 6;
@@ -306,7 +307,7 @@ pub(crate) struct ExpiryCache(Mutex<HashMap<u64, Wall>>);
 
 impl ExpiryCache {
     fn put(&self, leaf: &CertificateDer<'_>, end: Option<Wall>) {
-        let mut ends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ends = lock(&self.0);
         if ends.len() >= CERTIFICATES {
             ends.clear();
         }
@@ -317,7 +318,7 @@ impl ExpiryCache {
 
     /// When the path from `leaf` expires, or the leaf's own expiry if the entry was evicted.
     pub(crate) fn of(&self, leaf: &CertificateDer<'_>) -> Option<Wall> {
-        let ends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let ends = lock(&self.0);
         let end = ends.get(&hash(leaf)).copied();
         drop(ends);
         end.or_else(|| expiry_of(leaf))

@@ -8,8 +8,7 @@ use rustls::{AlertDescription as Alert, CertificateError, Error as TlsError, Inv
 use super::certificate::CertificateProblem;
 use super::options::TlsVersion;
 use super::{Failure, TlsTarget};
-use crate::connect::Connector;
-use crate::trace::ProbeError;
+use crate::{Connector, ProbeError};
 
 /// The detail of the error that makes a check start again with OpenSSL.
 pub const RENEGOTIATION: &str = "the server requested a TLS renegotiation";

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use base::Wall;
 use health::{Doubt, Phase, Reason, TlsFallback};
@@ -22,8 +22,7 @@ use super::error::classify;
 use super::options::TlsVersion;
 use super::setup::Identity;
 use super::{Failure, TlsStream, TlsTarget, accept};
-use crate::connect::Connector;
-use crate::trace::ProbeError;
+use crate::{Connector, ProbeError, lock};
 
 /// Forward secrecy first, then AEAD. Every suite authenticates the server and encrypts.
 const CIPHERS: &str = "ECDHE+AESGCM:ECDHE+CHACHA20:DHE+AESGCM:DHE+CHACHA20:ECDHE:DHE:kRSA+AESGCM:\
@@ -112,10 +111,7 @@ pub(super) async fn handshake(
         Failure::Fatal(ProbeError::local(Doubt::Unable, detail))
     })?;
     let result = Pin::new(&mut stream).connect().await;
-    let verified = verified
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .take();
+    let verified = lock(&verified).take();
     let verifies = target.setup.verifier.roots.is_some();
     let expiry = match (verified, result) {
         (Some((_, Err(error))), _) => return Err(classify(connector, &io::Error::other(error))),
@@ -176,7 +172,7 @@ fn session(
         let Some((leaf, rest)) = chain.split_first() else {
             return false;
         };
-        let mut verified = verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut verified = lock(&verified);
         if verified.as_ref().is_none_or(|(known, _)| *known != chain) {
             let result = verifier.verify(leaf, rest, &name, UnixTime::now());
             *verified = Some((chain, result));

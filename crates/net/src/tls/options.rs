@@ -1,14 +1,15 @@
 //! The `tls` options of a target or sink, with their config keys and stored form.
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::check::Check;
-use config_reader::decode::{Decoder, Fields};
-use config_reader::export::{Object, choice_name, put, put_if, put_some};
 use config_reader::secret::read_bounded;
-use config_reader::yaml::{Kind, Node};
+use config_reader::{
+    Check, Decoder, Fields, Kind, Node, Object, choice_name, put, put_if, put_some,
+};
 use health::codec::{put_flag, put_pair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+
+use crate::{choice_number, get_choice};
 
 /// The values of `min_version`, in the order of their stored numbers.
 pub(crate) const VERSIONS: [(&str, TlsVersion); 4] = [
@@ -40,9 +41,7 @@ pub fn tls_fields(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Tls {
     let ca_file = fields.read_at(decoder, "ca_file", |r, k, n| {
         r.text(k, n, Check::File("ca", check_ca_file))
     });
-    let server_name = fields.read(decoder, "server_name", |r, k, n| {
-        r.text(k, n, Check::Text(check_server_name))
-    });
+    let server_name = fields.text(decoder, "server_name", Check::Text(check_server_name));
     let verify = fields.read(decoder, "verify", Decoder::boolean);
     let client = client(decoder, fields);
     let min_version = fields.read(decoder, "min_version", |r, k, n| r.choice(k, n, &VERSIONS));
@@ -65,12 +64,8 @@ pub fn tls_fields(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Tls {
 /// Reads the paths of the client certificate and its key.
 fn client(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<(Box<str>, Box<str>)>> {
     let (has_cert, has_key) = (fields.has("cert_file"), fields.has("key_file"));
-    let cert = fields.read(decoder, "cert_file", |r, k, n| {
-        r.text(k, n, Check::File("ca", check_ca_file))
-    });
-    let key = fields.read(decoder, "key_file", |r, k, n| {
-        r.text(k, n, Check::File("key", check_key_file))
-    });
+    let cert = fields.text(decoder, "cert_file", Check::File("ca", check_ca_file));
+    let key = fields.text(decoder, "key_file", Check::File("key", check_key_file));
     if has_cert != has_key {
         let message = "a client certificate requires both 'cert_file' and 'key_file'; they may be \
                  the same file";
@@ -162,6 +157,12 @@ impl Default for Tls {
 }
 
 impl Tls {
+    /// Whether it names certificate or key files.
+    #[must_use]
+    pub const fn reads_files(&self) -> bool {
+        self.ca_file.is_some() || self.client.is_some()
+    }
+
     /// Whether it has settings that nodes before wire version 3 would ignore.
     pub const fn is_newer(&self) -> bool {
         self.client.is_some() || self.min_version.is_some()
@@ -210,11 +211,8 @@ pub fn put_tls(w: &mut Writer, tls: &Tls) {
     if let Some(client) = &tls.client {
         put_pair(w, 4, &client.0, &client.1);
     }
-    if let Some(number) = VERSIONS
-        .iter()
-        .position(|(_, it)| Some(*it) == tls.min_version)
-    {
-        w.field_number(5, number as u64);
+    if let Some(version) = tls.min_version {
+        w.field_number(5, choice_number(&VERSIONS, version));
     }
 }
 
@@ -227,21 +225,9 @@ pub fn get_tls(mut r: Reader<'_>) -> Result<Tls, DecodeError> {
             2 => tls.server_name = Some(field.rest_text()?.into()),
             3 => tls.verify = false,
             4 => tls.client = Some(Box::new((field.text()?.into(), field.text()?.into()))),
-            5 => {
-                let (what, value) = ("version of TLS", field.number()?);
-                let known = usize::try_from(value).ok().and_then(|at| VERSIONS.get(at));
-                tls.min_version = Some(known.ok_or(DecodeError::Unknown { what, value })?.1);
-            }
+            5 => tls.min_version = Some(get_choice(&mut field, "version of TLS", &VERSIONS)?),
             _ => {}
         }
     }
     Ok(tls)
-}
-
-impl Tls {
-    /// Whether it names certificate or key files.
-    #[must_use]
-    pub const fn reads_files(&self) -> bool {
-        self.ca_file.is_some() || self.client.is_some()
-    }
 }

@@ -1,10 +1,10 @@
 //! TLS client configurations, shared by all targets with the same options.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
-use config_reader::expand::expand_env;
+use config_reader::expand_env;
 use openssl::error::ErrorStack;
 use openssl::ssl::SslContext;
 use rustls::ClientConfig;
@@ -16,6 +16,7 @@ use super::chain::{ExpiryCache, Roots, Verifier};
 use super::options::{Tls, TlsVersion};
 use super::tickets::Tickets;
 use super::{fallback, signature};
+use crate::lock;
 
 /// The client configuration and session cache for one set of [`TlsOptions`].
 pub struct TlsConfig {
@@ -92,7 +93,7 @@ pub struct TlsConfigs {
 impl TlsConfigs {
     /// Returns the shared setup for `options`, creating it if necessary.
     pub fn get(&self, options: TlsOptions) -> Result<Arc<TlsConfig>, String> {
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = lock(&self.cache);
         if let Some(setup) = cache.get(&options).and_then(Weak::upgrade) {
             return Ok(setup);
         }

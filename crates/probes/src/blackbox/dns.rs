@@ -5,14 +5,14 @@ use std::time::Duration;
 use health::Phase;
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
-use net::tls::Alpn;
-use net::trace::Trace;
+use net::resolver::exchange::request;
+use net::{Alpn, Trace};
 use regex::bytes::Regex;
 
 use super::gauges::Gauges;
 use super::modules::{DnsModule, RecordRules};
 use super::{Failure, Probing, host_name};
-use crate::dns::run::{query, request};
+use crate::dns::run::query;
 
 /// Response codes by the names that modules use.
 #[rustfmt::skip]

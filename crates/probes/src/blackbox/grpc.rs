@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use net::tls::Alpn;
-use net::trace::Trace;
+use net::{Alpn, Trace};
 
 use super::modules::GrpcModule;
 use super::{Failure, Probing, connect, host_name};

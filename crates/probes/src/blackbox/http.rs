@@ -7,10 +7,8 @@ use std::time::Duration;
 
 use config_reader::secret;
 use health::Phase;
-use net::endpoint::{Endpoint, endpoint_of};
 use net::proxy::{Proxy, basic};
-use net::tls::Alpn;
-use net::trace::Trace;
+use net::{Alpn, Endpoint, Trace, endpoint_of};
 use url::Url;
 
 use super::modules::{Credentials, HttpModule, ProxyModule, SecretText};

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use net::trace::Trace;
+use net::Trace;
 
 use super::modules::IcmpModule;
 use super::{Failure, Probing};

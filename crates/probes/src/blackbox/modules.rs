@@ -15,10 +15,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config_reader::decode::{Decoder, is_empty};
-use config_reader::error::{ConfigError, Position};
-use config_reader::yaml::{Kind, Node, Reader};
-use net::options::Family;
+use config_reader::yaml::Reader;
+use config_reader::{ConfigError, Decoder, Kind, Node, Position, is_empty};
+use net::Family;
 use regex::bytes::Regex;
 
 /// All modules of a file.
@@ -233,14 +232,7 @@ pub(crate) struct QueryResponse {
 
 /// Reads the file at `path`. Returns all errors if it is invalid.
 pub fn read(path: &str) -> Result<Modules, Vec<ConfigError>> {
-    let text = config_reader::source::read(Path::new(path)).map_err(|(at, message)| {
-        vec![ConfigError {
-            file: path.into(),
-            line: at.line,
-            column: at.column,
-            message,
-        }]
-    })?;
+    let (_, text) = config_reader::source::read_named(Path::new(path))?;
     parse(path, text)
 }
 
@@ -263,20 +255,12 @@ pub fn parse(file: &str, text: String) -> Result<Modules, Vec<ConfigError>> {
     if decoder.errors.count() > 0 {
         return Err(decoder.errors.into_sorted(file));
     }
-    let file: Arc<str> = file.into();
-    let warnings = warnings
-        .into_iter()
-        .map(|(at, message): Warning| ConfigError {
-            file: Arc::clone(&file),
-            line: at.line,
-            column: at.column,
-            message: format!("warning: {message}"),
-        });
+    let warning = |(at, text): Warning| ConfigError::new(file, at, format!("warning: {text}"));
     Ok(Modules {
-        warnings: warnings.collect(),
+        warnings: warnings.into_iter().map(warning).collect(),
         by_name,
         text: text.into(),
-        file,
+        file: file.into(),
     })
 }
 

@@ -1,9 +1,7 @@
 //! The OAuth 2.0 client credentials grant. As in the exporter, every probe requests a new token.
 
-use net::endpoint::endpoint_of;
 use net::proxy::basic;
-use net::tls::Alpn;
-use net::trace::Trace;
+use net::{Alpn, Trace, endpoint_of};
 use serde_json::Value;
 use url::{Url, form_urlencoded};
 

@@ -1,8 +1,6 @@
 //! The TLS settings of a module, and the exporter's TLS metrics.
 
-use net::connect::Socket;
-use net::tls::options::TlsVersion;
-use net::tls::{Alpn, TlsOptions, TlsTarget};
+use net::{Alpn, Socket, TlsOptions, TlsTarget, TlsVersion};
 use rustls::SupportedCipherSuite;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;

@@ -2,10 +2,7 @@
 
 use std::borrow::Cow;
 
-use net::connect::{Socket, connect_and_upgrade};
-use net::endpoint::parse_address;
-use net::tls::Alpn;
-use net::trace::{ProbeError, Trace};
+use net::{Alpn, ProbeError, Socket, Trace, connect_and_upgrade, parse_address};
 use regex::bytes::Regex;
 
 use super::gauges::Gauges;

@@ -1,26 +1,44 @@
 //! The `dns` probe: a query and conditions on its response.
 
-mod codec;
-pub mod config;
 mod prepare;
 pub(crate) mod run;
 #[cfg(test)]
 mod tests;
 
 use std::net::IpAddr;
+use std::str::FromStr;
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use net::connect::ConnectOptions;
-use net::options::Family;
-use net::tls::options::Tls;
-use net::trace::ProbeError;
+use config_reader::{
+    Check, Decoder, Kind, Node, Object, choice_name, put, put_if, put_object, put_some, quote,
+};
+use health::codec::put_flag;
+use hickory_proto::rr::RecordType;
+use net::{
+    ConnectOptions, FAMILIES, Family, ProbeError, Tls, choice_number, get_choice, get_family,
+    get_tls, options, parse_tls, put_tls, tls_json,
+};
+use serde_json::json;
 
-use crate::discovered::Discovered;
-use crate::prepare::Preparer;
-use crate::{ProbeKind, Run};
+use crate::http::config::expect::{patterns, texts};
+use crate::{Discovered, Preparer, ProbeKind, Run};
+
+/// The values of `transport`, in the order of their stored numbers.
+pub(crate) const TRANSPORTS: [(&str, Transport); 3] = [
+    ("udp", Transport::Udp),
+    ("tcp", Transport::Tcp),
+    ("tls", Transport::Tls),
+];
+
+/// The names of the response codes.
+pub(crate) const CODES: [(&str, u8); 6] = [
+    ("NOERROR", 0),
+    ("FORMERR", 1),
+    ("SERVFAIL", 2),
+    ("NXDOMAIN", 3),
+    ("NOTIMP", 4),
+    ("REFUSED", 5),
+];
 
 /// A DNS query and the conditions on its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,12 +106,67 @@ impl ProbeKind for Dns {
 
     type Prepared = Box<run::PreparedDns>;
 
+    /// A name, or a mapping.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        config::parse(decoder, node)
+        if matches!(node.kind, Kind::Scalar { .. }) {
+            let name = decoder.text("dns", &node, Check::Text(dns_name))?;
+            return Some(Self::query(&name));
+        }
+        let mut fields = decoder.fields("'dns'", node)?;
+        let name = fields.required_text(decoder, "name", Check::Text(dns_name));
+        let mut dns = Self::query(name.as_deref().unwrap_or_default());
+        if let Some(kind) = fields.read(decoder, "type", kind) {
+            dns.kind = kind;
+        }
+        dns.server = fields.text(decoder, "server", Check::ANY_PORT);
+        let transport = fields.read_at(decoder, "transport", |r, k, n| r.choice(k, n, &TRANSPORTS));
+        dns.family = options::family(decoder, &mut fields);
+        let tls = fields.take("tls");
+        if let Some((transport, at)) = transport {
+            dns.transport = transport;
+            if transport == Transport::Tls && dns.server.is_none() {
+                let message = "'transport: tls' requires a 'server', because system name servers rarely \
+                 support TLS";
+                decoder.error(at, message);
+            }
+        }
+        if let Some(node) = tls {
+            if dns.transport != Transport::Tls {
+                decoder.error(node.at, "'tls' requires 'transport: tls'");
+            }
+            dns.tls = parse_tls(decoder, node).unwrap_or_default();
+        }
+        if let Some(node) = fields.take("expect") {
+            expect(decoder, node, &mut dns);
+        }
+        fields.finish(decoder, &[]);
+        name.map(|_| dns)
     }
 
     fn to_json(&self) -> Object {
-        config::to_json(self)
+        let mut out = Object::new();
+        put(&mut out, "name", &*self.name);
+        put_if(&mut out, "type", &*self.kind, "A");
+        put_some(&mut out, "server", self.server.as_deref());
+        let transport = choice_name(&TRANSPORTS, self.transport);
+        put_if(&mut out, "transport", transport, "udp");
+        put_object(&mut out, "tls", tls_json(&self.tls));
+        let mut expect = Object::new();
+        if self.code != 0 {
+            put(&mut expect, "code", choice_name(&CODES, self.code));
+        }
+        put_if(&mut expect, "absent", self.absent, false);
+        let lists = [
+            ("records", &self.records),
+            ("matches", &self.matches),
+            ("not_matches", &self.not_matches),
+        ];
+        for (key, list) in lists.into_iter().filter(|(_, list)| !list.is_empty()) {
+            put(&mut expect, key, json!(list));
+        }
+        put_object(&mut out, "expect", expect);
+        put_if(&mut out, "ip", choice_name(&FAMILIES, self.family), "any");
+        out
     }
 
     fn from_url(_: &str, rest: &str) -> Result<Self, &'static str> {
@@ -127,11 +200,47 @@ impl ProbeKind for Dns {
     }
 
     fn encode(&self, w: &mut Writer) {
-        codec::encode(w, self);
+        w.field_bytes(1, self.name.as_bytes());
+        w.field_bytes(2, self.kind.as_bytes());
+        if let Some(server) = &self.server {
+            w.field_bytes(3, server.as_bytes());
+        }
+        w.field_number(4, choice_number(&TRANSPORTS, self.transport));
+        w.field(5, |w| put_tls(w, &self.tls));
+        w.field_number(6, u64::from(self.code));
+        put_flag(w, 7, self.absent);
+        for (tag, list) in [
+            (8, &self.records),
+            (9, &self.matches),
+            (10, &self.not_matches),
+        ] {
+            list.iter()
+                .for_each(|text| w.field_bytes(tag, text.as_bytes()));
+        }
+        w.field_number(11, choice_number(&FAMILIES, self.family));
     }
 
-    fn decode(r: Reader<'_>) -> Result<Self, DecodeError> {
-        codec::decode(r)
+    fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let mut dns = Self::query("");
+        let mut lists = [Vec::new(), Vec::new(), Vec::new()];
+        while let Some((tag, mut field)) = r.field()? {
+            match tag {
+                1 => dns.name = field.rest_text()?.into(),
+                2 => dns.kind = field.rest_text()?.into(),
+                3 => dns.server = Some(field.rest_text()?.into()),
+                4 => dns.transport = get_choice(&mut field, "transport", &TRANSPORTS)?,
+                5 => dns.tls = get_tls(field)?,
+                6 => dns.code = field.small("code")?,
+                7 => dns.absent = true,
+                8 => lists[0].push(field.rest_text()?.into()),
+                9 => lists[1].push(field.rest_text()?.into()),
+                10 => lists[2].push(field.rest_text()?.into()),
+                11 => dns.family = get_family(field)?,
+                _ => {}
+            }
+        }
+        [dns.records, dns.matches, dns.not_matches] = lists.map(Into::into);
+        Ok(dns)
     }
 
     fn address(&self) -> &str {
@@ -148,5 +257,52 @@ impl ProbeKind for Dns {
 
     async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
         run::run(run, prepared).await
+    }
+}
+
+fn kind(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<str>> {
+    let text = decoder.expanded(key, node)?.to_ascii_uppercase();
+    let known = RecordType::from_str(&text).map_err(|_| {
+        let text = quote(&text);
+        format!("'{key}' must be a record type such as A, AAAA, MX or TXT, not {text}")
+    });
+    decoder.value(node.at, known)?;
+    Some(text.into())
+}
+
+fn expect(decoder: &mut Decoder<'_>, node: Node<'_>, dns: &mut Dns) -> Option<()> {
+    let mut fields = decoder.fields("'expect'", node)?;
+    let code = fields.read(decoder, "code", |r, k, n| r.choice(k, n, &CODES));
+    let absent = fields.read_at(decoder, "absent", Decoder::boolean);
+    dns.code = code.unwrap_or(0);
+    dns.records = texts(decoder, &mut fields, "records", Check::ANY).into();
+    dns.matches = patterns(decoder, &mut fields, "matches").into();
+    dns.not_matches = patterns(decoder, &mut fields, "not_matches").into();
+    fields.finish(decoder, &[]);
+    if let Some((true, at)) = absent {
+        dns.absent = true;
+        let others = [&dns.records, &dns.matches, &dns.not_matches];
+        if code.is_some() || others.iter().any(|list| !list.is_empty()) {
+            decoder.error(
+                at,
+                "'absent' cannot be combined with 'code', 'records', 'matches' or \
+                     'not_matches'",
+            );
+        }
+    }
+    Some(())
+}
+
+/// Validates a domain name.
+pub fn dns_name(text: &str) -> Result<(), String> {
+    let example = "use a fully qualified name, such as shop.example";
+    if text.contains(['/', ':']) {
+        return Err(format!(
+            "a domain name must not have a scheme or port; {example}"
+        ));
+    }
+    match hickory_proto::rr::Name::from_utf8(text) {
+        Ok(_) if !text.is_empty() => Ok(()),
+        _ => Err(format!("invalid domain name; {example}")),
     }
 }

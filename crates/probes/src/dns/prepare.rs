@@ -5,14 +5,11 @@ use std::str::FromStr;
 
 use hickory_proto::op::Query;
 use hickory_proto::rr::{Name, RecordType};
-use net::connect::ConnectOptions;
-use net::endpoint::{Endpoint, Host};
-use net::tls::Alpn;
+use net::{Alpn, ConnectOptions, Endpoint, Host, lock};
 
 use super::run::PreparedDns;
 use super::{Dns, Transport};
-use crate::pattern::Pattern;
-use crate::prepare::{Preparer, patterns};
+use crate::{Pattern, Preparer};
 
 impl Preparer<'_> {
     pub(super) fn dns(&mut self, dns: &Dns) -> Option<(ConnectOptions, Box<PreparedDns>)> {
@@ -51,8 +48,7 @@ impl Preparer<'_> {
         let name = self.expanded(&dns.name)?;
         let (Ok(mut name), Ok(kind)) = (Name::from_utf8(name), RecordType::from_str(&dns.kind))
         else {
-            self.error(format!("invalid DNS query: {} {:?}", dns.kind, dns.name));
-            return None;
+            return self.fail(format!("invalid DNS query: {} {:?}", dns.kind, dns.name));
         };
         name.set_fqdn(true);
         Some(Query::query(name, kind))
@@ -61,7 +57,7 @@ impl Preparer<'_> {
     fn each_pattern(&mut self, written: &[Box<str>]) -> Box<[Pattern]> {
         let mut compiled = Vec::with_capacity(written.len());
         for text in written {
-            let pattern = patterns(self.shared).whole(text, &self.expander());
+            let pattern = lock(&self.shared.patterns).whole(text, &self.expander());
             match pattern {
                 Ok(pattern) => compiled.push(pattern),
                 Err(error) => self.error(error),

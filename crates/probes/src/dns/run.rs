@@ -7,15 +7,15 @@ use std::time::Instant;
 use health::{Phase, Reason};
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::RecordType;
-use net::connect::{allowed, connect, io_error};
-use net::resolver::exchange::{is_response_to, send};
-use net::trace::ProbeError;
+use net::connect::connect;
+use net::resolver::exchange::{is_response_to, request, send};
+use net::{ProbeError, allowed, io_error};
 use tokio::time::timeout;
 
 use super::Transport;
-use crate::Run;
-use crate::pattern::Pattern;
+use crate::tcp::run::escaped;
 use crate::udp::run::addresses;
+use crate::{Pattern, Run};
 
 /// The number of queries sent to each server within the timeout, because datagrams can be lost.
 const ATTEMPTS: usize = 2;
@@ -45,14 +45,6 @@ pub(crate) async fn run(run: &Run<'_>, dns: &PreparedDns) -> Result<(), ProbeErr
         query_each(run, &run.names().servers(), &request, use_tcp, ATTEMPTS).await?
     };
     dns.evaluate(run, &response).await
-}
-
-/// A request with a random ID.
-pub(crate) fn request(question: Query, recursion_desired: bool) -> Message {
-    let mut request = Message::query();
-    request.metadata.recursion_desired = recursion_desired;
-    request.add_query(question);
-    request
 }
 
 /// Sends `request` to the endpoint of `run`: once over TCP or TLS, or up to `attempts` times over UDP.
@@ -221,11 +213,7 @@ fn is_same(one: &str, other: &str) -> bool {
 
 fn excerpt(records: &[String]) -> String {
     let all = records.join(", ");
-    let mut excerpt: String = all
-        .chars()
-        .take(EXCERPT_MAX)
-        .flat_map(char::escape_debug)
-        .collect();
+    let mut excerpt = escaped(&all, EXCERPT_MAX);
     if all.chars().nth(EXCERPT_MAX).is_some() {
         excerpt.push('…');
     }

@@ -1,21 +1,21 @@
 //! The `exec` probe: a program whose exit status follows the Nagios plugin convention.
 
-mod codec;
-mod config;
 pub(crate) mod run;
 #[cfg(test)]
 mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use health::redact;
-use net::connect::ConnectOptions;
-use net::trace::ProbeError;
+use config_reader::{Check, Decoder, Kind, Node, Object, put, put_if};
+use health::codec::put_flag;
+use health::redact::{self, HIDDEN, hide};
+use net::{ConnectOptions, ProbeError};
+use serde_json::json;
 
-use crate::prepare::{NO_CONNECTION, Preparer};
-use crate::{ProbeKind, Run};
+use crate::prepare::NO_CONNECTION;
+use crate::{Preparer, ProbeKind, Run};
+
+/// The maximum length of a command, counting the program and each argument.
+const PARTS_MAX: usize = 100;
 
 /// A program whose exit status follows the Nagios convention: 0 is OK, 1 is a warning, 3 is
 /// unknown, and any other status is a failure.
@@ -46,20 +46,71 @@ impl ProbeKind for Exec {
 
     type Prepared = Box<run::PreparedExec>;
 
+    /// A command, or a mapping with one.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        config::parse(decoder, node)
+        if !matches!(node.kind, Kind::Map(_)) {
+            let command = command(decoder, node)?;
+            return Some(Self {
+                command,
+                fail_on_warning: false,
+            });
+        }
+        let mut fields = decoder.fields("'exec'", node)?;
+        let command = fields
+            .require(decoder, "command")
+            .take("command")
+            .and_then(|node| command(decoder, node));
+        let fail_on_warning = fields.read(decoder, "fail_on_warning", Decoder::boolean);
+        fields.finish(decoder, &[]);
+        Some(Self {
+            command: command?,
+            fail_on_warning: fail_on_warning.unwrap_or(false),
+        })
     }
 
     fn to_json(&self) -> Object {
-        config::to_json(self)
+        let mut out = Object::new();
+        let part = |(at, part): (usize, &str)| match (at, redact::program(part)) {
+            (0, program) if program == part => program.to_owned(),
+            (0, program) => format!("{program} {HIDDEN}"),
+            _ if is_option(part) => part.to_owned(),
+            _ => hide(part).to_owned(),
+        };
+        let parts: Vec<String> = self
+            .command
+            .iter()
+            .map(|part| &**part)
+            .enumerate()
+            .map(part)
+            .collect();
+        match &parts[..] {
+            [only] => put(&mut out, "command", only.as_str()),
+            _ => put(&mut out, "command", json!(parts)),
+        }
+        put_if(&mut out, "fail_on_warning", self.fail_on_warning, false);
+        out
     }
 
     fn encode(&self, w: &mut Writer) {
-        codec::encode(w, self);
+        for part in &self.command {
+            w.field_bytes(1, part.as_bytes());
+        }
+        put_flag(w, 2, self.fail_on_warning);
     }
 
-    fn decode(r: Reader<'_>) -> Result<Self, DecodeError> {
-        codec::decode(r)
+    fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let (mut command, mut fail_on_warning) = (Vec::new(), false);
+        while let Some((tag, field)) = r.field()? {
+            match tag {
+                1 => command.push(field.rest_text()?.into()),
+                2 => fail_on_warning = true,
+                _ => {}
+            }
+        }
+        Ok(Self {
+            command: command.into(),
+            fail_on_warning,
+        })
     }
 
     fn address(&self) -> &str {
@@ -72,8 +123,7 @@ impl ProbeKind for Exec {
 
     fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
         if !preparer.is_trusted {
-            preparer.error("'exec' is allowed only for targets of the config file".to_owned());
-            return None;
+            return preparer.fail("'exec' is allowed only for targets of the config file");
         }
         let command = self.command.iter().map(|part| preparer.expanded(part));
         let command: Box<[String]> = command.collect::<Option<_>>()?;
@@ -94,5 +144,39 @@ impl ProbeKind for Exec {
 
     async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
         run::run(run, prepared).await
+    }
+}
+
+/// A string for the shell, or a list of a program and its arguments.
+fn command(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Box<str>]>> {
+    let at = node.at;
+    let parts = decoder.one_or_more("command", node)?;
+    decoder.at_most(at, "command", parts.len(), "items", PARTS_MAX)?;
+    let texts = parts
+        .iter()
+        .map(|part| decoder.text("command", part, Check::ANY));
+    let texts: Option<Box<[Box<str>]>> = texts.collect();
+    let texts = texts?;
+    if texts
+        .first()
+        .is_none_or(|program| program.trim().is_empty())
+    {
+        return decoder.fail(at, "'command' must start with a program");
+    }
+    let arguments = texts[0].split_once(' ').map(|(_, arguments)| arguments);
+    if arguments == Some(HIDDEN) || texts.iter().any(|part| **part == *HIDDEN) {
+        return decoder.fail(
+            at,
+            "'***' is the placeholder for hidden arguments; use the real values or ${NAME}",
+        );
+    }
+    Some(texts)
+}
+
+/// Whether an argument is the name of an option without a value, such as `-w` or `--host`.
+fn is_option(argument: &str) -> bool {
+    match argument.strip_prefix("--") {
+        Some(name) => name.bytes().all(|b| b.is_ascii_lowercase() || b == b'-'),
+        None => argument.len() == 2 && argument.starts_with('-'),
     }
 }

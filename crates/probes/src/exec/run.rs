@@ -5,11 +5,11 @@
 use std::process::Stdio;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use health::{Doubt, Phase, Reason};
-use net::trace::ProbeError;
+use net::{ProbeError, lock};
 use rustix::process::{
     Pid, Resource, Signal, WaitOptions, getrlimit, kill_process_group, waitpgid,
 };
@@ -56,7 +56,7 @@ impl Default for Programs {
 
 impl Programs {
     fn reap(&self) {
-        let mut killed = self.killed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut killed = lock(&self.killed);
         killed.retain(|group| {
             while let Ok(found) = waitpgid(*group, WaitOptions::NOHANG) {
                 if found.is_none() {
@@ -225,11 +225,7 @@ impl Drop for Group<'_> {
             // The group may already be empty.
             let _ = kill_process_group(pid, Signal::KILL);
             if std::process::id() == 1 {
-                let killed = &self.1.killed;
-                killed
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .push(pid);
+                lock(&self.1.killed).push(pid);
             }
         }
     }

@@ -1,26 +1,20 @@
 //! The `grpc` probe: a call of the standard health service.
 
-mod codec;
-mod config;
 pub(crate) mod run;
 #[cfg(test)]
 pub(crate) mod tests;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use net::connect::ConnectOptions;
-use net::endpoint::has_port;
-use net::options::Family;
-use net::tls::Alpn;
-use net::tls::options::Tls;
-use net::trace::ProbeError;
+use config_reader::{Check, Decoder, Kind, Node, Object, choice_name, put, put_if};
+use health::codec::{get_span, put_span};
+use net::{
+    Alpn, ConnectOptions, FAMILIES, Family, ProbeError, Tls, choice_number, get_family, get_tls,
+    has_port, options, put_tls, tls_or_not,
+};
 
-use crate::discovered::Discovered;
-use crate::prepare::Preparer;
-use crate::{ProbeKind, Run};
+use crate::tcp::{cert_valid_for, put_optional_tls};
+use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// A call of `grpc.health.v1.Health/Check`, which must return `SERVING`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,12 +52,37 @@ impl ProbeKind for Grpc {
 
     type Prepared = Box<run::PreparedGrpc>;
 
+    /// `host:port`, or a mapping.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        config::parse(decoder, node)
+        if matches!(node.kind, Kind::Scalar { .. }) {
+            let address = decoder.text("grpc", &node, Check::ADDRESS)?;
+            return Some(Self::check(&address));
+        }
+        let mut fields = decoder.fields("'grpc'", node)?;
+        let address = fields.required_text(decoder, "address", Check::ADDRESS);
+        let service = fields.text(decoder, "service", Check::ANY);
+        let tls = fields
+            .take("tls")
+            .and_then(|node| tls_or_not(decoder, node));
+        let cert_valid_for = cert_valid_for(decoder, &mut fields, tls.is_some());
+        let family = options::family(decoder, &mut fields);
+        fields.finish(decoder, &[]);
+        Some(Self {
+            address: address?,
+            service: service.unwrap_or_default(),
+            tls,
+            cert_valid_for,
+            family,
+        })
     }
 
     fn to_json(&self) -> Object {
-        config::to_json(self)
+        let mut out = Object::new();
+        put(&mut out, "address", &*self.address);
+        put_if(&mut out, "service", &*self.service, "");
+        put_optional_tls(&mut out, self.tls.as_ref(), self.cert_valid_for);
+        put_if(&mut out, "ip", choice_name(&FAMILIES, self.family), "any");
+        out
     }
 
     fn from_url(scheme: &str, rest: &str) -> Result<Self, &'static str> {
@@ -85,11 +104,30 @@ impl ProbeKind for Grpc {
     }
 
     fn encode(&self, w: &mut Writer) {
-        codec::encode(w, self);
+        w.field_bytes(1, self.address.as_bytes());
+        w.field_bytes(2, self.service.as_bytes());
+        if let Some(tls) = &self.tls {
+            w.field(3, |w| put_tls(w, tls));
+        }
+        if let Some(span) = self.cert_valid_for {
+            put_span(w, 4, span);
+        }
+        w.field_number(5, choice_number(&FAMILIES, self.family));
     }
 
-    fn decode(r: Reader<'_>) -> Result<Self, DecodeError> {
-        codec::decode(r)
+    fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let mut grpc = Self::check("");
+        while let Some((tag, field)) = r.field()? {
+            match tag {
+                1 => grpc.address = field.rest_text()?.into(),
+                2 => grpc.service = field.rest_text()?.into(),
+                3 => grpc.tls = Some(get_tls(field)?),
+                4 => grpc.cert_valid_for = Some(get_span(field)?),
+                5 => grpc.family = get_family(field)?,
+                _ => {}
+            }
+        }
+        Ok(grpc)
     }
 
     fn address(&self) -> &str {

@@ -6,8 +6,8 @@ use h2::client::SendRequest;
 use health::{Doubt, Phase, Reason};
 use hyper::body::Bytes;
 use hyper::{HeaderMap, Request, StatusCode};
-use net::connect::{Socket, connect};
-use net::trace::ProbeError;
+use net::connect::connect;
+use net::{ProbeError, Socket};
 
 use crate::Run;
 use crate::http::http2::{h2_error, with_client};

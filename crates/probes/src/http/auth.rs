@@ -1,10 +1,7 @@
 //! The `auth` option of HTTP requests.
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::check::Check;
-use config_reader::decode::Decoder;
-use config_reader::values;
-use config_reader::yaml::Node;
+use config_reader::{Check, Decoder, Node, values};
 use health::redact::hide;
 use health::{SecretSource, get_source, put_source};
 use serde_json::{Value, json};
@@ -28,8 +25,7 @@ pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
         (Some(node), None) => basic(decoder, node),
         (None, Some(node)) => bearer(decoder, node),
         (Some(_), Some(_)) | (None, None) => {
-            decoder.error(at, "'auth' requires exactly one of 'basic' and 'bearer'");
-            None
+            decoder.fail(at, "'auth' requires exactly one of 'basic' and 'bearer'")
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use base::wire::{DecodeError, Reader, Writer};
 use health::codec::{get_span, put_flag, put_pair, put_span};
-use net::options::{Close, family_number, get_family};
-use net::tls::options::{get_tls, put_tls};
+use net::{Close, FAMILIES, choice_number, get_choice, get_family, get_tls, put_tls};
 
 use super::auth::{get_auth, put_auth};
-use super::{BodyRule, Compare, Expect, HeaderCondition, HeaderRule, Http, JsonRule};
+use super::config::expect::COMPARES;
+use super::{BodyRule, Expect, HeaderCondition, HeaderRule, Http, JsonRule};
 
 pub(super) fn encode(w: &mut Writer, http: &Http) {
     w.field_bytes(1, http.url.as_bytes());
@@ -25,7 +25,7 @@ pub(super) fn encode(w: &mut Writer, http: &Http) {
         w.field(9, |w| put_auth(w, auth));
     }
     put_flag(w, 10, http.keep_alive);
-    w.field_number(11, family_number(http.family));
+    w.field_number(11, choice_number(&FAMILIES, http.family));
     put_flag(w, 12, http.close == Close::Fin);
     for (name, path) in &http.header_files {
         put_pair(w, 13, name, path);
@@ -79,7 +79,7 @@ fn put_expect(w: &mut Writer, expect: &Expect) {
             BodyRule::NotMatches(pattern) => w.field_bytes(3, pattern.as_bytes()),
             BodyRule::Json(rule) => w.field(4, |w| {
                 w.bytes(rule.path.as_bytes());
-                w.number(compare_number(rule.compare));
+                w.number(choice_number(&COMPARES, rule.compare));
                 w.bytes(rule.value.as_bytes());
                 if rule.any {
                     w.number(1);
@@ -118,7 +118,7 @@ fn get_expect(mut r: Reader<'_>) -> Result<Expect, DecodeError> {
             3 => body.push(BodyRule::NotMatches(field.rest_text()?.into())),
             4 => body.push(BodyRule::Json(JsonRule {
                 path: field.text()?.into(),
-                compare: get_compare(field.number()?)?,
+                compare: get_choice(&mut field, "comparison", &COMPARES)?,
                 value: field.text()?.into(),
                 any: !field.is_empty(),
             })),
@@ -153,31 +153,4 @@ fn get_condition(mut r: Reader<'_>) -> Result<HeaderCondition, DecodeError> {
             value,
         }),
     }
-}
-
-const COMPARES: [Compare; 9] = [
-    Compare::Exists,
-    Compare::Absent,
-    Compare::Equals,
-    Compare::NotEquals,
-    Compare::Less,
-    Compare::AtMost,
-    Compare::Greater,
-    Compare::AtLeast,
-    Compare::Matches,
-];
-
-fn compare_number(compare: Compare) -> u64 {
-    COMPARES
-        .iter()
-        .position(|&c| c == compare)
-        .expect("every comparison is listed") as u64
-}
-
-fn get_compare(value: u64) -> Result<Compare, DecodeError> {
-    let at = usize::try_from(value).unwrap_or(usize::MAX);
-    COMPARES.get(at).copied().ok_or(DecodeError::Unknown {
-        what: "comparison",
-        value,
-    })
 }

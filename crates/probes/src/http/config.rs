@@ -2,17 +2,15 @@
 
 pub(crate) mod expect;
 
-use config_reader::check::{Check, PLACEHOLDER_ERROR, is_https, is_token};
-use config_reader::decode::{Decoder, Fields, narrow};
-use config_reader::error::{Position, quote, quote_key};
+use config_reader::check::{PLACEHOLDER_ERROR, is_https};
 use config_reader::expand::expand;
 use config_reader::host::check_address;
-use config_reader::quantity;
-use config_reader::values::sent_text;
-use config_reader::yaml::{Kind, Node};
+use config_reader::{
+    Check, Decoder, Fields, Kind, Node, Position, is_token, narrow, quantity, quote, quote_key,
+    sent_text,
+};
 use health::redact::HIDDEN;
-use net::options;
-use net::tls::options::{Tls, parse_tls};
+use net::{options, parse_tls};
 
 use super::Http;
 use super::auth::auth;
@@ -35,9 +33,7 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
         return Some(Http::get(&url));
     }
     let mut fields = decoder.fields("'http'", node)?;
-    let url = fields
-        .require(decoder, "url")
-        .text(decoder, "url", Check::URL);
+    let url = fields.required_text(decoder, "url", Check::URL);
     let method = fields.text(decoder, "method", Check::Text(check_method));
     let headers = fields.take("headers").and_then(|n| headers(decoder, n));
     let body = fields.read(decoder, "body", sent_text);
@@ -72,7 +68,7 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
         redirects,
         expect,
         max_body: max_body.unwrap_or(Http::MAX_BODY),
-        tls: tls.and_then(|(_, tls)| tls).unwrap_or_else(Tls::default),
+        tls: tls.and_then(|(_, tls)| tls).unwrap_or_default(),
         auth: auth.and_then(|(_, auth)| auth),
         keep_alive: keep_alive.unwrap_or(false),
         family,
@@ -132,16 +128,7 @@ fn max_body(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<u32
 pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pairs)> {
     let at = node.at;
     let pairs = decoder.pairs("'headers'", node)?;
-    if pairs.len() > HEADERS_MAX {
-        decoder.error(
-            at,
-            format!(
-                "'headers' has {} entries (limit: {HEADERS_MAX})",
-                pairs.len()
-            ),
-        );
-        return None;
-    }
+    decoder.at_most(at, "headers", pairs.len(), "entries", HEADERS_MAX)?;
     let mut headers: Vec<(Box<str>, Box<str>)> = Vec::with_capacity(pairs.len());
     let mut files: Vec<(Box<str>, Box<str>)> = Vec::new();
     for (key, value) in pairs {
@@ -175,9 +162,7 @@ pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pair
 /// `{ file: PATH }` in place of a header's value.
 fn file(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<str>> {
     let mut fields = decoder.fields("a header given as a mapping", node)?;
-    let path = fields
-        .require(decoder, "file")
-        .text(decoder, "file", Check::SECRET_FILE);
+    let path = fields.required_text(decoder, "file", Check::SECRET_FILE);
     fields.finish(decoder, &[]);
     path
 }

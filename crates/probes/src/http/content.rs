@@ -9,7 +9,7 @@ use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use health::Reason;
 use httparse::Header;
-use net::trace::ProbeError;
+use net::ProbeError;
 
 /// A body is compressed once, or twice by a careless proxy. More suggests a decompression bomb.
 const CODINGS_MAX: usize = 3;

@@ -5,10 +5,8 @@
 use std::time::Duration;
 
 use health::{Phase, Reason};
-use net::connect::{Socket, io_error};
-use net::endpoint::Endpoint;
 use net::proxy::proxied_request;
-use net::trace::ProbeError;
+use net::{Endpoint, ProbeError, Socket, io_error};
 use tokio::time::timeout;
 
 use super::http2;

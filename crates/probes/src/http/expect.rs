@@ -8,14 +8,14 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use health::Reason;
-use net::trace::ProbeError;
+use net::ProbeError;
 
 use super::json::{self, JsonCheck};
 use super::response::Response;
 use super::{BodyRule, Expect, HeaderCondition, HeaderRule};
-use crate::Run;
 use crate::capacity::{EVALUATION_MAX, INLINE_MAX, overrun};
-use crate::pattern::{Expand, Pattern, Patterns};
+use crate::pattern::{Expand, Patterns};
+use crate::{Pattern, Run};
 
 /// Conditions beyond the status.
 pub(crate) struct Conditions {

@@ -1,12 +1,12 @@
 //! The JSON form of an `http` probe, with secrets hidden.
 
-use config_reader::export::{
-    Object, choice_name, hide_sent, pair, put, put_duration, put_if, put_object, put_some,
-};
+use config_reader::export::pair;
 use config_reader::secret::is_public_header as is_public;
+use config_reader::{
+    Object, choice_name, hide_sent, put, put_duration, put_if, put_object, put_some,
+};
 use health::redact::{self, HIDDEN, hide, is_sensitive};
-use net::options::put_connection;
-use net::tls::options::tls_json;
+use net::{put_connection, tls_json};
 use serde_json::{Value, json};
 
 use super::auth::auth_json;

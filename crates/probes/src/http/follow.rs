@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use health::Reason;
 use net::connect::connect;
-use net::endpoint::{Endpoint, Host, name_of};
-use net::tls::{Alpn, TlsOptions, TlsTarget};
-use net::trace::ProbeError;
+use net::{Alpn, Endpoint, Host, ProbeError, TlsOptions, TlsTarget, name_of};
 use url::Url;
 
 use super::exchange;

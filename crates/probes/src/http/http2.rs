@@ -8,9 +8,8 @@ use h2::client::SendRequest;
 use health::{Doubt, Phase, Reason};
 use hyper::Version;
 use hyper::body::Bytes;
-use net::connect::{Socket, io_error};
 use net::draining::Draining;
-use net::trace::ProbeError;
+use net::{ProbeError, Socket, io_error};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::request::Request;

@@ -9,8 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use base::Slot;
-use net::connect::Socket;
-use net::trace;
+use net::{Socket, trace};
 
 use crate::Prepared;
 

@@ -11,12 +11,13 @@ use std::cmp::Ordering;
 use std::time::Instant;
 
 use health::Reason;
-use net::trace::ProbeError;
+use net::ProbeError;
 use serde_json::Value;
 
 use super::{Compare, JsonRule};
+use crate::Pattern;
 use crate::capacity::overrun;
-use crate::pattern::{Expand, Pattern, Patterns};
+use crate::pattern::{Expand, Patterns};
 
 pub(super) use document::Document;
 pub(crate) use path::Path;

@@ -7,8 +7,7 @@ use std::future::Future;
 use std::pin::{Pin, pin};
 
 use health::{Phase, Reason};
-use net::tls;
-use net::trace::ProbeError;
+use net::{ProbeError, tls};
 use tokio::time::timeout;
 
 use super::idle::Connection;

@@ -23,21 +23,13 @@ pub(crate) mod tests;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use health::redact;
-use health::{Reason, SecretSource};
-use net::connect::ConnectOptions;
-use net::options::{Close, Family};
-use net::tls::options::Tls;
-use net::trace::ProbeError;
+use config_reader::{Decoder, Node, Object};
+use health::{Reason, SecretSource, redact};
+use net::{Close, ConnectOptions, Family, ProbeError, Tls};
 
 use auth::Auth;
 
-use crate::discovered::Discovered;
-use crate::prepare::Preparer;
-use crate::{ProbeKind, Run};
+use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// An HTTP request and the conditions on its response.
 #[derive(Clone, PartialEq, Eq)]

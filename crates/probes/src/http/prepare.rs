@@ -2,24 +2,18 @@
 
 use std::sync::Arc;
 
-use config_reader::check::is_token;
+use config_reader::is_token;
 use health::SecretSource;
-use net::connect::ConnectOptions;
-use net::endpoint::endpoint_of;
-use net::options;
 use net::proxy::{Proxy, basic};
-use net::resolver::Resolver;
-use net::tls::Alpn;
-use net::tls::options::Tls;
+use net::{Alpn, ConnectOptions, Resolver, Tls, endpoint_of, lock, options};
 use url::Url;
 
-use super::BodyRule;
-use super::Http;
 use super::auth::Auth;
 use super::expect::Conditions;
 use super::keep::is_repeatable;
 use super::request::Request;
-use crate::prepare::{Preparer, patterns};
+use super::{BodyRule, Http};
+use crate::Preparer;
 
 /// A serialized request and the conditions on its response.
 pub(crate) struct PreparedHttp {
@@ -110,7 +104,7 @@ impl Preparer<'_> {
     }
 
     fn conditions(&mut self, http: &Http) -> Option<Arc<Conditions>> {
-        let mut patterns = patterns(self.shared);
+        let mut patterns = lock(&self.shared.patterns);
         let compiled = Conditions::compile(&http.expect, &mut patterns, &self.expander());
         drop(patterns);
         match compiled {
@@ -128,18 +122,13 @@ impl Preparer<'_> {
         let text = health::redact::url(text);
         match Url::parse(&expanded) {
             Ok(url) if !matches!(url.scheme(), "http" | "https") => {
-                self.error(format!("URL {text:?} must start with http:// or https://"));
-                None
+                self.fail(format!("URL {text:?} must start with http:// or https://"))
             }
             Ok(url) if url.host().is_none() || url.port() == Some(0) => {
-                self.error(format!("URL {text:?} has no host or an invalid port"));
-                None
+                self.fail(format!("URL {text:?} has no host or an invalid port"))
             }
             Ok(url) => Some(url),
-            Err(error) => {
-                self.error(format!("invalid URL {text:?}: {error}"));
-                None
-            }
+            Err(error) => self.fail(format!("invalid URL {text:?}: {error}")),
         }
     }
 
@@ -197,8 +186,7 @@ impl Preparer<'_> {
     fn proxy(&mut self, written: &str) -> Option<Proxy> {
         if !self.is_trusted {
             // A proxy would bypass the address restrictions.
-            self.error("targets created through the API cannot use 'proxy'".to_owned());
-            return None;
+            return self.fail("targets created through the API cannot use 'proxy'");
         }
         let url = Url::parse(&self.expanded(written)?);
         let proxy = url.map_err(|_| "invalid URL");
@@ -211,8 +199,7 @@ impl Preparer<'_> {
     fn resolver(&mut self, written: &str) -> Option<Arc<Resolver>> {
         if !self.is_trusted {
             // A custom resolver would bypass the address restrictions.
-            self.error("targets created through the API cannot use 'resolver'".to_owned());
-            return None;
+            return self.fail("targets created through the API cannot use 'resolver'");
         }
         let resolver = options::resolver(&self.expanded(written)?);
         let resolver = resolver.map_err(|error| self.error(format!("'resolver': {error}")));
@@ -239,10 +226,8 @@ impl Preparer<'_> {
             }
         };
         if value.chars().any(char::is_control) {
-            self.error(
-                "the secret must not contain line breaks or other control characters".to_owned(),
-            );
-            return None;
+            return self
+                .fail("the secret must not contain line breaks or other control characters");
         }
         Some(value)
     }

@@ -6,8 +6,7 @@
 use std::sync::Arc;
 
 use health::Reason;
-use net::endpoint::{Endpoint, endpoint_of};
-use net::trace::ProbeError;
+use net::{Endpoint, ProbeError, endpoint_of};
 use url::Url;
 
 use super::cookie::Jar;

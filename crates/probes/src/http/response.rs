@@ -14,7 +14,7 @@ use std::mem;
 
 use health::Reason;
 use httparse::Status;
-use net::trace::ProbeError;
+use net::ProbeError;
 
 use super::content::Content;
 use chunked::Chunk;

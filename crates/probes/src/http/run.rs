@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use health::{Doubt, Reason};
-use net::connect::{Socket, connect};
-use net::trace::ProbeError;
+use net::connect::connect;
+use net::{ProbeError, Socket};
 
 use super::exchange::{self, DRAIN_TIMEOUT};
 use super::expect::check_status;

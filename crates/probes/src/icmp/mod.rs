@@ -1,22 +1,14 @@
 //! The `icmp` probe: echo requests and a limit on their loss.
 
-mod codec;
-mod config;
 pub(crate) mod run;
 #[cfg(test)]
 mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use net::connect::ConnectOptions;
-use net::options::Family;
-use net::trace::ProbeError;
+use config_reader::{Check, Decoder, Kind, Node, Object, choice_name, narrow, put, put_if};
+use net::{ConnectOptions, FAMILIES, Family, ProbeError, choice_number, get_family, options};
 
-use crate::discovered::Discovered;
-use crate::prepare::Preparer;
-use crate::{ProbeKind, Run};
+use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// ICMP echo requests and the acceptable packet loss.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,12 +43,33 @@ impl ProbeKind for Icmp {
 
     type Prepared = run::PreparedIcmp;
 
+    /// A host, or a mapping.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        config::parse(decoder, node)
+        if matches!(node.kind, Kind::Scalar { .. }) {
+            let address = decoder.text("icmp", &node, Check::HOST)?;
+            return Some(Self::ping(&address));
+        }
+        let mut fields = decoder.fields("'icmp'", node)?;
+        let address = fields.required_text(decoder, "address", Check::HOST);
+        let packets = fields.read(decoder, "packets", |r, k, n| r.integer(k, n, 1..=100));
+        let max_loss = fields.read(decoder, "max_loss", |r, k, n| r.integer(k, n, 0..=99));
+        let family = options::family(decoder, &mut fields);
+        fields.finish(decoder, &[]);
+        Some(Self {
+            address: address?,
+            packets: packets.map_or(1, narrow),
+            max_loss: max_loss.map_or(0, narrow),
+            family,
+        })
     }
 
     fn to_json(&self) -> Object {
-        config::to_json(self)
+        let mut out = Object::new();
+        put(&mut out, "address", &*self.address);
+        put_if(&mut out, "packets", self.packets, 1);
+        put_if(&mut out, "max_loss", self.max_loss, 0);
+        put_if(&mut out, "ip", choice_name(&FAMILIES, self.family), "any");
+        out
     }
 
     fn from_url(_: &str, rest: &str) -> Result<Self, &'static str> {
@@ -70,11 +83,24 @@ impl ProbeKind for Icmp {
     }
 
     fn encode(&self, w: &mut Writer) {
-        codec::encode(w, self);
+        w.field_bytes(1, self.address.as_bytes());
+        w.field_number(2, u64::from(self.packets));
+        w.field_number(3, u64::from(self.max_loss));
+        w.field_number(4, choice_number(&FAMILIES, self.family));
     }
 
-    fn decode(r: Reader<'_>) -> Result<Self, DecodeError> {
-        codec::decode(r)
+    fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let mut icmp = Self::ping("");
+        while let Some((tag, mut field)) = r.field()? {
+            match tag {
+                1 => icmp.address = field.rest_text()?.into(),
+                2 => icmp.packets = field.small("packets")?,
+                3 => icmp.max_loss = field.small("max_loss")?,
+                4 => icmp.family = get_family(field)?,
+                _ => {}
+            }
+        }
+        Ok(icmp)
     }
 
     fn address(&self) -> &str {

@@ -1,17 +1,20 @@
 //! The `push` probe: the target sends heartbeats, which the `health` crate evaluates.
 
-mod config;
-
+use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use health::{Push, SecretSource};
-use net::connect::ConnectOptions;
-use net::trace::ProbeError;
+use config_reader::cron::Cron;
+use config_reader::{Decoder, Fields, Kind, Node, Object, duration_text, put, values};
+use health::redact::hide;
+use health::{Push, Schedule, SecretSource};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use net::{ConnectOptions, ProbeError};
 
-use crate::prepare::{NO_CONNECTION, Preparer};
-use crate::{ProbeKind, Run};
+use crate::prepare::NO_CONNECTION;
+use crate::{Preparer, ProbeKind, Run};
+
+/// The minimum and maximum of `every`.
+const EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_hours(24 * 400));
 
 impl ProbeKind for Push {
     const NAME: &'static str = "push";
@@ -19,12 +22,52 @@ impl ProbeKind for Push {
 
     type Prepared = ();
 
+    /// A duration, or a mapping.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        config::parse(decoder, node)
+        if matches!(node.kind, Kind::Scalar { .. }) {
+            let every = every(decoder, "push", &node)?;
+            return Some(Self::every(every));
+        }
+        let mut fields = decoder.fields("'push'", node)?;
+        if fields.has("every") == fields.has("cron") {
+            let message = "'push' requires exactly one of 'every' (such as 1d) and 'cron' (such as \"0 \
+                 3 * * 1-5\")";
+            decoder.error(fields.at, message);
+        }
+        let every = fields.read(decoder, "every", every);
+        let schedule = schedule(decoder, &mut fields);
+        let grace = fields.read(decoder, "grace", Decoder::duration);
+        let token = values::secret_source(decoder, &mut fields, "token", "token_file");
+        fields.finish(decoder, &[]);
+        let mut push = match schedule {
+            Some((schedule, usual)) => Self {
+                every: Duration::ZERO,
+                schedule: Some(Box::new(schedule)),
+                ..Self::every(usual)
+            },
+            None => Self::every(every?),
+        };
+        push.grace = grace.unwrap_or(push.grace);
+        push.token = token.map(|(token, _)| token);
+        Some(push)
     }
 
     fn to_json(&self) -> Object {
-        config::to_json(self)
+        let mut out = Object::new();
+        match &self.schedule {
+            Some(schedule) => {
+                put(&mut out, "cron", &*schedule.cron);
+                put(&mut out, "zone", &*schedule.zone);
+            }
+            None => put(&mut out, "every", duration_text(self.every)),
+        }
+        put(&mut out, "grace", duration_text(self.grace));
+        match &self.token {
+            Some(SecretSource::Text(text)) => put(&mut out, "token", hide(text)),
+            Some(SecretSource::File(path)) => put(&mut out, "token_file", &**path),
+            None => {}
+        }
+        out
     }
 
     fn encode(&self, w: &mut Writer) {
@@ -52,4 +95,44 @@ impl ProbeKind for Push {
         run.trace.note("no heartbeat received yet");
         Ok(())
     }
+}
+
+fn every(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Duration> {
+    let every = decoder.duration(key, node)?;
+    let is_valid = (EVERY.0..=EVERY.1).contains(&every);
+    let message = || {
+        format!(
+            "'{key}' must be from 1s to 400d, not {}",
+            duration_text(every)
+        )
+    };
+    decoder.value(node.at, is_valid.then_some(every).ok_or_else(message))
+}
+
+/// Reads `cron` and `zone`. Also returns the shortest gap between runs.
+fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Schedule, Duration)> {
+    let zone = fields.read_at(decoder, "zone", values::zone);
+    let cron = fields.read(decoder, "cron", |r, k, n| {
+        let text = r.expanded(k, n)?;
+        let cron: Cron = r.value(n.at, text.parse())?;
+        Some((text, cron))
+    });
+    let Some((text, cron)) = cron else {
+        if let Some((_, at)) = zone {
+            decoder.error(at, "'zone' requires 'cron'");
+        }
+        return None;
+    };
+    let zone = zone.map_or(TimeZone::UTC, |(zone, _)| zone);
+    // A fixed start gives the same result on every node at any time.
+    let from = Timestamp::constant(1_767_225_600, 0);
+    let times = cron.after(from, &TimeZone::UTC, 8);
+    let gaps = times
+        .windows(2)
+        .map(|pair| pair[0].duration_until(pair[1]).unsigned_abs());
+    let schedule = Schedule {
+        cron: text.into(),
+        zone: zone.iana_name().unwrap_or("UTC").into(),
+    };
+    Some((schedule, gaps.min().unwrap_or(EVERY.1)))
 }

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use config_reader::decode::{Decoder, Fields};
-use config_reader::expand::escape;
-use config_reader::export::{Object, put, put_duration, put_object};
+use config_reader::{Decoder, Fields, Object, escape, put, put_duration, put_object};
 use health::{Alerting, check_name};
 
 /// Returns `None` if neither key is set.
@@ -27,11 +25,13 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option
                 names.push(name.into());
             }
         }
-        if names.len() > Alerting::DEPENDS_MAX {
-            let (count, limit) = (names.len(), Alerting::DEPENDS_MAX);
-            let message = format!("'depends_on' has {count} targets (limit: {limit})");
-            decoder.error(at, message);
-        }
+        decoder.at_most(
+            at,
+            "depends_on",
+            names.len(),
+            "targets",
+            Alerting::DEPENDS_MAX,
+        );
         alerting.depends_on = names.into();
     }
     (alerting != Alerting::default()).then(|| Box::new(alerting))

@@ -1,10 +1,7 @@
 //! The `defaults` section and the keys that it shares with a target.
 
 use base::Duration;
-use config_reader::decode::{Decoder, Fields, narrow};
-use config_reader::error::{Position, quote};
-use config_reader::quantity;
-use config_reader::yaml::Node;
+use config_reader::{Decoder, Fields, Node, Position, narrow, quantity, quote};
 use health::{Definition, Rule};
 
 /// The settings that a target inherits unless it overrides them.
@@ -108,8 +105,7 @@ fn fall(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<(u16, u
         let text = quote(&text);
         let message =
             format!("'fall' must be an integer or a ratio such as \"3 of 5\", not {text}");
-        decoder.error(node.at, message);
-        return None;
+        return decoder.fail(node.at, message);
     };
     let message = if fall == 0 {
         "'fall' must be at least 1".to_owned()
@@ -118,8 +114,7 @@ fn fall(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<(u16, u
     } else {
         return Some((fall, of));
     };
-    decoder.error(node.at, message);
-    None
+    decoder.fail(node.at, message)
 }
 
 /// The error for a timeout that exceeds the interval.

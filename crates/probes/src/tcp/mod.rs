@@ -1,7 +1,5 @@
 //! The `tcp` probe: a connection, with optional TLS and dialogue.
 
-mod codec;
-pub(crate) mod config;
 pub(crate) mod run;
 mod starttls;
 #[cfg(test)]
@@ -9,20 +7,26 @@ mod tests;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use net::connect::ConnectOptions;
-use net::endpoint::has_port;
-use net::options::{Close, Family};
-use net::tls::Alpn;
-use net::tls::options::Tls;
-use net::trace::ProbeError;
+use config_reader::{
+    Check, Decoder, Fields, Kind, Node, Object, choice_name, put, put_duration, put_some,
+};
+use health::codec::{get_span, put_flag, put_span};
+use net::{
+    Alpn, Close, ConnectOptions, FAMILIES, Family, ProbeError, Tls, choice_number, get_choice,
+    get_family, get_tls, has_port, options, put_tls, tls_json, tls_or_not,
+};
 
-use crate::dialogue::Step;
-use crate::discovered::Discovered;
-use crate::prepare::Preparer;
-use crate::{ProbeKind, Run};
+use crate::dialogue::{Step, dialogue, dialogue_json, get_step, put_dialogue};
+use crate::{Discovered, Preparer, ProbeKind, Run};
+
+/// The values of `starttls`, in the order of their stored numbers.
+pub(crate) const STARTTLS_PROTOCOLS: [(&str, StartTls); 5] = [
+    ("smtp", StartTls::Smtp),
+    ("imap", StartTls::Imap),
+    ("pop3", StartTls::Pop3),
+    ("ftp", StartTls::Ftp),
+    ("postgres", StartTls::Postgres),
+];
 
 /// A TCP connection with optional TLS and dialogue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,12 +93,58 @@ impl ProbeKind for Tcp {
 
     type Prepared = Box<run::PreparedTcp>;
 
+    /// `host:port`, or a mapping.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        config::parse(decoder, node)
+        if matches!(node.kind, Kind::Scalar { .. }) {
+            let address = decoder.text("tcp", &node, Check::ADDRESS)?;
+            return Some(Self::connect(&address));
+        }
+        let mut fields = decoder.fields("'tcp'", node)?;
+        let address = fields.required_text(decoder, "address", Check::ADDRESS);
+        let is_disabled =
+            |node: &Node<'_>| matches!(&node.kind, Kind::Scalar { text, .. } if text == "false");
+        let tls = fields
+            .take("tls")
+            .map(|node| (node.at, is_disabled(&node), tls_or_not(decoder, node)));
+        let starttls = fields.read(decoder, "starttls", |r, k, n| {
+            r.choice(k, n, &STARTTLS_PROTOCOLS)
+        });
+        let has_tls = starttls.is_some() || matches!(tls, Some((_, _, Some(_))));
+        let cert_valid_for = cert_valid_for(decoder, &mut fields, has_tls);
+        let dialogue = fields.take("dialogue").and_then(|n| dialogue(decoder, n));
+        let family = options::family(decoder, &mut fields);
+        let close = options::close(decoder, &mut fields);
+        fields.finish(decoder, &[]);
+        let tls = match tls {
+            Some((at, true, _)) if starttls.is_some() => {
+                decoder.fail(at, "'starttls' conflicts with 'tls: false'; remove one")
+            }
+            Some((_, _, tls)) => tls,
+            None => None,
+        };
+        let tls = tls.or_else(|| starttls.map(|_| Tls::default()));
+        Some(Self {
+            address: address?,
+            tls,
+            cert_valid_for,
+            starttls,
+            dialogue: dialogue.unwrap_or_default(),
+            family,
+            close,
+        })
     }
 
     fn to_json(&self) -> Object {
-        config::to_json(self)
+        let mut out = Object::new();
+        put(&mut out, "address", &*self.address);
+        put_optional_tls(&mut out, self.tls.as_ref(), self.cert_valid_for);
+        let starttls = self.starttls.map(|it| choice_name(&STARTTLS_PROTOCOLS, it));
+        put_some(&mut out, "starttls", starttls);
+        if !self.dialogue.is_empty() {
+            put(&mut out, "dialogue", dialogue_json(&self.dialogue));
+        }
+        options::put_connection(&mut out, self.family, self.close);
+        out
     }
 
     fn from_url(_: &str, rest: &str) -> Result<Self, &'static str> {
@@ -116,11 +166,44 @@ impl ProbeKind for Tcp {
     }
 
     fn encode(&self, w: &mut Writer) {
-        codec::encode(w, self);
+        w.field_bytes(1, self.address.as_bytes());
+        if let Some(tls) = &self.tls {
+            w.field(2, |w| put_tls(w, tls));
+        }
+        if let Some(span) = self.cert_valid_for {
+            put_span(w, 3, span);
+        }
+        put_dialogue(w, &self.dialogue);
+        w.field_number(6, choice_number(&FAMILIES, self.family));
+        put_flag(w, 7, self.close == Close::Fin);
+        if let Some(protocol) = self.starttls {
+            w.field_number(8, choice_number(&STARTTLS_PROTOCOLS, protocol));
+        }
     }
 
-    fn decode(r: Reader<'_>) -> Result<Self, DecodeError> {
-        codec::decode(r)
+    fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let mut tcp = Self::connect("");
+        let mut dialogue = Vec::new();
+        while let Some((tag, mut field)) = r.field()? {
+            match tag {
+                1 => tcp.address = field.rest_text()?.into(),
+                2 => tcp.tls = Some(get_tls(field)?),
+                3 => tcp.cert_valid_for = Some(get_span(field)?),
+                4 | 5 | 9 => dialogue.push(get_step(tag, field)?),
+                6 => tcp.family = get_family(field)?,
+                7 => tcp.close = Close::Fin,
+                8 => {
+                    tcp.starttls = Some(get_choice(
+                        &mut field,
+                        "STARTTLS protocol",
+                        &STARTTLS_PROTOCOLS,
+                    )?)
+                }
+                _ => {}
+            }
+        }
+        tcp.dialogue = dialogue.into();
+        Ok(tcp)
     }
 
     fn address(&self) -> &str {
@@ -148,4 +231,27 @@ impl ProbeKind for Tcp {
     async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
         run::run(run, prepared).await
     }
+}
+
+/// Reads `cert_valid_for` of a probe whose TLS is optional.
+pub(crate) fn cert_valid_for(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    has_tls: bool,
+) -> Option<Duration> {
+    let (valid_for, at) = fields.read_at(decoder, "cert_valid_for", Decoder::duration)?;
+    if !has_tls {
+        decoder.error(at, "'cert_valid_for' requires 'tls: true'");
+    }
+    Some(valid_for)
+}
+
+/// Exports `tls` and `cert_valid_for` of a probe whose TLS is optional.
+pub(crate) fn put_optional_tls(out: &mut Object, tls: Option<&Tls>, valid_for: Option<Duration>) {
+    match tls.map(tls_json) {
+        Some(options) if options.is_empty() => put(out, "tls", true),
+        Some(options) => put(out, "tls", options),
+        None => {}
+    }
+    put_duration(out, "cert_valid_for", valid_for);
 }

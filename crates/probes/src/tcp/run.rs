@@ -4,13 +4,12 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use health::{Phase, Reason};
-use net::connect::{Socket, connect, io_error};
-use net::trace::ProbeError;
+use net::connect::connect;
+use net::{ProbeError, Socket, io_error};
 
 use super::{StartTls, starttls};
-use crate::Run;
 use crate::dialogue::PreparedStep;
-use crate::pattern::Pattern;
+use crate::{Pattern, Run};
 
 /// The most bytes that are buffered while waiting for one match.
 const BUFFER_MAX: usize = 64 << 10;
@@ -121,8 +120,13 @@ pub(crate) fn received(bytes: &[u8]) -> String {
         return "; no further data received".to_owned();
     }
     let text = String::from_utf8_lossy(bytes);
-    let excerpt: String = text.chars().take(80).flat_map(char::escape_debug).collect();
-    format!("; received \"{excerpt}\"")
+    format!("; received \"{}\"", escaped(&text, 80))
+}
+
+/// The first `limit` characters of a peer's text, escaped for an error message.
+pub(crate) fn escaped(text: &str, limit: usize) -> String {
+    let start = text.chars().take(limit);
+    start.flat_map(char::escape_debug).collect()
 }
 
 /// Native matching: a pattern may span lines, or match a prompt that has no line ending.

@@ -5,11 +5,10 @@
 use std::net::IpAddr;
 
 use health::{Phase, Reason};
-use net::connect::{Socket, connect_and_upgrade, io_error};
-use net::tls::TlsTarget;
-use net::trace::ProbeError;
+use net::{ProbeError, Socket, TlsTarget, connect_and_upgrade, io_error};
 
 use super::StartTls;
+use super::run::escaped;
 use crate::Run;
 
 /// The maximum size of a server's response in bytes.
@@ -153,11 +152,7 @@ impl Talk<'_> {
         let told = fields
             .find_map(|field| field.strip_prefix('M'))
             .unwrap_or(&text);
-        let told: String = told
-            .chars()
-            .take(120)
-            .flat_map(char::escape_debug)
-            .collect();
+        let told = escaped(told, 120);
         ProbeError::new(Reason::Unexpected, format!("received \"{told}\""))
     }
 
@@ -207,12 +202,7 @@ impl Talk<'_> {
             {
                 return Ok(answer);
             }
-            let told: String = answer
-                .trim_end()
-                .chars()
-                .take(120)
-                .flat_map(char::escape_debug)
-                .collect();
+            let told = escaped(answer.trim_end(), 120);
             let detail = format!("expected {what}, received \"{told}\"");
             return Err(ProbeError::new(Reason::Unexpected, detail));
         }

@@ -8,7 +8,7 @@ use health::{
     Alerting, Definition, ProbeSpec, Rule, decode_definition as decode, encode_definition as encode,
 };
 use net::options::Close;
-use net::options::FAMILY_CODES;
+use net::options::FAMILIES;
 use net::tls::options::{Tls, TlsVersion};
 
 use crate::dialogue::Step;
@@ -122,7 +122,7 @@ fn http(rng: &mut Rng) -> Http {
             _ => Auth::Bearer(source(rng)),
         }),
         keep_alive: rng.chance(50),
-        family: pick(rng, &FAMILY_CODES),
+        family: pick(rng, &FAMILIES).1,
         close: pick(rng, &[Close::Reset, Close::Fin]),
         header_files: list(rng, |rng| (text(rng), text(rng))),
         proxy: some(rng, text),
@@ -138,7 +138,7 @@ fn tcp(rng: &mut Rng) -> Tcp {
         cert_valid_for: some(rng, |rng| Duration::from_secs(rng.below(9))),
         starttls: some(rng, |rng| pick(rng, &[StartTls::Smtp, StartTls::Postgres])),
         dialogue: list(rng, step),
-        family: pick(rng, &FAMILY_CODES),
+        family: pick(rng, &FAMILIES).1,
         close: pick(rng, &[Close::Reset, Close::Fin]),
     }
 }
@@ -163,7 +163,7 @@ fn dns(rng: &mut Rng) -> Dns {
         records: list(rng, text),
         matches: list(rng, text),
         not_matches: list(rng, text),
-        family: pick(rng, &FAMILY_CODES),
+        family: pick(rng, &FAMILIES).1,
     }
 }
 
@@ -176,14 +176,14 @@ fn probe(rng: &mut Rng) -> Probe {
         4 => Probe::Udp(Box::new(Udp {
             address: text(rng),
             dialogue: list(rng, step),
-            family: pick(rng, &FAMILY_CODES),
+            family: pick(rng, &FAMILIES).1,
         })),
         5 => Probe::Grpc(Box::new(Grpc {
             address: text(rng),
             service: text(rng),
             tls: some(rng, tls),
             cert_valid_for: some(rng, |rng| Duration::from_secs(rng.below(9))),
-            family: pick(rng, &FAMILY_CODES),
+            family: pick(rng, &FAMILIES).1,
         })),
         6 => Probe::Exec(Box::new(Exec {
             command: list(rng, text),
@@ -204,7 +204,7 @@ fn probe(rng: &mut Rng) -> Probe {
             address: text(rng),
             packets: number(rng, 256),
             max_loss: number(rng, 101),
-            family: pick(rng, &FAMILY_CODES),
+            family: pick(rng, &FAMILIES).1,
         })),
     }
 }

@@ -1,19 +1,13 @@
 //! The `tls` probe: a handshake that checks the certificate.
 
-pub(crate) mod config;
-
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use net::connect::ConnectOptions;
-use net::tls::options::Tls;
-use net::trace::ProbeError;
+use config_reader::{Check, Decoder, Kind, Node, Object, choice_name, put, put_duration, put_some};
+use net::options::{close, family};
+use net::tls::options::tls_fields;
+use net::{ConnectOptions, ProbeError, Tls, put_connection, tls_json};
 
-use crate::discovered::Discovered;
-use crate::prepare::Preparer;
-use crate::tcp::Tcp;
-use crate::{ProbeKind, Run};
+use crate::tcp::{STARTTLS_PROTOCOLS, Tcp};
+use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// A `tcp` probe with TLS, no dialogue and 443 as its default port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,12 +20,41 @@ impl ProbeKind for TlsProbe {
 
     type Prepared = <Tcp as ProbeKind>::Prepared;
 
+    /// `host`, `host:port`, or a mapping with the TLS options at its top level.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        config::parse(decoder, node)
+        if matches!(node.kind, Kind::Scalar { .. }) {
+            let address = decoder.text("tls", &node, Check::ANY_PORT)?;
+            let mut tcp = Tcp::connect(&address);
+            tcp.tls = Some(Tls::default());
+            return Some(Self(tcp));
+        }
+        let mut fields = decoder.fields("'tls'", node)?;
+        let address = fields.required_text(decoder, "address", Check::ANY_PORT);
+        let tls = tls_fields(decoder, &mut fields);
+        let tcp = Tcp {
+            tls: Some(tls),
+            starttls: fields.read(decoder, "starttls", |r, k, n| {
+                r.choice(k, n, &STARTTLS_PROTOCOLS)
+            }),
+            cert_valid_for: fields.read(decoder, "cert_valid_for", Decoder::duration),
+            family: family(decoder, &mut fields),
+            close: close(decoder, &mut fields),
+            ..Tcp::connect(address.as_deref().unwrap_or_default())
+        };
+        fields.finish(decoder, &[]);
+        address?;
+        Some(Self(tcp))
     }
 
     fn to_json(&self) -> Object {
-        config::to_json(&self.0)
+        let tcp = &self.0;
+        let mut out = tcp.tls.as_ref().map(tls_json).unwrap_or_default();
+        put(&mut out, "address", &*tcp.address);
+        let starttls = tcp.starttls.map(|it| choice_name(&STARTTLS_PROTOCOLS, it));
+        put_some(&mut out, "starttls", starttls);
+        put_duration(&mut out, "cert_valid_for", tcp.cert_valid_for);
+        put_connection(&mut out, tcp.family, tcp.close);
+        out
     }
 
     fn from_url(_: &str, rest: &str) -> Result<Self, &'static str> {

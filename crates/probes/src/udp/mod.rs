@@ -1,23 +1,15 @@
 //! The `udp` probe: a dialogue of datagrams.
 
-mod codec;
-mod config;
 pub(crate) mod run;
 #[cfg(test)]
 mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::decode::Decoder;
-use config_reader::export::Object;
-use config_reader::yaml::Node;
-use net::connect::ConnectOptions;
-use net::options::Family;
-use net::trace::ProbeError;
+use config_reader::{Check, Decoder, Node, Object, choice_name, put, put_if};
+use net::{ConnectOptions, FAMILIES, Family, ProbeError, choice_number, get_family, options};
 
-use crate::dialogue::{PreparedStep, Step};
-use crate::discovered::Discovered;
-use crate::prepare::Preparer;
-use crate::{ProbeKind, Run};
+use crate::dialogue::{PreparedStep, Step, dialogue, dialogue_json, get_step, put_dialogue};
+use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// Datagrams to send and the responses to expect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,12 +28,33 @@ impl ProbeKind for Udp {
 
     type Prepared = Box<[PreparedStep]>;
 
+    /// There is no short form, because the probe needs a payload.
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        config::parse(decoder, node)
+        let mut fields = decoder.fields("'udp'", node)?;
+        let address = fields.required_text(decoder, "address", Check::ADDRESS);
+        let at = fields.at;
+        let steps = fields.require(decoder, "dialogue").take("dialogue");
+        let steps = steps.and_then(|node| dialogue(decoder, node));
+        let family = options::family(decoder, &mut fields);
+        fields.finish(decoder, &[]);
+        let sends_first =
+            |steps: &[Step]| matches!(steps.first(), Some(Step::Send(_) | Step::Bytes(_)));
+        if steps.as_deref().is_some_and(|steps| !sends_first(steps)) {
+            decoder.error(at, "'udp.dialogue' must start with 'send' or 'send_hex'");
+        }
+        Some(Self {
+            address: address?,
+            dialogue: steps?,
+            family,
+        })
     }
 
     fn to_json(&self) -> Object {
-        config::to_json(self)
+        let mut out = Object::new();
+        put(&mut out, "address", &*self.address);
+        put(&mut out, "dialogue", dialogue_json(&self.dialogue));
+        put_if(&mut out, "ip", choice_name(&FAMILIES, self.family), "any");
+        out
     }
 
     fn from_discovered(target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
@@ -49,11 +62,28 @@ impl ProbeKind for Udp {
     }
 
     fn encode(&self, w: &mut Writer) {
-        codec::encode(w, self);
+        w.field_bytes(1, self.address.as_bytes());
+        put_dialogue(w, &self.dialogue);
+        w.field_number(6, choice_number(&FAMILIES, self.family));
     }
 
-    fn decode(r: Reader<'_>) -> Result<Self, DecodeError> {
-        codec::decode(r)
+    fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let mut udp = Self {
+            address: "".into(),
+            dialogue: Box::default(),
+            family: Family::Any,
+        };
+        let mut dialogue = Vec::new();
+        while let Some((tag, field)) = r.field()? {
+            match tag {
+                1 => udp.address = field.rest_text()?.into(),
+                4 | 5 | 9 => dialogue.push(get_step(tag, field)?),
+                6 => udp.family = get_family(field)?,
+                _ => {}
+            }
+        }
+        udp.dialogue = dialogue.into();
+        Ok(udp)
     }
 
     fn address(&self) -> &str {

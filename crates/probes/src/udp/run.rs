@@ -5,16 +5,14 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use health::{Phase, Reason};
-use net::connect::allowed;
-use net::endpoint::Host;
-use net::trace::ProbeError;
+use net::resolver::exchange::open_udp;
+use net::{Host, ProbeError, allowed};
 use tokio::net::UdpSocket;
 use tokio::time::{timeout, timeout_at};
 
-use crate::Run;
 use crate::dialogue::PreparedStep;
-use crate::pattern::Pattern;
 use crate::tcp::run::received;
+use crate::{Pattern, Run};
 
 /// The most times that a datagram is sent.
 const ATTEMPTS: u32 = 3;
@@ -27,7 +25,7 @@ pub(crate) async fn run(run: &Run<'_>, steps: &[PreparedStep]) -> Result<(), Pro
     run.enter(Phase::Processing);
     run.trace.connecting(address);
     let to_error = |error: io::Error| ProbeError::io(&error, Phase::Processing, Some(address));
-    let socket = open(address).await.map_err(to_error)?;
+    let socket = open_udp(address).await.map_err(to_error)?;
     if let Ok(local) = socket.local_addr() {
         run.trace.connected_from(local.ip());
     }
@@ -80,16 +78,6 @@ pub(crate) async fn addresses(run: &Run<'_>) -> Result<Vec<SocketAddr>, ProbeErr
 pub(crate) async fn address(run: &Run<'_>) -> Result<SocketAddr, ProbeError> {
     let address = addresses(run).await?[0];
     allowed(run, address).map(|()| address)
-}
-
-async fn open(address: SocketAddr) -> io::Result<UdpSocket> {
-    let any: SocketAddr = match address {
-        SocketAddr::V4(_) => ([0, 0, 0, 0], 0).into(),
-        SocketAddr::V6(_) => ([0_u16; 8], 0).into(),
-    };
-    let socket = UdpSocket::bind(any).await?;
-    socket.connect(address).await?;
-    Ok(socket)
 }
 
 /// Waits for a matching datagram, and resends `sent` until one arrives.

@@ -40,9 +40,7 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<WebSock
     }
     let mut fields = decoder.fields("'websocket'", node)?;
     let at = fields.at;
-    let url = fields
-        .require(decoder, "url")
-        .text(decoder, "url", Check::Text(check_url));
+    let url = fields.required_text(decoder, "url", Check::Text(check_url));
     let uses_tls = fields.has("tls") || fields.has("cert_valid_for");
     let mut http = Http::get(url.as_deref().unwrap_or_default());
     let given = fields.take("headers").and_then(|n| headers(decoder, n));

@@ -1,7 +1,6 @@
 //! The proxy and OAuth 2.0 settings of the `http` section.
 
-use config_reader::decode::{Decoder, Fields};
-use config_reader::yaml::Kind;
+use config_reader::{Decoder, Fields, Kind};
 
 use super::http::{secret, tls};
 use super::values::{boolean, list, pairs, text, text_of};
@@ -82,11 +81,10 @@ pub(crate) fn oauth(
     }
     inner.finish(decoder, &[]);
     let Some(secret) = secret.filter(|_| !client.is_empty() && !url.is_empty()) else {
-        decoder.error(
+        return decoder.fail(
             at,
             "'oauth2' requires 'client_id', 'token_url' and a client secret",
         );
-        return None;
     };
     Some(OAuth2 {
         client,

@@ -1,8 +1,6 @@
 //! The `dns` section of a module.
 
-use config_reader::decode::{Decoder, Fields};
-use config_reader::error::quote;
-use config_reader::yaml::Node;
+use config_reader::{Decoder, Fields, Node, quote};
 
 use super::http::{ip_protocol, tls};
 use super::probers::ignored;

@@ -1,11 +1,7 @@
 //! The `http` section of a module.
 
-use config_reader::decode::{Decoder, Fields};
-use config_reader::error::Position;
-use config_reader::secret::Secret;
-use config_reader::yaml::Node;
-use net::options::Family;
-use net::tls::options::TlsVersion;
+use config_reader::{Decoder, Fields, Node, Position, Secret};
+use net::{Family, TlsVersion};
 
 use super::values::{boolean, integer, list, pairs, regex, regexes, sum, text, text_of};
 use super::{
@@ -225,13 +221,10 @@ pub(crate) fn secret(
         (true, true) => None,
         (false, true) => Some(SecretText::Written(Secret::new(&text))),
         (true, false) => Some(SecretText::File(path)),
-        (false, false) => {
-            decoder.error(
-                at,
-                format!("'{written}' and '{file}' are both set; remove one"),
-            );
-            None
-        }
+        (false, false) => decoder.fail(
+            at,
+            format!("'{written}' and '{file}' are both set; remove one"),
+        ),
     }
 }
 

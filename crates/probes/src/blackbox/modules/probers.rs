@@ -1,7 +1,6 @@
 //! The `tcp`, `icmp` and `grpc` sections of a module.
 
-use config_reader::decode::{Decoder, Fields};
-use config_reader::yaml::Node;
+use config_reader::{Decoder, Fields, Node};
 
 use super::http::{ip_protocol, tls};
 use super::values::{boolean, integer, list, regex, text, text_of};

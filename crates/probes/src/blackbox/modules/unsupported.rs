@@ -3,8 +3,7 @@
 //! Their default values change nothing. A module that uses one would give wrong results, so
 //! `/probe` rejects that module. The other modules in the file still work.
 
-use config_reader::error::Position;
-use config_reader::yaml::{Kind, Node};
+use config_reader::{Kind, Node, Position};
 
 use super::is_bare;
 

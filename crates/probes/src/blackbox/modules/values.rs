@@ -4,10 +4,7 @@
 
 use std::time::Duration;
 
-use config_reader::decode::{Decoder, Fields, is_empty};
-use config_reader::error::{Position, quote};
-use config_reader::pattern;
-use config_reader::yaml::{Kind, Node};
+use config_reader::{Decoder, Fields, Kind, Node, Position, is_empty, pattern, quote};
 use health::redact::{self, is_sensitive};
 use regex::bytes::Regex;
 
@@ -29,10 +26,7 @@ pub(crate) fn text_of(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> 
     match &node.kind {
         Kind::Scalar { .. } if is_empty(node) => Some(String::new()),
         Kind::Scalar { text, .. } => Some(text.to_string()),
-        Kind::List(_) | Kind::Map(_) => {
-            decoder.error(node.at, format!("'{key}' must be one value"));
-            None
-        }
+        Kind::List(_) | Kind::Map(_) => decoder.fail(node.at, format!("'{key}' must be one value")),
         Kind::Refused => None,
     }
 }

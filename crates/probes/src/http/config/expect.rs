@@ -2,18 +2,15 @@
 //!
 //! Rules have a canonical order: `matches`, `not_matches`, `json`, and headers by name.
 
-use config_reader::check::Check;
-use config_reader::decode::{Decoder, Fields, is_null, one_of};
-use config_reader::error::{Position, quote};
-use config_reader::quantity;
-use config_reader::yaml::{Kind, Node};
+use config_reader::decode::is_null;
+use config_reader::{Check, Decoder, Fields, Kind, Node, Position, one_of, quantity, quote};
 use serde_json::{Map, Value};
 
 use super::header_name;
 use crate::http::json::Path;
 use crate::http::{BodyRule, Compare, Expect, HeaderCondition, HeaderRule, JsonRule};
 
-/// The comparison keys of a `json` rule.
+/// The comparisons of a `json` rule, in the order of their stored numbers.
 pub(crate) const COMPARES: [(&str, Compare); 9] = [
     ("exists", Compare::Exists),
     ("absent", Compare::Absent),
@@ -116,9 +113,7 @@ pub(crate) fn texts(
 
 fn json_rule(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<JsonRule> {
     let mut fields = decoder.fields("'json'", node)?;
-    let path = fields
-        .require(decoder, "path")
-        .text(decoder, "path", JSON_PATH);
+    let path = fields.required_text(decoder, "path", JSON_PATH);
     let any = fields.read_at(decoder, "any", Decoder::boolean);
     let at = fields.at;
     let mut given = Vec::new();
@@ -128,14 +123,12 @@ fn json_rule(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<JsonRule> {
     fields.finish(decoder, &[]);
     if given.len() > 1 {
         let message = "a 'json' rule allows only one comparison; use a list of rules";
-        decoder.error(at, message);
-        return None;
+        return decoder.fail(at, message);
     }
     let Some((name, compare, node)) = given.pop() else {
         let names = COMPARES.map(|(name, _)| name);
         let message = format!("'json' requires a comparison: {}", one_of(&names));
-        decoder.error(at, message);
-        return None;
+        return decoder.fail(at, message);
     };
     let is_about_values = !matches!(compare, Compare::Exists | Compare::Absent);
     if let Some((true, at)) = any.filter(|_| !is_about_values) {
@@ -162,8 +155,7 @@ fn compared(
         if !holds {
             let other = if name == "exists" { "absent" } else { "exists" };
             let message = format!("'{name}: false' is not supported; use '{other}: true'");
-            decoder.error(node.at, message);
-            return None;
+            return decoder.fail(node.at, message);
         }
         return Some("".into());
     }
@@ -180,8 +172,7 @@ fn compared(
         Compare::Less | Compare::AtMost | Compare::Greater | Compare::AtLeast
     );
     if is_ordering && !(value.is_number() || value.is_string()) {
-        decoder.error(node.at, format!("'{name}' must be a number or a string"));
-        return None;
+        return decoder.fail(node.at, format!("'{name}' must be a number or a string"));
     }
     Some(value.to_string().into())
 }

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use config_reader::regexes;
 use health::Reason;
-use net::trace::ProbeError;
+use net::ProbeError;
 use regex::bytes::Regex;
 use serde_json::Value;
 use serde_json_path::JsonPath;

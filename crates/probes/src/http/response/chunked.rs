@@ -1,7 +1,7 @@
 //! Decodes a chunked body (RFC 9112, section 7.1).
 
 use health::Reason;
-use net::trace::ProbeError;
+use net::ProbeError;
 
 use super::head::not_http;
 use super::{Response, Stage, split};

@@ -2,7 +2,7 @@
 
 use health::Reason;
 use httparse::{Header, ParserConfig};
-use net::trace::ProbeError;
+use net::ProbeError;
 
 /// The headers that determine where a response ends.
 pub(super) struct Framing {
