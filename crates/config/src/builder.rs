@@ -222,7 +222,8 @@ impl<'a> Builder<'a> {
                 .inherited
                 .is_some_and(|early| Some(early) != self.defaults)
         {
-            let message = "'defaults' cannot apply to the 'targets' or 'discover' already read; put it before them";
+            let message =
+                "'defaults' must come before 'targets' and 'discover'; move it above them";
             self.decoder.error(key.at, message);
         }
         Ok(())

@@ -98,7 +98,7 @@ mod tests {
         let load = |defaults| folder(&[("a.yaml", source), ("b.yaml", defaults)]);
         load("defaults: { interval: 7s }").unwrap();
         let errors = load(r#"{ "defaults": { "interval": "7s" } }"#).unwrap_err();
-        assert!(errors[0].message.contains("put it before"), "{errors:?}");
+        assert!(errors[0].message.contains("must come before"), "{errors:?}");
     }
 
     #[test]

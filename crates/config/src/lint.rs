@@ -46,8 +46,12 @@ pub(crate) fn warnings(
             .map(|(open, _)| window.format_time(*open))
             .collect();
         warnings.push(match opens.is_empty() {
-            true => format!("window '{}' never opens", window.name),
-            false => format!("window '{}' opens {}", window.name, opens.join(", ")),
+            true => format!("maintenance window '{}' never starts", window.name),
+            false => format!(
+                "maintenance window '{}' next starts at {}",
+                window.name,
+                opens.join(", ")
+            ),
         });
     }
     warnings

@@ -189,7 +189,7 @@ impl SharedSections {
         }
         match own.iter().find(|own| !references(own).is_disjoint(&wanted)) {
             Some(own) => Err(format!(
-                "it refers to a variable or file that this node uses for '{}'; add it to this node's file if the value suits both",
+                "the item refers to a variable or file that this node uses for '{}'; if sharing the value is intended, add the item to this node's config file",
                 own.name
             )),
             None => Ok(()),
@@ -204,7 +204,7 @@ impl SharedSections {
         exec: bool,
         env: Env<'_>,
     ) -> Result<Resolved, String> {
-        const TOO_NEW: &str = "a newer release wrote it; upgrade this node";
+        const TOO_NEW: &str = "the item was written by a newer version; upgrade this node";
         let mut fields: BTreeMap<String, Tree> =
             serde_json::from_slice(&item.content).map_err(|_| TOO_NEW)?;
         if !exec
@@ -212,7 +212,7 @@ impl SharedSections {
                 .get("exec")
                 .is_some_and(|program| !self.programs.contains(program))
         {
-            return Err("it runs a program that this node's file does not name; add the sink there or set node.exec".to_owned());
+            return Err("the sink runs a program that is not listed in this node's config file; add the sink there or set node.exec".to_owned());
         }
         let mut decoder = Decoder::new(env);
         let defaults = match fields.remove("defaults") {
@@ -278,7 +278,7 @@ impl SharedSections {
             }
             Tree::Withheld(fingerprint) => {
                 let secret = self.secrets.get(&(Arc::clone(name), fingerprint)).ok_or_else(|| {
-                    format!("'{key}' may hold a secret and is not replicated; give this node's file the same value")
+                    format!("'{key}' may hold a secret and is not replicated; set the same value in this node's config file")
                 })?;
                 return self.node(name, key, secret.clone());
             }

@@ -182,7 +182,7 @@ async fn attempt(probing: Probing<'_>) -> Found {
             "dns" => dns::run(&probing, &module.dns).await,
             "icmp" => icmp::run(&probing, &module.icmp).await,
             "grpc" => grpc::run(&probing, &module.grpc).await,
-            other => Err(format!("the prober '{other}' is not in this version").into()),
+            other => Err(format!("the prober '{other}' is not supported in this version").into()),
         }
     };
     let result = tokio::time::timeout_at((probing.started + timeout).into(), run).await;

@@ -62,7 +62,7 @@ impl<'a> Discovered<'a> {
         let authority = self.authority();
         match self.port {
             Some(_) => Ok(("address", authority)),
-            None => Err("it has no port; set 'port' in the probe".to_owned()),
+            None => Err("the address has no port; set 'port' in the probe".to_owned()),
         }
     }
 

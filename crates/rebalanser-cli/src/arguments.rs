@@ -184,7 +184,7 @@ pub(crate) enum Operate {
         #[command(flatten)]
         place: Place,
     },
-    /// Remove a silent member, so that other members take over its resources
+    /// Remove an unresponsive member, so that other members take over its resources
     ///
     /// First make sure that none of its commands is running. This is needed only for members that
     /// run with `--silence wait`.
@@ -280,8 +280,8 @@ pub(crate) struct Run {
     #[arg(long)]
     pub(crate) pass_registry_login: bool,
 
-    /// How long this member's resources stay reserved after it exits, so that a restart moves
-    /// nothing; requires --name
+    /// How long this member's resources stay reserved after it exits, so that restarting the
+    /// member does not move them; requires --name
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
     pub(crate) grace: Duration,
 

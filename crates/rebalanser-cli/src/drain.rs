@@ -66,7 +66,7 @@ pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure
     match result {
         Ok(Some(progress)) => report(drain, &progress, json),
         Ok(None) => Err(Failure::other(format!(
-            "the drain of {member} was undone in the meantime"
+            "the drain of {member} was cancelled while this command was waiting"
         ))),
         Err(error) => Err(Failure::other(format!(
             "{member} is marked as drained, but its state is unknown: {}",
@@ -222,12 +222,13 @@ fn blocker(
         .iter()
         .filter(|(_, card)| card.value.life.is_some());
     if present.clone().all(|(name, _)| silent.contains_key(name)) {
-        let message = "no member sends heartbeats, so the group has no coordinator; start a member";
+        let message =
+            "no member is sending heartbeats, so the group has no coordinator; start a member";
         return obstacle("no_coordinator", message, remaining);
     }
     if silent.get(member) == Some(&Silence::Wait) {
         let message = format!(
-            "{member} is silent and runs with --silence wait; if it is down, run `rebalanser forget`"
+            "{member} is unresponsive and runs with --silence wait; if it is down, run `rebalanser forget`"
         );
         return obstacle("member_silent", &message, remaining);
     }
@@ -239,7 +240,7 @@ fn blocker(
         .map(|(name, _)| name)
         .collect();
     if available.is_empty() {
-        let message = "there is no other member that is not drained, leaving or silent; start one";
+        let message = "there is no other member available (all are drained, leaving or unresponsive); start one";
         // The plan may still count on a silent member.
         let mut stuck = unmovable;
         if silent.keys().any(|name| **name != *member) {
@@ -266,7 +267,7 @@ impl std::fmt::Display for Obstacle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "it still has {}, because {}",
+            "the member still has {}, because {}",
             out::list(&self.resources),
             self.message
         )

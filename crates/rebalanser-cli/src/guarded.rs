@@ -181,7 +181,7 @@ impl Guarded {
         let pid = self.guard.as_raw_pid();
         warn!(
             event = "guard_died",
-            pid, "a guard has died; killing its command"
+            pid, "the process that supervises a command exited unexpectedly; killing the command"
         );
         let (mark, group) = (self.mark, self.command);
         if let Some(group) = group {

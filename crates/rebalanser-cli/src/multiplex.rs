@@ -163,7 +163,7 @@ impl Supervisor {
                         child.unwritten.drain(..count);
                         child.progress = Instant::now();
                     }
-                    Err(_) => child.close("it closed its standard input"),
+                    Err(_) => child.close("the command closed its standard input"),
                 },
                 line = if_present(child.output.as_mut().map(Responses::next)) => {
                     self.handle_line(&mut child, line);
@@ -187,7 +187,7 @@ impl Supervisor {
     async fn tick(&mut self, child: &mut Child) -> Instant {
         let now = Instant::now();
         if !child.unwritten.is_empty() && now > child.progress + self.timeouts.ttl {
-            child.close("it has not read its standard input for a whole TTL");
+            child.close("the command has not read its standard input for a whole TTL");
         }
         self.ledger.admit_suspects(now);
         // A child without resources also needs a deadline, in case this process is killed.
@@ -216,7 +216,7 @@ impl Supervisor {
         let Some(event) = event else {
             self.events = None;
             return child.close(
-                "the member has left, and the command did not exit at the end of its input",
+                "the member has left the group, but the command did not exit after its standard input was closed",
             );
         };
         if let Some(deadline) = self.ledger.apply(event) {
@@ -234,7 +234,7 @@ impl Supervisor {
             Some(Err(reason)) => return self.ignore(&reason),
             None => {
                 child.output = None;
-                return child.close("it closed its standard output");
+                return child.close("the command closed its standard output");
             }
         };
         let Some(work) = self.ledger.take(&resource, token) else {

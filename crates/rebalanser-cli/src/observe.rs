@@ -67,7 +67,7 @@ impl Observer {
 
 fn health(statistics: &Statistics) -> Check {
     match (&statistics.ended, statistics.since_last_turn) {
-        (Some(ending), _) => Err(format!("the member has ended: {ending}")),
+        (Some(ending), _) => Err(format!("the member has stopped: {ending}")),
         (None, idle) if idle > STUCK => Err(format!(
             "the member's event loop has not run for {}s",
             idle.as_secs()
@@ -141,18 +141,18 @@ fn gauges(of: &Statistics) -> [(&'static str, &'static str, f64); 13] {
         ("group_resources_unserved", "Resources that no member holds, or that keep failing on their holder.", of.unserved.number()),
         ("resources_assigned", "Resources that the plan assigns to this member.", of.assigned.number()),
         ("resources_running", "Resources that run on this member, including those that are stopping.", of.running.number()),
-        ("resources_failing", "Resources that keep failing on this member, or did until they moved.", of.failing.number()),
+        ("resources_failing", "Resources that keep failing on this member, or kept failing until they were moved.", of.failing.number()),
     ]
 }
 
 #[rustfmt::skip]
 fn counters(of: &Statistics, commands: &Counters) -> [(&'static str, &'static str, u64); 10] {
     [
-        ("work_starts", "Starts of work on a resource.", of.starts),
+        ("work_starts", "Number of times that work on a resource was started.", of.starts),
         ("work_failures", "Failures of work on a resource.", of.failures),
         ("work_abandoned", "Resources that were released although their work had not ended.", of.abandoned),
-        ("lease_expirations", "Times that all work stopped because the lease was not renewed.", of.lease_expirations),
-        ("evictions", "Times that the member was evicted or the registry had lost writes.", of.evictions),
+        ("lease_expirations", "Number of times that all work stopped because the lease was not renewed.", of.lease_expirations),
+        ("evictions", "Number of times that the member was evicted or the registry had lost writes.", of.evictions),
         ("registry_requests", "Requests to the registry.", of.registry_requests),
         ("registry_errors", "Requests to the registry that failed.", of.registry_errors),
         ("command_starts", "Processes started for the command.", commands.starts.load(Relaxed)),

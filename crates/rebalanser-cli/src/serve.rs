@@ -186,7 +186,7 @@ impl Source for Report {
         #[rustfmt::skip]
         let values = [
             ("is_leader", u64::from(it.is_leader), "Whether this server is the leader."),
-            ("voters", all as u64, "Servers that count for the quorum."),
+            ("voters", all as u64, "Servers that count toward the quorum."),
             ("reachable_voters", reachable as u64, "Voters that this server reaches, including itself."),
             ("learners", (it.servers.len() - all) as u64, "Servers that are catching up or were replaced."),
             ("term", it.term, "The Raft term."),

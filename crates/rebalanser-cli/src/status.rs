@@ -188,12 +188,12 @@ impl Status {
             .filter(|(_, silence)| **silence == Silence::Wait)
         {
             lines.push(format!(
-                "{name} is silent, and its resources stay reserved for it; run \
+                "{name} is unresponsive, and its resources stay reserved for it; run \
                      `rebalanser forget` to reassign them"
             ));
         }
         if !silent.is_empty() && silent.len() == self.members.len() {
-            lines.push("no member sends heartbeats".to_owned());
+            lines.push("no member is sending heartbeats".to_owned());
         }
         lines
     }

@@ -354,14 +354,15 @@ fn a_dead_member_is_not_shown_as_present() {
     let command = ["sh", "-c", COMMAND, "worker", "{resource}"];
     let alice = place.member("alice", &waited, &command);
     place.wait("alice has it", || place.holds(&["alice"]) == [1]);
-    assert!(!place.says(&["status"]).contains("silent"));
+    let status = place.says(&["status"]);
+    assert!(!status.contains("silent") && !status.contains("unresponsive"));
     let _bob = place.worker("bob");
     place.wait("bob is there", || place.says(&["status"]).contains("bob"));
     alice.signal(Signal::KILL);
     place.wait("alice is missed", || {
         place
             .says(&["status"])
-            .contains("alice is silent, and its resources stay reserved")
+            .contains("alice is unresponsive, and its resources stay reserved")
     });
     assert!(place.says(&["status"]).contains("0 of them served"));
     place.says(&["forget", "alice"]);

@@ -236,7 +236,7 @@ impl Lease {
         // Logging may block on a full pipe or on a lock of the stuck thread, so it gets a moment on another thread.
         let member = self.member.clone();
         let _ = thread::Builder::new().spawn(move || {
-            tracing::error!(event = "deadline_exit", %member, "work has outlasted its deadline and other members may take over; exiting");
+            tracing::error!(event = "deadline_exit", %member, "work is still running after its deadline and other members may take over; exiting");
         });
         #[expect(clippy::disallowed_methods, reason = "another thread writes the log")]
         thread::sleep(self.poll / 20);

@@ -134,7 +134,7 @@ impl Pinning {
         }
         refused(format!(
             "this client uses registry {pinned}, but its addresses now report different registries: {}; \
-             make all addresses servers of one registry, or correct the list and restart this client",
+             make sure that all addresses belong to the same registry, or correct the list and restart this client",
             self.describe()
         ))
     }
@@ -245,7 +245,9 @@ impl Pinning {
     fn describe(&self) -> String {
         let describe = |(target, probed): (&Target, &Probed)| match probed.report {
             None => format!("{target} does not respond"),
-            Some(Report { identity: None, .. }) => format!("{target} reports no identity"),
+            Some(Report { identity: None, .. }) => {
+                format!("{target} did not report a registry identity")
+            }
             Some(Report {
                 identity: Some(identity),
                 ..

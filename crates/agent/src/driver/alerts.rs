@@ -55,7 +55,8 @@ impl Driver {
             return self.dispatcher.test(sink, self.handle.clock.wall(), reply);
         };
         let (error, nodes) = (item.error.unwrap_or_default(), item.nodes.join(", "));
-        let error = format!("this node cannot use the sink: {error} (nodes that can: [{nodes}])");
+        let error =
+            format!("this node cannot use the sink: {error} (nodes that can use it: [{nodes}])");
         let _ = reply.send(Some(Answer::Refused(error.into())));
     }
 

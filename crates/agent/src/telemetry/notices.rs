@@ -75,7 +75,7 @@ pub(crate) fn log(notice: &Notice) {
         Notice::Renamed(why) => tracing::info!(
             event = "origin_changed",
             why,
-            "this node now writes under a new origin"
+            "this node uses a new writer ID (origin) for store updates"
         ),
         Notice::Revision {
             revision,
@@ -95,7 +95,7 @@ pub(crate) fn log(notice: &Notice) {
             event = "config_revision_incomplete",
             revision,
             by = &**by,
-            "applying an incomplete config revision because the rest did not arrive"
+            "applying an incomplete config revision because the remaining records did not arrive"
         ),
         Notice::Asked {
             target,
@@ -268,7 +268,7 @@ fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool)
             owner,
             interval_ms,
             age_ms,
-            "an owner's results are stale"
+            "check results from a target owner are stale"
         );
     } else {
         tracing::info!(
@@ -276,7 +276,7 @@ fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool)
             owner,
             interval_ms,
             age_ms,
-            "an owner's results are fresh again"
+            "check results from a target owner are up to date again"
         );
     }
 }

@@ -47,7 +47,7 @@ async fn no_spelling_of_false_is_published() {
         spellings.split('|').map(|label| (label, State::Up)),
     ))
     .await;
-    assert!(page.contains("Nothing is shown"), "{page}");
+    assert!(page.contains("No services are listed"), "{page}");
     let page = text(&handle([("True", State::Up), ("Office", State::Up)])).await;
     assert!(
         page.contains("t0 up") && page.contains("Office up"),
@@ -69,7 +69,7 @@ async fn a_stale_target_is_not_up_on_the_page_or_its_badge() {
     );
     let page = text(&handle).await;
     assert!(
-        page.contains("Shop no recent result") && !page.contains("No outage"),
+        page.contains("Shop no recent result") && !page.contains("No known outages"),
         "{page}"
     );
     let badge = get(&web::router(handle), "/v1/targets/t1/badge.svg").await;

@@ -201,7 +201,7 @@ async fn anonymous_clients_see_only_public_targets() {
     let (status, page) = stranger(&router, "/status").await;
     assert_eq!(status, StatusCode::OK);
     assert!(
-        page.contains("Web &lt;shop&gt;") && page.contains("No outage is known"),
+        page.contains("Web &lt;shop&gt;") && page.contains("No known outages"),
         "{page}"
     );
     // The other target is down: neither its name nor a count of it may show.

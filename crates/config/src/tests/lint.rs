@@ -62,6 +62,6 @@ targets:
         warnings[0],
         "no sink is notified when these targets are down: b"
     );
-    let opens = "window 'backups' opens Sun 2026-09-27 03:00 Europe/Berlin, ";
+    let opens = "maintenance window 'backups' next starts at Sun 2026-09-27 03:00 Europe/Berlin, ";
     assert!(warnings[1].starts_with(opens), "{warnings:?}");
 }

@@ -175,7 +175,7 @@ fn unknown_issuer(
     }
     let issuer = last.issuer();
     let remedy = match roots.are_custom {
-        true => "'tls.ca_file' does not contain it",
+        true => "'tls.ca_file' does not contain that certificate",
         false => "to trust it, add its certificate to 'tls.ca_file'",
     };
     if leaf.subject() == leaf.issuer() {
@@ -183,14 +183,17 @@ fn unknown_issuer(
         (Reason::CertUntrusted, detail)
     } else if roots.know(issuer) {
         // The CA was recreated with the same name and a new key.
-        let detail = format!("not signed by the {issuer} that is trusted");
+        let detail =
+            format!("the certificate's signature does not match the trusted CA named {issuer}");
         (Reason::CertUntrusted, detail)
     } else if last.subject() == issuer {
         let detail = format!("the chain ends at {issuer}, which is not trusted; {remedy}");
         (Reason::CertUntrusted, detail)
     } else if has_issuer_above(last).unwrap_or(roots.are_custom && last.subject() == leaf.subject())
     {
-        let detail = format!("signed by {issuer}, which the server does not send");
+        let detail = format!(
+            "the certificate chain is incomplete: the server did not send the certificate of the issuer {issuer}"
+        );
         (Reason::CertIncompleteChain, detail)
     } else {
         let detail = format!("the chain ends at {issuer}, which is not trusted; {remedy}");

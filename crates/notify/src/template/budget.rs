@@ -65,7 +65,9 @@ impl Budget {
         // Values are reference-counted, so a cycle would never be freed.
         let name = object.type_name();
         if is_stored && (name.ends_with("::Namespace") || name.ends_with("::Loop")) {
-            return Err(exceeded("a namespace or loop cannot be stored in another"));
+            return Err(exceeded(
+                "a namespace or loop cannot be stored in another namespace",
+            ));
         }
         for (key, inner) in object.try_iter_pairs().into_iter().flatten() {
             self.charge(bytes(&key))?;

@@ -48,7 +48,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<boo
         ("tcp", _) => true,
         _ => {
             return Err(
-                "'transport_protocol' must be udp or tcp, and tcp with 'dns_over_tls'".into(),
+                "'transport_protocol' must be udp or tcp; 'dns_over_tls' requires tcp".into(),
             );
         }
     };

@@ -314,7 +314,8 @@ fn module(
     values::show(&node, 0, &mut shown);
     let mut lacks = Vec::new();
     for (at, key) in unsupported::take(&mut node) {
-        let message = format!("'{key}' is not in this version; /probe rejects this module");
+        let message =
+            format!("'{key}' is not supported in this version; /probe rejects this module");
         warnings.push((at, message));
         lacks.push(key);
     }

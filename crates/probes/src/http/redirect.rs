@@ -70,7 +70,7 @@ pub(crate) async fn follow<C: Client>(
             let state = (url.clone(), jar.snapshot());
             // One repeat is allowed, because a server may track clients without cookies.
             if visited.iter().filter(|&earlier| *earlier == state).count() > 1 {
-                let detail = format!("redirected to {} again", redacted(&url));
+                let detail = format!("redirect loop detected at {}", redacted(&url));
                 return Err(ProbeError::new(Reason::RedirectLoop, detail).into());
             }
             visited.push(state);
@@ -83,7 +83,7 @@ pub(crate) async fn follow<C: Client>(
         }
     }
     let last = redacted(&url);
-    let detail = format!("too many redirects (limit: {limit}), the last to {last}");
+    let detail = format!("too many redirects (limit: {limit}); the last redirect was to {last}");
     Err(ProbeError::new(Reason::RedirectLoop, detail).into())
 }
 

@@ -139,7 +139,7 @@ impl Response {
                 return Ok(());
             }
             Stage::Head if self.is_empty() => "connection closed without a response".to_owned(),
-            Stage::Head => "connection closed in the response headers".to_owned(),
+            Stage::Head => "connection closed while reading the response headers".to_owned(),
             Stage::Fixed(left) => format!(
                 "connection closed after {} of {} bytes of the body",
                 self.body_bytes,

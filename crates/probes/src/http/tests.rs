@@ -86,7 +86,10 @@ fn a_connection_reset_is_reported() {
 fn a_truncated_response_is_closed_early() {
     for (bytes, detail) in [
         ("", "without a response"),
-        ("HTTP/1.1 200 OK\r\nContent-Le", "in the response headers"),
+        (
+            "HTTP/1.1 200 OK\r\nContent-Le",
+            "while reading the response headers",
+        ),
         (
             "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhi",
             "after 2 of 9 bytes",

@@ -67,7 +67,7 @@ fn a_drain_fails_if_a_member_that_it_depends_on_is_silent() {
     bob.signal(Signal::KILL);
     let error = place.fails(&["drain", "bob"]);
     assert!(
-        error.contains("bob is silent and runs with --silence wait"),
+        error.contains("bob is unresponsive and runs with --silence wait"),
         "{error}"
     );
     place.wait("bob's silence is recorded", || {

@@ -145,7 +145,10 @@ fn a_child_that_misses_a_deadline_crashes_or_closes_its_output_is_replaced() {
         logs.contains("event=\"command_killed\" overdue=\"removed\""),
         "{logs}"
     );
-    assert!(logs.contains("it closed its standard output"), "{logs}");
+    assert!(
+        logs.contains("the command closed its standard output"),
+        "{logs}"
+    );
     place.assert_no_doubles();
 }
 
@@ -261,7 +264,7 @@ fn a_child_that_does_not_read_is_replaced_while_the_member_keeps_its_lease() {
         place.read("children").lines().count() >= 2
     });
     let logs = place.logs();
-    assert!(logs.contains("it has not read its standard input"));
+    assert!(logs.contains("the command has not read its standard input"));
     assert!(!logs.contains("work must stop"), "the lease has lapsed");
 }
 

@@ -107,7 +107,7 @@ impl fmt::Display for Said {
             }
             Self::Ended(name, times, wait) => write!(
                 f,
-                "work on {name} has ended by itself {times} times in a row; restarting \
+                "work on {name} has exited unexpectedly {times} times in a row; restarting \
                      it in {wait:?}"
             ),
         }

@@ -274,7 +274,7 @@ impl Formation {
             id: self.node.id,
             address: own.to_owned(),
         };
-        let mut why = "waiting for a server of the log".to_owned();
+        let mut why = "waiting for a log server to respond".to_owned();
         for (address, contact) in servers {
             let response = contact.session.call_leader(&request, &is_same_log);
             let response = timeout(JOIN_TIMEOUT, contact.session.while_responsive(response)).await;

@@ -72,7 +72,7 @@ fn report_unreachable(node: &Node) {
     for address in down.iter().map(|id| address(&membership, *id)) {
         let error = match views.at(&address).next() {
             Some(view) if view.contact().is_none() => view.error(),
-            _ => "another server is at this address now".to_owned(),
+            _ => "a different server now uses this address".to_owned(),
         };
         warn!(
             event = "log_server_unreachable",
@@ -102,7 +102,7 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
         })
     };
     if membership.membership().get_joint_config().len() > 1 {
-        let description = "completed an interrupted change".to_owned();
+        let description = "completed an interrupted membership change".to_owned();
         return change(Members::AddVoterIds(BTreeSet::new()), true, description);
     }
     let mut voters = voters(membership);
@@ -111,7 +111,7 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
         let at = address(membership, learner);
         voters.retain(|voter| address(membership, *voter) != at || node.is_reachable(*voter));
         voters.insert(learner);
-        return change(voters.into(), false, format!("{at} is a voter now"));
+        return change(voters.into(), false, format!("{at} is now a voter"));
     }
     // A voter has moved to the address of a server that is down. That server may still return at another address.
     let superseded = |after| {

@@ -94,7 +94,7 @@ impl Node {
         if self.log.set(log).is_err() {
             return;
         }
-        info!(event = "log_identity_established", identity = %Identity(log), "the log's identity is established");
+        info!(event = "log_identity_established", identity = %Identity(log), "the log's identity was initialized");
         let disk = self.disk.clone();
         // After a restart the identity is also found in the log's entries.
         if let Err(error) = aside(move || disk.keep("identity", &log)).await {

@@ -173,7 +173,7 @@ impl Session {
         let caller = caller(&self.introduction, &self.dialer);
         match self.dialer.dial(caller).await? {
             (stream, greeting) if greeting.id == self.id => Ok(stream),
-            _ => Err(io::Error::other("another server is at this address now")),
+            _ => Err(io::Error::other("a different server now uses this address")),
         }
     }
 }

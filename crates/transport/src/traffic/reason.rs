@@ -89,24 +89,24 @@ impl Reason {
     pub(crate) const fn description(self) -> &'static str {
         match self {
             Self::Truncated => "it is truncated",
-            Self::Oversized => "it exceeds the size limit",
+            Self::Oversized => "the message exceeds the size limit",
             Self::Version => {
-                "its wire version is unknown; if a newer node sent it, upgrade this node"
+                "the message's wire version is unknown; if a newer node sent it, upgrade this node"
             }
-            Self::Label => "it is from a cluster with a different cluster.label",
+            Self::Label => "the message is from a cluster with a different cluster.label",
             Self::Key => {
-                "it is not encrypted with any of this node's keys; compare \
+                "the message is not encrypted with any of this node's keys; compare \
                      cluster.key_file on both nodes"
             }
             Self::Seal => {
-                "it failed authentication because it was modified, truncated or encrypted \
+                "the message failed authentication because it was modified, truncated or encrypted \
                      with a different key"
             }
-            Self::Malformed => "it is authenticated but malformed",
+            Self::Malformed => "the message is authenticated but malformed",
             Self::Session => {
-                "it is addressed to a previous session, which is normal after a restart"
+                "the message is addressed to a previous session, which is normal after a restart"
             }
-            Self::Replay => "it is a duplicate or arrived too late",
+            Self::Replay => "the message is a duplicate or arrived too late",
             Self::Queue => "the queue is full",
             Self::Crowded => "there are too many connections",
             Self::Slow => "the peer timed out",

@@ -99,7 +99,7 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
     if let Some(how) = loss::detect(&path).map_err(corrupt)? {
         tracing::error!(event = "store_lost",
             path = %path.display(),
-            "the store file is {how} in a data directory that has been used; creating a new one. Silences, statuses and targets created through the API are lost unless other nodes have them or a backup is restored"
+            "the store file is {how} in a data directory that was already initialized; creating a new one. Silences, statuses and targets created through the API are lost unless other nodes have them or a backup is restored"
         );
     }
     // The database may panic on a corrupt file. That is reported as an error, without a backtrace.

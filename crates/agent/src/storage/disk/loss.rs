@@ -23,7 +23,7 @@ pub(super) fn mark_created(store: &Path) {
 pub(super) fn detect(store: &Path) -> Result<Option<&'static str>, &'static str> {
     match fs::metadata(store).map(|file| file.len()) {
         Ok(0) if marker(store).exists() => {
-            Err("the file is empty, but this data directory has been used")
+            Err("the file is empty, although the data directory was already initialized")
         }
         // An interrupted first start also leaves an empty file, so this one is not refused.
         Ok(0) => Ok(Some("empty")),

@@ -56,7 +56,7 @@ pub(super) fn finish_migration(path: &Path) {
             tracing::info!(event = "history_migrated", path = %path.display(), "the history file was converted to format 2")
         }
         Err(error) => {
-            tracing::error!(event = "history_migration_failed", %error, path = %path.display(), "cannot replace the history file with its conversion")
+            tracing::error!(event = "history_migration_failed", %error, path = %path.display(), "cannot replace the history file with the converted file")
         }
     }
 }

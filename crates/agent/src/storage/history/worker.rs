@@ -227,12 +227,12 @@ impl Worker {
             offset if offset == before.clock_offset_ms => {}
             0 => tracing::info!(
                 event = "clock_skew_resolved",
-                "history is recorded by this node's clock again"
+                "clock skew resolved; history timestamps use this node's clock again"
             ),
             offset => tracing::warn!(
                 event = "clock_skew",
                 ahead_seconds = -offset / 1_000,
-                "this node's clock disagrees with most nodes; history uses their time; check NTP"
+                "this node's clock disagrees with most nodes; history timestamps use the time of the majority; check NTP"
             ),
         }
     }

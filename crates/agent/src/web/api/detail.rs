@@ -255,7 +255,9 @@ impl TargetDetails {
         let (status, rule) = (&self.row.status, self.row.definition.rule);
         let since = moment(status.since, self.is_of_today());
         let mut why = match status.state {
-            Condition::Paused => return format!("paused since {since} by its definition"),
+            Condition::Paused => {
+                return format!("paused since {since} in the target's configuration");
+            }
             Condition::Unknown if status.transition == 0 => {
                 "unknown: not enough checks yet".to_owned()
             }

@@ -57,7 +57,7 @@ pub(super) async fn push(
         Ok(_) if warnings.is_empty() => Ok(Json(json!({ "status": "heard" }))),
         Ok(_) => Ok(Json(json!({ "status": "heard", "warnings": warnings }))),
         Err(RequestError::Disk) => {
-            let detail = "the heartbeat counts, but the store file cannot be written (disk full?), so a restart may lose it";
+            let detail = "the heartbeat was accepted, but the store file cannot be written (disk full?), so a restart may lose it";
             Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with("retry-after", "1"))
         }
         Err(why) => Err(why.into()),

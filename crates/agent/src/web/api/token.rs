@@ -97,8 +97,10 @@ pub(super) fn late(handle: &NodeHandle, version: Version, within: Duration) -> P
     let token = token(handle, version);
     let progress = match seen {
         Some(last) => format!("the last write received from that origin is number {last}"),
-        None => "it has received no write from that origin, which may belong to another cluster"
-            .to_owned(),
+        None => {
+            "the node has received no write from that origin, which may belong to another cluster"
+                .to_owned()
+        }
     };
     let detail = format!(
         "this node has not seen {token} within {} ms: {progress}; {members_seen} of \

@@ -96,9 +96,9 @@ fn page(services: &Services<'_>, months: &Months, now: Wall) -> Markup {
                 main {
                     h1 { "Status" }
                     @match count(Condition::Down) {
-                        _ if services.is_empty() => p.why.paused { "Nothing is shown here." },
+                        _ if services.is_empty() => p.why.paused { "No services are listed on this page." },
                         0 if unknown > 0 => {},
-                        0 => p.why.up { "No outage is known." },
+                        0 => p.why.up { "No known outages." },
                         1 => p.why.down { "One service is down." },
                         many => p.why.down { (many) " services are down." },
                     }
@@ -113,7 +113,7 @@ fn page(services: &Services<'_>, months: &Months, now: Wall) -> Markup {
                         }
                     }
                     p.quiet { "As of " time datetime=(rfc3339(now)) data-as="second" { (&rfc3339(now)[..19]) "Z" }
-                        ". Each bar is one of the last 30 days." }
+                        ". Each bar represents one of the last 30 days." }
                 }
             }
         }

@@ -51,7 +51,7 @@ pub(super) fn show(
         _ => "small",
     };
     html! {
-        section.wall data-live="wall" data-version=(version) aria-label="All found targets, by name" {
+        section.wall data-live="wall" data-version=(version) aria-label="All matching targets, by name" {
             h2 { "At a glance " small { (rows.len()) " by name" } }
             div class={ "squares " (size) } {
                 @for (row, letter) in letters { (square(row, letter)) }

@@ -29,7 +29,7 @@ pub(crate) fn proxy(
         url.split_once("://"),
         Some(("http" | "socks5" | "socks5h", _))
     ) {
-        let message = "a 'proxy_url' other than http:// or socks5:// is not in this version; \
+        let message = "a 'proxy_url' other than http:// or socks5:// is not supported in this version; \
                  probes with this module fail";
         warnings.push((node.at, message.to_owned()));
     }
@@ -75,7 +75,7 @@ pub(crate) fn oauth(
     let tls = tls(decoder, &mut inner);
     let proxy = inner.take("proxy_url").filter(|node| !is_bare(node));
     if let Some(proxy) = proxy {
-        let message = "'proxy_url' in 'oauth2' is not in this version; the token is requested \
+        let message = "'proxy_url' in 'oauth2' is not supported in this version; the token is requested \
                  without a proxy";
         warnings.push((proxy.at, message.to_owned()));
     }

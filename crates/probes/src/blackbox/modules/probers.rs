@@ -66,7 +66,7 @@ fn query_response(
 pub(crate) fn ignored(fields: &mut Fields<'_>, keys: &[&'static str], warnings: &mut Vec<Warning>) {
     for key in keys {
         if let Some(node) = fields.take(key).filter(|node| !is_bare(node)) {
-            let message = format!("'{key}' is not in this version and has no effect");
+            let message = format!("'{key}' is not supported in this version and has no effect");
             warnings.push((node.at, message));
         }
     }

@@ -26,7 +26,9 @@ pub(crate) fn text_of(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> 
     match &node.kind {
         Kind::Scalar { .. } if is_empty(node) => Some(String::new()),
         Kind::Scalar { text, .. } => Some(text.to_string()),
-        Kind::List(_) | Kind::Map(_) => decoder.fail(node.at, format!("'{key}' must be one value")),
+        Kind::List(_) | Kind::Map(_) => {
+            decoder.fail(node.at, format!("'{key}' must be a single value"))
+        }
         Kind::Refused => None,
     }
 }

@@ -281,7 +281,7 @@ fn an_authority_made_anew_under_its_old_name_is_untrusted() {
     assert_failed(
         &outcome,
         Reason::CertUntrusted,
-        "CN=Test Root that is trusted",
+        "the trusted CA named CN=Test Root",
     );
 }
 
@@ -376,7 +376,7 @@ fn a_servers_certificate_may_also_be_marked_as_an_authority() {
     assert_failed(
         &outcome,
         Reason::CertUntrusted,
-        "not signed by the CN=Test Root",
+        "does not match the trusted CA named CN=Test Root",
     );
     let (late, key) = authority.leaf(|params| {
         mark(params);

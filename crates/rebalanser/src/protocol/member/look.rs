@@ -169,7 +169,7 @@ impl Member {
         if self.beats.has_stalled(life) && self.waits_for(life) {
             let name = &self.name;
             self.complain(format!(
-                "the name {name} belongs to a silent member ({life}) with the silence policy `wait`, which may still be working; if its process is gone, run `rebalanser forget {name}`"
+                "the name {name} belongs to an unresponsive member ({life}) with the silence policy `wait`, which may still be working; if its process is gone, run `rebalanser forget {name}`"
             ));
         }
     }
