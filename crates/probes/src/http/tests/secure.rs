@@ -267,7 +267,7 @@ fn an_unknown_authority_is_told_from_a_missing_intermediate() {
     assert_failed(
         &outcome,
         Reason::CertIncompleteChain,
-        "CN=Test Middle, which the server",
+        "did not send the certificate of the issuer CN=Test Middle",
     );
     let chain = vec![leaf.der().clone(), trusted.middle_der.clone()];
     assert_passed(&ask_with(chain, &key, trusted.tls()));
