@@ -514,7 +514,11 @@ fn circular_and_endless_redirects_fail() {
             redirect(302, "/")
         }
     });
-    assert_failed(&run_http(get(circle)), Reason::RedirectLoop, "again");
+    assert_failed(
+        &run_http(get(circle)),
+        Reason::RedirectLoop,
+        "loop detected",
+    );
     let endless = route(|request| {
         let path = request.split(' ').nth(1).unwrap_or("/").to_owned();
         redirect(302, &format!("{path}x"))
