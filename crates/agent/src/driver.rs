@@ -15,6 +15,7 @@ mod reload;
 mod requests;
 mod sections;
 mod shortage;
+mod versions;
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
@@ -122,6 +123,8 @@ pub(crate) struct Driver {
     /// The node's own target when there is no config file.
     own: Vec<Arc<Definition>>,
     wall_at: Time,
+    /// When a member that is too old may be logged again.
+    too_new_at: Time,
     last_batch: Batch,
     /// The last batch of the initial load. Startup is complete once it is on disk.
     loaded: Batch,
@@ -200,6 +203,7 @@ impl Driver {
             read_again: false,
             own,
             wall_at: Time::ZERO,
+            too_new_at: Time::ZERO,
             last_batch: Batch(0),
             loaded: Batch(0),
             synced: Batch(0),
@@ -279,6 +283,7 @@ impl Driver {
         self.take_heartbeats();
         if self.handle.clock.now() >= self.wall_at {
             self.report_refusals();
+            self.report_too_new();
             self.update_wall_clock();
         }
         self.feed(Input::Tick);

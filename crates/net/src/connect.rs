@@ -27,7 +27,7 @@ use crate::proxy::Proxy;
 use crate::reach::reach;
 use crate::recycle;
 use crate::resolver::Resolver;
-use crate::tls::error::{RENEGOTIATION, tls_error};
+use crate::tls::error::tls_error;
 use crate::tls::{self, TlsStream, TlsTarget};
 use crate::trace::ProbeError;
 use crate::trace::Trace;
@@ -98,9 +98,7 @@ impl Connector<'_> {
     /// Whether the check must start again because the server requested a renegotiation. If so, its
     /// further connections use OpenSSL. Returns true at most once per check.
     pub fn retries_with_openssl(&self, error: &ProbeError) -> bool {
-        // Callers add context to the detail, such as the URL of a redirect.
-        let detail = error.detail.as_deref().unwrap_or_default();
-        detail.contains(RENEGOTIATION) && !self.trace.needs_openssl.replace(true)
+        error.is_renegotiation() && !self.trace.needs_openssl.replace(true)
     }
 }
 

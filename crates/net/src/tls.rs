@@ -30,7 +30,6 @@ use tokio_rustls::TlsConnector;
 
 use crate::{Connector, ProbeError, Socket};
 use certificate::date;
-pub use error::RENEGOTIATION;
 use fallback::Offer;
 use options::TlsVersion;
 pub(crate) use setup::client_config;

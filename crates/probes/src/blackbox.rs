@@ -16,6 +16,7 @@ mod parity;
 mod secured;
 mod tcp;
 
+use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::thread;
@@ -120,24 +121,24 @@ fn start() -> Option<mpsc::Sender<Job>> {
     thread.is_ok().then_some(sender)
 }
 
-/// The reason why a probe failed, for the debug log.
-struct Failure(String);
+/// The reason why a probe failed, for the debug log, and whether it was a TLS renegotiation.
+struct Failure(String, bool);
 
 impl From<ProbeError> for Failure {
     fn from(error: ProbeError) -> Self {
-        Self(error.words())
+        Self(error.words(), error.is_renegotiation())
     }
 }
 
 impl From<String> for Failure {
     fn from(message: String) -> Self {
-        Self(message)
+        Self(message, false)
     }
 }
 
 impl From<&str> for Failure {
     fn from(message: &str) -> Self {
-        Self(message.to_owned())
+        Self(message.to_owned(), false)
     }
 }
 
@@ -149,23 +150,23 @@ struct Probing<'a> {
     gauges: Gauges,
     /// Whether the server requested a renegotiation in the first attempt.
     renegotiates: bool,
+    /// Whether it did so in this attempt.
+    must_retry: &'a Cell<bool>,
 }
 
 async fn probe(request: &ProbeRequest, shared: &Shared) -> Found {
     let started = Instant::now();
+    let must_retry = &Cell::new(false);
     let probing = |renegotiates| Probing {
         request,
         shared,
         started,
         gauges: Gauges::default(),
         renegotiates,
+        must_retry,
     };
     let found = attempt(probing(false)).await;
-    if found
-        .log
-        .iter()
-        .any(|line| line.contains(net::tls::RENEGOTIATION))
-    {
+    if must_retry.get() {
         return attempt(probing(true)).await;
     }
     found
@@ -187,8 +188,8 @@ async fn attempt(probing: Probing<'_>) -> Found {
     };
     let result = tokio::time::timeout_at((probing.started + timeout).into(), run).await;
     let result = result.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}").into()));
-    let passed = result.unwrap_or_else(|Failure(reason)| {
-        gauges.log(reason);
+    let passed = result.unwrap_or_else(|failure| {
+        probing.log(failure);
         false
     });
     gauges.set(
@@ -200,6 +201,11 @@ async fn attempt(probing: Probing<'_>) -> Found {
 }
 
 impl Probing<'_> {
+    fn log(&self, Failure(reason, is_renegotiation): Failure) {
+        self.gauges.log(reason);
+        self.must_retry.update(|it| it || is_renegotiation);
+    }
+
     /// Resolves `endpoint` to the single address that the exporter would use. The lookup time is
     /// also added to the `resolve` phase of the metric `phases`.
     async fn resolve(

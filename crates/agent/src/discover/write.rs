@@ -134,8 +134,12 @@ async fn apply(handle: Arc<NodeHandle>, change: Change) -> bool {
     loop {
         let answer = match &change {
             Change::Define(definition) => {
-                let answer = handle.put((**definition).clone()).await;
-                answer.map(|answer| answer.unwrap_or(Answer::NotFound))
+                match handle.put((**definition).clone()).await {
+                    // The driver has logged why; the write is repeated later.
+                    Ok(Err(_)) => return false,
+                    Ok(Ok(answer)) => Ok(answer),
+                    Err(error) => Err(error),
+                }
             }
             Change::Remove(name) => handle.delete(name).await,
         };

@@ -101,7 +101,7 @@ impl Driver {
             }
             return;
         }
-        match self.unless_emptied(outcome) {
+        match self.acceptable(outcome) {
             Ok(mut config) => {
                 self.warn_about_restart_settings(&config);
                 let file = config.take_file(cause);
@@ -137,8 +137,9 @@ impl Driver {
         }
     }
 
-    /// Rejects a blank file, which is probably being written or was lost.
-    fn unless_emptied(
+    /// Rejects a blank file, which is probably being written or was lost, and a file with targets
+    /// that an older member cannot decode.
+    fn acceptable(
         &self,
         outcome: Result<Box<Config>, Vec<ConfigError>>,
     ) -> Result<Box<Config>, Vec<ConfigError>> {
@@ -147,6 +148,9 @@ impl Driver {
         match (&self.config_path, outcome) {
             (Some(path), Ok(config)) if config.is_blank && has_some => {
                 Err(vec![file_error(path, config::EMPTY_FILE_ERROR)])
+            }
+            (Some(path), Ok(config)) if let Some(error) = self.too_new(&config.targets) => {
+                Err(vec![file_error(path, &error)])
             }
             (_, outcome) => outcome,
         }

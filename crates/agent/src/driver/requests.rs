@@ -70,6 +70,11 @@ impl Driver {
     }
 
     fn put(&mut self, definition: Arc<Definition>, reply: Sender<Result<Answer, Vec<String>>>) {
+        if let Some(error) = self.too_new([&definition]) {
+            self.log_too_new(&error);
+            let _ = reply.send(Err(vec![error]));
+            return;
+        }
         let is_discovered = found_by(&definition).is_some();
         if !is_discovered && let Err(why) = self.compile(&definition) {
             let _ = reply.send(Err(vec![why.to_string()]));

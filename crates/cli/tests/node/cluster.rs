@@ -460,3 +460,37 @@ fn a_forgotten_node_is_gone_everywhere_and_may_come_back() {
         })
     });
 }
+
+#[test]
+fn a_probe_that_an_older_member_cannot_decode_is_rejected_or_reported() {
+    const PLAIN: &str = "targets: [{ name: a, tcp: '127.0.0.1:1' }]";
+    const NEWER: &str = "targets: [{ name: w, websocket: 'ws://127.0.0.1:1/' }]";
+    let addresses = [free_address(), free_address()];
+    let (own, seed) = (addresses[1].to_string(), addresses[0].to_string());
+    let flags = ["--node", "old", "--wire-version", "3"];
+    let flags = [&flags[..], &["--cluster-listen", &own, "--join", &seed]].concat();
+
+    // The target exists before the older node joins.
+    let new = start(0, &addresses[..1], NEWER);
+    new.wait_ready();
+    let _old = Node::start_with(&flags, "");
+    new.wait("the older member is reported", || {
+        new.log().contains("member_too_old")
+    });
+
+    let (status, problem) = new
+        .put("x", r#"{"websocket":"ws://127.0.0.1:1/"}"#)
+        .unwrap();
+    assert!(
+        status >= 400 && problem.to_string().contains("node 'old'"),
+        "{problem}"
+    );
+    assert_eq!(new.put("y", r#"{"tcp":"127.0.0.1:1"}"#).unwrap().0, 201);
+    let refused = new.ask(&["reload"]);
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("node 'old'"),
+        "{refused:?}"
+    );
+    new.write_config(PLAIN);
+    assert!(new.ask(&["reload"]).status.success());
+}

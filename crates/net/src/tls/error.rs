@@ -11,7 +11,7 @@ use super::{Failure, TlsTarget};
 use crate::{Connector, ProbeError};
 
 /// The detail of the error that makes a check start again with OpenSSL.
-pub const RENEGOTIATION: &str = "the server requested a TLS renegotiation";
+pub(super) const RENEGOTIATION: &str = "the server requested a TLS renegotiation";
 const CLOSED: &str = "the server closed the connection during the handshake";
 /// OpenSSL reports a received alert as this number plus the alert's code.
 const ALERT_OFFSET: i32 = 1_000;
@@ -155,5 +155,15 @@ fn alert_failure(alert: Alert) -> Failure {
         ),
         Alert::ProtocolVersion => rejected("the server accepts none of the offered TLS versions"),
         other => rejected(&format!("the server sent the alert {other:?}")),
+    }
+}
+
+impl ProbeError {
+    /// Whether the server requested a renegotiation, which only OpenSSL supports.
+    #[must_use]
+    pub fn is_renegotiation(&self) -> bool {
+        // Errors with other reasons quote the server, which could send the same text.
+        let detail = self.detail.as_deref().unwrap_or_default();
+        self.reason() == Some(Reason::TlsHandshake) && detail.contains(RENEGOTIATION)
     }
 }

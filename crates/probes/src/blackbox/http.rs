@@ -144,7 +144,7 @@ impl Client for Prober<'_> {
         let is_complete = result.is_ok();
         match result.map_err(Failure::from) {
             Err(failure) if response.status() == 0 => return Err(failure),
-            Err(Failure(reason)) => gauges.log(reason),
+            Err(failure) => probing.log(failure),
             Ok(()) => {}
         }
         report([

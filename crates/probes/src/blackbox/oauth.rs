@@ -22,7 +22,9 @@ pub(super) async fn fetch(probing: &Probing<'_>, oauth: &OAuth2) -> Result<Strin
         Err(_) => request(probing, oauth, &secret, false).await,
         ok => ok,
     };
-    let response = response.map_err(|Failure(why)| format!("cannot get an OAuth token: {why}"))?;
+    let response = response.map_err(|Failure(why, retry)| {
+        Failure(format!("cannot get an OAuth token: {why}"), retry)
+    })?;
     let text = |key: &str| response.get(key).and_then(Value::as_str);
     let token = text("access_token").ok_or("the OAuth response has no 'access_token'")?;
     let kind = match text("token_type") {

@@ -456,3 +456,10 @@ fn the_client_for_notifications_enforces_the_minimum_version() {
             .contains("at least TLS 1.3")
     );
 }
+
+#[test]
+fn text_from_a_server_never_counts_as_a_renegotiation() {
+    let text = "the server requested a TLS renegotiation";
+    assert!(net::trace::ProbeError::new(Reason::TlsHandshake, text).is_renegotiation());
+    assert!(!net::trace::ProbeError::new(Reason::JsonMismatch, text).is_renegotiation());
+}
