@@ -296,3 +296,9 @@ async fn read(mut body: hyper::body::Incoming, max: usize, bytes: &mut Vec<u8>) 
     }
     bytes.truncate(max);
 }
+
+impl Default for HttpClient {
+    fn default() -> Self {
+        Self::new()
+    }
+}

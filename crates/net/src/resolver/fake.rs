@@ -1,5 +1,5 @@
 //! Scripted name servers on loopback, for tests.
-#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "test support"))]
+#![expect(clippy::unwrap_used, reason = "test support")]
 #![cfg_attr(
     not(test),
     expect(dead_code, reason = "only this crate's tests use all of it")

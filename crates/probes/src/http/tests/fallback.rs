@@ -139,7 +139,8 @@ fn an_explicit_minimum_of_1_2_rejects_legacy_cipher_suites() {
 #[test]
 fn certificate_errors_are_the_same_with_both_libraries_and_end_the_check() {
     let ca = Authority::new();
-    let cases: [(Reason, &Authority, fn(&mut CertificateParams)); 3] = [
+    type Case<'a> = (Reason, &'a Authority, fn(&mut CertificateParams));
+    let cases: [Case<'_>; 3] = [
         (Reason::CertUntrusted, &Authority::new(), |_| {}),
         (Reason::CertWrongHost, &ca, |leaf| {
             leaf.subject_alt_names.truncate(1)
