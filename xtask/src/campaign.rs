@@ -55,7 +55,7 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
     let specs = specs::run(&specs::Options::long()).map(|_| ());
     let advisories = crate::check::deny(&["advisories"], false);
     let tests = seeded.and(ignored).and(faults).and(rabbitmq);
-    tests.and(specs).and(advisories)
+    tests.and(specs).and(advisories).and(crate::check::docs())
 }
 
 /// Lints and tests the RabbitMQ example, which no other command builds.

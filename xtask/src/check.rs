@@ -11,7 +11,7 @@ use crate::{floors, names, reasons, tools};
 const CLIPPY: [&str; 3] = ["clippy", "--workspace", "--all-targets"];
 
 /// Runs every static check. With `strict`, a check that cannot run is a failure. `quick`
-/// leaves out the [`lints`].
+/// leaves out clippy and rustdoc, which compile the workspace.
 pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
     let mut steps = Steps::default();
     steps.run("format", || run(&mut cargo(&["fmt", "--all", "--check"])));
@@ -19,22 +19,23 @@ pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
     steps.run("reasons", reasons::run);
     steps.run("names", names::run);
     if !quick {
-        for (name, mut lint) in lints() {
-            steps.run(name, || run(&mut lint));
-        }
+        steps.run("clippy", || run(&mut clippy()));
+        steps.run("docs", docs);
     }
     // Advisories need the internet and change without a commit, so the campaign checks them.
     steps.run("deny", || deny(&["licenses", "bans", "sources"], strict));
     steps.finish()
 }
 
-/// The checks that compile the workspace, and so take minutes.
-pub(crate) fn lints() -> [(&'static str, Command); 2] {
+pub(crate) fn clippy() -> Command {
     let mut clippy = cargo(&CLIPPY);
     clippy.args(["--", "-D", "warnings"]);
-    let mut docs = cargo(&["doc", "--workspace", "--no-deps"]);
-    docs.env("RUSTDOCFLAGS", "-Dwarnings");
-    [("clippy", clippy), ("docs", docs)]
+    clippy
+}
+
+/// Builds the API docs with warnings as errors. CI leaves this to the campaign.
+pub(crate) fn docs() -> Result<()> {
+    run(cargo(&["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-Dwarnings"))
 }
 
 /// Runs these checks of cargo-deny.

@@ -43,7 +43,7 @@ enum Command {
         /// Fail if a check is skipped because a tool is missing
         #[arg(long)]
         strict: bool,
-        /// Skip clippy and the docs, which `test --lints` also runs
+        /// Skip clippy and the docs
         #[arg(long)]
         quick: bool,
     },
@@ -59,7 +59,7 @@ enum Command {
         /// Fail if a test is skipped because a tool or a permission is missing
         #[arg(long, conflicts_with = "quick")]
         strict: bool,
-        /// Also run clippy and build the docs, using the CPU time that the tests leave idle
+        /// Also run clippy, using the CPU time that the tests leave idle
         #[arg(long, conflicts_with = "quick")]
         lints: bool,
     },

@@ -35,7 +35,7 @@ pub(crate) fn run_quick() -> Result<()> {
 }
 
 /// Installs the tools if permitted, then builds and runs all tests. With `strict`, a skip is a failure.
-/// With `lints`, clippy and rustdoc run too.
+/// With `lints`, clippy runs too.
 pub(crate) fn run_all(strict: bool, lints: bool) -> Result<()> {
     let skips = root().join("target").join("test-skips");
     fs::create_dir_all(root().join("target")).context("target/")?;
@@ -65,7 +65,10 @@ pub(crate) fn run_all(strict: bool, lints: bool) -> Result<()> {
     if !is_built {
         return steps.finish();
     }
-    let lints: Vec<_> = check::lints().into_iter().filter(|_| lints).collect();
+    let lints: Vec<_> = lints
+        .then(|| ("clippy", check::clippy()))
+        .into_iter()
+        .collect();
     if works(&mut cargo(&["nextest", "--version"])) {
         steps.run("tests", || run_nextest(&mut tally, command, lints));
     } else {

@@ -470,6 +470,7 @@ fn without_memory_of_the_dead_halves_stay_apart() {
 }
 
 #[test]
+#[ignore = "half a minute of CPU time"]
 fn unaware_of_its_own_stalls_a_node_blames_others() {
     let wrongly_dead = |defect| -> usize {
         let of_seed = |seed| {

@@ -47,6 +47,7 @@ fn the_same_words_give_the_same_bytes_and_another_seed_gives_others() {
 
 /// The first command that a new user runs.
 #[test]
+#[ignore = "20 s of CPU time; `sim` has a smaller version"]
 fn the_fleet_that_the_readme_rehearses_keeps_every_promise() {
     let readme = include_str!("../../../../README.md");
     let mut printed = readme
