@@ -5,6 +5,7 @@
 //! schedule wakes the thread at most once per [`TICK`], so that checks start in small groups.
 
 mod alerts;
+mod auto_reload;
 mod dispatcher;
 mod heartbeats;
 mod history;
@@ -42,6 +43,7 @@ use requests::Reply;
 use sections::Sections;
 use shortage::Shortage;
 
+pub(crate) use auto_reload::AutoReload;
 pub(crate) use dispatcher::Dispatcher;
 pub(crate) use reload::RestartSettings;
 pub(crate) use requests::Queue;
@@ -76,8 +78,10 @@ pub(crate) enum Message {
     Leave,
     /// SIGHUP.
     Reload,
-    /// The config file was read again.
-    Reloaded(Result<Box<Config>, Vec<ConfigError>>),
+    /// A file of the config has changed.
+    FilesChanged,
+    /// The config file was read again. `None` means that it was still being written.
+    Reloaded(Option<Result<Box<Config>, Vec<ConfigError>>>),
     /// The files of a target were read.
     Prepared(Slot, Arc<Definition>, Compiled),
     /// SIGTERM.
@@ -108,6 +112,7 @@ pub(crate) struct Driver {
     waiting: BTreeMap<Request, Reply>,
     last_request: Request,
     config_path: Option<PathBuf>,
+    auto_reload: Option<AutoReload>,
     dispatcher: Dispatcher,
     sections: Sections,
     /// When upcoming maintenance windows are computed again.
@@ -161,6 +166,7 @@ pub(crate) struct Parts {
     pub(crate) dispatcher: Dispatcher,
     pub(crate) local: LocalFile,
     pub(crate) config_path: Option<PathBuf>,
+    pub(crate) auto_reload: Option<AutoReload>,
     pub(crate) fixed: RestartSettings,
     pub(crate) capacity: Capacity,
 }
@@ -192,6 +198,7 @@ impl Driver {
             waiting: BTreeMap::new(),
             last_request: Request(0),
             config_path: parts.config_path,
+            auto_reload: parts.auto_reload,
             dispatcher: parts.dispatcher,
             sections: Sections::default(),
             plan_at: Time::ZERO,
@@ -322,6 +329,7 @@ impl Driver {
             Message::Found(addresses) => self.feed(Input::Join(addresses)),
             Message::Leave => self.drain_and_leave(),
             Message::Reload => self.reload(Cause::Asked),
+            Message::FilesChanged => self.reload(Cause::Changed),
             Message::Reloaded(outcome) => self.reloaded(outcome),
             Message::Prepared(slot, definition, compiled) => {
                 self.prepared(slot, &definition, compiled);

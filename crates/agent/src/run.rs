@@ -18,6 +18,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use base::Duration;
 use config::Config;
 use config_reader::error::ConfigError;
+use config_reader::watch::Inputs;
 use net::clock::Clock;
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -48,6 +49,8 @@ pub const DATA_DIR: &str = "roundsman-data";
 pub struct RunOptions {
     /// The config file; without one the node checks itself.
     pub config: Option<PathBuf>,
+    /// Whether to reload the config when one of its files changes.
+    pub auto_reload: bool,
     /// The data directory. Defaults to [`DATA_DIR`].
     pub data_dir: Option<PathBuf>,
     /// The API's listen address.
@@ -147,8 +150,12 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     let mut signals = Signals::listen(&options.signals)?;
     let (queue, messages) = sync_channel(QUEUE_CAPACITY);
     let path = options.config.clone();
-    let reading = tokio::task::spawn_blocking(move || config::load_at_startup(path.as_deref()));
-    let (config, rest) = tokio::select! {
+    let mut inputs = options.auto_reload.then(Inputs::default);
+    let reading = tokio::task::spawn_blocking(move || {
+        let loaded = recorded(&mut inputs, || config::load_at_startup(path.as_deref()));
+        loaded.map(|(config, rest)| (config, rest, inputs))
+    });
+    let (config, rest, inputs) = tokio::select! {
         read = reading => read
             .map_err(|_| RunError::Machine("internal error while reading the config; please report this".into()))?
             .map_err(RunError::Config)?,
@@ -173,6 +180,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     let boot = Boot {
         config,
         rest,
+        inputs,
         options,
         limits,
         handle: Arc::clone(&handle),
@@ -218,6 +226,14 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     let _ = tokio::time::timeout(Duration::from_millis(300), server).await;
     tracing::info!(event = "node_stopped", "stopped");
     ended.unwrap_or(Ok(()))
+}
+
+/// Calls `read`, and adds the files that it opens to `inputs` if they are to be watched.
+fn recorded<T>(inputs: &mut Option<Inputs>, read: impl FnOnce() -> T) -> T {
+    match inputs {
+        Some(inputs) => inputs.record(read),
+        None => read(),
+    }
 }
 
 fn cannot_start(what: &str) -> impl Fn(std::io::Error) -> RunError {

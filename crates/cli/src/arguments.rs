@@ -326,6 +326,10 @@ pub(crate) struct Run {
     /// Path of the config file. Without one, the node checks only itself
     pub(crate) config: Option<PathBuf>,
 
+    /// Reload the config when it or a secret, certificate or key file that it refers to changes
+    #[arg(long, requires = "config")]
+    pub(crate) auto_reload: bool,
+
     /// Directory that stores target states and the targets created through the API
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,

@@ -13,6 +13,7 @@ use crate::out;
 pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<(), Failure> {
     let options = RunOptions {
         config: run.config.clone(),
+        auto_reload: run.auto_reload,
         data_dir: run.data_dir.clone(),
         listen: run.listen,
         cluster_listen: run.cluster_listen,

@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -32,6 +33,20 @@ pub fn matches_glob(name: &str, pattern: &str) -> bool {
     rest.ends_with(last)
 }
 
+/// The `.yaml` and `.yml` files of a directory in name order, excluding hidden ones.
+pub(crate) fn config_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        let name = entry?.file_name();
+        let text = name.to_string_lossy();
+        if matches_glob(&text, "*.yaml") || matches_glob(&text, "*.yml") {
+            files.push(directory.join(name));
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of blocked reads, each of which holds a thread.
 const HANGING_MAX: usize = 64;
@@ -55,6 +70,15 @@ fn hanging() -> MutexGuard<'static, BTreeSet<String>> {
 /// # Errors
 /// [`ErrorKind::TimedOut`] if that takes longer than two seconds.
 pub fn read_with_timeout<T: Send + 'static>(
+    path: &str,
+    read: impl FnOnce(&str) -> T + Send + 'static,
+) -> io::Result<T> {
+    crate::watch::opening(Path::new(path));
+    call_with_timeout(path, read)
+}
+
+/// Like [`read_with_timeout`], but does not report `path` as an input of the config.
+pub(crate) fn call_with_timeout<T: Send + 'static>(
     path: &str,
     read: impl FnOnce(&str) -> T + Send + 'static,
 ) -> io::Result<T> {

@@ -20,6 +20,7 @@ pub mod secret;
 pub mod source;
 pub mod text;
 pub mod values;
+pub mod watch;
 pub mod yaml;
 
 pub use check::{Check, is_token};

@@ -2,11 +2,11 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::error::Errors;
 use crate::yaml::{Reader, SyntaxError};
-use crate::{ConfigError, Node, Position, encoding};
+use crate::{ConfigError, Node, Position, encoding, files, watch};
 
 /// The maximum size of a config file in bytes.
 pub(crate) const FILE_MAX: u64 = 256 << 20;
@@ -20,8 +20,19 @@ pub fn read_named(path: &Path) -> Result<(String, String), Vec<ConfigError>> {
     Ok((file, text))
 }
 
+/// The `.yaml` and `.yml` files of a directory in name order, excluding hidden ones.
+pub fn list(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+    watch::opening(directory);
+    files::config_files(directory)
+}
+
 /// Reads a UTF-8 or UTF-16 file of at most `FILE_MAX` bytes.
 pub fn read(path: &Path) -> Result<String, (Position, String)> {
+    watch::opening(path);
+    read_text(path).inspect(|text| watch::has_read(path, text))
+}
+
+fn read_text(path: &Path) -> Result<String, (Position, String)> {
     let unreadable = |error| (Position::START, format!("cannot read the file: {error}"));
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(unreadable)?;

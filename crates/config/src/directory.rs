@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use config_reader::source::read_named;
+use config_reader::source::{list, read_named};
 use config_reader::{ConfigError, Position};
 
 /// The maximum number of config files in a directory.
@@ -35,16 +35,7 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
     let name = folder.display().to_string();
     let fail = |message: String| vec![ConfigError::new(&*name, Position::START, message)];
     let unreadable = |error| fail(format!("cannot read the directory: {error}"));
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(folder).map_err(unreadable)? {
-        let name = entry.map_err(unreadable)?.file_name();
-        let text = name.to_string_lossy();
-        let is_yaml = text.ends_with(".yaml") || text.ends_with(".yml");
-        if is_yaml && !text.starts_with('.') {
-            files.push(folder.join(name));
-        }
-    }
-    files.sort();
+    let files = list(folder).map_err(unreadable)?;
     match files.len() {
         0 => Err(fail("the directory has no .yaml or .yml file".to_owned())),
         count if count > FILES_MAX => Err(fail(format!(

@@ -45,6 +45,9 @@ pub enum Cause {
     Asked,
     /// Somebody wants this file to take effect, changed or not.
     Forced,
+    /// The file changed on disk. Like [`Self::Asked`], unless this node's previous file was not in
+    /// effect: the node may then be receiving versions that the cluster has already replaced.
+    Changed,
     /// The node wanted to see it again: [`crate::Output::ReadFile`].
     Wanted,
 }

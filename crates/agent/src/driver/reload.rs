@@ -48,6 +48,7 @@ impl Driver {
         self.cause = match (self.cause, cause) {
             (Some(Cause::Forced), _) | (_, Cause::Forced) => Some(Cause::Forced),
             (Some(Cause::Asked), _) | (_, Cause::Asked) => Some(Cause::Asked),
+            (Some(Cause::Changed), _) | (_, Cause::Changed) => Some(Cause::Changed),
             (_, Cause::Wanted) => Some(Cause::Wanted),
         };
         if std::mem::replace(&mut self.is_reloading, true) {
@@ -60,11 +61,15 @@ impl Driver {
                 targets_written: (!self.own.is_empty()).then_some(1),
                 ..Config::default()
             };
-            self.reloaded(Ok(Box::new(config)));
+            self.reloaded(Some(Ok(Box::new(config))));
             return;
         };
         let queue = self.queue.clone();
         let shared = Arc::clone(&self.shared);
+        let is_automatic = self.cause == Some(Cause::Changed);
+        // A read that applies nothing must not hide a change.
+        let is_applied = self.cause != Some(Cause::Wanted);
+        let auto_reload = self.auto_reload.clone().filter(|_| is_applied);
         let reader = std::thread::Builder::new().name("reload".into());
         let read = move || {
             // The driver must get a result even after a panic. An intentionally empty config may
@@ -73,25 +78,37 @@ impl Driver {
                 true => config::load_nonempty(&path),
                 false => config::load(&path),
             };
-            let loaded = std::panic::catch_unwind(read);
+            let load = || {
+                let loaded = std::panic::catch_unwind(read);
+                loaded.unwrap_or_else(|_| Err(vec![file_error(&path, READER_PANICKED)]))
+            };
+            let loaded = match auto_reload {
+                Some(files) => files.load(is_automatic, load),
+                None => Some(load()),
+            };
             shared.renew();
-            let loaded = loaded.unwrap_or_else(|_| Err(vec![file_error(&path, READER_PANICKED)]));
-            drop(queue.send(Message::Reloaded(loaded.map(Box::new))));
+            let loaded = loaded.map(|loaded| loaded.map(Box::new));
+            drop(queue.send(Message::Reloaded(loaded)));
         };
         if let Err(error) = reader.spawn(read) {
             tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
             self.is_reloading = false;
+            self.handle.meters.reload_ok.set(0);
             self.handle.supervisor.has_reloaded();
         }
     }
 
-    pub(super) fn reloaded(&mut self, outcome: Result<Box<Config>, Vec<ConfigError>>) {
+    pub(super) fn reloaded(&mut self, outcome: Option<Result<Box<Config>, Vec<ConfigError>>>) {
         if std::mem::take(&mut self.read_again) {
             self.is_reloading = false;
             self.reload(Cause::Wanted);
             return;
         }
         let cause = self.cause.take().unwrap_or_default();
+        let Some(outcome) = outcome else {
+            self.is_reloading = false;
+            return self.handle.supervisor.has_reloaded();
+        };
         if cause == Cause::Wanted {
             self.is_reloading = false;
             if let Ok(mut config) = outcome {
@@ -160,30 +177,19 @@ impl Driver {
         if self.config_path.is_none() {
             return;
         }
-        let (identity, node) = (&self.handle.identity, &config.node);
-        if node.zone != identity.zone || node.weight != identity.weight {
-            tracing::warn!(
-                event = "restart_required",
-                "node.zone and node.weight take effect after a restart"
-            );
-        }
-        if self
-            .fixed
-            .name
-            .as_ref()
-            .is_some_and(|name| *name != node.name)
-        {
-            tracing::warn!(
-                event = "restart_required",
-                now = &*identity.name,
-                file = &*node.name,
-                "node.name takes effect after a restart"
-            );
-        }
-        if self.fixed.api.is_some_and(|api| api != config.api.listen) {
-            tracing::warn!(event = "restart_required", now = %identity.address, file = %config.api.listen, "api.listen takes effect after a restart");
-        }
-        let keys = self.fixed.changed(&config.cluster).join(", ");
+        let (identity, node, fixed) = (&self.handle.identity, &config.node, &self.fixed);
+        let is_renamed = fixed.name.as_ref().is_some_and(|name| *name != node.name);
+        let is_moved = fixed.api.is_some_and(|api| api != config.api.listen);
+        let keys = [
+            is_renamed.then_some("node.name"),
+            (node.zone != identity.zone).then_some("node.zone"),
+            (node.weight != identity.weight).then_some("node.weight"),
+            is_moved.then_some("api.listen"),
+        ];
+        let keys = keys.into_iter().flatten();
+        let keys = Vec::from_iter(keys.chain(fixed.changed(&config.cluster))).join(", ");
+        let meter = &self.handle.meters.restart_required;
+        meter.set(u64::from(!keys.is_empty()));
         if !keys.is_empty() {
             tracing::warn!(
                 event = "restart_required",

@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 
 use base::{Duration, NodeId, Origin};
 use config::{Config, DeferredTargets};
+use config_reader::watch::Inputs;
 use health::ProbeSpec;
 use health::{ClusterConfig, Definition, Node, Rule};
 use net::clock::Clock;
@@ -14,9 +15,10 @@ use probes::{Shared, Workers};
 use transport::Transport;
 
 use super::limits::Limits;
-use super::{RunError, RunOptions, cannot_start, join};
+use super::{RunError, RunOptions, cannot_start, join, recorded};
 use crate::driver::{
-    Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts, RestartSettings,
+    AutoReload, Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts,
+    RestartSettings,
 };
 use crate::handle::NodeHandle;
 use crate::storage::disk::{self, Disk};
@@ -26,6 +28,8 @@ pub(super) struct Boot {
     pub(super) config: Config,
     /// The part of the config that has not been read yet.
     pub(super) rest: Option<DeferredTargets>,
+    /// The files of the config, if they are to be watched.
+    pub(super) inputs: Option<Inputs>,
     pub(super) options: RunOptions,
     pub(super) limits: Limits,
     pub(super) handle: Arc<NodeHandle>,
@@ -66,7 +70,7 @@ impl Boot {
         }
     }
 
-    fn read(&self, rest: &DeferredTargets) -> Result<Config, RunError> {
+    fn read(&mut self, rest: &DeferredTargets) -> Result<Config, RunError> {
         let liveness = &self.handle.liveness;
         liveness.expect(rest.targets_expected());
         tracing::info!(
@@ -74,11 +78,11 @@ impl Boot {
             page = format!("{}/", self.handle.page()),
             "loading a large config; the web UI shows the progress"
         );
-        rest.read(&|| liveness.count()).map_err(RunError::Config)
+        recorded(&mut self.inputs, || rest.read(&|| liveness.count())).map_err(RunError::Config)
     }
 
     fn driver(
-        &self,
+        &mut self,
         file: health::File,
         transport: Option<Transport>,
         (store, records): (disk::Store, Vec<health::Record>),
@@ -121,6 +125,8 @@ impl Boot {
         let history = &handle.history;
         let started = history.start(&data_dir, handle.clock, context, (seed, Box::new(post)));
         started.map_err(cannot_start("the history thread"))?;
+        let watch = |inputs| AutoReload::start(inputs, queue.clone());
+        let auto_reload = self.inputs.take().map(watch).transpose();
         let parts = Parts {
             node,
             handle: Arc::clone(handle),
@@ -132,6 +138,7 @@ impl Boot {
             dispatcher,
             local: LocalFile::of(&self.config),
             config_path: self.options.config.clone(),
+            auto_reload: auto_reload.map_err(cannot_start("the auto-reload thread"))?,
             fixed: self.fixed(),
             capacity: Capacity {
                 descriptors: limits.descriptors,

@@ -58,6 +58,8 @@ pub struct Meters {
     pub reloaded_at: Meter,
     /// 1 after a reload that took effect, 0 after one that did not.
     pub reload_ok: Meter,
+    /// 1 while the reloaded config has settings that take effect only after a restart.
+    pub restart_required: Meter,
     /// API connections that were refused because of the connection limit.
     pub api_refused: Meter,
     /// Log lines that were dropped because the output was blocked.

@@ -26,6 +26,7 @@ const ALWAYS: [&str; 17] = [
     "roundsman_queue_depth",
     "roundsman_alerts_total",
     "roundsman_config_last_reload_successful",
+    "roundsman_config_restart_required",
     "roundsman_config_last_reload_success_timestamp_seconds",
     "roundsman_build_info",
     "roundsman_api_connections_refused_total",

@@ -5,6 +5,7 @@
 //! soon as its condition holds, and has a generous timeout.
 
 mod alerts;
+mod auto_reload;
 mod backup;
 mod calm;
 mod cluster;

@@ -109,7 +109,10 @@ impl Node {
         if cause == Cause::Wanted {
             return self.see_again(&said, targets);
         }
-        let news = self.compare(&said);
+        let is_behind = |part: &&Arc<str>| cause == Cause::Changed && self.is_behind(part);
+        let behind: Vec<Arc<str>> = said.keys().filter(is_behind).cloned().collect();
+        let mut news = self.compare(&said);
+        news.retain(|part| !behind.contains(part));
         let was_alone = self.own_file.past.is_some();
         let overrules = Defect::BootOverrules.is_in(self.config.defect);
         let takes_effect = |part: &&Arc<str>| match (cause, is_boot) {
@@ -220,6 +223,15 @@ impl Node {
     fn is_in_effect(&self, part: &str) -> bool {
         let said = self.own_file.reading.parts.get(part);
         said.is_some_and(|said| said.is_in(&self.manifest(part)))
+    }
+
+    /// Whether the revision in effect came from another version than this node's file.
+    fn is_behind(&self, part: &str) -> bool {
+        let manifest = self.manifest(part);
+        match self.own_file.reading.parts.get(part) {
+            Some(said) => manifest.revision > 0 && !said.is_in(&manifest),
+            None => manifest.count > 0,
+        }
     }
 
     /// Handles the answer to [`Output::ReadFile`]. The targets are used only if the file is

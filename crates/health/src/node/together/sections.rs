@@ -71,6 +71,39 @@ fn the_later_reload_applies_everywhere_and_an_old_file_changes_nothing() {
 }
 
 #[test]
+fn a_node_that_receives_file_changes_late_never_restores_an_older_version() {
+    let mut scene = cluster(["a=0"; 3]);
+    // The node, the version that it receives, whether it restarts, and the version in effect.
+    for (at, version, restarts, expected) in [
+        (0, 1, false, 1),
+        (1, 0, true, 1),
+        (0, 3, false, 3),
+        (1, 1, false, 3),
+        (2, 2, false, 3),
+        (0, 3, true, 3),
+        (1, 4, false, 3),
+        (0, 4, false, 4),
+        (2, 4, false, 4),
+        // A rollback is a change like any other.
+        (2, 3, false, 3),
+    ] {
+        scene.file = vec![target(&format!("t{version}"), 0)];
+        write(&mut scene.hosts[at], &format!("a={version}"));
+        match restarts {
+            true => scene.boot(at),
+            false => scene.reload(at, Cause::Changed),
+        }
+        scene.run(20);
+        assert_applies(&scene, &format!("a={expected}"));
+        for at in 0..3 {
+            let view = scene.node(at).view();
+            let names = Vec::from_iter(view.rows(None).map(|row| row.title().to_string()));
+            assert_eq!(names, [format!("t{expected}")], "n{at}");
+        }
+    }
+}
+
+#[test]
 fn of_two_reloads_during_a_partition_the_later_one_applies() {
     let mut scene = cluster(["a=1"; 3]);
     (1..3).for_each(|other| scene.sever(0, other));

@@ -378,6 +378,9 @@ fn process(meters: &Meters, out: &mut Writer) {
     let name = "roundsman_config_last_reload_success_timestamp_seconds";
     let help = "Time of the last successful config reload, in seconds since the epoch.";
     out.single(name, "gauge", help, meters.reloaded_at.get());
+    let name = "roundsman_config_restart_required";
+    let help = "Whether the reloaded config has settings that take effect only after a restart.";
+    out.single(name, "gauge", help, meters.restart_required.get());
     let name = "roundsman_build_info";
     out.family(name, "gauge", "Always 1. The label contains the version.");
     out.sample(name, &[("version", env!("CARGO_PKG_VERSION"))], 1);

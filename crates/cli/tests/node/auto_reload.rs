@@ -1,0 +1,45 @@
+//! `--auto-reload` on a real node. The unit tests of `config_reader::watch` cover the kinds of change.
+
+use std::fs;
+
+use crate::support::Node;
+
+const SUCCESSFUL: &str = "roundsman_config_last_reload_successful";
+
+#[test]
+fn a_failed_reload_keeps_the_config_and_is_retried_when_a_missing_secret_appears() {
+    let mut node = Node::prepare(&[], &["--auto-reload"], "targets: []\n");
+    node.spawn();
+    node.wait_ready();
+    let secret = node.directory.path().join("secret");
+    node.write_config(&format!(
+        "cluster: {{ label: new }}\n\
+         targets: [{{ name: job, paused: true, http: {{ url: 'http://127.0.0.1:1/', \
+         auth: {{ basic: {{ username: u, password_file: {secret:?} }} }} }} }}]\n"
+    ));
+    node.wait("the reload fails", || {
+        node.log().contains("was not reloaded") && node.metric(SUCCESSFUL) == 0.0
+    });
+    assert_eq!(node.count("paused"), 0);
+    assert_eq!(node.metric("roundsman_config_restart_required"), 0.0);
+    fs::write(secret, "0123456789abcdef").unwrap();
+    node.wait("the reload succeeds", || node.metric(SUCCESSFUL) == 1.0);
+    node.wait("the target is added", || node.count("paused") == 1);
+    assert_eq!(node.metric("roundsman_config_restart_required"), 1.0);
+}
+
+#[test]
+fn a_truncated_file_removes_no_target_until_an_explicit_reload() {
+    let first = "targets:\n- { name: a, tcp: '127.0.0.1:1', paused: true }\n";
+    let both = format!("{first}- {{ name: b, tcp: '127.0.0.1:1', paused: true }}\n");
+    let mut node = Node::prepare(&[], &["--auto-reload"], &both);
+    node.spawn();
+    node.wait_ready();
+    node.write_config(first);
+    node.wait("the truncation is reported", || {
+        node.log().contains("last entry ('b' in targets)")
+    });
+    assert_eq!((node.metric(SUCCESSFUL), node.count("paused")), (0.0, 2));
+    assert_eq!(node.post("/-/reload"), Some(202));
+    node.wait("the target is removed", || node.count("paused") == 1);
+}
