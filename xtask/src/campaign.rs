@@ -55,6 +55,7 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
     let specs = specs::run(&specs::Options::long()).map(|_| ());
     let advisories = crate::check::deny(&["advisories"], false);
     let tests = seeded.and(ignored).and(faults).and(rabbitmq);
+    let tests = tests.and(crate::kubernetes::run());
     tests.and(specs).and(advisories).and(crate::check::docs())
 }
 

@@ -13,6 +13,7 @@ mod check;
 mod dist;
 mod floors;
 mod fuzz;
+mod kubernetes;
 #[cfg(test)]
 mod log_events;
 mod names;
@@ -69,6 +70,8 @@ enum Command {
         #[arg(long, default_value_t = 100_000)]
         seeds: u64,
     },
+    /// Run only the campaign's tests against a real Kubernetes API server from conda-forge
+    Kubernetes,
     /// Run the libFuzzer targets for the internal formats, one at a time
     Fuzz {
         /// Time to run each target, in seconds
@@ -112,6 +115,7 @@ fn perform(command: Command) -> anyhow::Result<()> {
         Command::Test { quick: true, .. } => test::run_quick(),
         Command::Test { strict, lints, .. } => test::run_all(strict, lints),
         Command::Campaign { seeds } => campaign::run(seeds),
+        Command::Kubernetes => kubernetes::run(),
         Command::Fuzz { seconds, targets } => fuzz::run_all(seconds, &targets),
         Command::Specs(options) => specs::run(&options)
             .map(|checked| println!("{checked} checks gave the expected result")),

@@ -209,6 +209,17 @@ pub(crate) fn from_conda(name: &str) -> Option<PathBuf> {
     program.is_file().then_some(program)
 }
 
+/// Installs conda-forge packages under `target/tools/NAME` once, and returns their `bin` directory.
+pub(crate) fn conda_environment(name: &str, packages: &[&str]) -> anyhow::Result<PathBuf> {
+    let prefix = root().join("target/tools").join(name);
+    if !prefix.join("bin").is_dir() {
+        let mut create = Command::new("micromamba");
+        create.args(["create", "-q", "-y", "-c", "conda-forge", "-p"]);
+        run(create.arg(&prefix).args(packages))?;
+    }
+    Ok(prefix.join("bin"))
+}
+
 fn apt(arguments: &[&str]) -> Command {
     let mut command = Command::new("apt-get");
     command
