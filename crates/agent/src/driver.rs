@@ -74,6 +74,8 @@ pub(crate) enum Message {
     Post(Arc<str>, Vec<u8>),
     /// The resolved join addresses.
     Found(Vec<SocketAddr>),
+    /// `cluster.advertise` resolves to a new address.
+    Moved(SocketAddr),
     /// The first SIGTERM of a cluster member: hand over all targets, then exit.
     Leave,
     /// SIGHUP.
@@ -327,6 +329,10 @@ impl Driver {
             }
             Message::Post(to, bytes) => self.feed(Input::Post(to, bytes)),
             Message::Found(addresses) => self.feed(Input::Join(addresses)),
+            Message::Moved(address) => {
+                self.cluster.iter().for_each(|it| it.advertise(address));
+                self.feed(Input::Moved(address));
+            }
             Message::Leave => self.drain_and_leave(),
             Message::Reload => self.reload(Cause::Asked),
             Message::FilesChanged => self.reload(Cause::Changed),

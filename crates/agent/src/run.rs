@@ -4,6 +4,7 @@
 //! during startup (a large config, the disk, DNS) runs on other threads: see `run/boot.rs` and
 //! `run/join.rs`.
 
+mod address;
 mod boot;
 mod join;
 mod limits;
@@ -56,7 +57,9 @@ pub struct RunOptions {
     /// The API's listen address.
     pub listen: Option<SocketAddr>,
     /// The cluster port's listen address.
-    pub cluster_listen: Option<SocketAddr>,
+    pub cluster_listen: Option<Address>,
+    /// The address at which other nodes reach this node.
+    pub cluster_advertise: Option<Address>,
     /// Addresses of other nodes.
     pub join: Vec<Address>,
     /// The node's name.
@@ -90,19 +93,29 @@ pub enum RunError {
              keygen` and set cluster.key_file, or use a loopback address such as \
              127.0.0.1:7718"
     )]
-    Open(SocketAddr),
-    /// Join addresses are set without a cluster address (exit status 2).
+    Open(Address),
+    /// Cluster settings are given without a cluster address (exit status 2).
     #[error(
-        "joining a cluster requires cluster.listen (or --cluster-listen): set it to the \
-             address at which other nodes reach this node"
+        "joining a cluster requires cluster.listen (or --cluster-listen): set it to this \
+             node's cluster address, such as 0.0.0.0:7718"
     )]
     MissingListen,
-    /// The cluster address is a wildcard address.
+    /// No address to advertise was found for a wildcard address.
     #[error(
-        "cluster.listen is {0}, which other nodes cannot connect to: set it to the \
-             address at which they reach this node"
+        "cluster.listen is {0}, and this machine has no route from which to choose an address \
+             for other nodes: set cluster.advertise to the address at which they reach this node"
     )]
-    WildcardListen(SocketAddr),
+    NoAddress(SocketAddr),
+    /// This node's own host name has no usable address.
+    #[error("cannot resolve {key} '{name}': {error}")]
+    Unresolved {
+        /// The config key.
+        key: &'static str,
+        /// Its value.
+        name: Address,
+        /// The result of the last lookup.
+        error: String,
+    },
     /// The cluster port cannot be opened.
     #[error(transparent)]
     Cluster(#[from] transport::OpenError),
@@ -173,9 +186,6 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     let server = web::serve(listener, Arc::clone(&handle), limits.connections);
     let server = tokio::spawn(server);
     tokio::spawn(report::watch(Arc::clone(&handle)));
-    if let Some(own) = config.cluster.listen {
-        join::others((&config.cluster.join, own), &handle, &queue);
-    }
 
     let boot = Boot {
         config,
@@ -185,6 +195,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         limits,
         handle: Arc::clone(&handle),
         queue: queue.clone(),
+        runtime: tokio::runtime::Handle::current(),
     };
     let driver = start(boot, messages)?;
     let mut driver = std::pin::pin!(driver);
@@ -276,7 +287,11 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
     if let Some(listen) = options.listen {
         config.api.listen = listen;
     }
-    config.cluster.listen = options.cluster_listen.or(config.cluster.listen);
+    config.cluster.listen = options.cluster_listen.clone().or(config.cluster.listen);
+    config.cluster.advertise = options
+        .cluster_advertise
+        .clone()
+        .or(config.cluster.advertise);
     if !options.join.is_empty() {
         config.cluster.join.clone_from(&options.join);
     }
@@ -285,7 +300,8 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
         config.node.name = name.as_str().into();
     }
     check(&config)?;
-    if config.cluster.listen.is_none() && !config.cluster.join.is_empty() {
+    let cluster = &config.cluster;
+    if cluster.listen.is_none() && (!cluster.join.is_empty() || cluster.advertise.is_some()) {
         return Err(RunError::MissingListen);
     }
     Ok(config)
@@ -297,14 +313,11 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
 /// If `run` would reject them.
 pub fn check(config: &Config) -> Result<(), RunError> {
     let cluster = &config.cluster;
-    if let Some(open) = cluster
-        .listen
-        .filter(|at| cluster.keyring.is_plain() && !at.ip().to_canonical().is_loopback())
+    if let Some(listen) = &cluster.listen
+        && cluster.keyring.is_plain()
+        && !listen.is_loopback()
     {
-        return Err(RunError::Open(open));
-    }
-    if let Some(unnamed) = cluster.listen.filter(|at| at.ip().is_unspecified()) {
-        return Err(RunError::WildcardListen(unnamed));
+        return Err(RunError::Open(listen.clone()));
     }
     match cluster.listen {
         Some(_) => config::check_cluster_node(&config.node).map_err(RunError::Name),

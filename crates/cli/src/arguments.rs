@@ -338,10 +338,13 @@ pub(crate) struct Run {
     #[arg(long, value_name = "ADDR")]
     pub(crate) listen: Option<SocketAddr>,
 
-    /// Listen address for cluster traffic, which other nodes use to reach this node; overrides the
-    /// config file
-    #[arg(long, value_name = "ADDR")]
-    pub(crate) cluster_listen: Option<SocketAddr>,
+    /// Listen address for cluster traffic; overrides the config file
+    #[arg(long, value_name = "ADDR", value_parser = Address::parse_listen)]
+    pub(crate) cluster_listen: Option<Address>,
+
+    /// Address at which other nodes reach this node; overrides the config file
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = Address::parse_advertised)]
+    pub(crate) cluster_advertise: Option<Address>,
 
     /// Comma-separated addresses of nodes to join; overrides the config file
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]

@@ -16,7 +16,8 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
         auto_reload: run.auto_reload,
         data_dir: run.data_dir.clone(),
         listen: run.listen,
-        cluster_listen: run.cluster_listen,
+        cluster_listen: run.cluster_listen.clone(),
+        cluster_advertise: run.cluster_advertise.clone(),
         join: run.join.clone(),
         node: run.node.clone(),
         wire: run.wire_version,
@@ -30,10 +31,9 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
 fn failure(error: RunError) -> Failure {
     match error {
         RunError::Config(faults) => Failure::Config(faults),
-        RunError::Name(_)
-        | RunError::Open(_)
-        | RunError::WildcardListen(_)
-        | RunError::MissingListen => Failure::Input(error.to_string()),
+        RunError::Name(_) | RunError::Open(_) | RunError::MissingListen => {
+            Failure::Input(error.to_string())
+        }
         other => Failure::Other(other.to_string()),
     }
 }

@@ -34,7 +34,7 @@ use builder::parse_all;
 use tls::ServerTls;
 
 pub use api_access::ReadCredentials;
-pub use sections::{check_cluster_node, check_node_name};
+pub use sections::{check_cluster_node, check_node_name, host_name};
 pub use shared::SharedSections;
 pub use startup::{DeferredTargets, load_at_startup};
 
@@ -119,7 +119,10 @@ impl Default for Metrics {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
     /// The address of the cluster port, or `None` for a standalone node.
-    pub listen: Option<SocketAddr>,
+    pub listen: Option<Address>,
+    /// The address at which other nodes reach this node. Defaults to `listen`, or to a detected
+    /// address if that is a wildcard.
+    pub advertise: Option<Address>,
     /// The seed addresses, which are resolved again for each attempt. Default none.
     pub join: Vec<Address>,
     /// The keys from `key_file`. Without keys, traffic is not encrypted.
@@ -139,7 +142,7 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             node: Node {
-                name: sections::host_name(),
+                name: host_name(),
                 zone: "".into(),
                 weight: 1,
                 exec: false,

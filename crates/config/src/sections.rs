@@ -11,14 +11,15 @@ use transport::{Address, Keyring, KeyringError};
 use crate::{Api, Cluster, Metrics, Node};
 
 /// Keys of `cluster` that are reserved for future versions.
-const LATER_CLUSTER: [&str; 2] = ["advertise", "drain_timeout"];
+const LATER_CLUSTER: [&str; 1] = ["drain_timeout"];
 /// The maximum number of addresses in `join`.
 const JOIN_MAX: usize = 256;
 /// The maximum length of the cluster label in characters.
 const LABEL_MAX: usize = 200;
 
 /// The machine's host name, or `node` if that is not a valid node name.
-pub(crate) fn host_name() -> Arc<str> {
+#[must_use]
+pub fn host_name() -> Arc<str> {
     let system = rustix::system::uname();
     let name = system.nodename().to_string_lossy();
     match check_node_name(&name) {
@@ -130,7 +131,14 @@ pub(crate) fn cluster(decoder: &mut Decoder<'_>, tree: Tree<'_>, cluster: &mut C
     let Some(mut fields) = decoder.fields("'cluster'", tree) else {
         return;
     };
-    cluster.listen = fields.read(decoder, "listen", Decoder::socket);
+    cluster.listen = fields.read(decoder, "listen", |r, k, n| {
+        let text = r.expanded(k, n)?;
+        r.value(n.at, Address::parse_listen(&text))
+    });
+    cluster.advertise = fields.read(decoder, "advertise", |r, k, n| {
+        let text = r.expanded(k, n)?;
+        r.value(n.at, Address::parse_advertised(&text))
+    });
     if let Some(node) = fields.take("join") {
         cluster.join = join(decoder, node);
     }

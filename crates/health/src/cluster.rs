@@ -111,6 +111,9 @@ pub(crate) struct Cluster {
     unmet: BTreeSet<SocketAddr>,
     /// The addresses of live members.
     places: BTreeMap<SocketAddr, NodeId>,
+    /// While a member's datagram is handled: its source, and the member's advertised address. NAT
+    /// may have rewritten the source, which then accepts a datagram in response but no stream.
+    rewritten: Option<(SocketAddr, SocketAddr)>,
     /// Addresses of foreign clusters that have been logged.
     apart: BTreeSet<SocketAddr>,
     greeted_at: Time,
@@ -202,6 +205,7 @@ impl Cluster {
             rejoin_at: Time::ZERO,
             unmet,
             places: BTreeMap::new(),
+            rewritten: None,
             apart: BTreeSet::new(),
             greeted_at: Time::ZERO,
             housekeeping_at: Time::ZERO,
@@ -307,10 +311,14 @@ impl Cluster {
         }
         self.quorum.hear(sender, now);
         self.peers.hear(now, sender);
+        let member = self.membership.member(sender);
+        let member = member.filter(|_| way == Way::Datagram);
+        self.rewritten = member.map(|member| (from, member.address));
         for section in sections {
             self.section(sender, from, way, section);
         }
         self.drain();
+        self.rewritten = None;
     }
 
     fn too_new(&mut self, from: SocketAddr, version: u8) {

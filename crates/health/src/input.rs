@@ -50,6 +50,8 @@ pub enum Input {
     Received(SocketAddr, Way, Vec<u8>),
     /// All addresses that the join list resolves to now.
     Join(Vec<SocketAddr>),
+    /// This node's advertised address has changed.
+    Moved(SocketAddr),
     /// Give all targets to others, and go on checking until they have them.
     Drain(Request),
     /// Drain, then leave the cluster; [`Output::Left`] follows within this time.

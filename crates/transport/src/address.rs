@@ -1,15 +1,13 @@
-//! The addresses of other nodes, as `HOST:PORT`, resolved again on each use.
+//! Cluster addresses as `HOST:PORT`, resolved again on each use.
 
 use std::fmt;
-use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::str::FromStr;
-use std::time::Duration;
 
 /// The most addresses that one lookup returns.
 const FOUND_MAX: usize = 256;
 
-/// A host name or IP address, and a port.
+/// A host name or IP address, and a port. Port 0 leaves the choice of the port to the node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Address {
     host: Box<str>,
@@ -17,17 +15,97 @@ pub struct Address {
 }
 
 impl Address {
+    /// Parses `cluster.listen`: `HOST:PORT`, or an IP address with port 0.
+    ///
+    /// # Errors
+    /// A message with an example.
+    pub fn parse_listen(text: &str) -> Result<Self, String> {
+        let literal = text.parse::<SocketAddr>().map(Self::from);
+        literal.or_else(|_| text.parse()).map_err(|_| {
+            format!(
+                "'listen' must be an IP address and a port, or a host name and a port, such as \
+                 0.0.0.0:7718, [::]:7718 or node-1:7718, not {}",
+                config_reader::quote(text)
+            )
+        })
+    }
+
+    /// Parses `cluster.advertise`: `HOST` or `HOST:PORT`.
+    ///
+    /// # Errors
+    /// If the text is invalid, or a wildcard address.
+    pub fn parse_advertised(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        let address = match text.parse::<IpAddr>() {
+            Ok(ip) => SocketAddr::new(ip, 0).into(),
+            Err(_) if text.contains(':') && !text.ends_with(']') => text.parse()?,
+            Err(_) => Self {
+                port: 0,
+                ..format!("{text}:1").parse()?
+            },
+        };
+        if address.literal().is_some_and(|it| it.ip().is_unspecified()) {
+            return Err(format!(
+                "other nodes cannot connect to the wildcard address {text}; set 'advertise' to the \
+                 address at which they reach this node"
+            ));
+        }
+        Ok(address)
+    }
+
     /// The socket address, if the host is an IP address.
     #[must_use]
     pub fn literal(&self) -> Option<SocketAddr> {
-        let ip = self.host.parse().ok()?;
-        Some(SocketAddr::new(ip, self.port))
+        let plain = self.host.parse().map(|ip| SocketAddr::new(ip, self.port));
+        // An IPv6 address may have a scope.
+        let scoped = |_| format!("[{}]:{}", self.host, self.port).parse();
+        plain.or_else(scoped).ok()
+    }
+
+    /// Whether the host is a loopback address or `localhost`.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        let is_loopback = |it: SocketAddr| it.ip().to_canonical().is_loopback();
+        self.host.eq_ignore_ascii_case("localhost") || self.literal().is_some_and(is_loopback)
     }
 
     /// The port.
     #[must_use]
     pub const fn port(&self) -> u16 {
         self.port
+    }
+
+    /// Resolves the host to at most `FOUND_MAX` distinct socket addresses, and at least one.
+    ///
+    /// Blocks on the system resolver. Call it before each attempt, because DNS records change.
+    ///
+    /// # Errors
+    /// The resolver's message.
+    pub fn resolve(&self) -> Result<Vec<SocketAddr>, String> {
+        let results = (&*self.host, self.port).to_socket_addrs();
+        let mut found = Vec::new();
+        for one in results.map_err(|error| error.to_string())? {
+            if !found.contains(&one) && found.len() < FOUND_MAX {
+                found.push(one);
+            }
+        }
+        match found.is_empty() {
+            true => Err("the name has no address".to_owned()),
+            false => Ok(found),
+        }
+    }
+}
+
+impl From<SocketAddr> for Address {
+    fn from(address: SocketAddr) -> Self {
+        let host = match address {
+            SocketAddr::V6(v6) if v6.scope_id() != 0 => format!("{}%{}", v6.ip(), v6.scope_id()),
+            _ => address.ip().to_string(),
+        };
+        Self {
+            host: host.into(),
+            port: address.port(),
+        }
     }
 }
 
@@ -48,75 +126,20 @@ impl FromStr for Address {
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "[{}]:{}", self.host, self.port)
-        } else {
-            write!(f, "{}:{}", self.host, self.port)
+        match self.host.contains(':') {
+            true => write!(f, "[{}]", self.host)?,
+            false => f.write_str(&self.host)?,
+        }
+        match self.port {
+            0 => Ok(()),
+            port => write!(f, ":{port}"),
         }
     }
-}
-
-/// The addresses in `found`, the results for one name, at which another node may listen. `own` is
-/// this node's cluster address.
-#[must_use]
-pub fn peers_among(mut found: Vec<SocketAddr>, own: SocketAddr) -> Vec<SocketAddr> {
-    let is_own = |address: &SocketAddr| {
-        // Many hosts files map the machine's own name to loopback.
-        let is_alias = address.ip().is_loopback() && !own.ip().is_loopback();
-        address.port() == own.port() && (address.ip() == own.ip() || is_alias)
-    };
-    // The cluster port is bound to one address, so it cannot send to the other family.
-    let is_reachable = |address: &SocketAddr| address.is_ipv4() == own.is_ipv4();
-    if found.iter().any(is_reachable) {
-        found.retain(is_reachable);
-    }
-    let names_this_node = found.iter().any(is_own);
-    found.retain(|address| !(is_own(address) || names_this_node && is_idle_interface(*address)));
-    found
-}
-
-/// Whether this is another address of this machine on which no node listens. It would otherwise
-/// count as a missing member and keep a single node from confirming outages.
-fn is_idle_interface(address: SocketAddr) -> bool {
-    UdpSocket::bind((address.ip(), 0)).is_ok()
-        && TcpStream::connect_timeout(&address, Duration::from_millis(200))
-            .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
-}
-
-/// Resolves `addresses` to at most `FOUND_MAX` distinct socket addresses, in order. Failures are
-/// logged and skipped.
-///
-/// Blocks on the system resolver. Call it before each attempt, because DNS records change.
-#[must_use]
-pub fn resolve(addresses: &[Address]) -> Vec<SocketAddr> {
-    let mut found = Vec::new();
-    for address in addresses {
-        match (&*address.host, address.port).to_socket_addrs() {
-            Ok(some) => {
-                for one in some {
-                    if !found.contains(&one) && found.len() < FOUND_MAX {
-                        found.push(one);
-                    }
-                }
-            }
-            Err(error) => {
-                tracing::info!(event = "peer_lookup_failed", %address, %error, "cannot resolve a node's address")
-            }
-        }
-    }
-    found
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn read(texts: &[&str]) -> Vec<Address> {
-        texts
-            .iter()
-            .map(|t| t.parse().expect("an address"))
-            .collect()
-    }
 
     #[test]
     fn addresses_print_as_they_were_written() {
@@ -140,65 +163,41 @@ mod tests {
     }
 
     #[test]
-    fn results_are_deduplicated_and_failures_are_skipped() {
-        let mut addresses = read(&[
-            "127.0.0.1:7718",
-            "[::1]:7718",
-            "127.0.0.1:7718",
-            "127.0.0.2:7718",
-        ]);
-        // An invalid name fails without a DNS query.
-        let (host, port) = ("a..b".into(), 7718);
-        addresses.insert(1, Address { host, port });
-        let expected: Vec<SocketAddr> = ["127.0.0.1:7718", "[::1]:7718", "127.0.0.2:7718"]
-            .iter()
-            .map(|t| t.parse().unwrap())
-            .collect();
-        assert_eq!(resolve(&addresses), expected);
-        assert!(resolve(&[]).is_empty());
+    fn an_advertised_address_needs_no_port_and_is_no_wildcard() {
+        for (text, expected) in [
+            ("node-1", Some("node-1")),
+            ("node-1:17718", Some("node-1:17718")),
+            ("10.0.0.1", Some("10.0.0.1")),
+            ("fd00::1", Some("[fd00::1]")),
+            ("[fd00::1]", Some("[fd00::1]")),
+            ("[fd00::1]:9", Some("[fd00::1]:9")),
+            ("", None),
+            ("node-1:0", None),
+            ("10.0.0.256", None),
+            ("0.0.0.0:7718", None),
+            ("::", None),
+        ] {
+            let parsed = Address::parse_advertised(text).map(|it| it.to_string());
+            assert_eq!(parsed.ok().as_deref(), expected, "{text}");
+        }
     }
 
     #[test]
-    fn a_name_for_all_nodes_yields_the_other_nodes() {
-        // The result depends on which addresses this machine has.
-        if !testkit::enter_network() {
-            return;
-        }
-        let listener = std::net::TcpListener::bind("127.0.0.2:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let at = |ip: &str| SocketAddr::new(ip.parse().unwrap(), port);
-        for (own, found, peers) in [
-            (
-                "192.0.2.1",
-                "192.0.2.2 192.0.2.1 192.0.2.3",
-                "192.0.2.2 192.0.2.3",
-            ),
-            (
-                "192.0.2.1",
-                "2001:db8::1 2001:db8::2 192.0.2.1 192.0.2.2",
-                "192.0.2.2",
-            ),
-            (
-                "2001:db8::1",
-                "2001:db8::1 2001:db8::2 192.0.2.1",
-                "2001:db8::2",
-            ),
-            ("192.0.2.1", "127.0.1.1 ::1", ""),
-            (
-                "127.0.0.1",
-                "::1 127.0.0.1 127.0.0.2 127.0.0.3",
-                "127.0.0.2",
-            ),
-        ] {
-            let all = |ips: &str| ips.split_whitespace().map(at).collect::<Vec<_>>();
-            assert_eq!(peers_among(all(found), at(own)), all(peers), "{found}");
+    fn a_listen_address_keeps_port_zero_and_its_scope() {
+        for text in ["127.0.0.1:0", "[::]:7718", "[fe80::1%2]:7718"] {
+            let parsed = Address::parse_listen(text).unwrap();
+            assert_eq!(parsed.literal(), Some(text.parse().unwrap()));
         }
     }
 
     #[test]
     fn a_name_is_looked_up() {
-        let found = resolve(&read(&["localhost:9"]));
+        let found = "localhost:9".parse::<Address>().unwrap().resolve().unwrap();
         assert!(found.iter().all(|a| a.ip().is_loopback() && a.port() == 9));
-        assert!(!found.is_empty());
+        let distinct: std::collections::BTreeSet<_> = found.iter().collect();
+        assert_eq!(distinct.len(), found.len());
+        // An invalid name fails without a DNS query.
+        let (host, port) = ("a..b".into(), 7718);
+        assert!(Address { host, port }.resolve().is_err());
     }
 }

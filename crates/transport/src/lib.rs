@@ -12,6 +12,7 @@ mod frame;
 mod inbound;
 mod keyring;
 mod outbound;
+mod own_address;
 mod packet;
 mod port;
 mod replay_window;
@@ -33,10 +34,11 @@ use outbound::Outbound;
 use port::Port;
 use traffic::Traffic;
 
-pub use address::{Address, peers_among, resolve};
+pub use address::Address;
 pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Position, length};
 pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_PER_IP};
 pub use keyring::{Keyring, KeyringError, fresh_key};
+pub use own_address::{OwnAddress, choose_advertised, choose_listen, detect_advertised};
 pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Header, PACKET_MAX, Packet};
 pub use seal::Seal;
 pub use traffic::reason::Reason;
@@ -160,6 +162,12 @@ impl Transport {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.sender.port.address
+    }
+
+    /// Sets the address that this node announces to its peers, which is the bound address at first.
+    /// It can change while the node runs.
+    pub fn advertise(&self, address: SocketAddr) {
+        self.sender.port.advertised.store(Arc::new(address));
     }
 
     /// Returns a handle for sending from any thread.

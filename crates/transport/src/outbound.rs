@@ -153,7 +153,7 @@ async fn handshake(port: &Port, to: SocketAddr) -> Result<(TcpStream, Position),
         .await
         .map_err(unreachable)?;
     let mut position = Position::greeted(&greeting)?;
-    let hello = seal_frame(port, &mut position, &Frame::Hello(port.address));
+    let hello = seal_frame(port, &mut position, &Frame::Hello(**port.advertised.load()));
     stream.write_all(&hello).await.map_err(unreachable)?;
     count_sent(port, hello.len());
     Ok((stream, position))

@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
+use arc_swap::ArcSwap;
 use base::{Duration, Way};
 use net::clock::Clock;
 
@@ -26,7 +27,10 @@ const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 pub(crate) type Sink = Box<dyn Fn(Arrival) -> Result<(), Arrival> + Send + Sync>;
 
 pub(crate) struct Port {
+    /// The bound address, which may be a wildcard.
     pub(crate) address: SocketAddr,
+    /// The address by which other nodes know this node.
+    pub(crate) advertised: ArcSwap<SocketAddr>,
     pub(crate) seal: Seal,
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) sink: Sink,
@@ -48,6 +52,7 @@ impl Port {
     ) -> Self {
         Self {
             address,
+            advertised: ArcSwap::from_pointee(address),
             seal,
             traffic,
             sink,

@@ -17,7 +17,8 @@ use crate::handle::Settings;
 /// Settings that change only with a restart. `None` means that a flag overrides the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RestartSettings {
-    pub(crate) listen: Option<Option<SocketAddr>>,
+    pub(crate) listen: Option<Option<Address>>,
+    pub(crate) advertise: Option<Option<Address>>,
     pub(crate) join: Option<Vec<Address>>,
     pub(crate) label: Box<str>,
     pub(crate) name: Option<Arc<str>>,
@@ -27,11 +28,16 @@ pub(crate) struct RestartSettings {
 impl RestartSettings {
     /// The `cluster` keys whose values in `file` differ from those in effect.
     fn changed(&self, file: &config::Cluster) -> Vec<&'static str> {
-        let listen = self.listen.is_some_and(|listen| listen != file.listen);
+        let listen = self.listen.as_ref().is_some_and(|it| *it != file.listen);
+        let advertise = self
+            .advertise
+            .as_ref()
+            .is_some_and(|it| *it != file.advertise);
         let join = self.join.as_ref().is_some_and(|join| *join != file.join);
         let label = self.label != file.label;
         let keys = [
             listen.then_some("cluster.listen"),
+            advertise.then_some("cluster.advertise"),
             join.then_some("cluster.join"),
             label.then_some("cluster.label"),
         ];
@@ -259,14 +265,15 @@ mod tests {
 
     #[test]
     fn changed_cluster_keys_are_listed_unless_a_flag_overrides_them() {
-        let address = |text: &str| text.parse::<SocketAddr>().unwrap();
+        let address = |text: &str| text.parse::<Address>().unwrap();
         let file = config::Cluster {
             listen: Some(address("127.0.0.1:7718")),
             label: "prod".into(),
             ..config::Cluster::default()
         };
         let mut fixed = RestartSettings {
-            listen: Some(file.listen),
+            listen: Some(file.listen.clone()),
+            advertise: Some(None),
             join: Some(file.join.clone()),
             label: file.label.clone(),
             name: None,
@@ -275,13 +282,19 @@ mod tests {
         assert!(fixed.changed(&file).is_empty());
         let other = config::Cluster {
             listen: None,
+            advertise: Some(address("a:1")),
             join: vec!["127.0.0.1:9".parse().unwrap()],
             label: "test".into(),
             ..file
         };
-        let all = ["cluster.listen", "cluster.join", "cluster.label"];
+        let all = [
+            "cluster.listen",
+            "cluster.advertise",
+            "cluster.join",
+            "cluster.label",
+        ];
         assert_eq!(fixed.changed(&other), all);
-        (fixed.listen, fixed.join) = (None, None);
+        (fixed.listen, fixed.advertise, fixed.join) = (None, None, None);
         assert_eq!(fixed.changed(&other), ["cluster.label"]);
     }
 }

@@ -1,7 +1,6 @@
 //! The slow part of startup, which runs on the driver thread: reading the rest of a large config,
 //! opening the store file and creating the node.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 
@@ -12,10 +11,11 @@ use health::ProbeSpec;
 use health::{ClusterConfig, Definition, Node, Rule};
 use net::clock::Clock;
 use probes::{Shared, Workers};
-use transport::Transport;
+use tokio::sync::watch;
+use transport::{OwnAddress, Transport};
 
 use super::limits::Limits;
-use super::{RunError, RunOptions, cannot_start, join, recorded};
+use super::{RunError, RunOptions, address, cannot_start, join, recorded};
 use crate::driver::{
     AutoReload, Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts,
     RestartSettings,
@@ -34,6 +34,8 @@ pub(super) struct Boot {
     pub(super) limits: Limits,
     pub(super) handle: Arc<NodeHandle>,
     pub(super) queue: SyncSender<Message>,
+    /// The main thread's runtime, for the periodic lookups.
+    pub(super) runtime: tokio::runtime::Handle,
 }
 
 impl Boot {
@@ -51,11 +53,15 @@ impl Boot {
         let data_dir = self.options.data_dir();
         let opened = disk::open(&data_dir)?;
         let transport = transport(&self.config, &self.handle, &self.queue)?;
-        let mine = transport.as_ref().map_or(address, Transport::address);
+        let own = transport
+            .as_ref()
+            .map(|it| self.advertise(it))
+            .transpose()?;
+        let mine = own.map_or(address, |own| own.advertised);
         // Move the targets into the node, so that no second copy stays in memory.
         let count = self.config.targets.len();
         let file = self.config.take_file(health::Cause::Asked);
-        let driver = self.driver(file, transport, opened)?;
+        let driver = self.driver(file, (transport, own), opened)?;
         tracing::info!(event = "node_started",
             node = &*self.handle.identity.name,
             page = format!("{}/", self.handle.page()),
@@ -68,6 +74,26 @@ impl Boot {
             Some(ExitReason::Refused { name, at }) => Err(RunError::NameTaken { name, mine, at }),
             Some(ExitReason::Left) | None => Ok(()),
         }
+    }
+
+    /// Chooses the advertised address, and starts the lookups of that name and of the join list.
+    fn advertise(&self, transport: &Transport) -> Result<OwnAddress, RunError> {
+        let (cluster, listen) = (&self.config.cluster, transport.address());
+        let advertised = address::advertised(cluster, listen)?;
+        transport.advertise(advertised);
+        tracing::info!(event = "cluster_listening", %listen, %advertised, "listening for other nodes");
+        let own = OwnAddress { listen, advertised };
+        let (moved, current) = watch::channel(own);
+        let _runtime = self.runtime.enter();
+        if let Some(name) = cluster
+            .advertise
+            .clone()
+            .filter(|it| it.literal().is_none())
+        {
+            tokio::spawn(address::follow(name, moved, self.queue.clone()));
+        }
+        join::others((&cluster.join, &current), &self.handle, &self.queue);
+        Ok(own)
     }
 
     fn read(&mut self, rest: &DeferredTargets) -> Result<Config, RunError> {
@@ -84,18 +110,17 @@ impl Boot {
     fn driver(
         &mut self,
         file: health::File,
-        transport: Option<Transport>,
+        (transport, own): (Option<Transport>, Option<OwnAddress>),
         (store, records): (disk::Store, Vec<health::Record>),
     ) -> Result<Driver, RunError> {
         let (handle, limits, queue) = (&self.handle, &self.limits, &self.queue);
         let is_clustered = transport.is_some();
-        let listen = transport.as_ref().map(Transport::address);
         let node = Node::new(health::Config {
             in_flight_max: limits.in_flight,
             calendar: health::Calendar(config_reader::cron::runs_around),
             patterns: health::alerting::Patterns(notify::pattern_matches),
             fresh_origin: Origin(entropy(handle.clock)),
-            cluster: self.cluster_config(listen),
+            cluster: self.cluster_config(own),
             probes: probes::PROBE_KINDS,
             ..health::Config::default()
         })
@@ -149,17 +174,17 @@ impl Boot {
     }
 
     /// The node's cluster settings. Without a cluster address, it runs alone.
-    fn cluster_config(&self, listen: Option<SocketAddr>) -> ClusterConfig {
+    fn cluster_config(&self, own: Option<OwnAddress>) -> ClusterConfig {
         let (config, clock) = (&self.config, self.handle.clock);
         let join = &config.cluster.join;
         ClusterConfig {
             name: Arc::clone(&config.node.name),
-            is_alone: listen.is_none(),
-            address: listen.unwrap_or(self.handle.identity.address),
+            is_alone: own.is_none(),
+            address: own.map_or(self.handle.identity.address, |own| own.advertised),
             zone: Arc::clone(&config.node.zone),
             weight: u16::try_from(config.node.weight).unwrap_or(u16::MAX),
-            join: listen.map_or_else(Vec::new, |own| join::known(join, own)),
-            seeks: listen.is_some() && !join.is_empty(),
+            join: own.map_or_else(Vec::new, |own| join::known(join, own)),
+            seeks: own.is_some() && !join.is_empty(),
             seed: entropy(clock),
             fresh_id: NodeId(entropy(clock)),
             wire: self.options.wire.unwrap_or(health::WIRE),
@@ -170,7 +195,14 @@ impl Boot {
     fn fixed(&self) -> RestartSettings {
         let (cluster, options) = (&self.config.cluster, &self.options);
         RestartSettings {
-            listen: options.cluster_listen.is_none().then_some(cluster.listen),
+            listen: options
+                .cluster_listen
+                .is_none()
+                .then(|| cluster.listen.clone()),
+            advertise: options
+                .cluster_advertise
+                .is_none()
+                .then(|| cluster.advertise.clone()),
             join: options.join.is_empty().then(|| cluster.join.clone()),
             label: cluster.label.clone(),
             name: options
@@ -188,11 +220,11 @@ fn transport(
     handle: &Arc<NodeHandle>,
     queue: &SyncSender<Message>,
 ) -> Result<Option<Transport>, RunError> {
-    let Some(listen) = config.cluster.listen else {
+    let Some(listen) = &config.cluster.listen else {
         return Ok(None);
     };
     let settings = transport::Settings {
-        listen,
+        listen: address::listen(listen)?,
         label: config.cluster.label.clone(),
         keyring: config.cluster.keyring.clone(),
         traffic: Arc::clone(&handle.meters.traffic),

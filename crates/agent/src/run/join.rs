@@ -9,7 +9,8 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use base::Duration;
-use transport::{Address, peers_among, resolve};
+use tokio::sync::watch;
+use transport::{Address, OwnAddress};
 
 use crate::driver::Message;
 use crate::handle::NodeHandle;
@@ -20,24 +21,24 @@ const WHILE_ALONE: Duration = Duration::from_secs(2);
 const WITH_PEERS: Duration = Duration::from_secs(15);
 
 /// The join addresses that need no lookup, without this node's own.
-pub(super) fn known(join: &[Address], own: SocketAddr) -> Vec<SocketAddr> {
+pub(super) fn known(join: &[Address], own: OwnAddress) -> Vec<SocketAddr> {
     let literal = join.iter().filter_map(Address::literal);
-    literal
-        .flat_map(|one| peers_among(vec![one], own))
-        .collect()
+    literal.flat_map(|one| own.peers_among(vec![one])).collect()
 }
 
 /// Starts the lookups; `own` is this node's cluster address.
 pub(super) fn others(
-    (join, own): (&[Address], SocketAddr),
+    (join, own): (&[Address], &watch::Receiver<OwnAddress>),
     handle: &Arc<NodeHandle>,
     queue: &SyncSender<Message>,
 ) {
     let results = Arc::new(Mutex::new(BTreeMap::new()));
     for (index, name) in join.iter().cloned().enumerate() {
         let (handle, queue, results) = (Arc::clone(handle), queue.clone(), Arc::clone(&results));
+        let own = own.clone();
         tokio::spawn(async move {
             loop {
+                let own = *own.borrow();
                 // A failed lookup keeps the previous addresses.
                 if let Some(peers) = look_up(name.clone(), own).await {
                     let mut results = results.lock().unwrap_or_else(PoisonError::into_inner);
@@ -53,10 +54,7 @@ pub(super) fn others(
     }
 }
 
-async fn look_up(name: Address, own: SocketAddr) -> Option<Vec<SocketAddr>> {
-    let lookup = move || {
-        let found = resolve(&[name]);
-        (!found.is_empty()).then(|| peers_among(found, own))
-    };
+async fn look_up(name: Address, own: OwnAddress) -> Option<Vec<SocketAddr>> {
+    let lookup = move || name.resolve().ok().map(|found| own.peers_among(found));
     tokio::task::spawn_blocking(lookup).await.ok()?
 }

@@ -32,10 +32,11 @@ fn cluster_section_is_parsed() {
     let key = fresh_key();
     let (_dir, path) = key_file(&format!("{}\n", key.expose()));
     let read = clustered(&format!(
-        "cluster: {{ listen: \"10.0.0.1:7718\", join: [\"10.0.0.2:7718\", '${{HOST}}:7718'], key_file: {path}, label: prod }}"
+        "cluster: {{ listen: \"10.0.0.1:7718\", advertise: '${{HOST}}:17718', join: [\"10.0.0.2:7718\", '${{HOST}}:7718'], key_file: {path}, label: prod }}"
     ));
     let expected = Cluster {
         listen: Some("10.0.0.1:7718".parse().unwrap()),
+        advertise: Some("shop.example:17718".parse().unwrap()),
         join: ["10.0.0.2:7718", "shop.example:7718"]
             .map(|a| a.parse().unwrap())
             .into(),

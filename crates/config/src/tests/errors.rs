@@ -242,8 +242,8 @@ fn the_sections_of_a_node_are_checked() {
             &["1:20: 'listen' must be an IP address and a port"],
         ),
         (
-            "cluster: { advertise: a }",
-            &["1:12: 'advertise' is not in this version"],
+            "cluster: { advertise: 0.0.0.0 }",
+            &["1:23: other nodes cannot connect to the wildcard address"],
         ),
         (
             "metrics: { per_target: always }",

@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Time};
+use base::{Duration, NodeId, Time, Way};
 use membership::{Standing, State};
 
 use super::{Cluster, DIRECT_MAX, Effect, Notice, Section, state_name};
@@ -72,6 +72,16 @@ impl Cluster {
         self.membership
             .handle(now, membership::Input::Join(addresses));
         self.now = now;
+        self.drain();
+    }
+
+    /// Announces a new address of this node.
+    pub(crate) fn move_to(&mut self, now: Time, address: SocketAddr) {
+        self.now = now;
+        self.join.retain(|other| *other != address);
+        self.is_count_old |= self.unmet.remove(&address);
+        self.membership
+            .handle(now, membership::Input::Moved(address));
         self.drain();
     }
 
@@ -188,6 +198,10 @@ impl Cluster {
         use membership::Output;
         match output {
             Output::Send(to, way, bytes) => {
+                let to = match self.rewritten {
+                    Some((source, advertised)) if way == Way::Stream && to == source => advertised,
+                    _ => to,
+                };
                 let greeting = self.greeting(to).map(|greeting| greeting.encode());
                 let mut sections = greeting.unwrap_or_default();
                 sections.extend(Section::Membership(bytes).encode());
@@ -242,6 +256,11 @@ impl Cluster {
             former.or_insert(member.address);
         }
         let change = self.peers.changed(self.now, member);
+        if let Some(before) = change.moved_from
+            && self.places.get(&before) == Some(&member.id)
+        {
+            self.places.remove(&before);
+        }
         self.note_place(member, matches!(state, State::Alive | State::Suspect));
         // Gossip about a previous holder of the name may carry another release's versions.
         if change.bearer == Some(member.id) {

@@ -145,6 +145,8 @@ pub(super) struct Changed {
     pub(super) bearer: Option<NodeId>,
     /// The holder of the name has changed.
     pub(super) is_other: bool,
+    /// Its previous address, if that has changed.
+    pub(super) moved_from: Option<SocketAddr>,
 }
 
 /// The members as this room knows them.
@@ -153,6 +155,7 @@ pub(super) struct Peers {
     by_name: BTreeMap<Arc<str>, NodeId>,
     states: BTreeMap<NodeId, (State, Incarnation)>,
     names: BTreeMap<NodeId, Arc<str>>,
+    addresses: BTreeMap<NodeId, SocketAddr>,
     /// All node ids known under each name.
     lives: BTreeMap<Arc<str>, BTreeSet<NodeId>>,
     dead_since: BTreeMap<NodeId, Time>,
@@ -174,6 +177,7 @@ impl Peers {
             by_name: BTreeMap::new(),
             states: BTreeMap::new(),
             names: BTreeMap::new(),
+            addresses: BTreeMap::new(),
             lives: BTreeMap::new(),
             dead_since: BTreeMap::new(),
             heard: BTreeMap::new(),
@@ -210,7 +214,9 @@ impl Peers {
             self.dead_since.entry(id).or_insert(now);
         }
         let (bearer, is_other) = self.bear(&member.name);
+        let address = self.addresses.insert(id, member.address);
         Changed {
+            moved_from: address.filter(|address| *address != member.address),
             state: before != Some(member.state),
             bearer,
             is_other,
@@ -303,6 +309,7 @@ impl Peers {
     /// Removes a forgotten member. If it held its name, returns the name and the new holder.
     pub(super) fn gone(&mut self, id: NodeId) -> Option<(Arc<str>, Option<NodeId>)> {
         self.states.remove(&id);
+        self.addresses.remove(&id);
         self.dead_since.remove(&id);
         self.heard.remove(&id);
         let name = self.names.remove(&id)?;
