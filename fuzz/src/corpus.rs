@@ -40,6 +40,7 @@ pub(crate) fn web() -> Definition {
         group: Some("shop".into()),
         alerting: None,
         networks: None,
+        from: None,
     }
 }
 

@@ -172,5 +172,6 @@ fn definition(index: u32) -> Arc<Definition> {
         group: None,
         alerting: None,
         networks: None,
+        from: None,
     })
 }

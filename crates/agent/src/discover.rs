@@ -84,6 +84,7 @@ fn is_owner(handle: &NodeHandle, list: &str) -> bool {
             name: Arc::clone(&member.name),
             zone: Arc::clone(&member.zone),
             weight: u32::from(member.weight),
+            supports_zones: member.wire >= health::Locations::WIRE,
             standing: match member.is_draining {
                 true => Standing::Draining,
                 false => Standing::Usable,

@@ -68,6 +68,7 @@ fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {
         group: None,
         alerting: None,
         networks: None,
+        from: None,
     })
 }
 

@@ -50,7 +50,7 @@ use retry::Retries;
 pub use sender::Failure;
 use silences::Silences;
 pub use subject::{Kind, Subject, Trouble};
-pub(crate) use subject::{after, is_node, node_id};
+pub(crate) use subject::{after, is_node, node_as_zone, node_id, zone_as_node};
 use told::Told;
 pub(crate) use warning::FLAPS_FOR;
 pub use warning::{STEPS, Warning};
@@ -196,6 +196,14 @@ impl Alerts {
     pub(crate) fn is_in_trouble(&self, id: &str) -> bool {
         let subject = self.subjects.get(id);
         subject.is_some_and(|subject| !subject.troubles.is_empty())
+    }
+
+    /// Whether a subject has an outage, or a sink may have been notified of one.
+    pub(crate) fn is_out(&self, id: &str) -> bool {
+        let subject = self.subjects.get(id);
+        let mut records = self.deliveries.values().flat_map(|it| it.records(id));
+        subject.is_some_and(|subject| subject.trouble(Kind::Outage).is_some())
+            || records.any(|told| told.kind == Kind::Outage)
     }
 
     /// Ids of nodes that have a delivery record but no local subject.

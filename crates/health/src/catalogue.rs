@@ -195,7 +195,7 @@ impl Catalogue {
         let defined = rows
             .iter()
             .filter(|(slot, _)| is_defined(&self.sources[slot.index()]));
-        let gone = defined.filter(|(_, row)| !keep(row.name()));
+        let gone = defined.filter(|(_, row)| row.zone().is_none() && !keep(row.name()));
         let mut names: Vec<Arc<str>> = gone.map(|(_, row)| row.title()).collect();
         names.sort_unstable();
         names

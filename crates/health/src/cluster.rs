@@ -23,6 +23,7 @@ mod rounds;
 mod votes;
 mod watermarks;
 mod wire;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -57,7 +58,7 @@ pub(crate) use watermarks::Watermarks;
 pub use wire::{WIRE, WIRE_OLDEST};
 
 use crate::defect::Defect;
-use crate::definition::Source;
+use crate::definition::{Source, Zones};
 use crate::fleet::{Accusation, Seat};
 use members::SEEK_EVERY;
 #[cfg(not(test))]
@@ -87,6 +88,7 @@ pub(crate) struct Cluster {
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
     pub(crate) vote_rounds: VoteRounds,
     pub(crate) quorum: Quorum,
+    pub(crate) zones: zones::ZoneTable,
     pub(crate) revisions: RevisionTracker,
     /// What the config files of all nodes say.
     pub(crate) readings: BTreeMap<NodeId, Reading>,
@@ -175,7 +177,7 @@ impl Cluster {
             ..config.store(me)
         };
         let store = Store::new(store, records)?;
-        Ok(Self {
+        let mut cluster = Self {
             me,
             name: Arc::clone(&config.name),
             is_sole,
@@ -188,6 +190,7 @@ impl Cluster {
             found: BTreeMap::new(),
             vote_rounds: VoteRounds::beginning_at(Rng::new(config.seed ^ 0xca5e).word() >> 32),
             quorum: Quorum::default(),
+            zones: BTreeMap::new(),
             revisions: RevisionTracker::default(),
             readings: BTreeMap::new(),
             peers: Peers::new(known),
@@ -227,7 +230,11 @@ impl Cluster {
             accusations: VecDeque::new(),
             defect: None,
             former: BTreeMap::new(),
-        })
+        };
+        // Targets are restored before any member is heard of, and `each: all` needs the zones.
+        let remembered = cluster.peers.unseen(&cluster.membership);
+        cluster.count_zones(remembered.into_iter().chain([me]));
+        Ok(cluster)
     }
 
     /// Time has passed: everything that is due is done.
@@ -545,8 +552,8 @@ impl Cluster {
     }
 
     /// Of exactly two members that have met, the other, if it is gone.
-    pub(crate) fn lost_partner(&self) -> Option<Arc<str>> {
-        let other = self.quorum.lost(self.now, self.awake)?;
+    pub(crate) fn lost_partner(&self, zones: Option<&Zones>) -> Option<Arc<str>> {
+        let other = self.quorum_in(zones).lost(self.now, self.awake)?;
         Some(self.name_of(other))
     }
 
@@ -577,6 +584,7 @@ impl Cluster {
         let home = Other {
             name: Arc::clone(&self.name),
             address: self.membership.me().address,
+            zone: None,
         };
         self.peers.encode(self.me, &home, self.membership.members())
     }

@@ -78,6 +78,22 @@ pub enum Defect {
     CyclesSuppress,
     /// Silences are deleted by one node's wall clock.
     WallClockDeletesSilences,
+    /// Any node owns a restricted target.
+    OtherZonesCheck,
+    /// Nodes of other zones vote on a restricted target.
+    OtherZonesVote,
+    /// A restricted target needs a quorum of the whole cluster.
+    QuorumIgnoresZones,
+    /// A target without a live eligible node keeps its last state.
+    UncheckedKeepsState,
+    /// A zone without fresh data counts with its last state.
+    StaleZonesCount,
+    /// One zone makes a target down, whatever `down_if` says.
+    DownIfIgnored,
+    /// A failure below `down_if` raises no warning.
+    PartialIsSilent,
+    /// The loss of a zone raises no alert of its own.
+    LostZoneIsSilent,
 }
 
 impl Defect {

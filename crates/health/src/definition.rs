@@ -5,6 +5,7 @@
 
 mod alerting;
 pub mod codec;
+mod locations;
 mod probe;
 mod push;
 pub mod secret;
@@ -17,6 +18,9 @@ use thiserror::Error;
 pub use alerting::Alerting;
 pub use codec::{decode, encode};
 pub(crate) use codec::{group_in, is_paused_in, labels_in, name_in, pace_in, probe_tag_in};
+pub(crate) use codec::{is_overall_in, locations_in};
+pub(crate) use locations::is_zone_check;
+pub use locations::{DownIf, Locations, Zones, split_zone, zone_check_name};
 pub use probe::{ProbeKinds, ProbeSpec, probe_wire_version};
 pub use push::{Push, Schedule};
 pub use secret::{SecretSource, get_source, put_source};
@@ -47,6 +51,8 @@ pub struct Definition {
     /// The only networks that the probe may connect to, in CIDR notation and separated by spaces.
     /// It comes from a discovery source and is stored here so that every node enforces it.
     pub networks: Option<Arc<str>>,
+    /// The zones that check it; `None` if any node may.
+    pub from: Option<Locations>,
 }
 
 impl Definition {
@@ -83,7 +89,26 @@ impl Definition {
         if bytes > Self::BYTES_MAX {
             return Err(DefinitionError::Bytes(bytes));
         }
+        if let Some(from) = &self.from {
+            if self.probe.is_push() {
+                return Err(DefinitionError::PushFrom);
+            }
+            from.check()?;
+        }
         self.rule.check()
+    }
+
+    /// The first wire version whose nodes can decode it.
+    #[must_use]
+    pub fn wire_version(&self) -> u8 {
+        let probe = probe_wire_version(self.probe.tag()).unwrap_or(u8::MAX);
+        probe.max(self.from.as_ref().map_or(0, |_| Locations::WIRE))
+    }
+
+    /// Whether it is not probed itself, but combines the checks from several zones.
+    #[must_use]
+    pub const fn is_overall(&self) -> bool {
+        matches!(self.from, Some(Locations::Each(..)))
     }
 }
 
@@ -190,6 +215,12 @@ pub enum DefinitionError {
     /// The definition is too long for the cluster's store.
     #[error("the definition has {0} bytes (limit: 61440); shorten its body, headers or labels")]
     Bytes(usize),
+    /// The list of zones is empty or too long, or a name in it is invalid.
+    #[error("'from' must list 1 to 64 different zones of 1 to 64 bytes each")]
+    Zones,
+    /// A `push` target has zones.
+    #[error("'from' does not apply to a 'push' target, because any node accepts its heartbeats")]
+    PushFrom,
     /// Fall or rise is zero.
     #[error("fall and rise must be at least 1")]
     ZeroCount,

@@ -120,6 +120,10 @@ pub enum Output {
     Section(Arc<str>, Option<Arc<Section>>),
     /// A target changed its state, and the disk knows.
     Event(Event),
+    /// A per-zone check changed its state. It belongs in the history, but not in the event log.
+    ZoneEvent(Event),
+    /// This node has evaluated the overall state of a target with `each`, in place of a check.
+    Overall(Slot, Finding),
     /// What readers see from now on.
     View(Arc<View>),
     /// Send this to another node. A stream that can't be opened is no error.

@@ -19,6 +19,7 @@ pub mod history;
 mod input;
 mod node;
 mod outcome;
+mod overall;
 mod pace;
 mod reach;
 mod record;
@@ -60,9 +61,10 @@ pub use cluster::{
 };
 pub use defect::{Defect, HAS_DEFECTS};
 pub use definition::{
-    Alerting, Definition, DefinitionError, ProbeKinds, ProbeSpec, Push, Rule, Schedule,
-    SecretSource, Source, check_name, codec, decode as decode_definition,
-    encode as encode_definition, get_source, probe_wire_version, put_source,
+    Alerting, Definition, DefinitionError, DownIf, Locations, ProbeKinds, ProbeSpec, Push, Rule,
+    Schedule, SecretSource, Source, Zones, check_name, codec, decode as decode_definition,
+    encode as encode_definition, get_source, probe_wire_version, put_source, split_zone,
+    zone_check_name,
 };
 pub use file::{Cause, File, Targets};
 pub use fleet::{Accusation, Fleet, Freshness, Seat, Vote, Votes};

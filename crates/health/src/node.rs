@@ -26,6 +26,7 @@ mod notices;
 mod older;
 mod origins;
 mod otherwise;
+mod overall;
 mod ownership;
 mod readers;
 mod restore;
@@ -35,6 +36,7 @@ mod targets;
 mod told;
 mod warnings;
 mod yielding;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -74,11 +76,13 @@ use isolation::Isolation;
 use leftovers::Leftovers;
 use notices::Untold;
 use origins::Origins;
+use overall::Overalls;
 use readers::Readers;
 use sections::Sections;
 use streaks::Streaks;
 use warnings::Thresholds;
 use yielding::Yielding;
+use zones::Zoning;
 
 /// Settings that are fixed for the lifetime of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -196,6 +200,8 @@ pub struct Node {
     /// Targets that have a new owner but are still checked here until a deadline.
     handing_over: HandingOver,
     yielding: Yielding,
+    zoning: Zoning,
+    overalls: Overalls,
     /// Members under suspicion.
     suspects: BTreeSet<Arc<str>>,
     /// Probes that other owners have requested, queued or running.
@@ -278,6 +284,8 @@ impl Node {
             streaks: Streaks::default(),
             handing_over: HandingOver::default(),
             yielding: Yielding::default(),
+            zoning: Zoning::default(),
+            overalls: Overalls::default(),
             suspects: BTreeSet::new(),
             confirmation_probes: ConfirmationProbes::default(),
             isolation: Isolation::default(),
@@ -405,6 +413,7 @@ impl Node {
         or(self.own_file.deadline());
         or(self.inquiries.deadline());
         or(self.alerting.deadline());
+        or(self.overalls.is_due().then_some(self.now));
         first
     }
 

@@ -200,6 +200,8 @@ pub enum Reason {
     Exit(u8),
     /// The health service says that it does not serve.
     NotServing,
+    /// No node of the target's zones is alive. Each node derives this; it is never stored.
+    NoLiveNode,
 }
 
 impl Reason {
@@ -239,6 +241,7 @@ impl Reason {
             | Self::Deleted
             | Self::Missed
             | Self::Reported
+            | Self::NoLiveNode
             | Self::NotServing => self.words().replace(' ', "_"),
         }
     }
@@ -289,6 +292,7 @@ impl Reason {
             Self::Reported => "failure reported",
             Self::Exit(_) => "exit status",
             Self::NotServing => "not serving",
+            Self::NoLiveNode => "no live node",
         }
     }
 
@@ -345,6 +349,7 @@ impl Reason {
             Self::Reported => (29, 0),
             Self::Exit(status) => (30, u32::from(status)),
             Self::NotServing => (31, 0),
+            Self::NoLiveNode => (32, 0),
             Self::Deleted => (200, 0),
         };
         kind | (argument << 8)
@@ -390,6 +395,7 @@ impl Reason {
             29 => Self::Reported,
             30 => Self::Exit(u8::try_from(argument).unwrap_or(u8::MAX)),
             31 => Self::NotServing,
+            32 => Self::NoLiveNode,
             200 => Self::Deleted,
             _ => Self::None,
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Wall, hash64};
 
 use crate::definition::Source;
-use crate::definition::{self, Definition};
+use crate::definition::{self, Definition, Locations};
 use crate::fleet::Votes;
 use crate::record;
 use crate::status::{State, Status};
@@ -178,6 +178,24 @@ impl Row {
     #[must_use]
     pub fn name(&self) -> &str {
         definition::name_in(&self.definition)
+    }
+
+    /// The zone, if this row is a per-zone check of a target with `each`.
+    #[must_use]
+    pub fn zone(&self) -> Option<&str> {
+        definition::split_zone(self.name()).1
+    }
+
+    /// Whether the target is not probed itself, but combines the checks from several zones.
+    #[must_use]
+    pub fn is_overall(&self) -> bool {
+        definition::is_overall_in(&self.definition)
+    }
+
+    /// The zones that check it, read without decoding its definition.
+    #[must_use]
+    pub fn locations(&self) -> Option<Locations> {
+        definition::locations_in(&self.definition)
     }
 
     /// The same, to be kept.

@@ -55,9 +55,10 @@ pub(crate) enum Next {
     Missed(u64),
 }
 
-/// Where in its interval a target of this name is checked.
+/// Where in its interval a target of this name is checked. All zones check a target at the same
+/// time, so that they notice an outage together.
 pub(crate) fn phase(name: &str, interval: Duration) -> u64 {
-    hash64(name.as_bytes()) % micros(interval)
+    hash64(crate::split_zone(name).0.as_bytes()) % micros(interval)
 }
 
 fn by_interval(

@@ -210,7 +210,12 @@ impl Staging {
             });
             outputs.push_back(Output::View(Arc::clone(&self.view)));
         }
-        outputs.extend(ready.events.into_iter().map(Output::Event));
+        outputs.extend(ready.events.into_iter().map(
+            |event| match crate::definition::is_zone_check(&event.target) {
+                true => Output::ZoneEvent(event),
+                false => Output::Event(event),
+            },
+        ));
         outputs.extend(
             ready
                 .loaded

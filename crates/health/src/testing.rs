@@ -20,5 +20,6 @@ pub(crate) fn definition(name: &str) -> Arc<Definition> {
         group: None,
         alerting: None,
         networks: None,
+        from: None,
     })
 }

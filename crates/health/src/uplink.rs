@@ -53,6 +53,8 @@ pub(crate) struct Balance {
     pub(crate) up: usize,
     /// Its failures would be put to a vote, and a quorum is reachable.
     pub(crate) asks: bool,
+    /// No other node may vote on it, and packets from peers prove that this node is connected.
+    pub(crate) is_sole_witness: bool,
 }
 
 impl Uplink {
@@ -128,7 +130,8 @@ impl Uplink {
         if self.is_cut && b.asks && b.is_up {
             self.sample(probed.slot);
         }
-        let counts = self.is_real || b.asks && self.samples.contains(&probed.slot);
+        let counts =
+            self.is_real || b.is_sole_witness || b.asks && self.samples.contains(&probed.slot);
         if self.is_cut && !counts || b.started < self.restored {
             return Finding::Inconclusive(Doubt::NothingAnswers);
         }
@@ -184,6 +187,7 @@ mod tests {
             resumed: false,
             up,
             asks: false,
+            is_sole_witness: false,
         }
     }
 
@@ -297,6 +301,7 @@ mod tests {
             now: Time(3_600_000),
             started: Time(3_500_000),
             asks: true,
+            is_sole_witness: false,
             answered: false,
             ..among(20)
         };
@@ -308,6 +313,7 @@ mod tests {
         assert!(uplink.is_sample(Slot(0)) && !uplink.is_sample(Slot(19)));
         let alone = Balance {
             asks: false,
+            is_sole_witness: false,
             ..asking
         };
         assert_eq!(counted(&mut uplink, alone), 0);

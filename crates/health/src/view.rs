@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Version, Wall};
 
+use crate::definition::{is_zone_check, split_zone};
 use crate::fleet::{self, Fleet, Freshness, Owned};
 use crate::row::{OpenRow, Row};
 use crate::rows::{Rows, place};
@@ -77,6 +78,8 @@ pub struct View {
     pub version: Version,
     rows: Rows,
     by_name: Arc<[Slot]>,
+    /// The per-zone checks by name. Lists and counts leave them out.
+    zone_checks: Arc<[Slot]>,
     index: index::Index,
     counts: Counts,
     /// Owner and standbys by slot, in chunks.
@@ -92,6 +95,7 @@ impl View {
             version: Version::default(),
             rows: Rows::default(),
             by_name: Arc::new([]),
+            zone_checks: Arc::new([]),
             index: index::Index::default(),
             counts: Counts::default(),
             owners: Vec::new(),
@@ -112,11 +116,41 @@ impl View {
     /// The target of this name. O(log n).
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Row> {
-        let at = self
-            .by_name
-            .binary_search_by(|&slot| self.at(slot).name().cmp(name))
-            .ok()?;
-        Some(self.at(self.by_name[at]))
+        self.search(&self.by_name, name)
+    }
+
+    /// Like [`Self::get`], but also finds a per-zone check by its internal name.
+    #[must_use]
+    pub fn find(&self, name: &str) -> Option<&Row> {
+        match is_zone_check(name) {
+            true => self.search(&self.zone_checks, name),
+            false => self.get(name),
+        }
+    }
+
+    fn search(&self, sorted: &[Slot], name: &str) -> Option<&Row> {
+        let at = sorted.binary_search_by(|&slot| self.at(slot).name().cmp(name));
+        Some(self.at(sorted[at.ok()?]))
+    }
+
+    /// The per-zone checks of a target with `each`, by zone. Empty for other targets.
+    pub fn zone_rows<'a>(&'a self, target: &'a Row) -> impl Iterator<Item = (&'a str, &'a Row)> {
+        let (name, all) = (target.name(), &self.zone_checks);
+        // The separator sorts before every character of a name, so these follow the name itself.
+        let from = match target.is_overall() {
+            true => all.partition_point(|&slot| self.at(slot).name() < name),
+            false => all.len(),
+        };
+        all[from..].iter().map_while(move |&slot| {
+            let (of, zone) = split_zone(self.at(slot).name());
+            (of == name).then_some((zone?, self.at(slot)))
+        })
+    }
+
+    /// All targets, and then all per-zone checks.
+    pub fn all_rows(&self) -> impl Iterator<Item = &Row> {
+        let slots = self.by_name.iter().chain(self.zone_checks.iter());
+        slots.map(|&slot| self.at(slot))
     }
 
     /// All targets by name, those after `after` only if given.
@@ -170,7 +204,12 @@ impl View {
         // A push target is the exception: it has none while its first heartbeat is not yet due.
         let is_known = row.transition() > 0 || row.probe_tag() == crate::Push::TAG;
         let watermark = fleet.watermark(owned, row.name(), interval);
-        let checked = watermark.filter(|_| is_known).map(|watermark| watermark.at);
+        let mut checked = watermark.filter(|_| is_known).map(|watermark| watermark.at);
+        if row.is_overall() {
+            // An overall state is only as fresh as the newest data from any zone.
+            let zones = self.zone_rows(row).map(|(_, row)| self.freshness(row, now));
+            checked = checked.min(zones.filter_map(|freshness| freshness?.checked).max());
+        }
         Some(Freshness {
             checked,
             is_stale: self.is_stale(row, checked.map(|checked| now.since(checked))),
@@ -287,10 +326,10 @@ impl View {
         let changes: BTreeMap<Slot, Option<Row>> = changes.into_iter().collect();
         for (slot, row) in changes {
             let old = self.row(slot);
-            if let Some(old) = old {
+            if let Some(old) = old.filter(|row| row.zone().is_none()) {
                 next.counts.remove(old.state());
             }
-            if let Some(new) = row.as_ref() {
+            if let Some(new) = row.as_ref().filter(|row| row.zone().is_none()) {
                 next.counts.add(new.state());
             }
             is_redefined |= old.map(Row::packed) != row.as_ref().map(Row::packed);
@@ -309,7 +348,8 @@ impl View {
         }
         if !renamed.is_empty() {
             // The name index costs O(n), so a mere status change must not rebuild it.
-            next.by_name = next.merged(self, &renamed);
+            next.by_name = next.merged(self, &renamed, false);
+            next.zone_checks = next.merged(self, &renamed, true);
         }
         next
     }
@@ -321,7 +361,7 @@ impl View {
     }
 
     /// The list by name, with `renamed` slots where they belong now. O(n + r log r).
-    fn merged(&self, before: &Self, renamed: &[Slot]) -> Arc<[Slot]> {
+    fn merged(&self, before: &Self, renamed: &[Slot], of_zones: bool) -> Arc<[Slot]> {
         // Discovery changes a large index in many small batches, so the unchanged runs are found by
         // search and copied without looking at their names.
         let removed = renamed
@@ -331,9 +371,13 @@ impl View {
             .iter()
             .filter_map(|&slot| Some((self.row(slot)?.name(), Some(slot))));
         let mut edits: Vec<(&str, Option<Slot>)> = removed.chain(added).collect();
+        edits.retain(|(name, _)| is_zone_check(name) == of_zones);
         edits.sort_unstable();
-        let mut rest = &before.by_name[..];
-        let mut merged = Vec::with_capacity(rest.len() + renamed.len());
+        let mut rest = match of_zones {
+            true => &before.zone_checks[..],
+            false => &before.by_name[..],
+        };
+        let mut merged = Vec::with_capacity(rest.len() + edits.len());
         for (name, added) in edits {
             let is_earlier = |slot: &Slot| before.at(*slot).name() < name;
             let mut bound = 1;

@@ -94,7 +94,7 @@ pub(crate) fn state(item: &Item) -> &'static str {
             State::Up | State::Down | State::Paused => State::Down.name(),
         },
         (None, Kind::Flapping) if is_down(item) => State::Down.name(),
-        (None, Kind::Flapping | Kind::Certificate | Kind::Slow) => "warning",
+        (None, Kind::Flapping | Kind::Certificate | Kind::Slow | Kind::Partial) => "warning",
     }
 }
 
@@ -167,12 +167,14 @@ fn predicate(item: &Item) -> &'static str {
         (Some(_), Kind::Flapping) => "stopped flapping",
         (Some(_), Kind::Certificate) => "have new certificates",
         (Some(_), Kind::Slow) => "are no longer slow",
+        (Some(_), Kind::Partial) => "are no longer down from any zone",
         (None, Kind::Outage) if item.subject.state == State::Unknown => "are failing (unconfirmed)",
         (None, Kind::Outage) if item.times > 0 => "are still down",
         (None, Kind::Outage) => "are down",
         (None, Kind::Flapping) => "are flapping",
         (None, Kind::Certificate) => "have expiring certificates",
         (None, Kind::Slow) => "are slow",
+        (None, Kind::Partial) => "are down from some zones",
     }
 }
 
@@ -207,6 +209,7 @@ fn headline(item: &Item, now: Wall) -> String {
                 )
             }
             (End::Well, Kind::Certificate) => format!("{name} has a new certificate"),
+            (End::Well, Kind::Partial) => format!("{name} is no longer down from any zone"),
             (End::Well, Kind::Slow) => {
                 format!("{name} is no longer slow (it was slow for {lasted})")
             }
@@ -232,6 +235,7 @@ fn headline(item: &Item, now: Wall) -> String {
             format!("{name} is {still}flapping{reminder} and is currently down")
         }
         Kind::Flapping => format!("{name} is {still}flapping{reminder}"),
+        Kind::Partial => format!("{name} is {still}down from some zones{reminder}"),
         Kind::Slow => match item.subject.slow {
             Some((took, limit)) => {
                 format!("{name} is {still}slow{reminder}: {took:.0?} (limit: {limit:?})")

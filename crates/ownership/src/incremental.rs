@@ -11,7 +11,7 @@ use std::sync::Arc;
 use base::{Slot, Time};
 
 use crate::score::{KeyHash, Racer};
-use crate::{Member, Standing};
+use crate::{Member, Standing, Zones};
 
 /// How many owners are kept per target: the owner and its two standbys.
 pub const TOP: usize = 3;
@@ -36,6 +36,9 @@ pub enum Input {
     /// A member says whether it can't probe a target (`true`), for lack of a secret or a way.
     /// Forgotten when either is gone.
     Unable(Slot, Arc<str>, bool),
+    /// Only members of these zones may own the target; `None` lifts the restriction. Give it
+    /// before [`Input::Defined`], so that no other member owns the target even briefly.
+    Restricted(Slot, Option<Zones>),
 }
 
 /// What follows.
@@ -110,11 +113,16 @@ pub struct Ownership {
     targets: Vec<Target>,
     /// Members that can't probe a target.
     unable: BTreeMap<(Slot, u16), ()>,
+    restricted: BTreeMap<Slot, Zones>,
     changed: VecDeque<(Slot, Three, Three)>,
     /// How many members stand in each zone.
     zones: BTreeMap<Arc<str>, usize>,
     /// What is being scored; kept for its room.
     scratch: Vec<(Standing, u64, u16)>,
+}
+
+fn slot_at(index: usize) -> Slot {
+    Slot(u32::try_from(index).expect("a slot is an index"))
 }
 
 impl Ownership {
@@ -133,6 +141,7 @@ impl Ownership {
             Input::Defined(slot, key) => self.define(slot, key),
             Input::Undefined(slot) => self.undefine(slot),
             Input::Unable(slot, name, is_unable) => self.unable(slot, &name, is_unable),
+            Input::Restricted(slot, zones) => self.restrict(slot, zones),
         }
     }
 
@@ -164,6 +173,17 @@ impl Ownership {
             .map_or([NOBODY; TOP], |target| target.three)
             .into_iter()
             .filter_map(|at| Some(&self.entry(at)?.member))
+    }
+
+    /// The zones that a target is restricted to.
+    #[must_use]
+    pub fn zones_of(&self, slot: Slot) -> Option<&Zones> {
+        self.restricted.get(&slot)
+    }
+
+    /// All restricted targets.
+    pub fn restricted(&self) -> impl Iterator<Item = Slot> {
+        self.restricted.keys().copied()
     }
 
     /// Whether the member of this name is a target's owner.
@@ -239,6 +259,10 @@ impl Ownership {
         for index in 0..self.targets.len() {
             let target = self.targets[index];
             if !target.is_live {
+                continue;
+            }
+            if self.restricted.contains_key(&slot_at(index)) {
+                self.score(index);
                 continue;
             }
             let has_worse = !worse.is_empty() && target.three.iter().any(|at| worse.contains(at));
@@ -374,6 +398,17 @@ impl Ownership {
         target.is_live = false;
         self.set(slot.index(), [NOBODY; TOP]);
         self.forget_unable(slot);
+        self.restricted.remove(&slot);
+    }
+
+    fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
+        match zones {
+            Some(zones) => self.restricted.insert(slot, zones),
+            None => self.restricted.remove(&slot),
+        };
+        if self.targets.get(slot.index()).is_some_and(|t| t.is_live) {
+            self.score(slot.index());
+        }
     }
 
     fn forget_unable(&mut self, slot: Slot) {
@@ -497,13 +532,17 @@ impl Ownership {
     /// Computes a target's three from nothing.
     fn score(&mut self, index: usize) {
         let key = self.targets[index].key;
-        let slot = Slot(u32::try_from(index).expect("a slot is an index"));
+        let slot = slot_at(index);
         let is_any_unable = self
             .unable
             .range((slot, 0)..=(slot, u16::MAX))
             .next()
             .is_some();
-        let is_able = |at: u16| !is_any_unable || !self.unable.contains_key(&(slot, at));
+        let zones = self.restricted.get(&slot);
+        let is_able = |at: u16| {
+            self.members[usize::from(at)].member.is_eligible(zones)
+                && (!is_any_unable || !self.unable.contains_key(&(slot, at)))
+        };
         if self.zones.len() <= 1 {
             let three = self.race_all(key, is_able);
             self.set(index, three);
@@ -556,7 +595,7 @@ impl Ownership {
                 entry.owned = entry.owned.saturating_add_signed(by);
             }
         }
-        let slot = Slot(u32::try_from(index).expect("a slot is an index"));
+        let slot = slot_at(index);
         self.changed.push_back((slot, before, after));
     }
 }

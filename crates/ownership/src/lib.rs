@@ -41,7 +41,12 @@ pub struct Member {
     pub weight: u32,
     /// Whether it takes work.
     pub standing: Standing,
+    /// Whether its release can check targets that are restricted to zones.
+    pub supports_zones: bool,
 }
+
+/// The names of zones, sorted and without duplicates.
+pub type Zones = Arc<[Arc<str>]>;
 
 impl Member {
     /// A usable member of weight 1 without a zone.
@@ -52,6 +57,13 @@ impl Member {
             zone: "".into(),
             weight: 1,
             standing: Standing::Usable,
+            supports_zones: true,
         }
+    }
+
+    /// Whether it may own or vote on a target that is restricted to `zones`, or to none.
+    #[must_use]
+    pub fn is_eligible(&self, zones: Option<&Zones>) -> bool {
+        zones.is_none_or(|zones| self.supports_zones && zones.binary_search(&self.zone).is_ok())
     }
 }

@@ -14,6 +14,7 @@ fn member() -> impl Strategy<Value = Member> + Clone {
             name: format!("n{name}").into(),
             zone: format!("z{zone}").into(),
             weight,
+            supports_zones: true,
             standing: if drains {
                 Standing::Draining
             } else {
@@ -208,6 +209,10 @@ fn step() -> impl Strategy<Value = Input> {
         2 => name.clone().prop_map(Input::Left),
         6 => key,
         1 => slot.clone().prop_map(Input::Undefined),
+        2 => (slot.clone(), prop::option::of(prop::collection::btree_set(0..4_u32, 1..3))).prop_map(|(s, zones)| {
+            let name = |n| Arc::from(format!("z{n}").as_str());
+            Input::Restricted(s, zones.map(|zones| zones.into_iter().map(name).collect()))
+        }),
         3 => (slot, name, any::<bool>()).prop_map(|(s, n, is)| Input::Unable(s, n, is)),
     ]
 }
@@ -217,7 +222,11 @@ fn stand_together(step: &mut Input) {
     match step {
         Input::Joined(member) => member.zone = "z0".into(),
         Input::AllJoined(members) => members.iter_mut().for_each(|m| m.zone = "z0".into()),
-        Input::Left(_) | Input::Defined(..) | Input::Undefined(_) | Input::Unable(..) => {}
+        Input::Left(_)
+        | Input::Defined(..)
+        | Input::Undefined(_)
+        | Input::Unable(..)
+        | Input::Restricted(..) => {}
     }
 }
 
@@ -227,6 +236,7 @@ struct Plain {
     members: BTreeMap<Arc<str>, Member>,
     targets: BTreeMap<Slot, KeyHash>,
     unable: BTreeSet<(Slot, Arc<str>)>,
+    restricted: BTreeMap<Slot, crate::Zones>,
 }
 
 impl Plain {
@@ -247,9 +257,13 @@ impl Plain {
                 }
             }
             Input::Undefined(slot) => {
-                self.targets.remove(&slot);
+                if self.targets.remove(&slot).is_some() {
+                    self.restricted.remove(&slot);
+                }
                 self.unable.retain(|(of, _)| *of != slot);
             }
+            Input::Restricted(slot, Some(zones)) => drop(self.restricted.insert(slot, zones)),
+            Input::Restricted(slot, None) => drop(self.restricted.remove(&slot)),
             Input::Unable(slot, name, true) => {
                 if self.targets.contains_key(&slot) && self.members.contains_key(&name) {
                     self.unable.insert((slot, name));
@@ -266,6 +280,11 @@ impl Plain {
                 .members
                 .values()
                 .filter(|m| !self.unable.contains(&(slot, Arc::clone(&m.name))))
+                .filter(|m| {
+                    self.restricted
+                        .get(&slot)
+                        .is_none_or(|zones| zones.contains(&m.zone))
+                })
                 .cloned()
                 .collect();
             let mut expected = Vec::new();

@@ -182,6 +182,7 @@ fn definition_from(
         group,
         alerting,
         networks: None,
+        from: None,
     };
     // The checks above have better positions; this one catches any that they miss.
     let checked = definition.check().map_err(|error| error.to_string());

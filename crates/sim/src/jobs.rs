@@ -65,6 +65,7 @@ pub fn job(name: &str, every: u64) -> Definition {
         group: None,
         alerting: None,
         networks: None,
+        from: None,
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) fn definition(name: &str, interval_ms: u64, timeout_ms: u64) -> Defin
         group: None,
         alerting: None,
         networks: None,
+        from: None,
     }
 }
 

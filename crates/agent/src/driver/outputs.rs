@@ -55,6 +55,10 @@ impl Driver {
                 self.record_transition(&event);
                 self.handle.events.push(event);
             }
+            Output::ZoneEvent(event) => self.record_transition(&event),
+            Output::Overall(slot, finding) => {
+                self.record_check(slot, self.handle.clock.wall(), finding, Duration::ZERO);
+            }
             Output::Past(version, events) => {
                 self.handle
                     .events

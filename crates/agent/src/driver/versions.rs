@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use base::Duration;
-use health::{Definition, WIRE, probe_wire_version};
+use health::{Definition, WIRE};
 
 use super::Driver;
 
@@ -26,9 +26,9 @@ impl Driver {
         let oldest = running
             .min_by_key(|it| it.wire)
             .filter(|it| it.wire < WIRE)?;
-        let supported = Some(oldest.wire.max(COMPATIBLE));
+        let supported = oldest.wire.max(COMPATIBLE);
         let mut definitions = definitions.into_iter();
-        let target = definitions.find(|it| probe_wire_version(it.probe.tag()) > supported)?;
+        let target = definitions.find(|it| it.wire_version() > supported)?;
         Some(format!(
             "the probe of target '{}' is not supported by node '{}' (wire version {}); upgrade all \
              nodes before you use it",

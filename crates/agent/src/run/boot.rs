@@ -259,6 +259,7 @@ fn self_check(handle: &NodeHandle) -> Arc<Definition> {
         group: None,
         alerting: None,
         networks: None,
+        from: None,
     })
 }
 

@@ -141,6 +141,7 @@ fn definition(n: u32, name: &str) -> Definition {
         group: (n % 53 != 7).then(|| groups[n as usize % 8].into()),
         alerting: None,
         networks: None,
+        from: None,
     }
 }
 

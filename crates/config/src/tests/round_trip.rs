@@ -341,6 +341,7 @@ fn definition() -> impl Strategy<Value = Definition> {
         let timeout = interval.as_micros() * u128::from(part) / 1_000;
         Definition {
             networks: None,
+            from: None,
             name: name.into(),
             probe: probe.spec(),
             interval,

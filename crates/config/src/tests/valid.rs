@@ -139,6 +139,7 @@ fn the_short_form_of_a_target_has_every_default() {
         group: None,
         alerting: None,
         networks: None,
+        from: None,
     };
     assert_eq!(shop, expected);
     let db = target("  tcp: '[::1]:80'");

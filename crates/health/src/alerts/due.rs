@@ -117,7 +117,7 @@ impl Sight<'_> {
                 self.flaps(delivery, id, subject) && !self.has_lasted(trouble.began, STAYS)
             }
             Kind::Flapping => !self.flaps(delivery, id, subject),
-            Kind::Certificate | Kind::Slow => false,
+            Kind::Certificate | Kind::Slow | Kind::Partial => false,
         };
         if is_withheld {
             return None;
@@ -286,7 +286,7 @@ impl Sight<'_> {
                 Kind::Flapping => {
                     subject.trouble(Kind::Outage).is_some() || self.unsettled.contains_key(id)
                 }
-                Kind::Certificate | Kind::Slow => false,
+                Kind::Certificate | Kind::Slow | Kind::Partial => false,
             }
     }
 }
@@ -311,6 +311,6 @@ const fn hears(sink: &Sink, subject: &Subject, trouble: &Trouble) -> bool {
         Kind::Outage if subject.is_node => hears.unknown,
         Kind::Outage if trouble.level >= CERTAIN => hears.down,
         Kind::Outage => hears.unknown,
-        Kind::Flapping | Kind::Certificate | Kind::Slow => hears.warning,
+        Kind::Flapping | Kind::Certificate | Kind::Slow | Kind::Partial => hears.warning,
     }
 }

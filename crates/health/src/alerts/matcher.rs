@@ -59,13 +59,21 @@ fn plain_name(name: &str) -> impl Iterator<Item = char> {
 
 /// The name of an alert in Alertmanager.
 #[must_use]
-pub const fn alert_name(is_node: bool, kind: Kind) -> &'static str {
-    match (is_node, kind) {
-        (true, _) => "NodeDown",
-        (false, Kind::Outage) => "TargetDown",
-        (false, Kind::Flapping) => "TargetFlapping",
-        (false, Kind::Certificate) => "CertificateEndsSoon",
-        (false, Kind::Slow) => "TargetSlow",
+pub const fn alert_name(subject: &Subject, kind: Kind) -> &'static str {
+    match subject {
+        Subject { is_zone: true, .. } => "ZoneUnreachable",
+        Subject { is_node: true, .. } => "NodeDown",
+        _ => target_alert_name(kind),
+    }
+}
+
+const fn target_alert_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Partial => "TargetDownFromSomeZones",
+        Kind::Outage => "TargetDown",
+        Kind::Flapping => "TargetFlapping",
+        Kind::Certificate => "CertificateEndsSoon",
+        Kind::Slow => "TargetSlow",
     }
 }
 
@@ -95,7 +103,8 @@ impl Matcher {
             group: target.group.as_deref(),
             own: &target.labels,
             is_node: false,
-            kind,
+            is_zone: false,
+            alert_name: target_alert_name(kind),
         };
         self.matches(labels, patterns)
     }
@@ -171,7 +180,8 @@ pub(super) struct Labels<'a> {
     group: Option<&'a str>,
     own: &'a [(Arc<str>, Arc<str>)],
     is_node: bool,
-    kind: Kind,
+    is_zone: bool,
+    alert_name: &'static str,
 }
 
 impl<'a> Labels<'a> {
@@ -180,8 +190,9 @@ impl<'a> Labels<'a> {
             name: &subject.name,
             group: subject.group.as_deref(),
             own: &subject.labels,
-            is_node: subject.is_node,
-            kind,
+            is_node: subject.is_node && !subject.is_zone,
+            is_zone: subject.is_zone,
+            alert_name: alert_name(subject, kind),
         }
     }
 
@@ -198,9 +209,10 @@ impl<'a> Labels<'a> {
         let built_in = match label {
             "target" => Some(self.name),
             "node" if self.is_node => Some(self.name),
+            "zone" if self.is_zone => Some(self.name),
             "instance" | "name" if own.is_none() => Some(self.name),
             "group" => self.group,
-            "alertname" => Some(alert_name(self.is_node, self.kind)),
+            "alertname" => Some(self.alert_name),
             _ => None,
         };
         let missing = (own.is_none() && built_in.is_none()).then_some("");

@@ -57,10 +57,10 @@ impl Item {
     /// The same for this trouble in every message, whoever sends it.
     #[must_use]
     pub fn key(&self) -> String {
-        let of = if self.subject.is_node {
-            "node"
-        } else {
-            "target"
+        let of = match &*self.subject {
+            Subject { is_zone: true, .. } => "zone",
+            Subject { is_node: true, .. } => "node",
+            _ => "target",
         };
         let (name, kind) = (&self.subject.name, self.kind.name());
         format!("{of}/{name}/{kind}/{}", self.began.0)

@@ -20,6 +20,10 @@ pub struct Subject {
     pub name: Arc<str>,
     /// Whether it is a node.
     pub is_node: bool,
+    /// Whether it stands for all nodes of the zone `name`; then `is_node` is set too.
+    pub is_zone: bool,
+    /// Whether it is checked from several zones; then `detail` has the state from each.
+    pub is_overall: bool,
     /// Its group.
     pub group: Option<Arc<str>>,
     /// Its labels.
@@ -76,11 +80,19 @@ pub enum Kind {
     Certificate = 3,
     /// It answers slower than it should.
     Slow = 4,
+    /// It is down from some zones, but from too few to be down overall.
+    Partial = 5,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Outage, Self::Flapping, Self::Certificate, Self::Slow];
+    pub const ALL: [Self; 5] = [
+        Self::Outage,
+        Self::Flapping,
+        Self::Certificate,
+        Self::Slow,
+        Self::Partial,
+    ];
 
     /// Its name in messages and labels.
     #[must_use]
@@ -90,6 +102,7 @@ impl Kind {
             Self::Flapping => "flapping",
             Self::Certificate => "certificate",
             Self::Slow => "slow",
+            Self::Partial => "partial",
         }
     }
 
@@ -133,6 +146,8 @@ impl Subject {
         Self {
             name: Arc::clone(&definition.name),
             is_node: false,
+            is_zone: false,
+            is_overall: definition.is_overall(),
             group: definition.group.clone(),
             labels: definition.labels.clone(),
             depends_on: alerting.map_or_else(Box::default, |a| a.depends_on.clone()),
@@ -146,7 +161,7 @@ impl Subject {
             detail: status.detail.clone(),
             slow: warnings.iter().find_map(|warning| match *warning {
                 Warning::Slow(_, took, most) => Some((took, most)),
-                Warning::Certificate(..) => None,
+                Warning::Certificate(..) | Warning::Partial(_) => None,
             }),
             troubles: troubles.into(),
             falls_in: definition.interval + definition.timeout + Duration::from_secs(1),
@@ -165,9 +180,12 @@ impl Subject {
             level: CERTAIN,
             floor: Wall(i64::MIN),
         };
+        let zone = name.strip_prefix(ZONE);
         Self {
-            name: Arc::clone(name),
+            name: zone.unwrap_or(name).into(),
             is_node: true,
+            is_zone: zone.is_some(),
+            is_overall: false,
             group: None,
             labels: Box::default(),
             depends_on: Box::default(),
@@ -236,6 +254,18 @@ impl Subject {
 /// A node's subject id. The prefix is a control character, which no target name contains.
 pub(crate) fn node_id(name: &str) -> Arc<str> {
     format!("\u{1}{name}").into()
+}
+
+const ZONE: char = '\u{2}';
+
+/// The name under which a zone takes the place of its nodes in alerts.
+pub(crate) fn zone_as_node(zone: &str) -> Arc<str> {
+    format!("{ZONE}{zone}").into()
+}
+
+/// The inverse of [`zone_as_node`].
+pub(crate) fn node_as_zone(name: &str) -> Option<&str> {
+    name.strip_prefix(ZONE)
 }
 
 /// Whether a record is of a node.

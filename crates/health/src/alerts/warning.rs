@@ -18,6 +18,8 @@ pub enum Warning {
     Certificate(Wall, u8),
     /// It has been slower than it should be since then; how slow it was and may be.
     Slow(Wall, Duration, Duration),
+    /// Since then it has been down from some zones, but from too few to be down overall.
+    Partial(Wall),
 }
 
 /// Days before a certificate's end at which people hear of it again.
@@ -47,8 +49,11 @@ impl Warning {
                 level: passed + 1,
                 floor: ends,
             },
-            Self::Slow(since, ..) => Trouble {
-                kind: Kind::Slow,
+            Self::Slow(since, ..) | Self::Partial(since) => Trouble {
+                kind: match self {
+                    Self::Partial(_) => Kind::Partial,
+                    _ => Kind::Slow,
+                },
                 began: since,
                 level: 1,
                 floor: Wall(i64::MIN),
@@ -64,6 +69,8 @@ impl Warning {
                     w.signed(ends.0);
                     w.number(u64::from(*passed));
                 }),
+                // Field 3 is the threshold, which the node appends.
+                Self::Partial(since) => w.field(4, |w| w.signed(since.0)),
                 Self::Slow(since, took, most) => w.field(2, |w| {
                     w.signed(since.0);
                     for span in [took, most] {
@@ -89,6 +96,7 @@ impl Warning {
                     let mut span = || field.number().map(Duration::from_micros);
                     warnings.push(Self::Slow(since, span()?, span()?));
                 }
+                4 => warnings.push(Self::Partial(Wall(field.signed()?))),
                 _ => {}
             }
         }

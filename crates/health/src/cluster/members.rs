@@ -3,6 +3,7 @@
 //! Translates membership changes into owners, quorum members and store peers. Does not know targets
 //! or watermarks.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -306,6 +307,7 @@ impl Cluster {
                 name,
                 zone: Arc::clone(&member.meta.zone),
                 weight: u32::from(member.meta.weight),
+                supports_zones: super::zones::zone_of(member).is_some(),
                 standing: match member.meta.standing {
                     Standing::Usable => ownership::Standing::Usable,
                     Standing::Draining => ownership::Standing::Draining,
@@ -343,6 +345,7 @@ impl Cluster {
             .collect();
         let unseen = self.peers.unseen(&self.membership);
         self.total = known.len() + unseen.len();
+        self.count_zones(known.iter().chain(&unseen).copied());
         let is_alone = known.iter().all(|id| *id == self.me);
         // A node on a fresh disk counts its join addresses, or it would be a quorum by itself.
         let unmet = if self.peers.has_met_nobody(is_alone) {
@@ -370,10 +373,13 @@ impl Cluster {
             return;
         }
         self.call_at = self.now + CALL_EVERY;
-        if self.quorum.is_met(since, 0) {
-            return;
+        let mut silent = BTreeSet::new();
+        for zones in self.vote_rounds.electorates().chain([None]) {
+            let quorum = self.quorum_in(zones);
+            if !quorum.is_met(since, 0) {
+                silent.extend(quorum.silent(since));
+            }
         }
-        let silent: Vec<NodeId> = self.quorum.silent(since).collect();
         for id in silent {
             self.say(id, &Section::Call);
         }

@@ -10,6 +10,8 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, NodeId, Time};
 use membership::{Incarnation, Member, Membership, State};
 
+use super::zones::zone_of;
+
 /// What the disk remembers of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Known {
@@ -32,6 +34,8 @@ pub(crate) struct Known {
 pub(crate) struct Other {
     pub(crate) name: Arc<str>,
     pub(crate) address: SocketAddr,
+    /// The zone whose quorum it counts for; `None` if its release has no restricted targets.
+    pub(crate) zone: Option<Arc<str>>,
 }
 
 impl Known {
@@ -105,7 +109,12 @@ impl Known {
                 3 => {
                     let name = field.text()?.into();
                     let address = field.text()?.parse().map_err(|_| DecodeError::NotText)?;
-                    known.home = Some(Other { name, address });
+                    let zone = None;
+                    known.home = Some(Other {
+                        name,
+                        address,
+                        zone,
+                    });
                 }
                 4 => known.met_nobody = true,
                 5 => {
@@ -133,7 +142,17 @@ fn remembered(field: &mut Reader<'_>) -> Result<(NodeId, Other), DecodeError> {
     let id = NodeId(field.number()?);
     let name = field.text()?.into();
     let address = field.text()?.parse().map_err(|_| DecodeError::NotText)?;
-    Ok((id, Other { name, address }))
+    let zone = (!field.is_empty())
+        .then(|| field.text().map(Arc::from))
+        .transpose()?;
+    Ok((
+        id,
+        Other {
+            name,
+            address,
+            zone,
+        },
+    ))
 }
 
 /// What a change of one member means.
@@ -361,6 +380,11 @@ impl Peers {
         unseen.map(|(_, other)| other.address).collect()
     }
 
+    /// The zone of a remembered member that has not been seen since boot.
+    pub(super) fn former_zone(&self, id: NodeId) -> Option<&Arc<str>> {
+        self.remembered.get(&id)?.zone.as_ref()
+    }
+
     /// Names and addresses of the remembered members not seen since boot.
     pub(super) fn remembered(&self) -> impl Iterator<Item = &Other> {
         self.remembered.values()
@@ -426,7 +450,15 @@ impl Peers {
         for member in members.filter(|m| m.id != me && m.state != State::Left) {
             let name = Arc::clone(&member.name);
             let address = member.address;
-            others.insert(member.id, Other { name, address });
+            let zone = zone_of(member).cloned();
+            others.insert(
+                member.id,
+                Other {
+                    name,
+                    address,
+                    zone,
+                },
+            );
         }
         let mut w = Writer::new();
         w.field_number(1, me.0);
@@ -447,6 +479,7 @@ impl Peers {
                 w.number(id.0);
                 w.bytes(other.name.as_bytes());
                 w.bytes(other.address.to_string().as_bytes());
+                other.zone.iter().for_each(|zone| w.bytes(zone.as_bytes()));
             });
         }
         for address in &self.met {
@@ -470,11 +503,13 @@ mod tests {
         let other = Other {
             name: "n2".into(),
             address: "10.0.0.2:7718".parse().unwrap(),
+            zone: Some("eu".into()),
         };
         known.others.insert(NodeId(9), other);
         let home = Other {
             name: "n1".into(),
             address: "10.0.0.1:7718".parse().unwrap(),
+            zone: None,
         };
         known.home = Some(home.clone());
         known.former.insert(NodeId(5), home.clone());
@@ -491,6 +526,7 @@ mod tests {
         let home = Other {
             name: "n1".into(),
             address: "10.0.0.1:7718".parse().unwrap(),
+            zone: None,
         };
         let mut peers = Peers::new(Known::nobody(NodeId(7)));
         for _ in 0..3 {
@@ -509,6 +545,7 @@ mod tests {
         let other = |name: &str, host: u8| Other {
             name: name.into(),
             address: SocketAddr::from(([10, 0, 0, host], 7718)),
+            zone: None,
         };
         let (ann, bob) = (other("ann", 1), other("bob", 2));
         let mut known = Known::nobody(NodeId(7));

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time};
 
 use super::packet::VoteReply;
+use crate::definition::Zones;
 use crate::fleet::Vote;
 use crate::outcome::{Finding, Reason};
 
@@ -66,6 +67,8 @@ pub fn votes_in_words(votes: &[Vote]) -> String {
 pub(crate) struct VoteRound {
     pub(crate) id: u64,
     pub(crate) slot: Slot,
+    /// The zones that vote and form the quorum; `None` for the whole cluster.
+    pub(crate) zones: Option<Zones>,
     /// The first failure of the streak; only later votes and packets count.
     pub(crate) since: Time,
     pub(crate) opened: Time,
@@ -108,8 +111,8 @@ pub(crate) struct VoteRounds {
     since: BTreeSet<(Time, u64)>,
     /// Rounds that were opened or got a vote since they were last evaluated.
     fresh: BTreeSet<u64>,
-    /// Rounds with enough failures that wait for a quorum, by their first failure.
-    awaiting_quorum: BTreeSet<(Time, u64)>,
+    /// Rounds with enough failures that wait for a quorum, by their zones and first failure.
+    awaiting_quorum: BTreeMap<Option<Zones>, BTreeSet<(Time, u64)>>,
     /// Votes received during the current input, including those for rounds that have ended.
     pub(crate) received: Vec<(NodeId, VoteReply)>,
     last: u64,
@@ -160,9 +163,23 @@ impl VoteRounds {
         let vote_round = self.open.remove(&id)?;
         self.due.remove(&(vote_round.due(), id));
         self.since.remove(&(vote_round.since, id));
-        self.awaiting_quorum.remove(&(vote_round.since, id));
+        self.stop_awaiting(&vote_round);
         self.fresh.remove(&id);
         Some(vote_round)
+    }
+
+    fn stop_awaiting(&mut self, vote_round: &VoteRound) {
+        if let Some(rounds) = self.awaiting_quorum.get_mut(&vote_round.zones) {
+            rounds.remove(&(vote_round.since, vote_round.id));
+            if rounds.is_empty() {
+                self.awaiting_quorum.remove(&vote_round.zones);
+            }
+        }
+    }
+
+    /// The sets of zones whose quorum a round is waiting for.
+    pub(crate) fn electorates(&self) -> impl Iterator<Item = Option<&Zones>> {
+        self.awaiting_quorum.keys().map(Option::as_ref)
     }
 
     /// Whether a vote round is open for a slot.
@@ -188,7 +205,10 @@ impl VoteRounds {
         };
         if let Some(vote) = vote_round.voters.get_mut(&from) {
             vote.get_or_insert((reply.finding, now));
-            vote_round.members = vote_round.members.max(usize::from(reply.members));
+            // A voter that does not know the target reports the size of the whole cluster.
+            if vote_round.zones.is_none() || !matches!(reply.finding, Finding::Inconclusive(_)) {
+                vote_round.members = vote_round.members.max(usize::from(reply.members));
+            }
             self.fresh.insert(reply.vote_round);
         }
     }
@@ -198,7 +218,7 @@ impl VoteRounds {
     pub(crate) fn rule(
         &mut self,
         now: Time,
-        is_quorate: impl Fn(Time, usize) -> bool,
+        is_quorate: impl Fn(Option<&Zones>, Time, usize) -> bool,
     ) -> Vec<(VoteRound, Ruling)> {
         if self.open.is_empty() {
             return Vec::new();
@@ -207,12 +227,10 @@ impl VoteRounds {
         let expired = self.due.iter().take_while(|(due, _)| *due <= now);
         look.extend(expired.map(|(_, id)| *id));
         // A quorum since T is also one since any earlier time, so stop at the first miss.
-        let awaiting_quorum = self.awaiting_quorum.iter();
-        look.extend(
-            awaiting_quorum
-                .take_while(|(since, _)| is_quorate(*since, 0))
-                .map(|(_, id)| *id),
-        );
+        for (zones, rounds) in &self.awaiting_quorum {
+            let is_met = |(since, _): &&(Time, u64)| is_quorate(zones.as_ref(), *since, 0);
+            look.extend(rounds.iter().take_while(is_met).map(|(_, id)| *id));
+        }
         let mut ruled = Vec::new();
         for id in look {
             let Some(vote_round) = self.open.get_mut(&id) else {
@@ -222,9 +240,10 @@ impl VoteRounds {
                 Some(Ruling::Unconfirmed) => {
                     self.due.remove(&(vote_round.due(), id));
                     self.since.remove(&(vote_round.since, id));
-                    self.awaiting_quorum.remove(&(vote_round.since, id));
                     vote_round.stage = Stage::Overdue;
-                    ruled.push((vote_round.clone(), Ruling::Unconfirmed));
+                    let vote_round = vote_round.clone();
+                    self.stop_awaiting(&vote_round);
+                    ruled.push((vote_round, Ruling::Unconfirmed));
                 }
                 Some(ruling) => {
                     let slot = vote_round.slot;
@@ -234,7 +253,8 @@ impl VoteRounds {
                 // An overdue round needs a new vote, not just a regained quorum: its voters may
                 // have been cut off together with this node.
                 None if vote_round.stage != Stage::Overdue && vote_round.has_enough_failures() => {
-                    self.awaiting_quorum.insert((vote_round.since, id));
+                    let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
+                    rounds.or_default().insert((vote_round.since, id));
                 }
                 None => {}
             }
@@ -242,17 +262,11 @@ impl VoteRounds {
         ruled
     }
 
-    /// Removes and returns the rounds whose failure the uplink cannot explain: the target
-    /// responded, or another remote target did (at `heard`) after the failing check started.
-    pub(crate) fn decide_alone(&mut self, heard: Time) -> Vec<VoteRound> {
-        let is_plain =
-            |vote_round: &&VoteRound| vote_round.is_answered || heard > vote_round.checked;
-        let plain = self.open.values().filter(is_plain);
-        let slots: Vec<Slot> = plain.map(|vote_round| vote_round.slot).collect();
-        slots
-            .into_iter()
-            .filter_map(|slot| self.drop(slot))
-            .collect()
+    /// The rounds whose failure the uplink cannot explain: the target responded, or another remote
+    /// target did (at `heard`) after the failing check started.
+    pub(crate) fn undeniable(&self, heard: Time) -> impl Iterator<Item = &VoteRound> {
+        let open = self.open.values();
+        open.filter(move |vote_round| vote_round.is_answered || heard > vote_round.checked)
     }
 
     /// Rounds that have used a third of their time and whose requests should be repeated.
@@ -316,8 +330,12 @@ impl VoteRound {
         (self.count(false) + 1) * 2 > self.seats + 1
     }
 
-    fn ruling(&self, now: Time, is_quorate: &impl Fn(Time, usize) -> bool) -> Option<Ruling> {
-        if self.has_enough_failures() && is_quorate(self.since, self.members) {
+    fn ruling(
+        &self,
+        now: Time,
+        is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
+    ) -> Option<Ruling> {
+        if self.has_enough_failures() && is_quorate(self.zones.as_ref(), self.since, self.members) {
             Some(Ruling::Down)
         } else if self.count(true) * 2 > self.seats + 1 {
             Some(Ruling::Outvoted)
@@ -332,7 +350,7 @@ impl VoteRound {
 /// Whether more than half of the members were heard since a moment, this node included.
 ///
 /// Of more than fifty members, the fifty whose ids hash lowest stand for all.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Quorum {
     heard: BTreeMap<NodeId, Time>,
     /// Everybody who counts, this node not included: alive, suspect and dead.
@@ -421,6 +439,7 @@ mod tests {
         VoteRound {
             id: 0,
             slot: Slot(1),
+            zones: None,
             since: Time(1),
             opened: Time(2),
             until: Time(1_000),
@@ -436,7 +455,7 @@ mod tests {
     }
 
     fn rule(vote_rounds: &mut VoteRounds, now: u64, quorate: bool) -> Option<Ruling> {
-        let ruled = vote_rounds.rule(Time(now), |_, _| quorate);
+        let ruled = vote_rounds.rule(Time(now), |_, _, _| quorate);
         ruled.first().map(|(_, ruling)| *ruling)
     }
 
@@ -557,10 +576,10 @@ mod tests {
             say(&mut vote_rounds, 5, 1, id, FAILED);
         }
         assert_eq!(rule(&mut vote_rounds, 6, false), None);
-        let ruled = vote_rounds.rule(Time(7), |since, _| since < Time(4));
+        let ruled = vote_rounds.rule(Time(7), |_, since, _| since < Time(4));
         assert_eq!(ruled.len(), 4);
         assert!(ruled.iter().all(|(_, ruling)| *ruling == Ruling::Down));
-        assert_eq!(vote_rounds.rule(Time(8), |_, _| true).len(), 6);
+        assert_eq!(vote_rounds.rule(Time(8), |_, _, _| true).len(), 6);
     }
 
     #[test]
@@ -630,7 +649,7 @@ mod tests {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1], 1)).unwrap();
         say(&mut vote_rounds, 5, 1, id, FAILED);
-        let ruled = |members| move |_, of| of <= members;
+        let ruled = |members| move |_: Option<&Zones>, _, of| of <= members;
         assert!(vote_rounds.rule(Time(6), ruled(2)).is_empty());
         assert_eq!(vote_rounds.rule(Time(7), ruled(3)).len(), 1);
     }

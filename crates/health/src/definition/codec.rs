@@ -9,14 +9,21 @@ use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 
 use super::probe::is_probe_tag;
-use super::{Alerting, Definition, ProbeSpec, Rule};
+use super::{Alerting, Definition, Locations, ProbeSpec, Rule};
 
 /// Encodes a definition.
 #[must_use]
 pub fn encode(definition: &Definition) -> Vec<u8> {
     let mut w = Writer::new();
     w.field_bytes(1, definition.name.as_bytes());
-    w.field_bytes(definition.probe.tag(), definition.probe.bytes());
+    let probe = |w: &mut Writer| w.field_bytes(definition.probe.tag(), definition.probe.bytes());
+    match &definition.from {
+        None => probe(&mut w),
+        Some(from) => {
+            w.field(FROM, |w| from.put(w));
+            w.field(RESTRICTED_PROBE, probe);
+        }
+    }
     put_span(&mut w, 4, definition.interval);
     put_span(&mut w, 5, definition.timeout);
     w.field(6, |w| {
@@ -58,6 +65,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
         group: None,
         alerting: None,
         networks: None,
+        from: None,
     };
     while let Some((tag, mut field)) = r.field()? {
         match tag {
@@ -78,10 +86,9 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
             10 => rest.group = Some(field.rest_text()?.into()),
             20 => rest.alerting = Some(Box::new(Alerting::get(field)?)),
             40 => rest.networks = Some(field.rest_text()?.into()),
-            _ if is_probe_tag(tag) => {
-                let bytes = field.raw(field.left())?;
-                probe = Some(ProbeSpec::new(tag, |w| w.raw(bytes)));
-            }
+            FROM => rest.from = Some(Locations::get(field)?),
+            RESTRICTED_PROBE => probe = field.field()?.map(get_probe).transpose()?.flatten(),
+            _ if is_probe_tag(tag) => probe = get_probe((tag, field))?,
             _ => {}
         }
     }
@@ -91,6 +98,28 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
         labels: labels.into(),
         ..rest
     })
+}
+
+fn get_probe((tag, mut field): (u64, Reader<'_>)) -> Result<Option<ProbeSpec>, DecodeError> {
+    let bytes = field.raw(field.left())?;
+    Ok(is_probe_tag(tag).then(|| ProbeSpec::new(tag, |w| w.raw(bytes))))
+}
+
+/// The zones in a valid encoded definition.
+pub(crate) fn locations_in(bytes: &[u8]) -> Option<Locations> {
+    Locations::get(locations_field(bytes)?).ok()
+}
+
+/// Whether a valid encoded definition has `each`.
+pub(crate) fn is_overall_in(bytes: &[u8]) -> bool {
+    let first = locations_field(bytes).and_then(|mut from| from.field().ok()?);
+    first.is_some_and(|(tag, _)| tag == 1)
+}
+
+/// The field follows the name, so that looking for it costs other targets little.
+fn locations_field(bytes: &[u8]) -> Option<Reader<'_>> {
+    let (tag, field) = fields_in(bytes).nth(1)?;
+    (tag == FROM).then_some(field)
 }
 
 /// The name in a valid encoded definition.
@@ -127,8 +156,11 @@ pub(crate) fn labels_in(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
 
 /// The probe's tag in a valid encoded definition.
 pub(crate) fn probe_tag_in(bytes: &[u8]) -> u64 {
-    let probe = fields_in(bytes).find(|(tag, _)| is_probe_tag(*tag));
-    probe.expect("a valid definition has a probe").0
+    let tag = fields_in(bytes).find_map(|(tag, mut field)| match tag {
+        RESTRICTED_PROBE => Some(field.field().ok()??.0),
+        tag => is_probe_tag(tag).then_some(tag),
+    });
+    tag.expect("a valid definition has a probe")
 }
 
 /// Whether a valid encoded definition is paused.
@@ -140,6 +172,11 @@ fn fields_in(bytes: &[u8]) -> impl Iterator<Item = (u64, Reader<'_>)> {
     let mut r = Reader::new(bytes);
     std::iter::from_fn(move || r.field().ok().flatten())
 }
+
+const FROM: u64 = 41;
+/// Holds the probe of a target with `from`. An older node would ignore the zones. It finds no probe
+/// instead, and so never checks the target or votes on it.
+const RESTRICTED_PROBE: u64 = 42;
 
 /// The values of absent fields.
 const INTERVAL: Duration = Duration::from_secs(10);

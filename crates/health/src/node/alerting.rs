@@ -30,6 +30,8 @@ pub(super) struct Alerting {
     /// Targets whose rows have changed, and those that are gone.
     touched: Vec<Slot>,
     gone: Vec<Arc<str>>,
+    /// Targets whose outage is looked at again in a second, because it may be outdated.
+    deferred: BTreeSet<Slot>,
     pub(super) warnings: BTreeMap<Arc<str>, Arc<[Warning]>>,
     /// This node's latest write per key, until it is on disk. Until then the store returns an older
     /// value.
@@ -55,6 +57,7 @@ impl Alerting {
             is_watching: false,
             touched: Vec::new(),
             gone: Vec::new(),
+            deferred: BTreeSet::new(),
             warnings: BTreeMap::new(),
             ahead: BTreeMap::new(),
             unsafe_yet: BTreeMap::new(),
@@ -209,7 +212,12 @@ impl Node {
             let Some(row) = self.rows.get(slot) else {
                 continue;
             };
-            if row.transition() == 0 && !self.alerting.core.knows(row.name()) {
+            let is_unchecked = row.transition() == 0 && !self.alerting.core.knows(row.name());
+            if is_unchecked || row.zone().is_some() {
+                continue;
+            }
+            if !self.alerting.core.is_out(row.name()) && self.may_be_outdated(slot) {
+                self.alerting.deferred.insert(slot);
                 continue;
             }
             let warnings = self.alerting.warnings.get(row.name());
@@ -319,6 +327,7 @@ impl Node {
     fn touch_named(&mut self, name: &str) {
         if let Some(entry) = self.known(name) {
             self.alerting.touch(entry.slot);
+            self.touch_overall_of(entry.slot);
         }
     }
 

@@ -87,6 +87,9 @@ impl Node {
     }
 
     pub(super) fn start(&mut self, slot: Slot, due: Time) {
+        if self.overalls.contains(slot) {
+            return self.check_overall(slot);
+        }
         let active = &mut self.active[slot.index()];
         active.ticket.0 = active.ticket.0.wrapping_add(1);
         active.in_flight = true;
@@ -130,6 +133,8 @@ impl Node {
 
     fn count(&mut self, probed: Probed) {
         let asks = self.is_heard(probed.slot);
+        let is_sole_witness =
+            probed.finding != Finding::Passed && self.is_sole_witness(probed.slot);
         let active = &mut self.active[probed.slot.index()];
         if !active.is_live || active.ticket != probed.ticket || !active.in_flight {
             // The target was removed or redefined while the probe ran.
@@ -158,6 +163,7 @@ impl Node {
             resumed: is_first && is_up && active.counters.failures > 0,
             up: self.counts.up,
             asks,
+            is_sole_witness,
         };
         let finding = self.uplink.weigh(&probed, judged, balance);
         self.outputs.push_back(Output::Judged(probed.slot, finding));

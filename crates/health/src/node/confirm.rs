@@ -147,7 +147,7 @@ impl Node {
 
     pub(super) fn must_ask(&self, slot: Slot) -> bool {
         self.row(slot).definition().confirm > 0
-            && self.cluster.others() > 0
+            && self.quorum_of(slot).others() > 0
             && !Defect::VotesIgnored.is_in(self.config.defect)
     }
 
@@ -164,7 +164,7 @@ impl Node {
 
     /// Whether such a target can now be confirmed because a peer is alive again.
     fn can_be_confirmed_now(&self, slot: Slot) -> bool {
-        self.cluster.membership.living() > 1 && self.is_down_on_one_vote(slot)
+        self.is_down_on_one_vote(slot) && self.cluster.living_in(self.zones_of(slot)) > 1
     }
 
     /// Opens a vote round and asks the next nodes in the target's ownership order to probe it.
@@ -176,14 +176,20 @@ impl Node {
         if asks_once && self.is_unconfirmed(slot) {
             return;
         }
+        let zones = self.zones_of(slot).cloned();
+        let electorate = zones
+            .as_ref()
+            .filter(|_| !Defect::OtherZonesVote.is_in(self.config.defect));
         let cluster = &mut self.cluster;
         let open = cluster.vote_rounds.of(slot);
         if open.is_some_and(|vote_round| vote_round.stage != Stage::Overdue) {
             return;
         }
         // Dead members count too: losing voters must not shrink the majority.
-        let seats = usize::from(definition.confirm).min(cluster.others());
-        let members: Vec<ownership::Member> = cluster.ownership.members().cloned().collect();
+        let seats = usize::from(definition.confirm).min(cluster.quorum_in(electorate).others());
+        let members = cluster.ownership.members();
+        let members = members.filter(|member| member.is_eligible(electorate));
+        let members: Vec<ownership::Member> = members.cloned().collect();
         let order = ownership::order(&definition.name, &members);
         let others = order
             .into_iter()
@@ -202,6 +208,7 @@ impl Node {
         let vote_round = VoteRound {
             id: 0,
             slot,
+            zones,
             since: Time(since),
             opened: now,
             until: now + patience(definition.timeout),
@@ -249,9 +256,11 @@ impl Node {
         if cluster.vote_rounds.is_empty() && !cluster.vote_rounds.has_new_votes() {
             return;
         }
-        let quorum = &cluster.quorum;
-        let is_quorate = |since, members| quorum.is_met(since, members);
-        let ruled = cluster.vote_rounds.rule(now, is_quorate);
+        let mut vote_rounds = std::mem::take(&mut cluster.vote_rounds);
+        let ruled = vote_rounds.rule(now, |zones, since, members| {
+            cluster.quorum_in(zones).is_met(since, members)
+        });
+        cluster.vote_rounds = vote_rounds;
         let reminded = cluster.vote_rounds.remind(now);
         for vote_round in reminded {
             self.remind(&vote_round);
@@ -279,11 +288,13 @@ impl Node {
     /// In a pair whose other member is gone, writes `down` for failures that the uplink cannot
     /// explain.
     pub(super) fn decide_alone(&mut self) {
-        let heard = self.uplink.heard();
-        if self.cluster.lost_partner().is_none() {
-            return;
-        }
-        for vote_round in self.cluster.vote_rounds.decide_alone(heard) {
+        let cluster = &mut self.cluster;
+        let undeniable = cluster.vote_rounds.undeniable(self.uplink.heard());
+        let alone = undeniable.filter(|round| cluster.lost_partner(round.zones.as_ref()).is_some());
+        for slot in alone.map(|round| round.slot).collect::<Vec<_>>() {
+            let Some(vote_round) = self.cluster.vote_rounds.drop(slot) else {
+                continue;
+            };
             self.end_vote_round(&vote_round, Ruling::Alone);
         }
     }
@@ -342,7 +353,7 @@ impl Node {
     /// Of two members, whether this one may be cut off from all targets: the target was silent, and
     /// nothing else has answered since.
     fn may_see_nothing(&self, vote_round: &VoteRound) -> bool {
-        let is_pair = self.cluster.others() == 1;
+        let is_pair = self.quorum_of(vote_round.slot).others() == 1;
         is_pair && !vote_round.is_answered && self.uplink.heard() <= vote_round.checked
     }
 
@@ -366,14 +377,15 @@ impl Node {
             .verdicts
             .told_lacking
             .is_some_and(|at| now.since(at) < TELL_EVERY);
-        if is_told || cluster.quorum.is_met(vote_round.since, vote_round.members) {
+        let quorum = cluster.quorum_in(vote_round.zones.as_ref());
+        if is_told || quorum.is_met(vote_round.since, vote_round.members) {
             return;
         }
-        let silent = cluster.quorum.silent(vote_round.since);
+        let silent = quorum.silent(vote_round.since);
         let mut silent: Vec<Arc<str>> = silent.map(|id| cluster.name_of(id)).collect();
         silent.sort_unstable();
-        let members = cluster.quorum.members().max(vote_round.members);
-        let unmet = cluster.quorum.unmet();
+        let members = quorum.members().max(vote_round.members);
+        let unmet = quorum.unmet();
         self.verdicts.told_lacking = Some(now);
         let notice = Notice::Lacking {
             members,
@@ -399,7 +411,7 @@ impl Node {
         let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
         if ruling == Ruling::Alone && votes.len() == 1 {
             // No voter was left. List the partner as silent so that readers see who is missing.
-            let partner = self.cluster.lost_partner();
+            let partner = self.cluster.lost_partner(vote_round.zones.as_ref());
             votes.extend(partner.map(|node| Vote { node, passed: None }));
         }
         let contested = ruling == Ruling::Outvoted;
@@ -456,7 +468,7 @@ impl Node {
         self.write_entry(slot, status, votes);
     }
 
-    fn write_entry(&mut self, slot: Slot, status: Status, votes: Option<Votes>) {
+    pub(super) fn write_entry(&mut self, slot: Slot, status: Status, votes: Option<Votes>) {
         let now = self.now;
         let key = status_key(self.row(slot).name());
         let entry = StatusEntry {
@@ -513,6 +525,12 @@ impl Node {
             // A status can arrive before its definition, or after the definition's delete.
             return self.orphan(name);
         };
+        self.unmask(slot);
+        self.adopt_stored(slot, name);
+        self.mask(slot);
+    }
+
+    fn adopt_stored(&mut self, slot: Slot, name: &Arc<str>) {
         let (Some((entry, version)), _) = self.held_write(name) else {
             return self.begin_anew(slot);
         };
@@ -607,10 +625,7 @@ impl Node {
         let seen = row.transition();
         let newest = entry.status.transition;
         for transition in entry.status.recent.iter().filter(|t| t.number > seen) {
-            // Event numbers are local to each node, so the writer's number is replaced.
-            self.version.seq += 1;
-            let mut transition = *transition;
-            transition.seq = self.version.seq;
+            let transition = *transition;
             let (detail, sole_voter) = (entry.status.detail.clone(), entry.sole_voter().cloned());
             self.emit_event(Event {
                 target: row.title(),

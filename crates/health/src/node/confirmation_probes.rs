@@ -154,12 +154,12 @@ impl Node {
         let entry = self.known(&ask.target);
         let slot = entry.map(|entry| entry.slot).filter(|slot| {
             let row = self.row(*slot);
-            !row.is_paused() && hash64(&definition::encode(&row.definition())) == ask.sum
+            self.may_probe(*slot) && hash64(&definition::encode(&row.definition())) == ask.sum
         });
         let Some(slot) = slot else {
-            // Abstain: the target is unknown, paused or defined differently here.
+            // Abstain: the target is unknown, paused, defined differently or not for this zone.
             let finding = Finding::Inconclusive(Doubt::Unable);
-            return self.send_vote(from, ask.vote_round, finding);
+            return self.send_vote(from, ask.vote_round, None, finding);
         };
         self.probe_for(from, ask.vote_round, slot);
     }
@@ -193,8 +193,9 @@ impl Node {
         self.confirmation_probes.of(slot).next().is_some()
     }
 
-    fn send_vote(&mut self, to: NodeId, vote_round: u64, finding: Finding) {
-        let members = self.cluster.quorum.members();
+    fn send_vote(&mut self, to: NodeId, vote_round: u64, slot: Option<Slot>, finding: Finding) {
+        let zones = slot.and_then(|slot| self.zones_of(slot));
+        let members = self.cluster.quorum_in(zones).members();
         let reply = Section::VoteReply(VoteReply {
             vote_round,
             finding,
@@ -205,7 +206,7 @@ impl Node {
 
     fn give_opinion(&mut self, from: NodeId, vote_round: u64, slot: Slot, finding: Finding) {
         let finding = self.as_told(finding);
-        self.send_vote(from, vote_round, finding);
+        self.send_vote(from, vote_round, Some(slot), finding);
         let to = self.cluster.name_of(from);
         if let Some(row) = self.rows.get(slot) {
             let target = row.title();

@@ -354,7 +354,10 @@ impl Node {
 
     pub(super) fn delete(&mut self, request: Request, name: &Arc<str>) {
         let now = self.now;
-        match self.known(name).map(|entry| (entry.in_api, entry.in_file)) {
+        let entry = self
+            .known(name)
+            .filter(|_| !definition::is_zone_check(name));
+        match entry.map(|entry| (entry.in_api, entry.in_file)) {
             None => self.answer(request, Answer::NotFound),
             Some((false, _)) => self.answer(request, Answer::FromFile),
             Some((true, in_file)) => {

@@ -83,6 +83,7 @@ impl Node {
             self.housekeeping_at = now + HOUSEKEEPING_EVERY;
             self.housekeeping();
         }
+        self.turn_zones();
         self.turn_alerts();
         // The steps above write to the store, which produces further effects.
         self.carry_all();
@@ -135,6 +136,7 @@ impl Node {
             Effect::Suspect(name, is_suspect) => self.suspect(&name, is_suspect),
             Effect::Members => {
                 self.alerting.members_are_old();
+                self.zoning.members_changed();
                 self.readers.are_seats_old = true;
                 self.readers.is_old = true;
                 self.flushes.are_members_old = true;
@@ -142,6 +144,7 @@ impl Node {
             }
             Effect::Watermarks => self.readers.is_old = true,
             Effect::Ready => {
+                self.zoning.members_changed();
                 self.ready();
                 self.complete_alerts();
             }
@@ -234,6 +237,8 @@ impl Node {
         if !self.cluster.is_sole {
             self.cluster_housekeeping();
         }
+        self.overalls.retry();
+        self.mind_the_nodes();
         self.leave_the_hanging_behind();
         self.retire_earlier_origins();
         self.forget_old_streaks();
@@ -249,7 +254,7 @@ impl Node {
         self.decide_alone();
         // Must precede the watermarks, which make receivers wait for this write.
         self.publish_origins();
-        self.mind_the_nodes();
+        self.publish_alert_state();
         self.publish_watermarks();
         self.flush_notices();
         self.yield_no_longer();

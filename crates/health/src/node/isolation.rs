@@ -154,7 +154,7 @@ impl Node {
 
     fn is_heard_since(&self, slot: Slot, cut: Time) -> bool {
         let is_mine = self.active[slot.index()].role == Role::Owner;
-        is_mine && self.cluster.quorum.is_met(cut, 0) && self.must_ask(slot)
+        is_mine && self.quorum_of(slot).is_met(cut, 0) && self.must_ask(slot)
     }
 
     /// Counts the ruling on a sample towards isolation or a real outage.
@@ -210,7 +210,7 @@ impl Node {
         self.renew_samples();
         for name in names {
             let slot = self.known(&name).map(|entry| entry.slot);
-            match slot.filter(|slot| !self.row(*slot).is_paused()) {
+            match slot.filter(|slot| self.may_probe(*slot)) {
                 Some(slot) => self.probe_for(me, 0, slot),
                 None => self.unwatch(&name),
             }
@@ -232,7 +232,7 @@ impl Node {
         let (all, from) = (self.rows.room(), episode.through);
         let slot = |i| Slot(u32::try_from((from + i) % all).expect("slots are 32 bits"));
         let next = (0..all.min(GONE_THROUGH)).filter_map(|i| self.rows.get(slot(i)));
-        let up = next.filter(|row| row.state() == State::Up);
+        let up = next.filter(|row| row.state() == State::Up && self.may_probe(row.slot));
         let names = up.take(LOOKS).map(|row| row.title()).collect();
         if let Some(episode) = &mut self.isolation.episode {
             episode.through = (from + GONE_THROUGH) % all.max(1);

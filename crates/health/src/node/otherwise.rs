@@ -36,14 +36,14 @@ impl Node {
             false => count.saturating_add(1),
         };
         *other = reason;
-        *count >= fall && self.hears_most()
+        *count >= fall && self.hears_most(slot)
     }
 
     /// Whether a quorum was heard recently. A node in a minority must not raise the transition
     /// number, or its status would win over the majority's.
-    fn hears_most(&self) -> bool {
+    fn hears_most(&self, slot: Slot) -> bool {
         let since = Time(self.now.0.saturating_sub(crate::clock::micros(HEARD)));
-        self.cluster.quorum.is_met(since, 0)
+        self.quorum_of(slot).is_met(since, 0)
     }
 
     /// Writes a transition from `down` to `down` with the new reason.

@@ -67,6 +67,7 @@ impl Node {
         self.staging.own(slot, owned);
         self.count_assignment(slot);
         if is_live {
+            self.mask(slot);
             self.note_move(change);
             if self.is_left_alone(change) || !self.is_concerned(slot) {
                 return;
@@ -122,11 +123,12 @@ impl Node {
 
     /// Sets a slot's role from the ownership order. A newly checked target makes up for a beat
     /// missed in `lapse`.
-    fn update_role(&mut self, slot: Slot, lapse: Option<Lapse>) {
+    pub(super) fn update_role(&mut self, slot: Slot, lapse: Option<Lapse>) {
         let now = self.now;
         if !self.cluster.is_ready() {
             return;
         }
+        self.mask(slot);
         let me = Arc::clone(&self.cluster.name);
         let me = self.cluster.assignments.place(&me);
         let [first, second, _] = self.staging.owned(slot).three;
@@ -138,6 +140,8 @@ impl Node {
         let role = self.active[slot.index()].role;
         let interval = self.active[slot.index()].interval;
         match role {
+            // No handover either: another zone's result would say nothing about the target.
+            _ if !self.is_eligible(slot) => self.stop_checking(slot),
             _ if first == me => self.set_role(slot, Role::Owner, lapse),
             Role::Owner => {
                 // The new owner may learn of the change later; a duplicate check beats a missed
@@ -210,6 +214,7 @@ impl Node {
             self.pause_or_resume(slot);
             // Only the owner collapses siblings, so some may be left from before the takeover.
             self.collapse(slot);
+            self.overalls.touch(slot);
             let begins_anew = Defect::TakeoverBeginsAnew.is_in(self.config.defect);
             if begins_anew && self.active[slot.index()].was_checked {
                 self.declare(slot, State::Unknown, crate::outcome::Reason::None, None);
@@ -329,7 +334,7 @@ impl Node {
     }
 
     /// Checks a target no longer.
-    fn stop_checking(&mut self, slot: Slot) {
+    pub(super) fn stop_checking(&mut self, slot: Slot) {
         let was = std::mem::replace(&mut self.active[slot.index()].role, Role::None);
         if was == Role::None {
             return;

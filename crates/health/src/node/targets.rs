@@ -146,8 +146,20 @@ impl Node {
         self.heartbeats.define(slot, winner);
         self.thresholds.define(slot, winner);
         let was_owner = self.active[slot.index()].role == Role::Owner;
+        let was_from = before.as_ref().and_then(|old| old.definition.from.clone());
+        let from = winner.and_then(|new| new.from.clone());
+        self.unmask(slot);
+        if from != was_from {
+            let zones = self.count_zones(slot, was_from.as_ref(), from.as_ref());
+            if after.is_some() {
+                self.restrict(slot, zones);
+            }
+        }
         let effect = self.settle(slot, before, after);
         self.find_leftovers(name, was_owner);
+        if from.is_some() || was_from.is_some() {
+            self.define_zone_checks(slot);
+        }
         effect
     }
 
@@ -262,7 +274,8 @@ impl Node {
             .config
             .probes
             .are_equal(&before.definition.probe, &definition.probe)
-            || before.definition.rule != definition.rule;
+            || before.definition.rule != definition.rule
+            || before.definition.from != definition.from;
         if asked_otherwise && !self.is_booting {
             active.counters = Counters::new(active.counters.state);
             // A new ticket discards the outcome of a probe that is still running.
@@ -391,6 +404,7 @@ impl Node {
         self.rows.set(slot, Some(row.clone()));
         self.staging.change(slot, Some(row));
         self.alerting.touch(slot);
+        self.touch_overall_of(slot);
     }
 
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {

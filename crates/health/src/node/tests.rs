@@ -135,6 +135,8 @@ impl Harness {
             | Output::View(_)
             | Output::Board(_)
             | Output::Heartbeat(..)
+            | Output::ZoneEvent(_)
+            | Output::Overall(..)
             | Output::Warned(..) => {}
             Output::Past(version, events) => {
                 let seqs = events.iter().map(|event| event.transition.seq);

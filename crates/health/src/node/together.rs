@@ -28,6 +28,7 @@ mod told;
 mod unheard;
 mod versions;
 mod watermarks;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use base::{Version, Wall};
 
 use super::Node;
+use crate::definition::is_zone_check;
 use crate::input::{Event, Key, Output, Write};
 use crate::outcome::Reason;
 use crate::record;
@@ -39,8 +40,13 @@ fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
 }
 
 impl Node {
-    /// Appends an event to the ring. Readers see it once it is on disk.
-    pub(super) fn emit_event(&mut self, event: Event) {
+    /// Numbers an event and appends it to the ring. Readers see it once it is on disk.
+    pub(super) fn emit_event(&mut self, mut event: Event) {
+        if is_zone_check(&event.target) {
+            return self.staging.open.events.push(event);
+        }
+        self.version.seq += 1;
+        event.transition.seq = self.version.seq;
         let key = place(event.transition.seq);
         let open = &mut self.staging.open;
         open.writes
@@ -56,9 +62,8 @@ impl Node {
     }
 
     pub(super) fn close_outage_of(&mut self, name: &Arc<str>, status: &Status) {
-        self.version.seq += 1;
         let at = self.clock.wall(self.now);
-        let closed = status.changed(State::Paused, at, Reason::Deleted, None, self.version.seq);
+        let closed = status.changed(State::Paused, at, Reason::Deleted, None, 0);
         let event = recent(name, &closed).pop();
         self.emit_event(event.expect("a change is among the recent ones"));
     }
@@ -126,11 +131,14 @@ impl Node {
             seq: first - 1,
         };
         self.outputs.push_back(Output::Past(complete_after, past));
-        for mut event in untold {
-            self.version.seq += 1;
-            event.transition.seq = self.version.seq;
+        for event in untold {
             self.emit_event(event);
         }
+    }
+
+    fn targets_with_status(&self) -> impl Iterator<Item = Arc<str>> {
+        let names = self.cluster.names_with_status();
+        names.filter(|name| !is_zone_check(name))
     }
 
     /// Events lost to a crash between a status write and its event write: transitions after their
@@ -148,7 +156,7 @@ impl Node {
             last.insert(&event.target, event.transition.number);
         }
         let mut untold = Vec::new();
-        for name in self.cluster.names_with_status() {
+        for name in self.targets_with_status() {
             let last = last.get(&*name).copied().unwrap_or(0);
             let held = self.held_status(&name).0;
             let held = held.filter(|entry| entry.status.transition > last);
@@ -186,7 +194,7 @@ impl Node {
                 past.pop_first();
             }
         };
-        for name in self.cluster.names_with_status() {
+        for name in self.targets_with_status() {
             if let Some(entry) = self.held_status(&name).0 {
                 take(&name, &entry.status);
             }

@@ -11,7 +11,7 @@ use base::{Duration, Slot};
 
 use super::active_checks::Role;
 use super::{Defect, Node};
-use crate::alerts::{Key, Warning};
+use crate::alerts::{Key, Kind, Warning};
 use crate::clock::micros;
 use crate::definition::{Alerting, Definition};
 use crate::outcome::{Finding, Probed};
@@ -65,22 +65,25 @@ impl Node {
         let stored = self.alerting.warnings.get(self.row(slot).name()).cloned();
         let stored = stored.as_deref().unwrap_or_default();
         let forgets = Defect::OwnerForgetsWarnings.is_in(self.config.defect) && !active.was_heard;
-        let find = |is_slow| {
+        let find = |kind| {
             let mut all = stored.iter().filter(|_| !forgets);
-            all.find(|w| matches!(w, Warning::Slow(..)) == is_slow)
-                .cloned()
+            all.find(|w| w.trouble().kind == kind).cloned()
         };
-        let certificate = self.certificate_warning(probed, find(false), valid_for);
-        let slow = self.latency_warning(probed, find(true));
+        let certificate = self.certificate_warning(probed, find(Kind::Certificate), valid_for);
+        let slow = self.latency_warning(probed, find(Kind::Slow));
         let warnings: Vec<Warning> = certificate.into_iter().chain(slow).collect();
         let is_stuck = Defect::WarningsNeverEnd.is_in(self.config.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {
-            let mut w = Writer::new();
-            w.raw(&Warning::encode_all(&warnings));
-            w.field_number(THRESHOLD_TAG, micros(valid_for));
-            let value = (!warnings.is_empty()).then(|| w.finish());
-            self.keep_entry(Key::Warnings(self.row(slot).title()), value);
+            self.store_warnings(slot, &warnings, valid_for);
         }
+    }
+
+    pub(super) fn store_warnings(&mut self, slot: Slot, warnings: &[Warning], valid_for: Duration) {
+        let mut w = Writer::new();
+        w.raw(&Warning::encode_all(warnings));
+        w.field_number(THRESHOLD_TAG, micros(valid_for));
+        let value = (!warnings.is_empty()).then(|| w.finish());
+        self.keep_entry(Key::Warnings(self.row(slot).title()), value);
     }
 
     fn certificate_warning(

@@ -81,7 +81,7 @@ impl Node {
         let now = self.now;
         let name = self.row(slot).title();
         // Without peers there is no node to yield to.
-        if self.cluster.others() == 0 || self.yielding.yielded.contains_key(&name) {
+        if self.quorum_of(slot).others() == 0 || self.yielding.yielded.contains_key(&name) {
             return;
         }
         let key = unable_key(&self.cluster.name, &name);

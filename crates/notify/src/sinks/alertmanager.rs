@@ -130,10 +130,7 @@ fn alert(item: &Item, origin: &Origin) -> Value {
     }
     let name = if subject.is_node { "node" } else { "target" };
     labels.insert(name.to_owned(), &subject.name);
-    labels.insert(
-        "alertname".to_owned(),
-        alert_name(subject.is_node, item.kind),
-    );
+    labels.insert("alertname".to_owned(), alert_name(subject, item.kind));
     labels.retain(|_, value| !value.is_empty());
     let until = match item.ended {
         Some(_) => origin.now,

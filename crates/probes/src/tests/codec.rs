@@ -212,6 +212,7 @@ fn probe(rng: &mut Rng) -> Probe {
 fn definition(rng: &mut Rng) -> Definition {
     Definition {
         networks: Some("10.0.0.0/8 fd00::/8".into()),
+        from: None,
         name: text(rng).into(),
         probe: probe(rng).spec(),
         interval: Duration::from_micros(rng.word() >> 20),

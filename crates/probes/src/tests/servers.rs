@@ -84,6 +84,7 @@ pub(crate) fn define(probe: Probe) -> Definition {
         group: None,
         alerting: None,
         networks: None,
+        from: None,
     }
 }
 

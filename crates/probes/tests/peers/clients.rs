@@ -70,6 +70,7 @@ pub(crate) fn roundsman(fixture: &Fixture) -> Vec<Results> {
             group: None,
             alerting: None,
             networks: None,
+            from: None,
         };
         let prepared = prepare(&definition, Trust::File, &shared).expect("the definition is good");
         let outcome = runtime.block_on(probe_once(&prepared, &shared, TIMEOUT));

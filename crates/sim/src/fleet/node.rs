@@ -255,7 +255,10 @@ impl Process {
             Output::Notice(notice) => self.say(Observation::Notice(*notice)),
             Output::Alert(message) => self.say(Observation::Alert(message)),
             Output::Board(board) => self.board = board,
-            Output::Heartbeat(..) | Output::Warned(..) => {}
+            Output::Heartbeat(..)
+            | Output::Warned(..)
+            | Output::ZoneEvent(_)
+            | Output::Overall(..) => {}
             Output::Refused { .. } => self.say(Observation::Refused),
             Output::Left => self.say(Observation::Left),
             Output::Send(to, way, bytes) => {

@@ -369,6 +369,7 @@ fn file_of(size: Size) -> Vec<Arc<Definition>> {
             group: None,
             alerting: None,
             networks: None,
+            from: None,
         };
         Arc::new(match size.is_rich {
             true => enriched(plain),

@@ -191,6 +191,8 @@ impl Run {
             | Output::Alert(_)
             | Output::Board(_)
             | Output::Heartbeat(..)
+            | Output::ZoneEvent(_)
+            | Output::Overall(..)
             | Output::Warned(..) => {}
             Output::Send(..) | Output::Notice(_) | Output::Refused { .. } | Output::Left => {
                 unreachable!("a node alone has nobody to talk to")

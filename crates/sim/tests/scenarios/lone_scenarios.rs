@@ -28,6 +28,7 @@ fn fleet(targets: u32, local: bool, span_s: u64) -> Plan {
             group: None,
             alerting: None,
             networks: None,
+            from: None,
         }));
         let server = Server {
             local,

@@ -110,6 +110,14 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<Value> {
                 let left = format_duration(Duration::from_millis(left));
                 add(Kind::Certificate, format!("certificate expires in {left}"));
             }
+            Warning::Partial(since) => {
+                let zones = row
+                    .status
+                    .detail
+                    .as_deref()
+                    .unwrap_or("down from some zones");
+                add(Kind::Partial, format!("{zones} (since {})", rfc3339(since)));
+            }
             Warning::Slow(since, took, most) => {
                 let (took, since) = (latency(took), rfc3339(since));
                 let text = format!("slow since {since}: {took} (limit: {most:?})");

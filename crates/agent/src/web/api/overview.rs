@@ -138,6 +138,7 @@ mod tests {
             group: None,
             alerting: None,
             networks: None,
+            from: None,
         };
         let status = Status::new(Wall(0));
         OpenRow::new(

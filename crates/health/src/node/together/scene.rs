@@ -81,6 +81,7 @@ pub(super) struct Agent {
     pub(super) joins_by_name: bool,
     /// The newest wire version that it speaks.
     pub(super) wire: u8,
+    pub(super) zone: &'static str,
 }
 
 pub(super) struct Scene {
@@ -174,7 +175,7 @@ impl Scene {
             is_alone: false,
             name: format!("n{at}").into(),
             address: self.world.address(host(at)),
-            zone: "".into(),
+            zone: self.hosts[at].zone.into(),
             weight: 1,
             join: others.filter(|_| !seeks).map(address).collect(),
             seeks,
@@ -327,6 +328,7 @@ impl Scene {
                 self.reply(20 * MS, at, Reply::Alerted(id));
             }
             Output::Board(_) | Output::Heartbeat(..) | Output::Warned(..) => {}
+            Output::ZoneEvent(_) | Output::Overall(..) => {}
             Output::Left => agent.has_left = true,
             Output::Refused { .. } => panic!("names are unique here"),
             Output::ReadFile => {

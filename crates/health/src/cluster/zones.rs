@@ -1,0 +1,71 @@
+//! The members of each zone, and the quorum of a target that is restricted to zones.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::NodeId;
+use membership::{Member, State};
+
+use super::{Cluster, Quorum};
+use crate::defect::Defect;
+use crate::definition::{Locations, Zones};
+
+/// Every known zone with the members that count for its quorum: alive, suspect and dead ones. A
+/// zone whose members have all left stays, without members, until they are forgotten.
+pub(crate) type ZoneTable = BTreeMap<Arc<str>, Vec<NodeId>>;
+
+/// A member's zone, unless its release cannot check restricted targets.
+pub(super) fn zone_of(member: &Member) -> Option<&Arc<str>> {
+    (member.meta.wire.1 >= Locations::WIRE).then_some(&member.meta.zone)
+}
+
+impl Cluster {
+    /// Rebuilds the table from the members that count for the quorum of the whole cluster.
+    pub(super) fn count_zones(&mut self, counted: impl Iterator<Item = NodeId>) {
+        let left = self.membership.members().filter(|m| m.state == State::Left);
+        // A node that has come back in another zone does not keep its former zone known.
+        let left = left.filter(|member| self.peers.living(&member.name).is_none());
+        let left = left.filter_map(zone_of);
+        self.zones = left.map(|zone| (Arc::clone(zone), Vec::new())).collect();
+        for id in counted {
+            let member = self.membership.member(id);
+            if let Some(zone) = member.map_or_else(|| self.peers.former_zone(id), zone_of) {
+                self.zones.entry(Arc::clone(zone)).or_default().push(id);
+            }
+        }
+    }
+
+    /// The quorum for a target that is restricted to `zones`, or to none.
+    pub(crate) fn quorum_in(&self, zones: Option<&Zones>) -> Cow<'_, Quorum> {
+        let Some(zones) = zones.filter(|_| !Defect::QuorumIgnoresZones.is_in(self.defect)) else {
+            return Cow::Borrowed(&self.quorum);
+        };
+        let members = zones.iter().filter_map(|zone| self.zones.get(zone));
+        let mut quorum = Quorum::default();
+        quorum.count(self.me, members.clone().flatten().copied(), 0);
+        for &id in members.flatten() {
+            if let Some(at) = self.peers.heard_from(id) {
+                quorum.hear(id, at);
+            }
+        }
+        Cow::Owned(quorum)
+    }
+
+    /// Whether this node may check a target that is restricted to `zones`, or to none.
+    pub(crate) fn is_eligible(&self, zones: Option<&Zones>) -> bool {
+        let mine = zone_of(self.membership.me());
+        zones.is_none_or(|zones| mine.is_some_and(|mine| zones.contains(mine)))
+    }
+
+    /// How many eligible members are alive or suspect, this node included.
+    pub(crate) fn living_in(&self, zones: Option<&Zones>) -> usize {
+        let members = self.ownership.members();
+        members.filter(|member| member.is_eligible(zones)).count()
+    }
+
+    /// Whether fewer than half of the members are alive, as on the small side of a partition.
+    pub(crate) fn is_minority(&self) -> bool {
+        self.membership.living() * 2 < self.total + self.quorum.unmet()
+    }
+}

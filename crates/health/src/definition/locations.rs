@@ -1,0 +1,131 @@
+//! The zones that check a target (`from`), and the names of per-zone checks.
+
+use std::sync::Arc;
+
+use base::wire::{DecodeError, Reader, Writer};
+pub use ownership::Zones;
+
+use super::DefinitionError;
+use crate::cluster::ClusterConfig;
+
+/// Where a target is checked from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Locations {
+    /// One node of these zones checks it, and only nodes of these zones vote.
+    Only(Zones),
+    /// Each of these zones checks it; `None` stands for every zone of the cluster.
+    Each(Option<Zones>, DownIf),
+}
+
+/// How many of the zones with fresh data must report a target as down for it to be down overall.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DownIf {
+    /// At least one.
+    Any = 0,
+    /// More than half.
+    #[default]
+    Majority = 1,
+    /// All of them.
+    All = 2,
+}
+
+impl DownIf {
+    /// All rules.
+    pub const ALL: [Self; 3] = [Self::Any, Self::Majority, Self::All];
+
+    /// The rule's name in the config and the API.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Any => "any",
+            Self::Majority => "majority",
+            Self::All => "all",
+        }
+    }
+}
+
+impl Locations {
+    /// The most zones in one list.
+    pub const ZONES_MAX: usize = 64;
+    /// The first wire version whose nodes can check such targets.
+    pub const WIRE: u8 = 4;
+
+    /// Sorts names and removes duplicates.
+    pub fn zones<T: Into<Arc<str>>>(names: impl IntoIterator<Item = T>) -> Zones {
+        let mut names: Vec<Arc<str>> = names.into_iter().map(Into::into).collect();
+        names.sort_unstable();
+        names.dedup();
+        names.into()
+    }
+
+    /// The zones that are named; `None` for `each: all`.
+    #[must_use]
+    pub const fn named(&self) -> Option<&Zones> {
+        match self {
+            Self::Only(zones) => Some(zones),
+            Self::Each(zones, _) => zones.as_ref(),
+        }
+    }
+
+    pub(super) fn check(&self) -> Result<(), DefinitionError> {
+        let is_name = |zone: &Arc<str>| {
+            (1..=ClusterConfig::ZONE_MAX).contains(&zone.len()) && !zone.contains(char::is_control)
+        };
+        let is_valid = self.named().is_none_or(|zones| {
+            (1..=Self::ZONES_MAX).contains(&zones.len())
+                && zones.is_sorted_by(|a, b| a < b)
+                && zones.iter().all(is_name)
+        });
+        is_valid.then_some(()).ok_or(DefinitionError::Zones)
+    }
+
+    pub(super) fn put(&self, w: &mut Writer) {
+        if let Self::Each(_, down_if) = self {
+            w.field_number(1, *down_if as u64);
+        }
+        for zone in self.named().into_iter().flat_map(|zones| zones.iter()) {
+            w.field_bytes(2, zone.as_bytes());
+        }
+    }
+
+    pub(super) fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let (mut down_if, mut zones) = (None, Vec::new());
+        while let Some((tag, mut field)) = r.field()? {
+            match tag {
+                1 => {
+                    let (what, value) = ("down_if", field.number()?);
+                    let rule = DownIf::ALL.into_iter().find(|rule| *rule as u64 == value);
+                    down_if = Some(rule.ok_or(DecodeError::Unknown { what, value })?);
+                }
+                2 => zones.push(field.rest_text()?.into()),
+                _ => {}
+            }
+        }
+        Ok(match down_if {
+            Some(down_if) => Self::Each((!zones.is_empty()).then(|| zones.into()), down_if),
+            None => Self::Only(zones.into()),
+        })
+    }
+}
+
+/// A control character, which neither a target's name nor a zone contains.
+const SEPARATOR: char = '\u{1f}';
+
+/// The internal name of the check of `target` from `zone`.
+#[must_use]
+pub fn zone_check_name(target: &str, zone: &str) -> Arc<str> {
+    format!("{target}{SEPARATOR}{zone}").into()
+}
+
+/// The target that a name belongs to, and the zone if it is the name of a per-zone check.
+#[must_use]
+pub fn split_zone(name: &str) -> (&str, Option<&str>) {
+    match name.split_once(SEPARATOR) {
+        Some((target, zone)) => (target, Some(zone)),
+        None => (name, None),
+    }
+}
+
+pub(crate) fn is_zone_check(name: &str) -> bool {
+    name.contains(SEPARATOR)
+}

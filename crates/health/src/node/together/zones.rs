@@ -1,0 +1,275 @@
+//! Targets with `from`, among nodes in several zones.
+
+use super::*;
+use crate::alerts::{Act, Plan, Sink};
+use crate::definition::{DownIf, Locations, zone_check_name};
+
+const SILENT: Finding = Finding::Failed(Reason::Timeout(Phase::Connect));
+const SITES: [&str; 3] = ["ap", "eu", "us"];
+
+fn located(name: &str, from: Locations) -> Arc<Definition> {
+    Arc::new(Definition {
+        from: Some(from),
+        ..Definition::clone(&target(name, 2))
+    })
+}
+
+fn only(name: &str, zone: &str) -> Arc<Definition> {
+    located(name, Locations::Only(Locations::zones([zone])))
+}
+
+fn shop(down_if: DownIf) -> Vec<Arc<Definition>> {
+    vec![located(
+        "shop",
+        Locations::Each(Some(Locations::zones(SITES)), down_if),
+    )]
+}
+
+/// One node per entry of `zones`, settled, with a sink that every node reaches.
+fn sites(zones: &[&'static str], file: Vec<Arc<Definition>>) -> Scene {
+    let mut scene = Scene::with_agents(zones.len(), file, |at, agent| {
+        (agent.zone, agent.is_remote) = (zones[at], true);
+    });
+    (0..zones.len()).for_each(|at| add_sink(&mut scene, at));
+    scene.run(18);
+    scene
+}
+
+fn add_sink(scene: &mut Scene, at: usize) {
+    let plan = Plan {
+        sinks: vec![Sink::new("oncall")],
+        ..Plan::default()
+    };
+    scene.give(at, Input::Alerting(Arc::new(plan)));
+}
+
+/// The notifications of these nodes since the last call.
+fn sent_by(scene: &mut Scene, nodes: std::ops::Range<usize>) -> Vec<String> {
+    let mut sent = Vec::new();
+    for message in scene.hosts[nodes]
+        .iter_mut()
+        .flat_map(|it| it.alerts.drain(..))
+    {
+        for item in message.items {
+            let (kind, subject) = (item.kind.name(), &item.subject);
+            let kind = if subject.is_zone { "zone" } else { kind };
+            let detail = subject.detail.as_ref().map(|detail| format!(": {detail}"));
+            sent.push(match message.act {
+                Act::Ends => format!("end of {kind} {}", subject.name),
+                _ => format!("{kind} {}{}", subject.name, detail.unwrap_or_default()),
+            });
+        }
+    }
+    sent
+}
+
+fn sent(scene: &mut Scene) -> Vec<String> {
+    sent_by(scene, 0..scene.hosts.len())
+}
+
+fn shop_from(scene: &mut Scene, at: usize, finding: Finding) {
+    let name = zone_check_name("shop", scene.hosts[at].zone);
+    scene.sees(at, &name, finding);
+}
+
+fn disconnect_first(scene: &mut Scene) {
+    (1..scene.hosts.len()).for_each(|other| scene.sever(0, other));
+}
+
+fn checkers(scene: &Scene, name: &str) -> BTreeSet<usize> {
+    let probes = scene.probes.iter().filter(|(.., of)| **of == *name);
+    probes.map(|(_, at, _)| *at).collect()
+}
+
+#[test]
+fn a_one_node_site_decides_alone_even_when_all_its_targets_are_silent() {
+    let names: Vec<String> = (0..15).map(|i| format!("t{i}")).collect();
+    let mut scene = sites(&SITES, names.iter().map(|name| only(name, "ap")).collect());
+    names.iter().for_each(|name| scene.sees(0, name, SILENT));
+    scene.run(12);
+    for name in &names {
+        assert_eq!(scene.state(2, name), (State::Down, 2), "{name}");
+        assert_eq!(checkers(&scene, name), [0].into());
+    }
+    assert_eq!(sent(&mut scene).len(), 15);
+}
+
+#[test]
+fn failover_votes_and_quorum_stay_inside_the_zone() {
+    let zones = ["a", "a", "a", "b", "b", "b", "b"];
+    let mut scene = sites(&zones, vec![only("printer", "a")]);
+    let owner = scene.owner_host("printer");
+    // Five of seven nodes are gone, but two of the zone's three are left.
+    (3..7).chain([owner]).for_each(|at| scene.kill(at));
+    scene.run(40);
+    scene.everybody_sees("printer", REFUSED);
+    scene.run(8);
+    assert_eq!(scene.state((owner + 1) % 3, "printer"), (State::Down, 2));
+    assert_eq!(checkers(&scene, "printer"), [0, 1, 2].into());
+}
+
+#[test]
+fn a_restarted_node_remembers_the_size_of_its_zone() {
+    let mut scene = sites(&["a", "a", "a"], vec![only("printer", "a")]);
+    disconnect_first(&mut scene);
+    scene.boot(0);
+    scene.sees(0, "printer", REFUSED);
+    scene.run(25);
+    assert_eq!(scene.state(0, "printer").0, State::Unknown);
+}
+
+#[test]
+fn a_disconnected_site_notifies_and_the_others_send_one_notification() {
+    let mut scene = sites(&SITES, vec![only("nas", "ap"), only("printer", "ap")]);
+    disconnect_first(&mut scene);
+    scene.run(45);
+    let status = scene.node(1).view().get("nas").unwrap().status();
+    assert_eq!(
+        (status.state, status.reason),
+        (State::Unknown, Reason::NoLiveNode)
+    );
+    assert_eq!(sent(&mut scene), ["zone ap"]);
+    scene.sees(0, "printer", REFUSED);
+    scene.run(8);
+    assert_eq!(sent_by(&mut scene, 0..1), ["outage printer"]);
+    scene.heal();
+    scene.run(20);
+    assert_eq!(sent(&mut scene), ["end of zone ap"]);
+    for at in 0..3 {
+        assert_eq!(scene.state(at, "nas"), (State::Up, 1));
+        assert_eq!(scene.state(at, "printer"), (State::Down, 2));
+    }
+    assert_eq!(checkers(&scene, "printer"), [0].into());
+}
+
+#[test]
+fn the_loss_of_a_zone_neither_ends_nor_repeats_an_outage() {
+    let mut scene = sites(&SITES, vec![only("printer", "ap")]);
+    scene.sees(0, "printer", REFUSED);
+    scene.run(8);
+    assert_eq!(sent(&mut scene), ["outage printer"]);
+    scene.kill(0);
+    scene.run(45);
+    assert_eq!(sent(&mut scene), ["zone ap"]);
+}
+
+#[test]
+fn a_zone_that_no_node_has_is_reported() {
+    let mut scene = sites(&SITES, vec![only("printer", "ofice")]);
+    scene.run(10);
+    assert_eq!(sent(&mut scene), ["zone ofice"]);
+    assert_eq!(scene.probes, []);
+}
+
+#[test]
+fn a_target_that_becomes_restricted_is_not_checked_during_a_handover() {
+    let mut scene = sites(&SITES, vec![target("printer", 2)]);
+    let next = (scene.owner_host("printer") + 1) % 3;
+    scene.file = vec![only("printer", SITES[next])];
+    (0..3).for_each(|at| scene.reload(at, crate::file::Cause::Asked));
+    scene.run_ms(100);
+    scene.probes.clear();
+    scene.run(5);
+    assert_eq!(checkers(&scene, "printer"), [next].into());
+}
+
+#[test]
+fn an_older_node_neither_owns_nor_votes() {
+    let file = (0..8).map(|i| only(&format!("t{i}"), "a")).collect();
+    let mut scene = Scene::with_agents(3, file, |at, agent| {
+        (agent.zone, agent.wire) = ("a", if at == 0 { 3 } else { WIRE });
+    });
+    (0..8).for_each(|i| scene.everybody_sees(&format!("t{i}"), REFUSED));
+    scene.run(15);
+    assert!(scene.probes.iter().all(|(_, at, _)| *at != 0));
+    assert_eq!(scene.node(1).view().counts().down, 8);
+}
+
+#[test]
+fn a_regional_outage_is_a_warning_or_an_outage_as_down_if_says() {
+    for (down_if, kind) in [(DownIf::Majority, "partial"), (DownIf::Any, "outage")] {
+        let mut scene = sites(&SITES, shop(down_if));
+        shop_from(&mut scene, 0, SILENT);
+        scene.run(20);
+        let text = format!("{kind} shop: down from ap (timeout in connect), up from eu, us");
+        assert_eq!(sent(&mut scene), [text]);
+        shop_from(&mut scene, 0, Finding::Passed);
+        scene.run(10);
+        assert_eq!(sent(&mut scene), [format!("end of {kind} shop")]);
+        assert_eq!(checkers(&scene, "shop"), [].into());
+    }
+}
+
+#[test]
+fn a_full_outage_is_one_notification_and_one_event() {
+    let mut scene = sites(&SITES, shop(DownIf::Majority));
+    for finding in [REFUSED, Finding::Passed] {
+        for at in 0..3 {
+            shop_from(&mut scene, at, finding);
+            scene.run_ms(400);
+        }
+        scene.run(15);
+    }
+    let outage = "outage shop: down from ap (refused), eu (refused), us (refused)";
+    assert_eq!(sent(&mut scene), [outage, "end of outage shop"]);
+    assert_eq!(
+        scene.hosts[1].events,
+        ["shop 1 up", "shop 2 down", "shop 3 up"]
+    );
+    let view = scene.node(1).view();
+    assert_eq!((view.len(), view.counts().up), (1, 1));
+    let zones = view.zone_rows(view.get("shop").unwrap());
+    assert_eq!(Vec::from_iter(zones.map(|(zone, _)| zone)), SITES);
+}
+
+#[test]
+fn a_zone_without_fresh_data_counts_as_neither_up_nor_down() {
+    let mut scene = sites(&SITES, shop(DownIf::All));
+    scene.kill(0);
+    (1..3).for_each(|at| shop_from(&mut scene, at, REFUSED));
+    scene.run(45);
+    let mut sent = sent(&mut scene);
+    sent.sort();
+    let outage = "outage shop: down from eu (refused), us (refused), no data from ap";
+    assert_eq!(sent, [outage, "zone ap"]);
+}
+
+#[test]
+fn a_site_that_lost_its_uplink_causes_no_alert_when_it_returns() {
+    for down_if in DownIf::ALL {
+        let mut scene = sites(&SITES, shop(down_if));
+        disconnect_first(&mut scene);
+        shop_from(&mut scene, 0, SILENT);
+        scene.run(50);
+        assert_eq!(sent_by(&mut scene, 1..3), ["zone ap"]);
+        scene.heal();
+        shop_from(&mut scene, 0, Finding::Passed);
+        scene.hosts[0].alerts.clear();
+        scene.run(30);
+        let sent = sent(&mut scene);
+        assert!(
+            sent.iter().all(|it| it.starts_with("end of")),
+            "{down_if:?}: {sent:?}"
+        );
+        assert_eq!(scene.state(1, "shop").0, State::Up);
+    }
+}
+
+#[test]
+fn each_all_follows_the_zones_and_a_removed_target_leaves_nothing() {
+    let file = vec![located("shop", Locations::Each(None, DownIf::Majority))];
+    let mut scene = sites(&["", "eu", "us"], file);
+    for at in 0..3 {
+        let view = scene.node(at).view();
+        let zones = view.zone_rows(view.get("shop").unwrap());
+        let zones = Vec::from_iter(zones.map(|(zone, row)| (zone, row.state())));
+        assert_eq!(zones, [("eu", State::Up), ("us", State::Up)]);
+    }
+    assert!(scene.probes.iter().all(|(_, at, _)| *at != 0));
+    scene.file.clear();
+    (0..3).for_each(|at| scene.reload(at, crate::file::Cause::Asked));
+    scene.run(5);
+    assert_eq!(scene.node(0).view().all_rows().count(), 0);
+    assert_eq!(scene.node(0).cluster.names_with_status().count(), 0);
+    assert_eq!(sent(&mut scene), [""; 0]);
+}

@@ -1,0 +1,160 @@
+//! The overall state of a target with `each`, as a function of its states from the zones.
+
+use std::sync::Arc;
+
+use crate::definition::DownIf;
+use crate::outcome::Reason;
+use crate::status::State;
+
+/// How far a zone's last state can be trusted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Data {
+    Fresh,
+    /// Not fresh, but expected soon: the zone is restarting, or its verdict is pending.
+    Awaited,
+    Missing,
+}
+
+/// A target as one zone sees it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ZoneState<'a> {
+    pub(crate) zone: &'a str,
+    pub(crate) state: State,
+    pub(crate) reason: Reason,
+    pub(crate) data: Data,
+}
+
+impl ZoneState<'_> {
+    pub(crate) fn is_fresh(&self, state: State) -> bool {
+        self.data == Data::Fresh && self.state == state
+    }
+
+    /// Whether the zone's owner sees a failure that too few of its peers could confirm.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.is_fresh(State::Unknown) && self.reason == Reason::Unconfirmed
+    }
+}
+
+/// The overall state by the zones with fresh data; `None` if there are none.
+pub(crate) fn by_fresh(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
+    let count = |state| zones.iter().filter(|zone| zone.is_fresh(state)).count();
+    apply(down_if, count(State::Up), count(State::Down))
+}
+
+/// The overall state if every awaited zone confirms its last state, or reports `up` as its first.
+pub(crate) fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
+    let counted = zones
+        .iter()
+        .filter(|zone| zone.data != Data::Missing && !zone.is_unconfirmed());
+    let down = counted.clone().filter(|it| it.state == State::Down).count();
+    apply(down_if, counted.count() - down, down)
+}
+
+/// The overall state, unless it depends on data that is still awaited. Data arrives zone by zone
+/// after a restart or a partition, and the first zone must not decide for all.
+pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
+    by_fresh(down_if, zones).filter(|state| Some(*state) == by_last(down_if, zones))
+}
+
+fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {
+    let is_down = match down_if {
+        DownIf::Any => down > 0,
+        DownIf::Majority => down > up,
+        DownIf::All => up == 0,
+    };
+    (up + down > 0).then_some(if is_down { State::Down } else { State::Up })
+}
+
+/// For example `down from ap (timeout in connect), up from eu, us`; `None` if no zone sees a failure.
+pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
+    let heading = |zone: &ZoneState<'_>| match zone.state {
+        _ if zone.is_unconfirmed() => "unconfirmed",
+        _ if zone.data == Data::Missing => "no data",
+        State::Down => "down",
+        State::Up => "up",
+        State::Unknown | State::Paused => "no data",
+    };
+    if zones
+        .iter()
+        .all(|zone| matches!(heading(zone), "up" | "no data"))
+    {
+        return None;
+    }
+    let clauses = ["down", "unconfirmed", "up", "no data"].map(|title| {
+        let of_title = zones.iter().filter(|zone| heading(zone) == title);
+        let names = of_title.map(|it| {
+            let zone = if it.zone.is_empty() {
+                "all nodes"
+            } else {
+                it.zone
+            };
+            match title {
+                "down" => format!("{zone} ({})", it.reason.words()),
+                _ => zone.to_owned(),
+            }
+        });
+        let names = names.collect::<Vec<_>>().join(", ");
+        (!names.is_empty()).then(|| format!("{title} from {names}"))
+    });
+    Some(
+        Vec::from_iter(clauses.into_iter().flatten())
+            .join(", ")
+            .into(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One letter per zone: `u`p or `d`own and fresh, a capital if awaited, `-` if missing.
+    fn zones(letters: &str) -> Vec<ZoneState<'static>> {
+        let zone = |(letter, zone): (char, &'static str)| ZoneState {
+            zone,
+            state: match letter {
+                'u' | 'U' => State::Up,
+                _ => State::Down,
+            },
+            reason: Reason::Refused,
+            data: match letter {
+                '-' => Data::Missing,
+                'U' | 'D' => Data::Awaited,
+                _ => Data::Fresh,
+            },
+        };
+        letters.chars().zip(["ap", "eu", "us"]).map(zone).collect()
+    }
+
+    #[test]
+    fn only_zones_with_fresh_data_decide() {
+        let (up, down) = (Some(State::Up), Some(State::Down));
+        for (letters, any_majority_all) in [
+            ("uuu", [up, up, up]),
+            ("duu", [down, up, up]),
+            ("ddu", [down, down, up]),
+            ("ddd", [down, down, down]),
+            ("du-", [down, up, up]),
+            ("dd-", [down, down, down]),
+            ("uu-", [up, up, up]),
+            ("---", [None, None, None]),
+            ("dUU", [down, None, None]),
+            ("Duu", [None, up, up]),
+            ("ddU", [down, down, None]),
+            ("UUU", [None, None, None]),
+        ] {
+            let states = DownIf::ALL.map(|rule| decide(rule, &zones(letters)));
+            assert_eq!(states, any_majority_all, "{letters}");
+        }
+    }
+
+    #[test]
+    fn the_description_names_each_zone() {
+        let text = |letters| describe(&zones(letters)).unwrap_or_default();
+        assert_eq!(&*text("duu"), "down from ap (refused), up from eu, us");
+        assert_eq!(
+            &*text("ud-"),
+            "down from eu (refused), up from ap, no data from us"
+        );
+        assert_eq!(&*text("uu-"), "");
+    }
+}
