@@ -173,8 +173,9 @@ async fn a_client_and_its_watch_leave_a_server_that_stops_responding() {
     let trio = Trio::start().await;
     let (leader, front) = (trio.leader().await, testkit::free_address().to_string());
     let relay = Relay::start(&front, trio.addresses[leader].clone(), Duration::ZERO).await;
-    let mut addresses = trio.addresses.clone();
-    addresses[leader] = front;
+    // Two followers would be a majority, and the client could start with them and learn the
+    // leader's real address. With one follower it waits for the relay.
+    let addresses = [front, trio.addresses[(leader + 1) % 3].clone()];
     for member in trio.members.iter().flatten() {
         until_size(member, 3, 0).await;
     }
