@@ -311,7 +311,9 @@ impl Node {
     fn update_overall_warnings(&mut self, slot: Slot, terms: Terms, zones: &[ZoneState<'_>]) {
         let is_failing = |zone: &ZoneState<'_>| zone.is_fresh(State::Down) || zone.is_unconfirmed();
         let state = self.active[slot.index()].counters.state;
-        let is_partial = state == State::Up && zones.iter().any(is_failing);
+        // While the verdict waits for a zone, the failure may still turn out to be an outage.
+        let may_fall = by_fresh(terms.down_if, zones) == Some(State::Down);
+        let is_partial = state == State::Up && !may_fall && zones.iter().any(is_failing);
         let lasted = timer(&mut self.overalls.partial, slot, self.now, is_partial);
         if !is_partial && self.alerting.warnings.is_empty() {
             return;
