@@ -92,6 +92,7 @@ fn node(id: u8) -> Node {
         weight: 1,
         join: vec![corpus::address(3 - id)],
         seeks: false,
+        forget_unlisted_after: None,
         seed: u64::from(id),
         fresh_id: NodeId(u64::from(id)),
         wall_ms: 1_700_000_000_000,

@@ -74,6 +74,8 @@ pub(crate) enum Message {
     Post(Arc<str>, Vec<u8>),
     /// The resolved join addresses.
     Found(Vec<SocketAddr>),
+    /// The same as a complete list of the nodes, or `None` after a failed lookup.
+    Listed(Option<Vec<SocketAddr>>),
     /// `cluster.advertise` resolves to a new address.
     Moved(SocketAddr),
     /// The first SIGTERM of a cluster member: hand over all targets, then exit.
@@ -329,6 +331,7 @@ impl Driver {
             }
             Message::Post(to, bytes) => self.feed(Input::Post(to, bytes)),
             Message::Found(addresses) => self.feed(Input::Join(addresses)),
+            Message::Listed(addresses) => self.feed(Input::Listed(addresses)),
             Message::Moved(address) => {
                 self.cluster.iter().for_each(|it| it.advertise(address));
                 self.feed(Input::Moved(address));

@@ -6,6 +6,7 @@
 pub(crate) mod applied;
 pub mod events;
 mod inbox;
+pub(crate) mod joining;
 pub(crate) mod latency;
 
 use std::collections::HashMap;
@@ -84,6 +85,7 @@ pub struct NodeHandle {
     pub(crate) heartbeats: Arc<Inbox>,
     pub(crate) latencies: Latencies,
     pub(crate) applied: Applied,
+    pub(crate) joining: ArcSwap<joining::Joining>,
     requests: Box<dyn RequestQueue>,
 }
 
@@ -261,6 +263,7 @@ impl NodeHandle {
             heartbeats: Arc::default(),
             latencies: Latencies::default(),
             applied: Applied::default(),
+            joining: ArcSwap::default(),
             requests,
         }
     }

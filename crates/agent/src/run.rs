@@ -7,6 +7,7 @@
 mod address;
 mod boot;
 mod join;
+mod join_failures;
 mod limits;
 mod report;
 mod signals;
@@ -27,6 +28,7 @@ use tokio::sync::oneshot;
 use transport::Address;
 
 use crate::driver::{Message, Queue};
+use crate::handle::joining::Joining;
 use crate::handle::{Identity, NodeHandle, QUEUE_CAPACITY, Settings};
 use crate::storage::disk::OpenError;
 use crate::telemetry::liveness::Liveness;
@@ -100,6 +102,12 @@ pub enum RunError {
              node's cluster address, such as 0.0.0.0:7718"
     )]
     MissingListen,
+    /// `cluster.forget_unlisted_after` is set without a name to resolve (exit status 2).
+    #[error(
+        "cluster.forget_unlisted_after requires a host name in cluster.join that resolves to \
+             all nodes, such as a headless service"
+    )]
+    MissingJoinName,
     /// No address to advertise was found for a wildcard address.
     #[error(
         "cluster.listen is {0}, and this machine has no route from which to choose an address \
@@ -304,6 +312,10 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
     if cluster.listen.is_none() && (!cluster.join.is_empty() || cluster.advertise.is_some()) {
         return Err(RunError::MissingListen);
     }
+    let has_name = cluster.join.iter().any(|entry| entry.literal().is_none());
+    if cluster.forget_unlisted_after.is_some() && !has_name {
+        return Err(RunError::MissingJoinName);
+    }
     Ok(config)
 }
 
@@ -343,6 +355,10 @@ fn handle(
     let settings = Settings::of(config);
     let mut handle = NodeHandle::new(clock, identity, settings, Box::new(Queue(queue.clone())));
     handle.log = log;
+    handle.joining.store(Arc::new(Joining {
+        is_alone: !config.cluster.join.is_empty(),
+        failures: Vec::new(),
+    }));
     handle.supervisor = Supervisor::of_this_process();
     handle
 }

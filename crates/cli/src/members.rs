@@ -33,6 +33,12 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
     for line in rows(headings, &cells, out::columns()) {
         out::print_line(line);
     }
+    if document["joined"] == false {
+        out::print_line("this node has not joined its cluster and runs alone");
+    }
+    for failure in document["join_failures"].as_array().into_iter().flatten() {
+        out::print_line(format!("cannot join {}", text(failure, "message")));
+    }
     if !differing.is_empty() {
         out::print_line(format!(
             "the config file on {} is not in effect; deploy the same file to all nodes, \

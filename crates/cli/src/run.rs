@@ -31,9 +31,10 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
 fn failure(error: RunError) -> Failure {
     match error {
         RunError::Config(faults) => Failure::Config(faults),
-        RunError::Name(_) | RunError::Open(_) | RunError::MissingListen => {
-            Failure::Input(error.to_string())
-        }
+        RunError::Name(_)
+        | RunError::Open(_)
+        | RunError::MissingJoinName
+        | RunError::MissingListen => Failure::Input(error.to_string()),
         other => Failure::Other(other.to_string()),
     }
 }

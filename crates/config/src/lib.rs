@@ -125,6 +125,8 @@ pub struct Cluster {
     pub advertise: Option<Address>,
     /// The seed addresses, which are resolved again for each attempt. Default none.
     pub join: Vec<Address>,
+    /// Forget a dead member once `join` has resolved without it for this long. Default never.
+    pub forget_unlisted_after: Option<base::Duration>,
     /// The keys from `key_file`. Without keys, traffic is not encrypted.
     pub keyring: Keyring,
     /// Nodes with a different label are ignored. Default empty; at most 200 characters.

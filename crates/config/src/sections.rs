@@ -142,6 +142,12 @@ pub(crate) fn cluster(decoder: &mut Decoder<'_>, tree: Tree<'_>, cluster: &mut C
     if let Some(node) = fields.take("join") {
         cluster.join = join(decoder, node);
     }
+    cluster.forget_unlisted_after = fields.read(decoder, "forget_unlisted_after", |r, k, n| {
+        let after = r.duration(k, n)?;
+        let is_valid = (5_000..=86_400_000).contains(&after.as_millis());
+        let message = || format!("'{k}' must be from 5s to 24h");
+        r.value(n.at, is_valid.then_some(after).ok_or_else(message))
+    });
     let ring = fields.read(decoder, "key_file", keyring);
     cluster.keyring = ring.unwrap_or_default();
     let label = fields.read(decoder, "label", label);

@@ -19,6 +19,7 @@ mod packet;
 mod peers;
 mod reading;
 mod revision;
+mod roster;
 mod rounds;
 mod votes;
 mod watermarks;
@@ -65,6 +66,7 @@ use members::SEEK_EVERY;
 use packet::pack;
 use packet::{PacketError, ROOM, unpack};
 use peers::{Other, Peers};
+use roster::Roster;
 use wire::PeerVersions;
 
 /// How often watermarks go out and housekeeping runs.
@@ -111,6 +113,9 @@ pub(crate) struct Cluster {
     rejoin_at: Time,
     /// Join addresses at which no member has ever been met.
     unmet: BTreeSet<SocketAddr>,
+    /// Join addresses that lead to this node through a mapping, most recent last.
+    pub(crate) own_addresses: Vec<SocketAddr>,
+    roster: Roster,
     /// The addresses of live members.
     places: BTreeMap<SocketAddr, NodeId>,
     /// While a member's datagram is handled: its source, and the member's advertised address. NAT
@@ -207,6 +212,8 @@ impl Cluster {
             resolved: BTreeSet::new(),
             rejoin_at: Time::ZERO,
             unmet,
+            own_addresses: Vec::new(),
+            roster: Roster::new(config.forget_unlisted_after),
             places: BTreeMap::new(),
             rewritten: None,
             apart: BTreeSet::new(),

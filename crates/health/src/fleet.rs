@@ -103,6 +103,8 @@ pub struct Fleet {
     pub is_ready: bool,
     /// Who said of whom that it does not answer: the last 64 that this node heard of, oldest first.
     pub accusations: Vec<Accusation>,
+    /// Join addresses that turned out to lead to this node.
+    pub own_addresses: Vec<SocketAddr>,
     pub(crate) names: Arc<Vec<Arc<str>>>,
     /// Sorted by the owner's index and the interval.
     pub(crate) watermarks: Vec<((u16, Duration), AcceptedWatermark)>,

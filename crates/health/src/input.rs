@@ -50,6 +50,9 @@ pub enum Input {
     Received(SocketAddr, Way, Vec<u8>),
     /// All addresses that the join list resolves to now.
     Join(Vec<SocketAddr>),
+    /// The same after every entry was resolved again, if the result includes this node; `None`
+    /// after any other result.
+    Listed(Option<Vec<SocketAddr>>),
     /// This node's advertised address has changed.
     Moved(SocketAddr),
     /// Give all targets to others, and go on checking until they have them.

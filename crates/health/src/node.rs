@@ -337,6 +337,7 @@ impl Node {
             Input::Persisted(batch) => self.persisted(batch),
             Input::Received(from, way, bytes) => self.received(from, way, &bytes),
             Input::Join(addresses) => self.join(addresses),
+            Input::Listed(addresses) => self.cluster.listed(self.now, addresses),
             Input::Moved(address) => self.cluster.move_to(self.now, address),
             Input::Drain(request) => self.drain_away(request),
             Input::Leave(within) => self.leave(within),

@@ -7,6 +7,7 @@
 //! `docs/internals/wire.md` specifies the format and the guarantees.
 
 mod address;
+mod diagnose;
 mod entropy;
 mod frame;
 mod inbound;
@@ -35,6 +36,7 @@ use port::Port;
 use traffic::Traffic;
 
 pub use address::Address;
+pub use diagnose::JoinCause;
 pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Position, length};
 pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_PER_IP};
 pub use keyring::{Keyring, KeyringError, fresh_key};

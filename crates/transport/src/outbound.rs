@@ -160,7 +160,7 @@ async fn handshake(port: &Port, to: SocketAddr) -> Result<(TcpStream, Position),
 }
 
 /// Connects from the cluster address's IP, if it is a specific one.
-async fn connect(port: &Port, to: SocketAddr) -> io::Result<TcpStream> {
+pub(crate) async fn connect(port: &Port, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = if to.is_ipv4() {
         TcpSocket::new_v4()
     } else {

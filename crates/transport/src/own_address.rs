@@ -188,9 +188,9 @@ mod tests {
         if !testkit::enter_network() {
             return false;
         }
-        run("ip link add a type veth peer name b
-             ip address add 10.1.0.1/24 dev a; ip link set a up
-             ip address add 10.2.0.1/24 dev b; ip link set b up");
+        run("ip link add eth0 type veth peer name eth1
+             ip address add 10.1.0.1/24 dev eth0; ip link set eth0 up
+             ip address add 10.2.0.1/24 dev eth1; ip link set eth1 up");
         true
     }
 

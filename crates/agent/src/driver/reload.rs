@@ -20,6 +20,7 @@ pub(crate) struct RestartSettings {
     pub(crate) listen: Option<Option<Address>>,
     pub(crate) advertise: Option<Option<Address>>,
     pub(crate) join: Option<Vec<Address>>,
+    pub(crate) forget_unlisted_after: Option<base::Duration>,
     pub(crate) label: Box<str>,
     pub(crate) name: Option<Arc<str>>,
     pub(crate) api: Option<SocketAddr>,
@@ -34,11 +35,13 @@ impl RestartSettings {
             .as_ref()
             .is_some_and(|it| *it != file.advertise);
         let join = self.join.as_ref().is_some_and(|join| *join != file.join);
+        let forgets = self.forget_unlisted_after != file.forget_unlisted_after;
         let label = self.label != file.label;
         let keys = [
             listen.then_some("cluster.listen"),
             advertise.then_some("cluster.advertise"),
             join.then_some("cluster.join"),
+            forgets.then_some("cluster.forget_unlisted_after"),
             label.then_some("cluster.label"),
         ];
         keys.into_iter().flatten().collect()
@@ -276,6 +279,7 @@ mod tests {
             advertise: Some(None),
             join: Some(file.join.clone()),
             label: file.label.clone(),
+            forget_unlisted_after: None,
             name: None,
             api: None,
         };

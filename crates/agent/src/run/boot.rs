@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use transport::{OwnAddress, Transport};
 
 use super::limits::Limits;
-use super::{RunError, RunOptions, address, cannot_start, join, recorded};
+use super::{RunError, RunOptions, address, cannot_start, join, join_failures, recorded};
 use crate::driver::{
     AutoReload, Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts,
     RestartSettings,
@@ -92,7 +92,11 @@ impl Boot {
         {
             tokio::spawn(address::follow(name, moved, self.queue.clone()));
         }
-        join::others((&cluster.join, &current), &self.handle, &self.queue);
+        if !cluster.join.is_empty() {
+            let entries = join::start(cluster, &current, &self.handle, &self.queue);
+            let handle = Arc::clone(&self.handle);
+            tokio::spawn(join_failures::watch(entries, transport.sender(), handle));
+        }
         Ok(own)
     }
 
@@ -185,6 +189,7 @@ impl Boot {
             weight: u16::try_from(config.node.weight).unwrap_or(u16::MAX),
             join: own.map_or_else(Vec::new, |own| join::known(join, own)),
             seeks: own.is_some() && !join.is_empty(),
+            forget_unlisted_after: config.cluster.forget_unlisted_after,
             seed: entropy(clock),
             fresh_id: NodeId(entropy(clock)),
             wire: self.options.wire.unwrap_or(health::WIRE),
@@ -204,6 +209,7 @@ impl Boot {
                 .is_none()
                 .then(|| cluster.advertise.clone()),
             join: options.join.is_empty().then(|| cluster.join.clone()),
+            forget_unlisted_after: cluster.forget_unlisted_after,
             label: cluster.label.clone(),
             name: options
                 .node

@@ -186,6 +186,11 @@ pub(crate) fn log(notice: &Notice) {
                 "vote log lines were suppressed by the rate limit"
             );
         }
+        Notice::Unlisted { name, address } => tracing::info!(event = "member_forgotten",
+            member = &**name,
+            %address,
+            "forgot a dead member that cluster.join no longer resolves to"
+        ),
         Notice::Apart { at } => tracing::warn!(event = "foreign_cluster",
             %at,
             "a former member's address now belongs to another cluster; the clusters stay \

@@ -32,7 +32,7 @@ fn cluster_section_is_parsed() {
     let key = fresh_key();
     let (_dir, path) = key_file(&format!("{}\n", key.expose()));
     let read = clustered(&format!(
-        "cluster: {{ listen: \"10.0.0.1:7718\", advertise: '${{HOST}}:17718', join: [\"10.0.0.2:7718\", '${{HOST}}:7718'], key_file: {path}, label: prod }}"
+        "cluster: {{ listen: \"10.0.0.1:7718\", advertise: '${{HOST}}:17718', join: [\"10.0.0.2:7718\", '${{HOST}}:7718'], key_file: {path}, label: prod, forget_unlisted_after: 30s }}"
     ));
     let expected = Cluster {
         listen: Some("10.0.0.1:7718".parse().unwrap()),
@@ -42,6 +42,7 @@ fn cluster_section_is_parsed() {
             .into(),
         keyring: Keyring::parse(key.expose()).unwrap(),
         label: "prod".into(),
+        forget_unlisted_after: Some(base::Duration::from_secs(30)),
     };
     assert_eq!(read, Ok(expected));
     assert_eq!(clustered("cluster: {}"), Ok(Cluster::default()));
@@ -100,6 +101,10 @@ fn cluster_errors_have_positions() {
     check(
         "cluster: { labels: a }",
         &["1:12: unknown key 'labels'; did you mean 'label'?"],
+    );
+    check(
+        "cluster: { forget_unlisted_after: 1s }",
+        &["1:35: 'forget_unlisted_after' must be from 5s to 24h"],
     );
     check(
         "cluster: { drain_timeout: 5s }",

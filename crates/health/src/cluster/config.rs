@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::{NodeId, Origin};
+use base::{Duration, NodeId, Origin};
 use membership::{Incarnation, Member, Meta, Standing, State};
 use thiserror::Error;
 
@@ -26,6 +26,8 @@ pub struct ClusterConfig {
     pub join: Vec<SocketAddr>,
     /// Expect peers even if `join` is empty, because host names are resolved at run time.
     pub seeks: bool,
+    /// Forget a dead member once [`crate::Input::Listed`] has omitted it for this long.
+    pub forget_unlisted_after: Option<Duration>,
     /// All randomness comes from here, fresh origins too: must differ between boots.
     pub seed: u64,
     /// The id to take if the disk holds none; random.
@@ -65,6 +67,7 @@ impl ClusterConfig {
             weight: 1,
             join: Vec::new(),
             seeks: false,
+            forget_unlisted_after: None,
             seed,
             fresh_id: NodeId(base::hash64(&seed.to_le_bytes()) | 1),
             wire: super::WIRE,

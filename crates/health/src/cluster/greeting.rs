@@ -18,6 +18,8 @@ const LONG_ALONE: Duration = Duration::from_secs(10);
 const GREETED_EVERY: Duration = Duration::from_secs(1);
 /// How many foreign addresses are remembered, so that each is logged once.
 const APART_MAX: usize = 64;
+/// How many join addresses are remembered as this node's own.
+const OWN_MAX: usize = 16;
 
 impl Cluster {
     /// The cluster's id; 0 until one is assigned.
@@ -92,6 +94,13 @@ impl Cluster {
             if let Section::Greeting(greeting) = section {
                 self.join.retain(|address| *address != greeting.to);
                 self.is_count_old |= self.unmet.remove(&greeting.to);
+                if !self.own_addresses.contains(&greeting.to) {
+                    if self.own_addresses.len() == OWN_MAX {
+                        self.own_addresses.remove(0);
+                    }
+                    self.own_addresses.push(greeting.to);
+                    self.effects.push_back(Effect::Members);
+                }
             }
         }
         self.drain();

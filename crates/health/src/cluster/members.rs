@@ -90,7 +90,9 @@ impl Cluster {
     pub(super) fn find_at(&mut self, address: SocketAddr) {
         if self.join.len() < JOIN_MAX && !self.join.contains(&address) {
             self.join.push(address);
-            self.unmet.insert(address);
+            if !self.own_addresses.contains(&address) {
+                self.unmet.insert(address);
+            }
             self.is_count_old = true;
         }
     }
@@ -330,17 +332,18 @@ impl Cluster {
         self.ownership.handle(self.now, input);
     }
 
+    /// Whether a member counts towards the quorum. A node that lost its disk is one node, not two.
+    pub(super) fn counts(&self, member: &membership::Member) -> bool {
+        let is_over = member.state == State::Dead && self.peers.is_succeeded(member);
+        member.state != State::Left && !is_over
+    }
+
     /// Tells the quorum and the store who counts.
     pub(super) fn count_members(&mut self) {
-        // A node that lost its disk is one node, not two.
-        let counts = |m: &&membership::Member| {
-            let is_over = m.state == State::Dead && self.peers.is_succeeded(m);
-            m.state != State::Left && !is_over
-        };
         let known: Vec<NodeId> = self
             .membership
             .members()
-            .filter(counts)
+            .filter(|m| self.counts(m))
             .map(|m| m.id)
             .collect();
         let unseen = self.peers.unseen(&self.membership);

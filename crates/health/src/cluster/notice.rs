@@ -85,6 +85,13 @@ pub enum Notice {
         /// At which address.
         address: SocketAddr,
     },
+    /// A dead member was forgotten because the join list no longer resolves to it.
+    Unlisted {
+        /// Its name.
+        name: Arc<str>,
+        /// Its last address.
+        address: SocketAddr,
+    },
     /// Another cluster is where a member of this one was; they stay apart.
     Apart {
         /// Where.

@@ -247,6 +247,22 @@ impl Peers {
         self.met.insert(address);
     }
 
+    /// Whether a member has been met at this address of the join list.
+    pub(super) fn was_met_at(&self, address: SocketAddr) -> bool {
+        self.met.contains(&address)
+    }
+
+    /// Replaces those addresses, which would accumulate as pods are replaced. Returns whether they
+    /// have changed.
+    pub(super) fn replace_met(&mut self, met: BTreeSet<SocketAddr>) -> bool {
+        std::mem::replace(&mut self.met, met) != self.met
+    }
+
+    /// A remembered member that has not been seen since boot.
+    pub(super) fn remembered_as(&self, id: NodeId) -> Option<&Other> {
+        self.remembered.get(&id)
+    }
+
     /// Records the time of a packet from a known member.
     pub(super) fn hear(&mut self, now: Time, id: NodeId) {
         if self.states.contains_key(&id) {

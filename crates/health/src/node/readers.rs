@@ -116,6 +116,7 @@ impl Node {
             members: Arc::clone(&readers.seats),
             is_ready: self.cluster.is_ready(),
             accusations: self.cluster.accusations.iter().cloned().collect(),
+            own_addresses: self.cluster.own_addresses.clone(),
             names: Arc::clone(self.cluster.assignments.names()),
             watermarks: accepted.map(|(of, (_, p))| (*of, p.clone())).collect(),
             spacing: self.cluster.spacing(),

@@ -365,6 +365,7 @@ fn told(notice: &Notice) -> Told {
         | Notice::CopiedDisk { .. }
         | Notice::Renamed(_)
         | Notice::Revision { .. }
+        | Notice::Unlisted { .. }
         | Notice::Apart { .. }
         | Notice::File { .. }
         | Notice::Isolation { .. }

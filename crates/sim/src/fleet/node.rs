@@ -138,6 +138,7 @@ impl Process {
             weight: 1,
             join: others.map(|host| host.address(0)).collect(),
             seeks: false,
+            forget_unlisted_after: None,
             seed: boot.seed,
             fresh_id: NodeId(hash64(&boot.seed.to_le_bytes()) | 1),
             // Every boot is an upgrade, or the way back.

@@ -8,6 +8,7 @@ use health::{Counts, Seat};
 use serde_json::{Value, json};
 
 use super::{App, Freshness, JsonResult, NoQuery, OPENAPI};
+use crate::handle::joining::JoinFailure;
 use crate::telemetry::meters::Lag;
 
 /// `GET /v1/summary`.
@@ -62,9 +63,17 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
     let view = app.handle.view.load_full();
     if let Some(fleet) = view.fleet() {
         let items: Vec<Value> = fleet.members.iter().map(member).collect();
-        return Ok(Json(json!({ "items": items })));
+        let joining = app.handle.joining.load();
+        let failures: Vec<Value> = joining.failures.iter().map(join_failure).collect();
+        return Ok(Json(json!({
+            "items": items,
+            "joined": !joining.is_alone,
+            "join_failures": failures,
+        })));
     }
     Ok(Json(json!({
+        "joined": !app.handle.joining.load().is_alone,
+        "join_failures": [],
         "items": [{
             "name": &*identity.name,
             "address": identity.address.to_string(),
@@ -92,6 +101,14 @@ fn member(seat: &Seat) -> Value {
         "draining": seat.is_draining,
         "version": format!("wire {}", seat.wire),
         "file_in_effect": seat.file,
+    })
+}
+
+fn join_failure(failure: &JoinFailure) -> Value {
+    json!({
+        "address": failure.address(),
+        "cause": failure.cause.name(),
+        "message": failure.to_string(),
     })
 }
 

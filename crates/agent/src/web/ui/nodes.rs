@@ -4,6 +4,7 @@ use health::{Fleet, Seat};
 use maud::{Markup, html};
 
 use super::parts;
+use crate::handle::joining::Joining;
 
 /// The most nodes to show, unhealthy ones first. `roundsman members` lists all.
 const SHOWN: usize = 24;
@@ -12,7 +13,7 @@ const ANOTHER_FILE: &str = "This node's config file is not in effect: deploy the
      `roundsman reload --force` on this node";
 
 /// Renders the members, or an empty placeholder for a standalone node.
-pub(super) fn strip(fleet: Option<&Fleet>) -> Markup {
+pub(super) fn strip(fleet: Option<&Fleet>, joining: &Joining) -> Markup {
     let Some(fleet) = fleet else {
         return html! { section.groups data-live="nodes" aria-label="Nodes" {} };
     };
@@ -22,11 +23,17 @@ pub(super) fn strip(fleet: Option<&Fleet>) -> Markup {
     let (seen, known) = fleet.seen_of_known();
     html! {
         section.groups data-live="nodes" aria-label="Nodes" {
-            h2 { "Nodes " small { (seen) " of " (known) " reachable" } }
+            h2 { "Nodes " small {
+                @if joining.is_alone { "this node has not joined its cluster" }
+                @else { (seen) " of " (known) " reachable" }
+            } }
             ul {
                 @for seat in seats.iter().take(SHOWN) { li { (one(seat, &fleet.me)) } }
             }
             @if hidden > 0 { p.more { "and " (hidden) " more" } }
+            @for failure in joining.failures.iter().take(SHOWN) {
+                p.more { (parts::shape("down")) " Cannot join " (failure) }
+            }
         }
     }
 }

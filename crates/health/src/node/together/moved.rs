@@ -121,3 +121,37 @@ fn whoever_hears_one_owner_alone_since_its_start_shows_nothing_fresh_that_has_ch
         }
     }
 }
+
+#[test]
+fn a_running_node_that_advertises_a_new_address_stays_the_same_member() {
+    let mut scene = Scene::new(3, 6);
+    scene.run(12);
+    scene.world.readdress(host(0), address(100));
+    scene.give(0, Input::Moved(address(100)));
+    scene.run(12);
+    all_see_all(&scene);
+    let fleet = scene.node(1).view().fleet().expect("a cluster's view");
+    let moved = &fleet.members[0];
+    assert_eq!((moved.id, moved.address), (NodeId(1), address(100)));
+}
+
+#[test]
+fn a_stream_in_response_to_a_rewritten_datagram_goes_to_the_advertised_address() {
+    let mut scene = Scene::new(2, 1);
+    scene.run(12);
+    // The response to a request for the whole table is a stream.
+    let now = scene.now();
+    let requester = &mut scene.node_mut(1).cluster.membership;
+    requester.handle(now, membership::Input::Join(vec![address(0)]));
+    let Some(membership::Output::Send(_, _, request)) = requester.poll() else {
+        panic!("no request");
+    };
+    let section = crate::cluster::Section::Membership(request).encode();
+    let packet = crate::cluster::pack(WIRE_OLDEST, NodeId(2), &section);
+    let source = "192.0.2.1:40000".parse().unwrap();
+    let cluster = &mut scene.node_mut(0).cluster;
+    cluster.received(now, source, Way::Datagram, &packet);
+    let sent = std::iter::from_fn(|| cluster.send());
+    let streams: Vec<_> = sent.filter(|(_, way, _)| *way == Way::Stream).collect();
+    assert_eq!(streams.first().map(|(to, ..)| *to), Some(address(1)));
+}

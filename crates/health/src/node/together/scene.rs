@@ -79,6 +79,7 @@ pub(super) struct Agent {
     pub(super) skew_ms: i64,
     /// It knows no address until it is given [`Input::Join`].
     pub(super) joins_by_name: bool,
+    pub(super) forget_unlisted_after: Option<Duration>,
     /// The newest wire version that it speaks.
     pub(super) wire: u8,
     pub(super) zone: &'static str,
@@ -179,6 +180,7 @@ impl Scene {
             weight: 1,
             join: others.filter(|_| !seeks).map(address).collect(),
             seeks,
+            forget_unlisted_after: self.hosts[at].forget_unlisted_after,
             seed,
             // Another where the host has moved to.
             fresh_id: match self.world.address(host(at)) == address(at) {

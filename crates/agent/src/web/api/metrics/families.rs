@@ -138,6 +138,7 @@ pub(super) fn node(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer
     checks(&handle.meters, out);
     targets(handle, view, now, out);
     cluster(&handle.meters, view, out);
+    joining(handle, out);
     queues(&handle.meters, out);
     alerts(handle, out);
     lists(&handle.meters, out);
@@ -204,6 +205,30 @@ fn targets(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
     let help = "Targets that this node checks.";
     let owned = count(&|row| handle.is_checked_here(row));
     out.single("roundsman_owned_targets", "gauge", help, owned);
+}
+
+fn joining(handle: &NodeHandle, out: &mut Writer) {
+    let joining = handle.joining.load();
+    let help = "0 if cluster.join names other nodes and this node has no live peer, otherwise 1.";
+    out.single(
+        "roundsman_cluster_joined",
+        "gauge",
+        help,
+        u64::from(!joining.is_alone),
+    );
+    let name = "roundsman_join_failure";
+    out.family(
+        name,
+        "gauge",
+        "1 for each join address that does not lead to a member.",
+    );
+    for failure in &joining.failures {
+        let labels = [
+            ("address", &*failure.address()),
+            ("cause", failure.cause.name()),
+        ];
+        out.sample(name, &labels, 1_u64);
+    }
 }
 
 fn cluster(meters: &Meters, view: &View, out: &mut Writer) {

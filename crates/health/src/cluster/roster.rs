@@ -1,0 +1,139 @@
+//! Forgets dead members that the join list no longer resolves to (`cluster.forget_unlisted_after`).
+//!
+//! Silence cannot distinguish a removed node from a partitioned one, but an orchestrator's DNS name
+//! can. The rules are in docs/internals/votes.md.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Time};
+use membership::State;
+
+use super::{Cluster, Effect, Notice};
+
+/// The members that the join list does not resolve to.
+#[derive(Debug, Default)]
+pub(super) struct Roster {
+    /// How long a member must be unlisted; `None` disables forgetting.
+    after: Option<Duration>,
+    unlisted_since: BTreeMap<NodeId, Time>,
+    /// Members that lived without ever being listed, so the list is no evidence about them.
+    external: BTreeSet<NodeId>,
+}
+
+impl Roster {
+    pub(super) fn new(after: Option<Duration>) -> Self {
+        Self {
+            after,
+            ..Self::default()
+        }
+    }
+}
+
+/// A peer that counts towards the quorum.
+struct Counted {
+    id: NodeId,
+    name: Arc<str>,
+    address: SocketAddr,
+    state: State,
+    is_in_own_zone: bool,
+}
+
+impl Cluster {
+    /// Takes the result of a fresh lookup of every join entry: the other nodes' addresses, or
+    /// `None` if the result is incomplete.
+    pub(crate) fn listed(&mut self, now: Time, listed: Option<Vec<SocketAddr>>) {
+        self.now = now;
+        let before = std::mem::take(&mut self.roster.unlisted_since);
+        let (Some(after), Some(listed)) = (self.roster.after, listed) else {
+            return;
+        };
+        let mut vacant: BTreeSet<SocketAddr> = listed.into_iter().collect();
+        vacant.remove(&self.membership.me().address);
+        let counted = self.counted();
+        let ids: BTreeSet<NodeId> = counted.iter().map(|member| member.id).collect();
+        self.roster.external.retain(|id| ids.contains(id));
+        let mut listed_once = BTreeSet::new();
+        let mut gone = Vec::new();
+        for member in counted {
+            if vacant.remove(&member.address) {
+                self.roster.external.remove(&member.id);
+                listed_once.insert(member.address);
+                continue;
+            }
+            let since = before.get(&member.id).copied().unwrap_or(now);
+            self.roster.unlisted_since.insert(member.id, since);
+            let is_due = now.since(since) >= after;
+            let is_dead = member.state == State::Dead;
+            // A member may have died before this node started; its zone then has to suffice.
+            let is_sibling = member.is_in_own_zone && !self.roster.external.contains(&member.id);
+            if self.peers.was_met_at(member.address) || is_dead && is_sibling {
+                listed_once.insert(member.address);
+                gone.extend(is_dead.then_some((member, is_due)));
+            } else if is_due && member.state == State::Alive {
+                self.roster.external.insert(member.id);
+            }
+        }
+        if self.peers.replace_met(listed_once) {
+            self.effects.push_back(Effect::Members);
+        }
+        // A listed address without a member may be a replacement beyond a partition. One dead
+        // member stays for each, so that a minority cannot become a quorum.
+        for (member, is_due) in gone.into_iter().skip(vacant.len()) {
+            if is_due {
+                self.forget_unlisted(member);
+            }
+        }
+        self.drain();
+    }
+
+    /// Live members first, because a dead member's address may have been reused. The order of the
+    /// dead is the same on all nodes, except for those that only this node's disk knows.
+    fn counted(&self) -> Vec<Counted> {
+        let zone = &self.membership.me().meta.zone;
+        let members = self.membership.members();
+        let members = members.filter(|m| m.id != self.me && self.counts(m));
+        let mut counted: Vec<Counted> = members
+            .map(|m| Counted {
+                id: m.id,
+                name: Arc::clone(&m.name),
+                address: m.address,
+                state: m.state,
+                is_in_own_zone: m.meta.zone == *zone,
+            })
+            .collect();
+        counted.sort_by_key(|member| (member.state == State::Dead, member.id));
+        for id in self.peers.unseen(&self.membership) {
+            counted.extend(self.peers.remembered_as(id).map(|other| Counted {
+                id,
+                name: Arc::clone(&other.name),
+                address: other.address,
+                state: State::Dead,
+                is_in_own_zone: false,
+            }));
+        }
+        counted
+    }
+
+    fn forget_unlisted(&mut self, member: Counted) {
+        let Counted {
+            id, name, address, ..
+        } = member;
+        if self.membership.member(id).is_some() {
+            self.membership
+                .handle(self.now, membership::Input::Forget(id));
+        } else {
+            self.peers.forget(&name);
+            self.is_count_old = true;
+            self.effects.push_back(Effect::Members);
+            self.effects
+                .push_back(Effect::Forgotten(id, Arc::clone(&name)));
+        }
+        if !self.resolved.contains(&address) {
+            self.join.retain(|other| *other != address);
+        }
+        let notice = Notice::Unlisted { name, address };
+        self.effects.push_back(Effect::Notice(notice));
+    }
+}
