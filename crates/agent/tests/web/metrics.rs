@@ -11,7 +11,7 @@ use roundsman_agent::web;
 use crate::fake;
 use crate::schema::get;
 
-const ALWAYS: [&str; 17] = [
+const ALWAYS: [&str; 18] = [
     "roundsman_checks_total",
     "roundsman_check_lag_seconds",
     "roundsman_targets",
