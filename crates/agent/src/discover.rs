@@ -6,6 +6,7 @@
 
 mod write;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, Time};
@@ -24,8 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before the targets of removed lists are deleted, so that other nodes have time to stop
 /// writing them.
 const SWEEP_AFTER: Duration = Duration::from_secs(20);
-/// The maximum number of invalid targets to log for one list.
-const LOGGED_ERRORS_MAX: usize = 5;
+/// The maximum number of invalid targets to log for one change of a list.
+const LOGGED_ERRORS_MAX: usize = 100;
 
 /// Starts the discovery thread, which runs until the process exits.
 pub(crate) fn start(handle: &Arc<NodeHandle>) -> std::io::Result<()> {
@@ -104,11 +105,13 @@ struct Follower {
     fetcher: Fetcher,
     /// The latest list, which may be partial.
     listing: Option<Listing>,
+    /// The size of the last list that could be read.
+    entries: usize,
     /// When to write the targets even if the list is unchanged, to undo changes made by others.
     next_write: Time,
     /// The errors that were logged last.
     fetch_error: Option<String>,
-    target_errors: Vec<String>,
+    target_errors: BTreeSet<String>,
 }
 
 impl Follower {
@@ -118,9 +121,10 @@ impl Follower {
             discovery: discovery.clone(),
             fetcher: discovery.fetcher(),
             listing: None,
+            entries: 0,
             next_write: Time::ZERO,
             fetch_error: None,
-            target_errors: Vec::new(),
+            target_errors: BTreeSet::new(),
         }
     }
 
@@ -134,7 +138,7 @@ impl Follower {
                 self.poll(is_owner).await;
             } else {
                 // Another node may write different targets, so start over if the list returns.
-                self.listing = None;
+                (self.listing, self.entries) = (None, 0);
                 self.fetcher = self.discovery.fetcher();
                 self.handle.meters.lists().remove(&self.discovery.name);
             }
@@ -147,6 +151,9 @@ impl Follower {
         let update = self.fetcher.poll(now, now >= self.next_write).await;
         self.log_fetch_error(update.error);
         if let Some(listing) = update.listing {
+            if !listing.is_partial || listing.entries() > 0 {
+                self.entries = listing.entries();
+            }
             self.listing = Some(listing);
             self.next_write = now;
         }
@@ -156,11 +163,12 @@ impl Follower {
         }
         // Even without a listing, a changed allow-list must reach the targets found earlier.
         let listing = self.listing.as_ref().filter(|_| is_owner);
-        let is_partial = listing.is_none_or(|listing| listing.is_partial);
-        let defined = listing.map(|listing| self.discovery.define(&listing.found, &process_env));
-        let (defined, errors) = defined.unwrap_or_default();
-        self.log_target_errors(errors);
-        if write(&self.handle, &self.discovery, defined, is_partial).await {
+        let defined = listing.map(|listing| self.discovery.define_all(listing, &process_env));
+        let mut defined = defined.unwrap_or_default();
+        self.log_target_errors(std::mem::take(&mut defined.errors));
+        // Publishes the number of errors together with the targets.
+        self.report(is_owner);
+        if write(&self.handle, &self.discovery, defined).await {
             self.next_write = now + self.discovery.refresh;
         }
     }
@@ -171,7 +179,7 @@ impl Follower {
         let (name, applied) = (Arc::clone(&self.discovery.name), &self.handle.applied);
         let listing = self.listing.as_ref();
         let has_nothing =
-            listing.is_none_or(|listing| listing.is_partial && listing.found.is_empty());
+            listing.is_none_or(|listing| listing.is_partial && listing.entries() == 0);
         let error = self.fetch_error.clone().filter(|_| has_nothing);
         let is_unserved = error.is_some()
             && applied
@@ -183,7 +191,8 @@ impl Follower {
         };
         let listed = DiscoveryMeters {
             is_readable: self.fetch_error.is_none(),
-            targets: listing.map_or(0, |listing| listing.found.len()),
+            targets: self.entries,
+            invalid: self.target_errors.len(),
         };
         match is_owner || is_unserved {
             true => self.handle.meters.lists().insert(name, listed),
@@ -192,20 +201,23 @@ impl Follower {
         is_owner || is_unserved
     }
 
+    /// Logs the new errors, so that old ones cannot hide them.
     fn log_target_errors(&mut self, errors: Vec<String>) {
-        if errors != self.target_errors {
-            for why in errors.iter().take(LOGGED_ERRORS_MAX) {
-                let (list, count) = (&*self.discovery.name, errors.len());
-                tracing::warn!(
-                    event = "discovered_target_invalid",
-                    list,
-                    count,
-                    why,
-                    "skipping an invalid discovered target"
-                );
-            }
-            self.target_errors = errors;
+        let errors = BTreeSet::from_iter(errors);
+        for why in errors
+            .difference(&self.target_errors)
+            .take(LOGGED_ERRORS_MAX)
+        {
+            let (list, count) = (&*self.discovery.name, errors.len());
+            tracing::warn!(
+                event = "discovered_target_invalid",
+                list,
+                count,
+                why,
+                "skipping an invalid discovered target"
+            );
         }
+        self.target_errors = errors;
     }
 
     /// Logs a fetch error once, and its recovery.

@@ -15,12 +15,14 @@ use crate::source::{self, Fetcher, Source};
 
 /// The label that names the `discover` item which a target came from.
 pub const FOUND_BY: &str = "discovered_by";
+/// The label and value of a target that a Kubernetes annotation controls.
+pub(crate) const RESTRICTED: (&str, &str) = ("configured_by", "annotation");
 /// The label that chooses one of `probes`.
 pub(crate) const MODULE: &str = "module";
 /// The maximum number of networks in `allow_targets`. Every target stores them.
 const NETWORKS_MAX: usize = 256;
 /// Keys that an item of `discover` shares with a target.
-const SHARED: [&str; 10] = [
+pub(crate) const SHARED: [&str; 10] = [
     "interval",
     "timeout",
     "fall",
@@ -32,6 +34,12 @@ const SHARED: [&str; 10] = [
     "warn",
     "depends_on",
 ];
+
+/// Whether a discovered target has the restrictions of one that was created through the API.
+pub fn is_restricted(definition: &health::Definition) -> bool {
+    let mut labels = definition.labels.iter();
+    labels.any(|(key, value)| (&**key, &**value) == RESTRICTED)
+}
 
 /// An item of `discover`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,7 +114,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, defaults: Defaults) -> Option
     let mut fields = decoder.fields("a 'discover' item", node)?;
     let at = fields.at;
     let name = fields.require(decoder, "name").read(decoder, "name", name);
-    let source = source::parse(decoder, &mut fields);
+    let mut source = source::parse(decoder, &mut fields);
     let probe = fields.take("probe").and_then(|node| probe(decoder, node));
     let mut probes = BTreeMap::new();
     if let Some(node) = fields.take("probes") {
@@ -137,7 +145,17 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, defaults: Defaults) -> Option
         }
     }
     fields.finish(decoder, &[]);
-    if probe.is_none() && probes.is_empty() && decoder.errors.count() == before {
+    let has_probe = probe.is_some() || !probes.is_empty();
+    if let Some((Source::Kubernetes(kubernetes), _)) = &mut source
+        && kubernetes.supports_annotations()
+        && !has_probe
+    {
+        kubernetes.uses_annotations = true;
+        if name_from.is_some() {
+            let message = "annotated targets are named after their objects; remove 'name_from'";
+            decoder.error(at, message);
+        }
+    } else if !has_probe && decoder.errors.count() == before {
         let message = "a 'discover' item requires 'probe' or 'probes', such as `probe: { http: { \
                  path: /healthz } }`";
         decoder.error(at, message);
@@ -233,9 +251,19 @@ fn probe(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Probe> {
             "'probe' must have exactly one kind, such as { http: { path: /healthz } }",
         );
     };
-    let settings = match config_reader::decode::is_empty(&settings) {
+    let settings = self::settings(decoder, settings)?;
+    let kind = kind.into_owned();
+    Some(Probe { kind, settings })
+}
+
+/// Reads the settings of a probe, which may be empty.
+pub(crate) fn settings(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+) -> Option<Vec<(Key<'static>, Node<'static>)>> {
+    let settings = match config_reader::decode::is_empty(&node) {
         true => Vec::new(),
-        false => decoder.pairs("a probe", settings)?,
+        false => decoder.pairs("a probe", node)?,
     };
     for (key, node) in &settings {
         if matches!(&*key.text, "port" | "scheme" | "path") {
@@ -243,10 +271,9 @@ fn probe(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Probe> {
         }
     }
     let settings = settings.into_iter();
-    Some(Probe {
-        kind: kind.into_owned(),
-        settings: settings
+    Some(
+        settings
             .map(|(key, node)| (key.into_owned(), node.into_owned()))
             .collect(),
-    })
+    )
 }

@@ -8,12 +8,53 @@ use config_reader::{Decoder, Env, Key, Kind, Node, Position, quote};
 use health::Definition;
 use probes::{Discovered, target};
 
-use crate::config::{Discovery, FOUND_BY, MODULE, Probe, Template};
+use crate::config::{Discovery, FOUND_BY, MODULE, Probe, RESTRICTED, Template};
 use crate::credentials::{Credentials, userinfo, without_credentials};
-use crate::relabel::is_for_blackbox;
-use crate::source::ListedTarget;
+use crate::relabel::{self, Rule, is_for_blackbox};
+use crate::source::kubernetes::check_restricted;
+use crate::source::{ListedTarget, Listing, Source};
+
+mod annotated;
+
+pub(crate) use annotated::Annotated;
+
+/// The targets of a list.
+#[derive(Debug, Default)]
+pub struct Defined {
+    /// The valid targets by name.
+    pub targets: BTreeMap<Arc<str>, Definition>,
+    /// An error for each invalid target or annotation.
+    pub errors: Vec<String>,
+    is_complete: bool,
+    /// `NAMESPACE/NAME` of the objects with an invalid annotation.
+    invalid_objects: BTreeSet<String>,
+}
+
+impl Defined {
+    /// Whether a stored target stays although it is missing from [`Self::targets`], because the
+    /// list is partial or the annotation of its object is invalid.
+    pub fn keeps(&self, name: &str) -> bool {
+        // An annotated target is named `SOURCE/NAMESPACE/NAME/...`.
+        let slashes: Vec<usize> = name.match_indices('/').take(3).map(|(at, _)| at).collect();
+        !self.is_complete
+            || matches!(slashes[..], [first, _, third] if self.invalid_objects.contains(&name[first + 1..third]))
+    }
+}
 
 impl Discovery {
+    /// Converts every entry of a list.
+    pub fn define_all(&self, listing: &Listing, env: Env<'_>) -> Defined {
+        let (targets, errors) = self.define(&listing.found, env);
+        let mut defined = Defined {
+            targets,
+            errors,
+            is_complete: !listing.is_partial,
+            invalid_objects: BTreeSet::new(),
+        };
+        self.define_annotated(listing, env, &mut defined);
+        defined
+    }
+
     /// Returns the definitions of the valid targets, and an error for each invalid one. Identical
     /// duplicates count once.
     pub fn define(
@@ -25,8 +66,11 @@ impl Discovery {
         let mut defined = BTreeMap::new();
         let mut errors = Vec::new();
         let mut variants: BTreeMap<String, BTreeMap<String, usize>> = BTreeMap::new();
+        let rules = self.template.compiled_rules();
+        let mut rewrites = rules.clone();
+        rewrites.retain(|rule| !relabel::is_filter(rule));
         for listed in found {
-            let Some(relabeled) = &self.template.relabel(listed) else {
+            let Some(relabeled) = &relabeled(listed, &rules) else {
                 continue;
             };
             let credentials = Credentials::of([listed, relabeled]);
@@ -52,9 +96,17 @@ impl Discovery {
                 public.address = format!("{} ({number})", public.address);
             }
             let name = self.template.target_name(&self.name, &public);
-            let target =
+            let mut allowed = Ok(());
+            if matches!(self.source, Source::Kubernetes(_))
+                && annotated::is_directed(listed, relabeled, &rewrites)
+            {
+                allowed = self.template.restrict(&mut public);
+            }
+            let address = Address::of(relabeled);
+            let target = allowed.and_then(|()| {
                 self.template
-                    .target(&mut decoder, &self.name, &public, &Address::of(relabeled));
+                    .target(&mut decoder, &self.name, &public, &address)
+            });
             let networks = self.networks.clone();
             match target.map(|target| Definition { networks, ..target }) {
                 Ok(definition) => match defined.get(&*name) {
@@ -78,6 +130,17 @@ impl Discovery {
 impl Template {
     /// Builds every probe for a sample address, so that errors are reported when the config loads.
     pub(crate) fn check(&self, decoder: &mut Decoder<'_>, name: &str) {
+        if self.probe.is_none() && self.probes.is_empty() {
+            // Annotations specify the probes, but the other keys can be validated now.
+            let (at, text) = (self.at, "tcp".into());
+            let (kind, settings) = (Key { at, text }, Vec::new());
+            let probe = Some(Probe { kind, settings });
+            return Self {
+                probe,
+                ..self.clone()
+            }
+            .check(decoder, name);
+        }
         let modules = self.probes.keys().map(|module| Some(&**module));
         for module in modules.chain(self.probe.is_some().then_some(None)) {
             let label = |module: &str| (MODULE.to_owned(), module.to_owned());
@@ -92,28 +155,33 @@ impl Template {
         }
     }
 
-    /// Applies the relabeling rules; `None` if they drop the target. If they point to
-    /// blackbox_exporter, the result is the target that the exporter would probe.
-    fn relabel(&self, found: &ListedTarget) -> Option<ListedTarget> {
-        let is_plain = |label: &String| !label.starts_with("__");
-        if self.rules.is_empty() && found.labels.keys().all(is_plain) {
-            return Some(found.clone());
+    fn compiled_rules(&self) -> Vec<Rule<'_>> {
+        relabel::compile(&self.rules).expect("the rules were validated with the config")
+    }
+
+    /// Marks a target that an annotation directs. Fails if its probe would expose a secret.
+    fn restrict(&self, found: &mut ListedTarget) -> Result<(), String> {
+        check_restricted(self.probe_of(found)?).map_err(|reason| {
+            format!(
+                "an annotation sets the address or module, so the probe is restricted: {reason}"
+            )
+        })?;
+        found
+            .labels
+            .insert(RESTRICTED.0.to_owned(), RESTRICTED.1.to_owned());
+        Ok(())
+    }
+
+    fn probe_of(&self, found: &ListedTarget) -> Result<&Probe, String> {
+        match self.module(found) {
+            Some(module) => self.probes.get(module).ok_or_else(|| {
+                let module = quote(module);
+                format!("label 'module' is {module}, which is not a key of 'probes'")
+            }),
+            None => self.probe.as_ref().ok_or_else(|| {
+                "the target has no 'module' label and the source has no default 'probe'".to_owned()
+            }),
         }
-        let mut labels = found.labels.clone();
-        labels.insert("__address__".to_owned(), found.address.clone());
-        let mut labels = crate::relabel::relabel(labels, &self.rules)?;
-        let address = labels.get("__address__").cloned();
-        let target = labels.get("__param_target").cloned().or(address)?;
-        if is_for_blackbox(&labels) {
-            if let Some(module) = labels.remove("__param_module") {
-                labels.insert(MODULE.to_owned(), module);
-            }
-            labels.retain(|label, _| is_plain(label));
-        }
-        Some(ListedTarget {
-            address: target,
-            labels,
-        })
     }
 
     fn target(
@@ -157,18 +225,7 @@ impl Template {
         address: &Address<'_>,
     ) -> Result<Node<'_>, String> {
         let at = self.at;
-        let probe = match self.module(found) {
-            Some(module) => self.probes.get(module).ok_or_else(|| {
-                format!(
-                    "label 'module' is {}, which is not a key of 'probes'",
-                    quote(module)
-                )
-            })?,
-            None => self
-                .probe
-                .as_ref()
-                .ok_or("the target has no 'module' label and the source has no default 'probe'")?,
-        };
+        let probe = self.probe_of(found)?;
         let key = |text: &'static str| Key {
             at,
             text: Cow::Borrowed(text),
@@ -212,6 +269,30 @@ impl Template {
     }
 }
 
+/// Applies the relabeling rules; `None` if they drop the target. If they point to
+/// blackbox_exporter, the result is the target that the exporter would probe.
+fn relabeled(found: &ListedTarget, rules: &[Rule<'_>]) -> Option<ListedTarget> {
+    let is_plain = |label: &String| !label.starts_with("__");
+    if rules.is_empty() && found.labels.keys().all(is_plain) {
+        return Some(found.clone());
+    }
+    let mut labels = found.labels.clone();
+    labels.insert("__address__".to_owned(), found.address.clone());
+    let mut labels = relabel::apply(labels, rules)?;
+    let address = labels.get("__address__").cloned();
+    let target = labels.get("__param_target").cloned().or(address)?;
+    if is_for_blackbox(&labels) {
+        if let Some(module) = labels.remove("__param_module") {
+            labels.insert(MODULE.to_owned(), module);
+        }
+        labels.retain(|label, _| is_plain(label));
+    }
+    Some(ListedTarget {
+        address: target,
+        labels,
+    })
+}
+
 impl Probe {
     /// The probe's settings with the address filled in.
     fn with_address(&self, address: &Address<'_>) -> Result<Node<'_>, String> {
@@ -230,6 +311,7 @@ impl Probe {
 
 /// The parts of a target's address (a host, `HOST:PORT` or a URL), overridden by Prometheus'
 /// `__scheme__`, `__metrics_path__` and `__param_*` labels.
+#[derive(PartialEq)]
 struct Address<'a> {
     scheme: Option<&'a str>,
     /// With its `@`; only `http` probes use it.
@@ -294,7 +376,8 @@ fn escaped(text: &str) -> String {
     text.replace('$', "$$")
 }
 
-fn literal(at: Position, text: &str) -> Node<'static> {
+/// A scalar that expands to `text`.
+pub(crate) fn literal(at: Position, text: &str) -> Node<'static> {
     let kind = Kind::Scalar {
         text: Cow::Owned(escaped(text)),
         plain: false,

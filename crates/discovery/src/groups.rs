@@ -143,15 +143,15 @@ fn group(
 
 /// The groups read so far. Identical targets are merged.
 #[derive(Default)]
-struct Groups {
-    found: BTreeSet<ListedTarget>,
+pub(crate) struct Groups {
+    pub(crate) found: BTreeSet<ListedTarget>,
     targets: usize,
     labels: usize,
     label_bytes: usize,
 }
 
 impl Groups {
-    fn add(
+    pub(crate) fn add(
         &mut self,
         targets: Vec<String>,
         labels: &BTreeMap<String, String>,

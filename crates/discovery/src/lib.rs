@@ -8,4 +8,5 @@ pub mod groups;
 pub mod relabel;
 mod source;
 
+pub use define::Defined;
 pub use source::{Fetcher, ListedTarget, Listing, Update, may_contain_secrets};

@@ -11,14 +11,35 @@ use serde_json::Value;
 pub type Labels = BTreeMap<String, String>;
 
 /// Applies the rules. Returns `None` if they drop the target or contain an invalid regex.
-pub fn relabel(mut labels: Labels, rules: &[Value]) -> Option<Labels> {
-    for rule in rules {
+pub fn relabel(labels: Labels, rules: &[Value]) -> Option<Labels> {
+    apply(labels, &compile(rules)?)
+}
+
+/// A rule and its regex.
+pub(crate) type Rule<'a> = (&'a Value, Regex);
+
+/// Compiles the regexes, which takes much longer than applying them to a target.
+pub(crate) fn compile(rules: &[Value]) -> Option<Vec<Rule<'_>>> {
+    rules
+        .iter()
+        .map(|rule| Some((rule, regex(rule).ok()?)))
+        .collect()
+}
+
+/// Whether the rule only keeps or drops targets.
+pub(crate) fn is_filter((rule, _): &Rule<'_>) -> bool {
+    let action = text(rule, "action").unwrap_or_default().to_lowercase();
+    matches!(&*action, "keep" | "drop" | "keepequal" | "dropequal")
+}
+
+/// Returns `None` if the rules drop the target.
+pub(crate) fn apply(mut labels: Labels, rules: &[Rule<'_>]) -> Option<Labels> {
+    for (rule, regex) in rules {
         let separator = text(rule, "separator").unwrap_or_else(|| ";".to_owned());
         let sources = rule.get("source_labels").and_then(Value::as_array);
         let sources = sources.into_iter().flatten().filter_map(Value::as_str);
         let values = sources.map(|name| labels.get(name).cloned().unwrap_or_default());
         let value = values.collect::<Vec<_>>().join(&separator);
-        let regex = regex(rule).ok()?;
         let replacement = text(rule, "replacement").unwrap_or_else(|| "$1".to_owned());
         let target = text(rule, "target_label").unwrap_or_default();
         let is_match = regex.is_match(&value);

@@ -5,8 +5,10 @@
 mod dns;
 mod file;
 mod http;
+pub(crate) mod kubernetes;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use base::{Duration, Time};
 use config_reader::{Decoder, Fields, Node, one_of};
@@ -78,6 +80,7 @@ sources! {
     File(file::FileSd),
     Http(http::HttpSd),
     Dns(dns::DnsSd),
+    Kubernetes(kubernetes::KubernetesSd),
 }
 
 /// The static parts of a [`SourceKind`].
@@ -188,6 +191,15 @@ pub struct Listing {
     pub found: BTreeSet<ListedTarget>,
     /// Whether part of the list is unknown, in which case no target may be removed.
     pub is_partial: bool,
+    /// Kubernetes objects whose annotations specify their targets.
+    pub(crate) annotated: Vec<Arc<kubernetes::Object>>,
+}
+
+impl Listing {
+    /// The number of listed targets and annotated objects.
+    pub fn entries(&self) -> usize {
+        self.found.len() + self.annotated.len()
+    }
 }
 
 /// A target as its source lists it, before relabeling.

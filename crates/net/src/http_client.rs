@@ -13,7 +13,7 @@ use base::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use health::alerting::Answer;
-use hyper::body::Body as _;
+use hyper::body::{Body as _, Bytes};
 use hyper::client::conn::http1;
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::http::response::Parts;
@@ -25,6 +25,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
@@ -90,6 +91,12 @@ impl HttpClient {
     ) -> Result<(Parts, Vec<u8>), String> {
         let (stream, request) = self.begin(outgoing).await?;
         exchange(stream, request, max, Duration::MAX).await
+    }
+
+    /// The response head and its unread body. The caller enforces the timeout.
+    pub async fn stream(&self, outgoing: &HttpRequest) -> Result<(Parts, StreamedBody), String> {
+        let (stream, request) = self.begin(outgoing).await?;
+        response(stream, request).await
     }
 
     /// Opens the connection. If this fails, the request was not sent.
@@ -201,21 +208,61 @@ async fn exchange(
     max: usize,
     body_wait: Duration,
 ) -> Result<(Parts, Vec<u8>), String> {
+    let (head, body) = response(stream, request).await?;
+    let mut bytes = Vec::new();
+    let _ = tokio::time::timeout(body_wait, read(body, max, &mut bytes)).await;
+    Ok((head, bytes))
+}
+
+/// A response body that is read as it arrives.
+pub struct StreamedBody {
+    body: hyper::body::Incoming,
+    /// Dropping the set closes the connection, also when the caller times out.
+    _connection: JoinSet<hyper::Result<()>>,
+}
+
+impl StreamedBody {
+    /// The next part, or `None` at the end. A truncated body is an error.
+    pub async fn chunk(&mut self) -> Result<Option<Bytes>, String> {
+        let frame = std::future::poll_fn(|cx| std::pin::Pin::new(&mut self.body).poll_frame(cx));
+        let frame = frame.await.transpose();
+        let frame = frame.map_err(|error| format!("incomplete response: {error}"))?;
+        Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
+    }
+
+    /// The rest of the body. More than `max` bytes are an error.
+    pub async fn read_to_end(&mut self, max: usize) -> Result<Vec<u8>, String> {
+        let mut bytes = Vec::new();
+        while let Some(chunk) = self.chunk().await? {
+            if bytes.len() + chunk.len() > max {
+                return Err(format!("the response is larger than {max} bytes"));
+            }
+            bytes.extend_from_slice(&chunk);
+        }
+        Ok(bytes)
+    }
+}
+
+async fn response(
+    stream: Box<dyn Stream>,
+    request: Request<String>,
+) -> Result<(Parts, StreamedBody), String> {
     let failed = |error| format!("no response: {error}");
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
         .await
         .map_err(failed)?;
-    // Dropping the set closes the connection, also when the caller times out.
-    let mut tasks = tokio::task::JoinSet::new();
+    let mut tasks = JoinSet::new();
     tasks.spawn(connection);
     let (head, body) = sender
         .send_request(request)
         .await
         .map_err(failed)?
         .into_parts();
-    let mut bytes = Vec::new();
-    let _ = tokio::time::timeout(body_wait, read(body, max, &mut bytes)).await;
-    Ok((head, bytes))
+    let body = StreamedBody {
+        body,
+        _connection: tasks,
+    };
+    Ok((head, body))
 }
 
 /// Builds the request. It has an absolute URL if a proxy forwards it.
@@ -286,13 +333,11 @@ fn login(url: &Url) -> Option<HeaderValue> {
     Some(value)
 }
 
-async fn read(mut body: hyper::body::Incoming, max: usize, bytes: &mut Vec<u8>) {
-    while bytes.len() < max {
-        let frame = std::future::poll_fn(|cx| std::pin::Pin::new(&mut body).poll_frame(cx)).await;
-        match frame {
-            Some(Ok(frame)) => bytes.extend(frame.data_ref().into_iter().flat_map(|d| d.iter())),
-            Some(Err(_)) | None => break,
-        }
+async fn read(mut body: StreamedBody, max: usize, bytes: &mut Vec<u8>) {
+    while bytes.len() < max
+        && let Ok(Some(chunk)) = body.chunk().await
+    {
+        bytes.extend_from_slice(&chunk);
     }
     bytes.truncate(max);
 }

@@ -66,13 +66,10 @@ pub fn prepare(
         return Err(PrepareError(errors));
     };
     // The guard is set here so that no kind can forget it.
-    options.guard = match trust {
-        Trust::File => definition
-            .networks
-            .as_deref()
-            .map(Guard::only)
-            .map(Arc::new),
-        Trust::Api(guard) => Some(guard),
+    options.guard = match (definition.networks.as_deref(), trust) {
+        (Some(networks), _) => Some(Arc::new(Guard::only(networks))),
+        (None, Trust::Api(guard)) => Some(guard),
+        (None, Trust::File) => None,
     };
     let secrets = (!secrets.is_empty()).then(|| Box::new(secrets));
     Ok(Prepared {

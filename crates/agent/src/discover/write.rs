@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Duration;
+use discovery::Defined;
 use discovery::config::Discovery;
 use health::{Answer, Definition, Row, Source, View};
 use tokio::task::JoinSet;
@@ -21,14 +22,9 @@ enum Change {
 }
 
 /// Stores `defined` and removes the list's other targets. Returns whether every write succeeded.
-pub(super) async fn write(
-    handle: &Arc<NodeHandle>,
-    source: &Discovery,
-    defined: BTreeMap<Arc<str>, Definition>,
-    is_partial: bool,
-) -> bool {
-    let (list, targets) = (&*source.name, defined.len());
-    let changes = changes(&handle.view.load(), source, defined, is_partial);
+pub(super) async fn write(handle: &Arc<NodeHandle>, source: &Discovery, defined: Defined) -> bool {
+    let (list, targets) = (&*source.name, defined.targets.len());
+    let changes = changes(&handle.view.load(), source, defined);
     if changes.is_empty() {
         return true;
     }
@@ -79,22 +75,17 @@ pub(super) async fn sweep(handle: &Arc<NodeHandle>, is_removed: impl Fn(&str) ->
     }
 }
 
-fn changes(
-    view: &View,
-    source: &Discovery,
-    mut defined: BTreeMap<Arc<str>, Definition>,
-    is_partial: bool,
-) -> Vec<Change> {
+fn changes(view: &View, source: &Discovery, mut defined: Defined) -> Vec<Change> {
     let list = &*source.name;
     let prefix = format!("{list}/");
     let rows = view.rows(Some(&prefix));
     let mut changes = Vec::new();
     for row in rows.take_while(|row| row.name().starts_with(&prefix)) {
-        match defined.remove(row.name()) {
+        match defined.targets.remove(row.name()) {
             Some(new) if is_changed(row, &new) => changes.push(Change::Define(Box::new(new))),
             Some(_) => {}
             None if row.source != Source::Api || found_by(&row.definition()) != Some(list) => {}
-            None if !is_partial => changes.push(Change::Remove(row.title())),
+            None if !defined.keeps(row.name()) => changes.push(Change::Remove(row.title())),
             None if row.definition().networks != source.networks => {
                 let mut kept = Definition::clone(&row.definition());
                 kept.networks.clone_from(&source.networks);
@@ -103,7 +94,7 @@ fn changes(
             None => {}
         }
     }
-    let new = defined.into_values();
+    let new = defined.targets.into_values();
     changes.extend(new.map(|new| Change::Define(Box::new(new))));
     changes
 }

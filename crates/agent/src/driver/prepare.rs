@@ -35,9 +35,10 @@ pub(super) struct Preparer(Option<Sender<(Slot, Arc<Definition>)>>);
 impl Driver {
     pub(super) fn define(&mut self, slot: Slot, definition: Arc<Definition>, source: Source) {
         // A discovered target's probe comes from the config file, so it is trusted like one. API
-        // clients cannot set this label.
-        let is_discovered = crate::handle::found_by(&definition).is_some();
-        let source = if is_discovered { Source::File } else { source };
+        // clients cannot set this label. A probe from a Kubernetes annotation is not trusted.
+        let is_trusted = crate::handle::found_by(&definition).is_some()
+            && !discovery::config::is_restricted(&definition);
+        let source = if is_trusted { Source::File } else { source };
         let known = self.defined.remove(&slot);
         let is_same =
             |old: &Definition| old.name == definition.name && old.probe == definition.probe;

@@ -85,6 +85,8 @@ pub struct DiscoveryMeters {
     pub is_readable: bool,
     /// The number of targets in the last successful read.
     pub targets: usize,
+    /// The number of invalid targets and annotations.
+    pub invalid: usize,
 }
 
 /// The values of the `result` label of notifications.

@@ -15,6 +15,7 @@ mod discover;
 mod exporter;
 mod flood;
 mod history;
+mod kubernetes;
 mod lists;
 mod outages;
 mod outside;

@@ -9,8 +9,8 @@ use config_reader::expand::{Piece, Pieces};
 use super::{ALERTS, Tree};
 
 /// Keys whose values are never secret, besides those that end with `_file`.
-const PUBLIC_KEYS: &str =
-    "name timeout states after remind match tls every method from to chat refresh username";
+const PUBLIC_KEYS: &str = "name timeout states after remind match tls every method from to chat refresh username \
+    role namespaces selectors tls_config";
 /// Words that reveal nothing in a URL's path or query, or beside a variable.
 const COMMON_WORDS: &str = "alert alertmanager alerts api basic bearer discovery enqueue hook hooks json key list notify \
     ping prometheus sd services targets token v1 v2 webhook webhooks";
@@ -40,7 +40,7 @@ pub(crate) fn visit(
 fn visit_value(parent: &str, key: &str, value: &mut Tree, withhold: &mut dyn FnMut(&mut Tree)) {
     let is_public = match (parent, key) {
         ("headers", _) => is_among("accept content-type user-agent", key),
-        ("mail", "user") | (_, "file") => true,
+        ("mail", "user") | ("authorization", "type") | (_, "file") => true,
         // Templates have no variables, so a key that a receiver wants is written into them.
         (_, "body") => return withhold(value),
         _ => is_among(PUBLIC_KEYS, key) || key.ends_with("_file"),

@@ -133,3 +133,17 @@ fn anchors_and_defaults_are_replicated_with_the_item() {
         7
     );
 }
+
+#[test]
+fn a_kubernetes_source_is_replicated_except_for_a_literal_token() {
+    let source = |keys: &str| {
+        file(&format!(
+            "discover: [{{ name: k, kubernetes_sd: {{ role: service, namespaces: {{ names: [a] }}, \
+             selectors: [{{ role: service, label: a=b }}], api_server: 'https://k.example', \
+             tls_config: {{ server_name: k }}, authorization: {{ type: Bearer, {keys} }} }} }}]"
+        ))
+    };
+    let other = file("targets: []");
+    resolve(&source("credentials: '${SECRET}'"), &other, &env).unwrap();
+    resolve(&source("credentials: MARKER"), &other, &env).unwrap_err();
+}

@@ -63,7 +63,11 @@ impl SourceKind for DnsSd {
             }
         }
         let is_partial = error.is_some();
-        let listing = (!found.is_empty() || !is_partial).then_some(Listing { found, is_partial });
+        let listing = (!found.is_empty() || !is_partial).then_some(Listing {
+            found,
+            is_partial,
+            ..Listing::default()
+        });
         Update { listing, error }
     }
 }

@@ -145,6 +145,7 @@ impl Files {
                 .flat_map(|item| item.found.iter().flatten().cloned())
                 .collect(),
             is_partial: self.known.values().any(|item| item.found.is_none()),
+            ..Listing::default()
         }
     }
 }

@@ -99,10 +99,6 @@ impl HttpSd {
 
     /// The configured headers. Secrets are read again for each request.
     fn headers(&self) -> Result<Vec<(String, String)>, String> {
-        let secret = |source: &SecretSource| {
-            let secret = secret::resolve(source, &process_env);
-            secret.map_err(|error| error.to_string())
-        };
         let mut headers = Vec::new();
         for (name, value) in &self.headers {
             headers.push((name.to_string(), expand_env(value)?));
@@ -111,14 +107,7 @@ impl HttpSd {
             let content = secret(&SecretSource::File(path.clone()))?;
             headers.push((name.to_string(), content.expose().to_owned()));
         }
-        let login = match &self.auth {
-            None => return Ok(headers),
-            Some(Auth::Basic(user, password)) => {
-                net::proxy::basic(&expand_env(user)?, secret(password)?.expose())
-            }
-            Some(Auth::Bearer(token)) => format!("Bearer {}", secret(token)?.expose()),
-        };
-        headers.push(("authorization".to_owned(), login));
+        headers.extend(self.auth.as_ref().map(authorization).transpose()?);
         Ok(headers)
     }
 
@@ -164,7 +153,22 @@ impl HttpSd {
             found: found
                 .map(|item| item.with_label("__meta_url", &url))
                 .collect(),
-            is_partial: false,
+            ..Listing::default()
         })
     }
+}
+
+fn secret(source: &SecretSource) -> Result<config_reader::Secret, String> {
+    secret::resolve(source, &process_env).map_err(|error| error.to_string())
+}
+
+/// The `Authorization` header, with the current value of its secret.
+pub(super) fn authorization(auth: &Auth) -> Result<(String, String), String> {
+    let login = match auth {
+        Auth::Basic(user, password) => {
+            net::proxy::basic(&expand_env(user)?, secret(password)?.expose())
+        }
+        Auth::Bearer(token) => format!("Bearer {}", secret(token)?.expose()),
+    };
+    Ok(("authorization".to_owned(), login))
 }

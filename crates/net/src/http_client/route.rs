@@ -41,7 +41,8 @@ pub fn route(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Route
     })
 }
 
-fn proxy_of(text: &str) -> Result<Proxy, String> {
+/// Parses `none` or the URL of a proxy.
+pub fn proxy_of(text: &str) -> Result<Proxy, String> {
     if text == "none" {
         return Ok(Proxy::None);
     }

@@ -30,7 +30,8 @@ pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     }
 }
 
-fn basic(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
+/// Reads `username` and either `password` or `password_file`.
+pub fn basic(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     let mut fields = decoder.fields("'basic'", node)?;
     let at = fields.at;
     let complete =

@@ -366,6 +366,12 @@ fn lists(meters: &Meters, out: &mut Writer) {
     for (list, listed) in &lists {
         out.sample(name, &[("list", list)], listed.targets);
     }
+    let name = "roundsman_discovery_invalid_targets";
+    let help = "Invalid targets and annotations in the discovery source.";
+    out.family(name, "gauge", help);
+    for (list, listed) in &lists {
+        out.sample(name, &[("list", list)], listed.invalid);
+    }
 }
 
 fn history(handle: &NodeHandle, out: &mut Writer) {

@@ -1,0 +1,107 @@
+//! Builds the definitions of targets that Kubernetes annotations control.
+
+use config_reader::{Decoder, Env, Node};
+use health::Definition;
+
+use super::{Address, Defined, relabeled};
+use crate::config::{Discovery, MODULE, Probe, RESTRICTED};
+use crate::relabel::Rule;
+use crate::source::{ListedTarget, Listing, Source};
+
+/// A target that an annotation specifies.
+pub(crate) struct Annotated {
+    /// The end of the target's name, which is unique within the object.
+    pub(crate) name: String,
+    pub(crate) listed: ListedTarget,
+    pub(crate) probe: Probe,
+    /// Target keys, which override those of the source.
+    pub(crate) keys: Vec<(&'static str, Node<'static>)>,
+}
+
+impl Discovery {
+    /// Adds the targets of the annotated objects. An object is accepted or rejected as a whole.
+    pub(super) fn define_annotated(&self, listing: &Listing, env: Env<'_>, defined: &mut Defined) {
+        let Source::Kubernetes(source) = &self.source else {
+            return;
+        };
+        // Variables are for the source's own keys; annotations that contain one are rejected.
+        let mut decoder = Decoder::without_files(env);
+        let rules = self.template.compiled_rules();
+        for object in &listing.annotated {
+            let id = object.id();
+            let define = |target| {
+                self.annotated(&mut decoder, &id, target, &rules)
+                    .transpose()
+            };
+            let targets = source.annotated(object).map(Vec::into_iter);
+            match targets.and_then(|it| it.filter_map(define).collect::<Result<Vec<_>, _>>()) {
+                Ok(targets) => {
+                    let named = targets.into_iter().map(|it| (it.name.clone(), it));
+                    defined.targets.extend(named);
+                }
+                Err(error) => {
+                    defined.errors.push(format!("annotation of {id}: {error}"));
+                    defined.invalid_objects.insert(id);
+                }
+            }
+        }
+    }
+
+    /// Returns `None` if the relabeling rules drop the target.
+    fn annotated(
+        &self,
+        decoder: &mut Decoder<'_>,
+        id: &str,
+        target: Annotated,
+        rules: &[Rule<'_>],
+    ) -> Result<Option<Definition>, String> {
+        let Some(found) = relabeled(&target.listed, rules) else {
+            return Ok(None);
+        };
+        let mut template = self.template.clone();
+        template.probe = Some(target.probe);
+        for (key, node) in target.keys {
+            // Otherwise an annotation could direct probes into the networks of other zones.
+            if key == "from" && template.keys.iter().any(|(own, _)| *own == key) {
+                return Err("'from' is set by the discovery source; remove it".to_owned());
+            }
+            template.keys.retain(|(own, _)| *own != key);
+            template.keys.push((key, node));
+        }
+        let mut public = ListedTarget {
+            address: format!("{id}/{}", target.name),
+            labels: found.labels.clone(),
+        };
+        let (label, value) = RESTRICTED;
+        public.labels.insert(label.to_owned(), value.to_owned());
+        let definition = template.target(decoder, &self.name, &public, &Address::of(&found))?;
+        let networks = self.networks.clone();
+        Ok(Some(Definition {
+            networks,
+            ..definition
+        }))
+    }
+}
+
+/// Whether the target's address or module would differ without the annotations of its objects.
+/// `rewrites` are the relabeling rules other than filters, and `actual` is their result.
+pub(super) fn is_directed(
+    listed: &ListedTarget,
+    actual: &ListedTarget,
+    rewrites: &[Rule<'_>],
+) -> bool {
+    let is_annotation = |label: &str| {
+        let kind = label.strip_prefix("__meta_kubernetes_");
+        let kind = kind.and_then(|rest| rest.split('_').nth(1));
+        kind.is_some_and(|kind| kind.starts_with("annotation"))
+    };
+    if !listed.labels.keys().any(|label| is_annotation(label)) {
+        return false;
+    }
+    let mut plain = listed.clone();
+    plain.labels.retain(|label, _| !is_annotation(label));
+    relabeled(&plain, rewrites).is_none_or(|plain| {
+        Address::of(&plain) != Address::of(actual)
+            || plain.labels.get(MODULE) != actual.labels.get(MODULE)
+    })
+}
