@@ -311,6 +311,12 @@ pub(crate) struct Owners {
     /// Comma-separated list of nodes, each as `NAME[=WEIGHT][@ZONE]`
     #[arg(long, value_name = "MEMBERS")]
     pub(crate) members: String,
+    /// For targets with `from: [ZONES]`: consider only the nodes of these comma-separated zones
+    #[arg(long, value_name = "ZONES", value_delimiter = ',')]
+    pub(crate) from: Vec<String>,
+    /// For targets with `from: { each: ... }`: print the owners of the check from this zone
+    #[arg(long, value_name = "ZONE", conflicts_with = "from")]
+    pub(crate) each: Option<String>,
     /// Target names [default: read from standard input, one per line]
     pub(crate) targets: Vec<String>,
     /// Print a JSON array of objects with the fields `target` and `owners`

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use base::Wall;
-use health::{Definition, Finding, Outcome, Phase, Rule};
+use health::{Definition, Finding, Locations, Outcome, Phase, Rule};
 use net::guard::Trust;
 use probes::Probe;
 use probes::{Shared, prepare, probe_once};
@@ -144,6 +144,7 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
             let outcome = probe_once(&prepared, &shared, target.timeout).await;
             results.push(Checked {
                 target: Arc::clone(&target.name),
+                from: target.from.clone(),
                 at,
                 outcome,
             });
@@ -154,6 +155,7 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
 
 struct Checked {
     target: Arc<str>,
+    from: Option<Locations>,
     at: SystemTime,
     outcome: Outcome,
 }
@@ -189,11 +191,18 @@ impl Checked {
         }
         let tls = outcome.tls_fallback.as_ref();
         let fallback = tls.map(|tls| format!("OpenSSL, {}, {}", tls.version, tls.cipher));
+        let from = self.from.as_ref().map(|from| {
+            let zones = from
+                .named()
+                .map_or_else(|| "every zone".to_owned(), |it| it.join(", "));
+            format!("this machine (nodes check it from {zones})")
+        });
         let extra = [
             ("address", outcome.address.map(|ip| ip.to_string())),
             ("status", outcome.http_status.map(|code| code.to_string())),
             ("certificate", outcome.cert_expiry.map(expiry)),
             ("fallback", fallback),
+            ("from", from),
         ];
         for (title, value) in extra {
             lines.extend(value.map(|value| format!("  {} {value}", pad(title, 11))));

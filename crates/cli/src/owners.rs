@@ -22,7 +22,19 @@ const BATCH_SIZE: usize = 1_000;
 
 /// Prints the owners of every target, or the number of targets per member.
 pub(crate) fn owners(owners: &Owners) -> Result<(), Failure> {
-    let members = members(&owners.members)?;
+    let mut members = members(&owners.members)?;
+    let zones: Vec<&str> = owners
+        .from
+        .iter()
+        .chain(&owners.each)
+        .map(|zone| zone.trim())
+        .collect();
+    members.retain(|member| zones.is_empty() || zones.contains(&&*member.zone));
+    if members.is_empty() {
+        let zones = plain(&zones.join(" or "));
+        let text = format!("no member is in zone {zones}; specify members as NAME@ZONE");
+        return Err(Failure::Input(text));
+    }
     let mut output = Output::new(owners, &members);
     if owners.targets.is_empty() {
         let input = io::stdin();
@@ -138,6 +150,8 @@ struct Item<'a> {
 
 struct Output<'a> {
     members: &'a [Member],
+    /// The zone of `--each`.
+    zone: Option<&'a str>,
     form: Form,
     /// Width of the target column. Longer names are not truncated.
     width: usize,
@@ -156,7 +170,7 @@ enum Form {
 }
 
 impl<'a> Output<'a> {
-    fn new(owners: &Owners, members: &'a [Member]) -> Self {
+    fn new(owners: &'a Owners, members: &'a [Member]) -> Self {
         let form = match (owners.summary, owners.json) {
             (true, _) => Form::Summary,
             (false, true) => Form::Json,
@@ -165,6 +179,7 @@ impl<'a> Output<'a> {
         let longest = owners.targets.iter().map(|t| t.chars().count()).max();
         Self {
             members,
+            zone: owners.each.as_deref().map(str::trim),
             form,
             width: longest.unwrap_or(24).clamp(6, 40),
             columns: match io::stdout().is_terminal() {
@@ -178,7 +193,8 @@ impl<'a> Output<'a> {
     }
 
     fn target(&mut self, target: &str) {
-        let ordered = order(target, self.members);
+        let check = self.zone.map(|zone| health::zone_check_name(target, zone));
+        let ordered = order(check.as_deref().unwrap_or(target), self.members);
         let first = self.count == 0;
         self.count += 1;
         match self.form {

@@ -68,6 +68,25 @@ fn owners_are_the_same_from_arguments_and_from_a_list_and_in_any_order() {
     assert_eq!(String::from_utf8_lossy(&listed.stdout), by_name.out);
 }
 
+#[test]
+fn owners_of_a_restricted_target_are_in_its_zones() {
+    let owners = |flag, zones| {
+        roundsman(&[
+            "owners",
+            "--members",
+            "a@eu,b@us,c",
+            "--json",
+            flag,
+            zones,
+            "web",
+        ])
+    };
+    let expected = r#"[{"target":"web","owners":["b"]}]"#;
+    assert_eq!(owners("--from", "us,ap").out.trim(), expected);
+    assert_eq!(owners("--each", "us").out.trim(), expected);
+    assert_eq!(owners("--from", "ap").code, 2);
+}
+
 /// `owners` with a list on its standard input.
 fn listing(arguments: &[&str], list: &str) -> std::process::Output {
     let mut child = owners_of(arguments);

@@ -1,4 +1,4 @@
-//! Values that several sections share: secrets, networks and time zones.
+//! Values that several sections share: node names, secrets, networks and time zones.
 
 use std::net::IpAddr;
 
@@ -9,6 +9,24 @@ use jiff::tz::TimeZone;
 
 use crate::check::PLACEHOLDER_ERROR;
 use crate::{Check, Decoder, Fields, Kind, Node, Position, Secret, quote};
+
+/// Validates a node or zone name: 1 to 200 characters, without whitespace, control characters or
+/// `,=@`, which separate names on the command line.
+pub fn check_node_name(name: &str) -> Result<(), String> {
+    let characters = name.chars().count();
+    if !(1..=200).contains(&characters) {
+        return Err(format!(
+            "a node name or zone must have 1 to 200 characters, not {characters}"
+        ));
+    }
+    if name.contains(|c: char| c.is_whitespace() || c.is_control() || ",=@".contains(c)) {
+        return Err(
+            "a node name or zone must not contain whitespace, control characters, ',', '=' or '@'"
+                .to_owned(),
+        );
+    }
+    Ok(())
+}
 
 /// Reads a secret from one of `keys`, as text or as a file name, and resolves it now.
 pub fn secret(

@@ -141,10 +141,10 @@ impl<'a> Builder<'a> {
             self.config
                 .shared
                 .add(&mut self.decoder, shared::DISCOVER, &node, written);
-            let defaults = self.defaults.unwrap_or_else(Defaults::built_in);
-            self.inherited.get_or_insert(defaults);
+            let defaults = self.defaults.clone().unwrap_or_else(Defaults::built_in);
+            self.inherited.get_or_insert_with(|| defaults.clone());
             let known = self.config.discover.take().unwrap_or_default();
-            let new = discovery::config::read(&mut self.decoder, node, defaults, &known);
+            let new = discovery::config::read(&mut self.decoder, node, &defaults, &known);
             self.config.discover = Some(known.iter().cloned().chain(new).collect());
         }
     }
@@ -220,7 +220,8 @@ impl<'a> Builder<'a> {
         if name == "defaults"
             && self
                 .inherited
-                .is_some_and(|early| Some(early) != self.defaults)
+                .as_ref()
+                .is_some_and(|early| Some(early) != self.defaults.as_ref())
         {
             let message =
                 "'defaults' must come before 'targets' and 'discover'; move it above them";
@@ -274,11 +275,11 @@ impl<'a> Builder<'a> {
     }
 
     fn targets(&mut self, reader: &mut Reader<'a>) -> Result<(), SyntaxError> {
-        let defaults = match self.defaults {
-            Some(defaults) => defaults,
+        let defaults = match &self.defaults {
+            Some(defaults) => defaults.clone(),
             None => sections::defaults_ahead(self.text, self.decoder.env()),
         };
-        self.inherited.get_or_insert(defaults);
+        self.inherited.get_or_insert_with(|| defaults.clone());
         let (container, at) = reader.enter(&mut self.decoder.errors)?;
         if !matches!(container, Container::List) {
             let message = "'targets' must be a list; start each item with '- name: …'";

@@ -34,7 +34,8 @@ use builder::parse_all;
 use tls::ServerTls;
 
 pub use api_access::ReadCredentials;
-pub use sections::{check_cluster_node, check_node_name, host_name};
+pub use config_reader::values::check_node_name;
+pub use sections::{check_cluster_node, host_name};
 pub use shared::SharedSections;
 pub use startup::{DeferredTargets, load_at_startup};
 

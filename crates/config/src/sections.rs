@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config_reader::values::check_node_name;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError};
 use config_reader::{Decoder, Env, Fields, Secret, narrow, network, quote};
 use health::ClusterConfig;
@@ -26,24 +27,6 @@ pub fn host_name() -> Arc<str> {
         Ok(()) => name.into(),
         Err(_) => "node".into(),
     }
-}
-
-/// Validates a node or zone name: 1 to 200 characters, without whitespace, control characters or
-/// `,=@`, which separate names on the command line.
-pub fn check_node_name(name: &str) -> Result<(), String> {
-    let characters = name.chars().count();
-    if !(1..=200).contains(&characters) {
-        return Err(format!(
-            "a node name or zone must have 1 to 200 characters, not {characters}"
-        ));
-    }
-    if name.contains(|c: char| c.is_whitespace() || c.is_control() || ",=@".contains(c)) {
-        return Err(
-            "a node name or zone must not contain whitespace, control characters, ',', '=' or '@'"
-                .to_owned(),
-        );
-    }
-    Ok(())
 }
 
 /// Applies the stricter length limits of a cluster, where every packet carries the name and zone.

@@ -231,7 +231,7 @@ impl SharedSections {
                 .pop()
                 .map(Box::new)
                 .map(Resolved::Window),
-            DISCOVER => discovery::config::read(&mut decoder, list, defaults, &[])
+            DISCOVER => discovery::config::read(&mut decoder, list, &defaults, &[])
                 .pop()
                 .map(Box::new)
                 .map(Resolved::List),

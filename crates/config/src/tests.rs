@@ -6,6 +6,7 @@ mod errors;
 mod golden;
 mod hostile;
 mod lint;
+mod locations;
 mod round_trip;
 mod valid;
 

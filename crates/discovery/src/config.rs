@@ -55,6 +55,12 @@ pub struct Discovery {
 }
 
 impl Discovery {
+    /// The zones that `from` names. Only their nodes read the list, because the same path or URL may
+    /// hold a different list elsewhere.
+    pub fn zones(&self) -> Option<&health::Zones> {
+        self.template.defaults.zones()
+    }
+
     /// Returns a new fetcher for the list.
     pub fn fetcher(&self) -> Fetcher {
         Fetcher::new(&self.source, self.refresh)
@@ -88,13 +94,13 @@ pub(crate) struct Probe {
 pub fn read(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,
-    defaults: Defaults,
+    defaults: &Defaults,
     known: &[Discovery],
 ) -> Vec<Discovery> {
     let mut all = Vec::new();
     for node in decoder.list("discover", node).unwrap_or_default() {
         let at = node.at;
-        let Some(new) = item(decoder, node, defaults) else {
+        let Some(new) = item(decoder, node, defaults.clone()) else {
             continue;
         };
         if known.iter().chain(&all).any(|it| it.name == new.name) {
@@ -109,7 +115,7 @@ pub fn read(
     all
 }
 
-fn item(decoder: &mut Decoder<'_>, node: Node<'_>, defaults: Defaults) -> Option<Discovery> {
+fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Option<Discovery> {
     let before = decoder.errors.count();
     let mut fields = decoder.fields("a 'discover' item", node)?;
     let at = fields.at;
@@ -129,6 +135,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, defaults: Defaults) -> Option
     let rules = fields.take("relabel_configs");
     let rules = rules.map_or_else(Vec::new, |node| self::rules(decoder, node));
     let name_from = fields.read(decoder, "name_from", Decoder::expanded);
+    defaults.read_from(decoder, &mut fields);
     let mut keys = Vec::new();
     let mut labels = Vec::new();
     for key in SHARED {

@@ -2,6 +2,7 @@
 
 mod alerting;
 pub mod defaults;
+mod locations;
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use config_reader::{
     ConfigError, Decoder, Fields, Node, Object, Position, duration_text, escape, one_of, put,
     put_if, quote,
 };
-use health::{Definition, check_name};
+use health::{Definition, DefinitionError, check_name};
 use serde_json::{Value, json};
 
 use crate::{KINDS, Probe};
@@ -36,6 +37,9 @@ pub fn target_to_json(definition: &Definition) -> Value {
     put(&mut out, "rise", rule.rise);
     let votes = if probe.is_local() { 0 } else { 2 };
     put_if(&mut out, "confirm", definition.confirm, votes);
+    if let Some(from) = &definition.from {
+        put(&mut out, "from", locations::export(from));
+    }
     put_if(&mut out, "paused", definition.paused, false);
     if !definition.labels.is_empty() {
         let label = |(key, value): &(Arc<str>, Arc<str>)| pair(key, &escape(value));
@@ -149,6 +153,14 @@ fn definition_from(
     let probe = probe(decoder, &mut fields);
     decoder.compiled = None;
     let timing = Timing::read(decoder, &mut fields);
+    let from = locations::read(decoder, &mut fields);
+    let probe = probe.map(|probe| (probe.spec(), probe.is_local()));
+    let is_push = probe.as_ref().is_some_and(|(spec, _)| spec.is_push());
+    if let Some((Some(_), at)) = from
+        && is_push
+    {
+        decoder.error(at, DefinitionError::PushFrom.to_string());
+    }
     let paused = fields.read(decoder, "paused", Decoder::boolean);
     let labels = fields.take("labels").and_then(|n| labels(decoder, n));
     let group = fields.read(decoder, "group", |r, k, n| {
@@ -166,13 +178,13 @@ fn definition_from(
     }
     let (interval, timeout) = schedule(decoder, &timing, defaults, at)?;
     // Other nodes cannot confirm a probe of this node's own machine.
-    let is_local = probe.as_ref().is_some_and(Probe::is_local);
+    let (probe, is_local) = probe?;
     let votes = if is_local { 0 } else { defaults.confirm };
     let (mut rule, mut confirm) = (defaults.rule, votes);
     timing.apply(&mut rule, &mut confirm);
     let definition = Definition {
         name,
-        probe: probe?.spec(),
+        probe,
         interval,
         timeout,
         rule,
@@ -182,7 +194,10 @@ fn definition_from(
         group,
         alerting,
         networks: None,
-        from: None,
+        from: from.map_or_else(
+            || defaults.from.clone().filter(|_| !is_push),
+            |(from, _)| from,
+        ),
     };
     // The checks above have better positions; this one catches any that they miss.
     let checked = definition.check().map_err(|error| error.to_string());

@@ -181,7 +181,7 @@ impl Sections {
     }
 
     /// This node's action for each item; `None` until all are resolved.
-    fn assign(&self) -> Option<Assignment> {
+    fn assign(&self, zone: &Arc<str>) -> Option<Assignment> {
         let mut all = Assignment::default();
         for (kind, section, item) in self.all() {
             let (id, name) = (item.id(), Arc::clone(&item.name));
@@ -196,9 +196,19 @@ impl Sections {
                 **kind == *ALERTS && (nodes.is_empty() || !section.is_file_replaced);
             let fallback = || self.local.sink(&name).filter(|_| may_fall_back);
             let mut error = result.as_ref().err().cloned();
+            let mut is_for_other_zones = false;
             match result.as_ref().ok().or_else(fallback).cloned() {
                 Some(Resolved::Sink(sink)) => all.alerting.sinks.push(*sink),
                 Some(Resolved::Window(window)) => all.alerting.windows.push(*window),
+                Some(Resolved::List(ref list))
+                    if let Some(zones) = list.zones().filter(|it| !it.contains(zone)) =>
+                {
+                    let zones = zones.join(" or ");
+                    error = Some(format!(
+                        "the source has 'from', so only nodes with 'node.zone' {zones} read it"
+                    ));
+                    is_for_other_zones = true;
+                }
                 Some(Resolved::List(list)) => {
                     error = self.unreadable.get(&name).cloned();
                     all.lists.usable.push(*list);
@@ -207,8 +217,14 @@ impl Sections {
                 None => {}
             }
             all.unusable.extend(error.is_some().then_some(id));
-            all.items
-                .insert((Arc::clone(kind), name), Availability { nodes, error });
+            all.items.insert(
+                (Arc::clone(kind), name),
+                Availability {
+                    nodes,
+                    error,
+                    is_for_other_zones,
+                },
+            );
         }
         let lists = self.current.get(DISCOVER).filter(|lists| lists.is_complete);
         all.lists.all = lists.map(|lists| {
@@ -241,7 +257,10 @@ impl Driver {
             sections.is_changed = true;
         }
         let is_changed = std::mem::take(&mut sections.is_changed);
-        let Some(assignment) = is_changed.then(|| sections.assign()).flatten() else {
+        let Some(assignment) = is_changed
+            .then(|| sections.assign(&self.handle.identity.zone))
+            .flatten()
+        else {
             return;
         };
         for ((section, name), now) in &assignment.items {
@@ -270,7 +289,7 @@ fn log_availability(section: &str, name: &str, before: Option<Availability>, now
             "no live node can use this config item"
         );
     }
-    if before.and_then(|before| before.error) != now.error {
+    if !now.is_for_other_zones && before.and_then(|before| before.error) != now.error {
         match &now.error {
             Some(error) => tracing::warn!(
                 event = "config_item_skipped",

@@ -26,6 +26,8 @@ pub(crate) struct Availability {
     pub(crate) nodes: Vec<Arc<str>>,
     /// Why this node cannot use it.
     pub(crate) error: Option<String>,
+    /// The item is meant for other zones, so the error is expected.
+    pub(crate) is_for_other_zones: bool,
 }
 
 /// The discovery sources in effect.

@@ -2,16 +2,19 @@
 
 use base::Duration;
 use config_reader::{Decoder, Fields, Node, Position, narrow, quantity, quote};
-use health::{Definition, Rule};
+use health::{Definition, Locations, Rule, Zones};
+
+use super::locations;
 
 /// The settings that a target inherits unless it overrides them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Defaults {
     pub(crate) interval: Duration,
     /// If `None`, the shorter of [`Defaults::TIMEOUT`] and the interval applies.
     pub(crate) timeout: Option<Duration>,
     pub(crate) rule: Rule,
     pub(crate) confirm: u8,
+    pub(crate) from: Option<Locations>,
 }
 
 impl Defaults {
@@ -25,7 +28,20 @@ impl Defaults {
             timeout: None,
             rule: Rule::default(),
             confirm: 2,
+            from: None,
         }
+    }
+
+    /// Overrides `from` if `fields` has that key.
+    pub fn read_from(&mut self, decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) {
+        if let Some((from, _)) = locations::read(decoder, fields) {
+            self.from = from;
+        }
+    }
+
+    /// The zones that `from` names.
+    pub fn zones(&self) -> Option<&Zones> {
+        self.from.as_ref()?.named()
     }
 }
 
@@ -37,6 +53,7 @@ pub fn defaults(decoder: &mut Decoder<'_>, node: Node<'_>) -> Defaults {
         return defaults;
     };
     let timing = Timing::read(decoder, &mut fields);
+    defaults.read_from(decoder, &mut fields);
     fields.finish(decoder, &[]);
     if let Some((interval, _)) = timing.interval {
         defaults.interval = interval;
