@@ -431,7 +431,12 @@ impl NodeHandle {
         if open.peek().is_none() {
             return false;
         }
-        let subject = Subject::of_row(&row.open(), now, probes::PROBE_KINDS);
+        // Windows select a per-zone check by the name of its target.
+        let view = self.view.load();
+        let target = row
+            .zone()
+            .and_then(|_| view.get(health::split_zone(row.name()).0));
+        let subject = Subject::of_row(&target.unwrap_or(row).open(), now, probes::PROBE_KINDS);
         let patterns = Patterns(notify::pattern_matches);
         open.any(|window| window.covers(&subject, Kind::Outage, now, patterns))
     }

@@ -52,7 +52,7 @@ pub fn prepare(
     let probe = Probe::decode(&definition.probe);
     let probe = probe.map_err(|error| PrepareError(vec![error.to_string()]))?;
     let mut preparer = Preparer {
-        target: &definition.name,
+        target: health::split_zone(&definition.name).0,
         is_trusted: matches!(trust, Trust::File),
         shared,
         secrets: Redactor::default(),

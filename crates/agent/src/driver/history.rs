@@ -60,7 +60,10 @@ impl Driver {
             name: name_of(&definition.name),
             // A result is valid until it would be reported as stale.
             good_for: definition.interval * 2 + definition.timeout + Duration::from_secs(5),
-            content: alerting.and_then(|a| a.latency).unwrap_or(APDEX_THRESHOLD),
+            content: match definition.is_overall() {
+                true => Duration::ZERO,
+                false => alerting.and_then(|a| a.latency).unwrap_or(APDEX_THRESHOLD),
+            },
         };
         self.history.notes.push(Note::Terms(slot, terms));
         if self.cluster.is_some() {
@@ -184,7 +187,7 @@ impl Driver {
             .defined
             .get(&slot)
             .map(|defined| &defined.definition.name);
-        let row = name.and_then(|name| self.node.view().get(name));
+        let row = name.and_then(|name| self.node.view().find(name));
         row.is_some_and(|row| self.handle.is_maintained(row, now))
     }
 

@@ -55,7 +55,10 @@ impl Driver {
                 self.record_transition(&event);
                 self.handle.events.push(event);
             }
-            Output::ZoneEvent(event) => self.record_transition(&event),
+            Output::ZoneEvent(event) => {
+                notices::transition(&event);
+                self.record_transition(&event);
+            }
             Output::Overall(slot, finding) => {
                 self.record_check(slot, self.handle.clock.wall(), finding, Duration::ZERO);
             }

@@ -135,6 +135,10 @@ impl Driver {
 
     /// Compiles a target. If that needs files, the previous result is used until they are read.
     fn prepare(&mut self, slot: Slot, defined: &mut Defined) {
+        // Only its per-zone checks are probed.
+        if defined.definition.is_overall() {
+            return;
+        }
         if defined.reads_files() && self.prepare_later(slot, &defined.definition) {
             defined.is_reading = true;
             return;
@@ -235,7 +239,8 @@ impl Defined {
         if let Err(error) = &compiled
             && Some(error) != known
         {
-            tracing::warn!(event = "probe_unusable", name = &*self.definition.name, %error, "cannot probe the target");
+            let (name, zone) = health::split_zone(&self.definition.name);
+            tracing::warn!(event = "probe_unusable", name, zone, %error, "cannot probe the target");
         }
         self.compiled = Some(compiled);
     }

@@ -218,7 +218,31 @@ impl Driver {
         }
     }
 
+    /// A standalone node cannot leave the targets of other zones to other nodes.
+    fn warn_about_other_zones(&self) {
+        if self.cluster.is_some() {
+            return;
+        }
+        let zone = &self.handle.identity.zone;
+        let mut unchecked = self.node.view().rows(None).filter_map(|row| {
+            let zones = Arc::clone(row.locations()?.named()?);
+            (!zones.contains(zone)).then_some((row.name(), zones))
+        });
+        if let Some((first, zones)) = unchecked.next() {
+            tracing::warn!(
+                event = "targets_in_other_zones",
+                count = 1 + unchecked.count(),
+                first,
+                from = zones.join(", "),
+                zone = &**zone,
+                "this standalone node does not check targets whose 'from' excludes its zone; set \
+                 node.zone to one of their zones, remove 'from', or join a node of those zones"
+            );
+        }
+    }
+
     pub(super) fn loaded(&mut self, mut diff: Diff) {
+        self.warn_about_other_zones();
         diff.sections = self.sections.changes();
         self.is_reloading = false;
         let meters = &self.handle.meters;

@@ -16,7 +16,9 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
-use health::history::{Note, Past, Question, Ring, STALLED, Slice, Tally, mark_partial, reconcile};
+use health::history::{
+    Note, Past, Question, Replicas, Ring, STALLED, Slice, Tally, mark_partial, reconcile,
+};
 use health::{Row, View};
 use net::clock::Clock;
 
@@ -163,11 +165,12 @@ impl HistoryHandle {
                 .count()
                 >= 3
         });
+        let replicas = Replicas::new(view);
         for rows in rows.chunks(Question::targets_max(&slices)) {
             // A node that timed out is skipped in later batches, so it costs only one timeout.
             let targets = rows.iter().map(|row| {
-                let peers = view
-                    .owners(row.slot)
+                let peers = replicas
+                    .of(row)
                     .filter(|node| *node != me && !all.silent.contains(node));
                 (name_of(row.name()), peers.cloned().collect())
             });
@@ -190,9 +193,14 @@ impl HistoryHandle {
             let mut pasts = batch.pasts.into_iter();
             for row in rows {
                 let mut past = pasts.next().unwrap_or_default();
+                // A disconnected site may be recording results that have not arrived yet.
+                let is_unreachable = view.fleet().is_some()
+                    && row.locations().is_some()
+                    && view.owners(row.slot).next().is_none();
                 if may_be_lost
-                    || view
-                        .owners(row.slot)
+                    || is_unreachable
+                    || replicas
+                        .of(row)
                         .chain([me])
                         .any(|node| all.silent.contains(node))
                 {

@@ -5,13 +5,27 @@
 use std::sync::Arc;
 
 use base::Duration;
-use health::{Event, Finding, Notice};
+use health::{Event, Finding, Notice, split_zone};
 
 pub(crate) fn transition(event: &Event) {
     let transition = &event.transition;
+    let (name, zone) = split_zone(&event.target);
+    if let Some(zone) = zone {
+        return tracing::info!(
+            target: "roundsman",
+            event = "target_zone_state_changed",
+            name,
+            zone,
+            from = transition.from.name(),
+            to = transition.to.name(),
+            reason = transition.reason.words(),
+            detail = event.detail.as_deref().unwrap_or(""),
+            "target changed state in one zone"
+        );
+    }
     tracing::info!(
     target: "roundsman", event = "target_state_changed",
-            name = &*event.target,
+            name,
             number = transition.number,
             from = transition.from.name(),
             to = transition.to.name(),
@@ -103,7 +117,8 @@ pub(crate) fn log(notice: &Notice) {
             of,
         } => tracing::info!(
             event = "vote_requested",
-            name = &**target,
+            name = split_zone(target).0,
+            zone = split_zone(target).1,
             case = vote_round,
             of = of.join(" "),
             "requested votes from other nodes"
@@ -115,7 +130,8 @@ pub(crate) fn log(notice: &Notice) {
             finding,
         } => tracing::info!(
             event = "vote_sent",
-            name = &**target,
+            name = split_zone(target).0,
+            zone = split_zone(target).1,
             case = vote_round,
             to = &**to,
             finding = found(*finding),
@@ -128,7 +144,8 @@ pub(crate) fn log(notice: &Notice) {
             votes,
         } => tracing::info!(
             event = "vote_decided",
-            name = &**target,
+            name = split_zone(target).0,
+            zone = split_zone(target).1,
             case = vote_round,
             ruling,
             votes = health::votes_in_words(votes),
@@ -151,7 +168,8 @@ pub(crate) fn log(notice: &Notice) {
         Notice::Collapsed { target } => {
             tracing::info!(
                 event = "statuses_merged",
-                name = &**target,
+                name = split_zone(target).0,
+                zone = split_zone(target).1,
                 "merged concurrent statuses"
             );
         }
@@ -243,7 +261,11 @@ fn lacking(members: usize, silent: &[Arc<str>], unmet: usize) {
 }
 
 fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>]) {
-    let first = first.join(" ");
+    let label = |name: &Arc<str>| match split_zone(name) {
+        (target, Some(zone)) => format!("{target}@{zone}"),
+        (target, None) => target.to_owned(),
+    };
+    let first = Vec::from_iter(first.iter().map(label)).join(" ");
     if is_taken {
         tracing::info!(
             event = "targets_acquired",

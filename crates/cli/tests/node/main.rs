@@ -32,3 +32,4 @@ mod supervised;
 mod support;
 mod tls;
 mod verdicts;
+mod zone_config;

@@ -18,7 +18,7 @@ pub struct Terms {
     pub name: u64,
     /// How long a check is good for: two intervals, a timeout and some air.
     pub good_for: Duration,
-    /// What its users are content with; up to four times that they bear.
+    /// The Apdex threshold. Zero for a target that has no response times of its own.
     pub content: Duration,
 }
 
@@ -120,7 +120,7 @@ impl Running {
             return;
         }
         self.until = Wall(seen.at.0.saturating_add(millis(self.terms.good_for)));
-        if !matches!(seen.state, State::Up | State::Down) {
+        if !matches!(seen.state, State::Up | State::Down) || self.terms.content.is_zero() {
             return;
         }
         let content = self.terms.content;

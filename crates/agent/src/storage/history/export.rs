@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
 use base::Wall;
-use health::history::{Export, Past, Ring, STALLED};
+use health::history::{Export, Past, Replicas, Ring, STALLED};
 use health::{Row, View};
 use tokio::runtime::Handle;
 
@@ -24,9 +24,10 @@ impl HistoryHandle {
         view: &View,
     ) -> impl Iterator<Item = io::Result<Piece>> {
         self.command(Command::Checkpoint);
-        let mut remote = view.rows(None).filter(move |row| {
-            view.fleet().is_some() && view.owners(row.slot).all(|node| node != me)
-        });
+        let replicas = Replicas::new(view);
+        let mut remote = view
+            .all_rows()
+            .filter(move |row| view.fleet().is_some() && replicas.of(row).all(|node| node != me));
         let mut export = Export::START;
         std::iter::from_fn(move || {
             let now = self.inbox.get()?.clock.wall();

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
 use health::View;
-use health::history::{History, Input, Layout, Output, Question, Tally};
+use health::history::{History, Input, Layout, Output, Question, Replicas, Tally};
 
 use super::inbox::{Command, Inbox, Readers};
 use super::{FILE, HistoryResponse, NodeContext, Post, Progress, file, name_of};
@@ -164,7 +164,8 @@ impl Worker {
             return false;
         }
         self.laid_out = (Arc::downgrade(&view), is_checking);
-        self.layout_at = self.now + LAYOUT_EVERY + LAYOUT_EACH * view.len() as u32;
+        let rows = view.all_rows().count();
+        self.layout_at = self.now + LAYOUT_EVERY + LAYOUT_EACH * rows as u32;
         let seats = view
             .fleet()
             .into_iter()
@@ -172,9 +173,10 @@ impl Worker {
         let live = seats.filter(|seat| matches!(seat.state, "alive" | "suspect"));
         let peers = live.map(|seat| Arc::clone(&seat.name)).collect();
         let is_joined = is_checking && view.fleet().is_none_or(|fleet| fleet.is_ready);
+        let replicas = Replicas::new(&view);
         let targets = view
-            .rows(None)
-            .map(|row| (name_of(row.name()), view.owners(row.slot)));
+            .all_rows()
+            .map(|row| (name_of(row.name()), replicas.of(row)));
         self.feed(Input::Layout(Layout::new(me, peers, is_joined, targets)));
         true
     }

@@ -1,0 +1,187 @@
+//! Targets with `from` on real nodes: probes, logs, history, discovery and older members.
+
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+
+use crate::server::{Mode, Targets};
+use crate::support::{Node, free_address};
+
+const FAST: &str = "defaults: { interval: 200ms, fall: 1, rise: 1 }\n";
+
+/// Starts a node that is named after its zone.
+fn start(zone: &str, flags: &[&str], config: &str) -> Node {
+    let mut node = Node::prepare(&[], flags, config);
+    let text = std::fs::read_to_string(node.config()).expect("a config");
+    let identity = format!("name: {zone}, zone: {zone}, exec: true");
+    std::fs::write(node.config(), text.replace("name: test", &identity)).expect("a config");
+    node.spawn();
+    node.wait("the API responds", || node.try_get("/readyz").is_some());
+    node
+}
+
+fn join(zone: &str, (own, seed): (SocketAddr, SocketAddr), more: &[&str], config: &str) -> Node {
+    let (own, seed) = (own.to_string(), seed.to_string());
+    start(
+        zone,
+        &[&["--cluster-listen", &own, "--join", &seed], more].concat(),
+        config,
+    )
+}
+
+fn stop(node: &mut Node) {
+    node.signal("TERM");
+    assert_eq!(node.wait_end(), Some(0));
+}
+
+fn uptime(node: &Node, name: &str) -> Value {
+    node.get(&format!("/v1/targets/{name}/uptime?over=24h"))
+}
+
+fn millis(node: &Node, name: &str, key: &str) -> i64 {
+    uptime(node, name)[key].as_i64().expect("a number")
+}
+
+fn has_member(node: &Node, name: &str, state: &str) -> bool {
+    let members = node.get("/v1/members");
+    let mut members = members["items"].as_array().expect("members").iter();
+    members.any(|member| member["name"] == name && member["state"] == state)
+}
+
+#[test]
+fn a_per_zone_check_uses_the_name_and_restrictions_of_its_target() {
+    let config = r#"targets:
+- { name: job, exec: [sh, -c, 'test "$$ROUNDSMAN_TARGET" = job'], interval: 1s, from: { each: all } }
+- { name: printer, tcp: '127.0.0.1:1', from: office }
+"#;
+    let node = start("eu", &[], config);
+    node.wait_ready();
+    node.wait("the job passes", || node.state("job") == "up");
+    node.wait("it has uptime", || millis(&node, "job", "up_ms") > 0);
+    assert_eq!(uptime(&node, "job")["apdex"], Value::Null);
+    assert_eq!(node.get("/v1/targets/printer")["reason"], "no_live_node");
+
+    let (status, _) = node
+        .put("api", r#"{"exec":["true"],"from":{"each":"all"}}"#)
+        .unwrap();
+    assert!(status >= 400);
+    let (status, _) = node
+        .put("api", r#"{"tcp":"127.0.0.1:1","from":"lab"}"#)
+        .unwrap();
+    assert_eq!(status, 201);
+    assert_eq!(
+        node.get("/v1/targets/api/explain")["definition"]["from"],
+        json!(["lab"])
+    );
+
+    let has_line = |parts: &[&str]| {
+        node.log()
+            .lines()
+            .any(|line| parts.iter().all(|it| line.contains(it)))
+    };
+    node.wait("the zone's state is logged", || {
+        has_line(&["target_zone_state_changed", r#"name="job" zone="eu""#])
+    });
+    node.wait("the unchecked target is logged", || {
+        has_line(&["targets_in_other_zones", "printer", "set node.zone"])
+    });
+    assert!(!node.log().contains('\u{1f}') && !node.log().contains("u{1f}"));
+}
+
+#[test]
+fn the_history_of_a_site_is_merged_and_outlives_its_only_node() {
+    let targets = Targets::start();
+    let url = targets.url(0);
+    let config = format!("{FAST}targets: [{{ name: t, http: '{url}', from: office }}]");
+    let (a, b) = (free_address(), free_address());
+    let mut hq = join("hq", (a, b), &[], &config);
+    let mut office = join("office", (b, a), &[], &config);
+    hq.wait_ready();
+    hq.wait("the target is up", || hq.state("t") == "up");
+
+    // The office records an outage on its own.
+    stop(&mut hq);
+    targets.set(0, Mode::Status503);
+    office.wait("there is downtime", || {
+        millis(&office, "t", "down_ms") > 300
+    });
+    targets.set(0, Mode::Up);
+    office.wait("the target is up", || office.state("t") == "up");
+    hq.spawn();
+    hq.wait_ready();
+    office.wait("hq is back", || has_member(&office, "hq", "alive"));
+    let up = millis(&office, "t", "up_ms");
+    stop(&mut office);
+
+    // Statuses also hold outages, but only the history holds the time that a target was up.
+    let is_kept =
+        |node: &Node| millis(node, "t", "up_ms") + 100 >= up && millis(node, "t", "down_ms") >= 300;
+    assert!(
+        up > 100 && is_kept(&hq),
+        "{up} ms, then {}",
+        uptime(&hq, "t")
+    );
+    hq.wait("the result is marked", || {
+        uptime(&hq, "t")["partial"] == true
+    });
+
+    // The replacement checks nothing, so it can only have copied the history.
+    let paused = config.replace("from:", "paused: true, from:");
+    let office = join("office", (b, a), &[], &paused);
+    office.wait_ready();
+    hq.wait("the office is back", || has_member(&hq, "office", "alive"));
+    stop(&mut hq);
+    assert!(is_kept(&office), "{}", uptime(&office, "t"));
+}
+
+#[test]
+fn only_nodes_of_its_zones_read_a_discovery_source() {
+    let directory = tempfile::tempdir().unwrap();
+    let list = directory.path().join("list.json");
+    std::fs::write(&list, r#"[{"targets":["127.0.0.1:1"]}]"#).unwrap();
+    let source = |zone| {
+        format!(
+            "- {{ name: {zone}, file_sd: {{ files: [{list:?}] }}, probe: tcp, from: {zone} }}\n"
+        )
+    };
+    let node = start(
+        "eu",
+        &[],
+        &format!("discover:\n{}{}", source("eu"), source("us")),
+    );
+    node.wait_ready();
+    node.wait("the list is read", || node.count("total") > 0);
+    node.wait("the other source is reported", || {
+        node.log().contains("only nodes with 'node.zone' us")
+    });
+    assert_eq!(node.count("total"), 1);
+}
+
+#[test]
+fn from_is_rejected_or_reported_while_an_older_member_exists() {
+    let (a, b) = (free_address(), free_address());
+    let new = join(
+        "new",
+        (a, a),
+        &[],
+        "targets: [{ name: t, tcp: '127.0.0.1:1', from: old }]",
+    );
+    new.wait_ready();
+    let mut old = join("old", (b, a), &["--wire-version", "3"], "");
+    let message = "'from' of target 't' is not supported by node 'old'";
+    new.wait("the older member is reported", || {
+        new.log().contains(message)
+    });
+    assert_eq!(new.get("/v1/targets/t")["reason"], "no_live_node");
+
+    let put = || {
+        new.put("t2", r#"{"tcp":"127.0.0.1:1","from":"new"}"#)
+            .unwrap()
+    };
+    assert!(put().1.to_string().contains("'from' of target 't2'"));
+    old.kill();
+    new.wait("it is dead", || has_member(&new, "old", "dead"));
+    assert!(put().1.to_string().contains("roundsman forget old"));
+    assert_eq!(new.post("/v1/members/old/forget"), Some(202));
+    new.wait("the target is accepted", || put().0 == 201);
+}
