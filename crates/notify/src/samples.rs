@@ -41,6 +41,26 @@ pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
         let one = item(subject, kind, None);
         all.extend([1, 3].map(|count| message(sink, Act::Begins, vec![one.clone(); count])));
     }
+    let outage = item(
+        overall(State::Down, "down from ap (refused), up from eu"),
+        Kind::Outage,
+        None,
+    );
+    let partial = item(
+        overall(State::Up, "down from ap (refused), up from eu, us"),
+        Kind::Partial,
+        None,
+    );
+    for one in [outage, partial, item(zone("office"), Kind::Outage, None)] {
+        let ended = Item {
+            ended: Some((Wall(90_000), End::Well)),
+            ..one.clone()
+        };
+        all.extend([
+            message(sink, Act::Begins, vec![one]),
+            message(sink, Act::Ends, vec![ended]),
+        ]);
+    }
     for end in [End::Well, End::Paused, End::Gone] {
         let subject = Subject::example("web", State::Up, "");
         let ended = item(subject, Kind::Outage, Some((Wall(90_000), end)));
@@ -49,7 +69,22 @@ pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
     all
 }
 
-fn message(sink: &str, act: Act, items: Vec<Item>) -> Message {
+/// A target that is checked from several zones.
+pub(crate) fn overall(state: State, detail: &str) -> Subject {
+    let reason = if state == State::Up { "" } else { "refused" };
+    let mut subject = Subject::example("shop", state, reason);
+    (subject.is_overall, subject.detail) = (true, Some(detail.into()));
+    subject
+}
+
+/// An unreachable zone.
+pub(crate) fn zone(name: &str) -> Subject {
+    let mut subject = Subject::example(name, State::Down, "no node of the zone responds (n1)");
+    (subject.is_node, subject.is_zone) = (true, true);
+    subject
+}
+
+pub(crate) fn message(sink: &str, act: Act, items: Vec<Item>) -> Message {
     Message {
         id: 0,
         reached: Vec::new(),
@@ -59,7 +94,7 @@ fn message(sink: &str, act: Act, items: Vec<Item>) -> Message {
     }
 }
 
-fn item(subject: Subject, kind: Kind, ended: Option<(Wall, End)>) -> Item {
+pub(crate) fn item(subject: Subject, kind: Kind, ended: Option<(Wall, End)>) -> Item {
     Item {
         began: subject.since,
         subject: Arc::new(subject),

@@ -2,6 +2,7 @@
 
 mod services;
 mod templates;
+mod zones;
 
 use std::io::BufReader;
 use std::io::{BufRead, Read, Write};

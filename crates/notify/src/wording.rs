@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 use config_reader::text::{encode_segment, rfc3339};
-use health::State;
-use health::alerting::{Act, End, Item, Kind, Message};
+use health::alerting::{Act, End, Item, Kind, Message, Subject};
+use health::{Reason, State};
 use serde_json::{Value, json};
 
 use crate::layout::{shortened, text};
 
 /// The bytes that a title spends on names, unless the first name alone is longer.
 const TITLE_NAMES: usize = 180;
+/// The bytes that a title spends on the states from each zone.
+const TITLE_ZONES: usize = 150;
 
 /// The node and time at which a notification is sent.
 #[derive(Clone, Debug)]
@@ -57,7 +59,7 @@ fn context_of(item: &Item, origin: &Origin) -> Value {
         "key": item.key(),
         "name": &*subject.name,
         "address": &*subject.address,
-        "kind": if subject.is_node { "node" } else { item.kind.name() },
+        "kind": if subject.is_node { noun(subject) } else { item.kind.name() },
         "state": state(item),
         "since": rfc3339(since(item, origin.now)),
         "until": item.ended.map(|(at, _)| rfc3339(at)),
@@ -72,6 +74,15 @@ fn context_of(item: &Item, origin: &Origin) -> Value {
         "url": link(std::slice::from_ref(item), origin),
         "text": line(item, origin.now, usize::MAX),
     })
+}
+
+/// The type of a subject, which is also its label in Alertmanager.
+pub(crate) const fn noun(subject: &Subject) -> &'static str {
+    match subject {
+        Subject { is_zone: true, .. } => "zone",
+        Subject { is_node: true, .. } => "node",
+        _ => "target",
+    }
 }
 
 /// The page of a single target, or the overview.
@@ -134,7 +145,13 @@ pub fn format_duration(duration: Duration) -> String {
 /// Removes duplicate alerts: after a partition, one outage can have two keys.
 pub(crate) fn distinct(items: &[Item]) -> Vec<&Item> {
     let mut seen = BTreeSet::new();
-    let new = |item: &&Item| seen.insert((Arc::clone(&item.subject.name), item.kind));
+    let new = |item: &&Item| {
+        seen.insert((
+            noun(&item.subject),
+            Arc::clone(&item.subject.name),
+            item.kind,
+        ))
+    };
     items.iter().filter(new).collect()
 }
 
@@ -142,13 +159,13 @@ pub(crate) fn distinct(items: &[Item]) -> Vec<&Item> {
 pub(crate) fn title(items: &[Item], now: Wall) -> String {
     let items = distinct(items);
     if let [only] = &items[..] {
-        return headline(only, now);
+        return headline(only, now, TITLE_ZONES);
     }
-    let nodes = items.iter().filter(|item| item.subject.is_node).count();
-    let subjects = match nodes {
-        0 => "targets",
-        _ if nodes == items.len() => "nodes",
-        _ => "targets and nodes",
+    let is_present = |kind: &&str| items.iter().any(|item| noun(&item.subject) == *kind);
+    let subjects = Vec::from_iter(["target", "node", "zone"].into_iter().filter(is_present));
+    let subjects = match &subjects[..] {
+        [first, second, third] => format!("{first}s, {second}s and {third}s"),
+        fewer => fewer.join("s and ") + "s",
     };
     let predicates: BTreeSet<&str> = items.iter().map(|item| predicate(item)).collect();
     let predicates = Vec::from_iter(predicates).join(" or ");
@@ -163,11 +180,15 @@ pub(crate) fn title(items: &[Item], now: Wall) -> String {
 fn predicate(item: &Item) -> &'static str {
     match (item.ended, item.kind) {
         (Some((_, End::Paused | End::Gone)), _) => "are no longer monitored",
+        (Some(_), _) if item.subject.is_zone => "are reachable again",
+        (None, _) if item.subject.is_zone && item.times > 0 => "are still unreachable",
+        (None, _) if item.subject.is_zone => "are unreachable",
+        (None, Kind::Outage) if is_unchecked(item) => "can no longer be checked",
         (Some(_), Kind::Outage) => "are up again",
         (Some(_), Kind::Flapping) => "stopped flapping",
         (Some(_), Kind::Certificate) => "have new certificates",
         (Some(_), Kind::Slow) => "are no longer slow",
-        (Some(_), Kind::Partial) => "are no longer down from any zone",
+        (Some(_), Kind::Partial) => "are no longer reported down from any zone",
         (None, Kind::Outage) if item.subject.state == State::Unknown => "are failing (unconfirmed)",
         (None, Kind::Outage) if item.times > 0 => "are still down",
         (None, Kind::Outage) => "are down",
@@ -181,6 +202,7 @@ fn predicate(item: &Item) -> &'static str {
 /// The first name, and as many more as fit in `limit` bytes.
 pub(crate) fn names(items: &[&Item], limit: usize) -> String {
     let mut list = String::new();
+    let is_mixed = items.iter().any(|item| !item.subject.is_zone);
     for item in items {
         if !list.is_empty() {
             list.push_str(", ");
@@ -188,16 +210,48 @@ pub(crate) fn names(items: &[&Item], limit: usize) -> String {
                 return list + "…";
             }
         }
+        if is_mixed && item.subject.is_zone {
+            list.push_str("zone ");
+        }
         list.push_str(&item.subject.name);
     }
     list
 }
 
-fn headline(item: &Item, now: Wall) -> String {
+/// Whether the target's zones have lost their last node, so that its present state is unknown.
+fn is_unchecked(item: &Item) -> bool {
+    item.subject.state == State::Unknown && *item.subject.reason == Reason::NoLiveNode.words()
+}
+
+/// The states from each zone, such as `down from ap (refused), up from eu`, if they form the headline.
+fn by_zone(item: &Item) -> Option<String> {
+    let is_about_zones = item.subject.is_overall
+        && item.ended.is_none()
+        && matches!(item.kind, Kind::Outage | Kind::Partial);
+    let detail = item.subject.detail.as_deref().filter(|_| is_about_zones)?;
+    match detail.split_once(" from ")? {
+        // A site that is cut off cannot confirm what it sees.
+        ("down", _) if item.subject.state == State::Unknown => {
+            Some(format!("failing (unconfirmed): {detail}"))
+        }
+        ("down", _) => Some(detail.to_owned()),
+        ("unconfirmed", rest) => Some(format!("failing (unconfirmed) from {rest}")),
+        _ => None,
+    }
+}
+
+/// The states from each zone get at most `width` bytes.
+fn headline(item: &Item, now: Wall, width: usize) -> String {
     let name = &item.subject.name;
     let lasted = format_duration(lasted(item, now));
     if let Some((_, end)) = item.ended {
         return match (end, item.kind) {
+            (End::Well, _) if item.subject.is_zone => {
+                format!("zone {name} is reachable again after {lasted}")
+            }
+            (_, _) if item.subject.is_zone => {
+                format!("zone {name} is no longer monitored, because no target needs it")
+            }
             (End::Well, Kind::Outage) if item.subject.is_node => {
                 format!("node {name} is back after {lasted}")
             }
@@ -209,7 +263,9 @@ fn headline(item: &Item, now: Wall) -> String {
                 )
             }
             (End::Well, Kind::Certificate) => format!("{name} has a new certificate"),
-            (End::Well, Kind::Partial) => format!("{name} is no longer down from any zone"),
+            (End::Well, Kind::Partial) => {
+                format!("{name} is no longer reported down from any zone")
+            }
             (End::Well, Kind::Slow) => {
                 format!("{name} is no longer slow (it was slow for {lasted})")
             }
@@ -223,9 +279,18 @@ fn headline(item: &Item, now: Wall) -> String {
         times => format!(" after {lasted} (reminder {times})"),
     };
     let still = if item.times > 0 { "still " } else { "" };
+    if let Some(zones) = by_zone(item) {
+        return format!("{name} is {still}{}{reminder}", shortened(&zones, width));
+    }
     match item.kind {
         Kind::Outage if item.subject.is_node => {
-            format!("node {name} is {still}unreachable{reminder}")
+            format!(
+                "{} {name} is {still}unreachable{reminder}",
+                noun(&item.subject)
+            )
+        }
+        Kind::Outage if is_unchecked(item) => {
+            format!("{name} was down and can no longer be checked{reminder}")
         }
         Kind::Outage if item.subject.state == State::Unknown => {
             format!("{name} is {still}failing (unconfirmed){reminder}")
@@ -263,8 +328,10 @@ pub(crate) fn has_reason(item: &Item) -> bool {
 
 /// An item in one line, with at most `width` bytes of the first line of its detail.
 pub(crate) fn line(item: &Item, now: Wall, width: usize) -> String {
-    let mut line = headline(item, now);
-    if has_reason(item) {
+    let mut line = headline(item, now, width);
+    if by_zone(item).is_some() {
+        line.push_str(&format!(", since {}", format_time(item.began)));
+    } else if has_reason(item) {
         let subject = &item.subject;
         if !subject.reason.is_empty() {
             line.push_str(&format!(": {}", subject.reason));

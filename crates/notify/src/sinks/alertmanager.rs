@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use crate::endpoint::{self, BAD_SINK, Endpoint, Response};
 use crate::kind::{Delivery, Parser, SinkKind};
 use crate::layout::{links, text};
-use crate::wording::{Origin, link, since, title};
+use crate::wording::{Origin, link, noun, since, title};
 
 const PATH: &str = "/api/v2/alerts";
 /// How often active alerts are sent again.
@@ -128,8 +128,7 @@ fn alert(item: &Item, origin: &Origin) -> Value {
     if let Some(group) = &subject.group {
         labels.insert("group".to_owned(), group);
     }
-    let name = if subject.is_node { "node" } else { "target" };
-    labels.insert(name.to_owned(), &subject.name);
+    labels.insert(noun(subject).to_owned(), &subject.name);
     labels.insert("alertname".to_owned(), alert_name(subject, item.kind));
     labels.retain(|_, value| !value.is_empty());
     let until = match item.ended {
