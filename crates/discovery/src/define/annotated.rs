@@ -62,8 +62,10 @@ impl Discovery {
         template.probe = Some(target.probe);
         for (key, node) in target.keys {
             // Otherwise an annotation could direct probes into the networks of other zones.
-            if key == "from" && template.keys.iter().any(|(own, _)| *own == key) {
-                return Err("'from' is set by the discovery source; remove it".to_owned());
+            if key == "from" && self.zones().is_some() {
+                return Err(
+                    "'from' is set by the discovery source or 'defaults'; remove it".to_owned(),
+                );
             }
             template.keys.retain(|(own, _)| *own != key);
             template.keys.push((key, node));

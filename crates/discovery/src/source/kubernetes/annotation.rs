@@ -170,7 +170,10 @@ impl Annotation {
                 this.labels.insert(key.text.into_owned(), value);
             }
         }
-        let keys = SHARED.into_iter().filter(|key| *key != "labels");
+        let keys = SHARED
+            .into_iter()
+            .filter(|key| *key != "labels")
+            .chain(["from"]);
         let keys = keys.filter_map(|key| Some((key, fields.take(key)?.into_owned())));
         this.keys = keys.collect();
         fields.finish(decoder, &[]);

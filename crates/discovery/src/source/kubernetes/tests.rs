@@ -17,7 +17,7 @@ fn source(keys: &str) -> Result<Discovery, String> {
     let text = format!("[{{ name: k, {keys} }}]");
     let mut reader = Reader::open(&text).unwrap().unwrap();
     let node = reader.node(&mut decoder.errors).unwrap();
-    let mut all = crate::config::read(&mut decoder, node, Defaults::built_in(), &[]);
+    let mut all = crate::config::read(&mut decoder, node, &Defaults::built_in(), &[]);
     match decoder.errors.into_sorted("").into_iter().next() {
         Some(error) => Err(error.message),
         None => Ok(all.pop().unwrap()),
