@@ -228,3 +228,13 @@ fn an_annotation_cannot_direct_the_secrets_of_a_source_through_relabeling() {
         assert!(!is_restricted(&targets["k/s.n.svc:80"]), "{rule}");
     }
 }
+
+#[test]
+fn an_annotation_chooses_zones_only_if_its_source_does_not() {
+    let objects = [service("s", "{ port: 443, from: [office] }")];
+    let target = target_to_json(&define(SERVICES, &objects).targets["k/n/s/443"]);
+    assert_eq!(target["from"], json!(["office"]));
+    let defined = define(&format!("{SERVICES}, from: [eu]"), &objects);
+    assert!(defined.targets.is_empty());
+    assert!(defined.errors[0].contains("'from' is set"), "{defined:?}");
+}
