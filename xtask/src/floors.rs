@@ -17,6 +17,7 @@ const TESTKIT: &str = "roundsman-testkit";
 
 const BASE: &str = "roundsman-base";
 const HEALTH: &str = "roundsman-health";
+const LINKS: &str = "roundsman-links";
 const READER: &str = "roundsman-config-reader";
 const NET: &str = "roundsman-net";
 const PROBES: &str = "roundsman-probes";
@@ -27,13 +28,14 @@ const CONFIG: &str = "roundsman-config";
 const IMPORT: &str = "roundsman-import";
 
 /// Each workspace package, with the workspace packages that it may import.
-const ARROWS: [(&str, &[&str]); 27] = [
+const ARROWS: [(&str, &[&str]); 28] = [
     (TESTKIT, &[]),
     (BASE, &[]),
     (WORLD, &[BASE]),
     ("roundsman-membership", &[BASE]),
     ("roundsman-store", &[BASE]),
     ("roundsman-ownership", &[BASE]),
+    (LINKS, &[BASE]),
     (
         HEALTH,
         &[
@@ -47,7 +49,7 @@ const ARROWS: [(&str, &[&str]); 27] = [
     (NET, &[READER, HEALTH, BASE]),
     (PROBES, &[NET, READER, HEALTH, BASE]),
     (NOTIFY, &[NET, READER, HEALTH, BASE]),
-    (TRANSPORT, &[NET, READER, BASE]),
+    (TRANSPORT, &[NET, READER, LINKS, BASE]),
     (DISCOVERY, &[PROBES, NET, READER, HEALTH, BASE]),
     (
         CONFIG,
@@ -66,6 +68,7 @@ const ARROWS: [(&str, &[&str]); 27] = [
         "roundsman-sim",
         &[
             HEALTH,
+            LINKS,
             "roundsman-membership",
             "roundsman-store",
             WORLD,
@@ -145,7 +148,8 @@ const ARROWS: [(&str, &[&str]); 27] = [
 ];
 
 /// The pure crates, which have restricted dependencies and a restrictive `clippy.toml`.
-const CORES: [&str; 6] = [
+const CORES: [&str; 7] = [
+    LINKS,
     WORLD,
     BASE,
     "roundsman-membership",
@@ -156,12 +160,13 @@ const CORES: [&str; 6] = [
 const CORES_MAY_USE: [&str; 1] = ["thiserror"];
 
 /// Directories that need identical `clippy.toml` files: clippy reads only the nearest one.
-const PURE_FOLDERS: [&str; 7] = [
+const PURE_FOLDERS: [&str; 8] = [
     "crates/base",
     "crates/world",
     "crates/membership",
     "crates/store",
     "crates/ownership",
+    "crates/links",
     "crates/health",
     "crates/sim",
 ];

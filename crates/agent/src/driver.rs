@@ -153,6 +153,8 @@ pub(crate) enum ExitReason {
     Left,
     /// Another live node has its name.
     Refused { name: Arc<str>, at: SocketAddr },
+    /// The peer at this address knows another running node with its cluster address.
+    AddressTaken { by: SocketAddr },
 }
 
 /// The longest handover. With the rest of the shutdown it must fit the 10 s that container runtimes
@@ -265,6 +267,9 @@ impl Driver {
             // The channel has no length, so report how many were drained: a lower bound.
             self.handle.meters.queue_driver.set(taken as u64 - 1);
             self.turn();
+            if let Some(by) = self.cluster.as_ref().and_then(Transport::rejected_by) {
+                self.exit_reason = Some(ExitReason::AddressTaken { by });
+            }
             stopping |= self.exit_reason.is_some();
         }
         let exit_reason = self.exit_reason.take();

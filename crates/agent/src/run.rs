@@ -140,6 +140,18 @@ pub enum RunError {
         /// The other node's address.
         at: SocketAddr,
     },
+    /// Another running node has this node's cluster address.
+    #[error(
+        "another running node has the cluster address {mine}, according to the node at {by}; \
+             set cluster.advertise to an address that no other node uses (behind NAT, it does not \
+             have to be reachable)"
+    )]
+    AddressTaken {
+        /// This node's address.
+        mine: SocketAddr,
+        /// The node that has connections from both.
+        by: SocketAddr,
+    },
     /// The store file cannot be used.
     #[error(transparent)]
     Disk(#[from] OpenError),

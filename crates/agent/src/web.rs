@@ -2,6 +2,7 @@
 
 pub mod api;
 mod auth;
+mod link;
 mod loading;
 mod server;
 mod ui;

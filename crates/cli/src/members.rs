@@ -13,14 +13,8 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
         out::json(&document);
         return Ok(());
     }
-    let keys = [
-        "name", "state", "address", "zone", "weight", "owned", "version",
-    ];
     let items = document["items"].as_array().map_or(&[][..], Vec::as_slice);
-    let cells: Vec<[String; 7]> = items
-        .iter()
-        .map(|member| keys.map(|key| text(member, key)))
-        .collect();
+    let cells: Vec<[String; 9]> = items.iter().map(row).collect();
     let differs = |member: &&Value| member["file_in_effect"] == false && member["state"] == "alive";
     let differing: Vec<String> = items
         .iter()
@@ -28,7 +22,7 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
         .map(|m| text(m, "name"))
         .collect();
     let headings = [
-        "NAME", "STATE", "ADDRESS", "ZONE", "WEIGHT", "OWNED", "VERSION",
+        "NAME", "STATE", "ADDRESS", "ZONE", "WEIGHT", "OWNED", "VERSION", "LINK", "RTT",
     ];
     for line in rows(headings, &cells, out::columns()) {
         out::print_line(line);
@@ -47,4 +41,19 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+fn row(member: &Value) -> [String; 9] {
+    let link = &member["link"];
+    let keys = [
+        "name", "state", "address", "zone", "weight", "owned", "version", "link", "rtt",
+    ];
+    keys.map(
+        |key| match (key, link["via"].is_string(), link["rtt_ms"].as_f64()) {
+            ("link", true, _) => format!("relay via {}", text(link, "via")),
+            ("link", false, _) => text(link, "transport"),
+            ("rtt", _, Some(rtt_ms)) => format!("{rtt_ms:.1}ms"),
+            _ => text(member, key),
+        },
+    )
 }

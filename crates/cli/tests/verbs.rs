@@ -552,6 +552,22 @@ fn following_events_resumes_after_the_last_one_seen() {
 }
 
 #[test]
+fn members_show_the_transport_and_round_trip_time_of_each_link() {
+    let node = Node::start(|_| {
+        json(&json!({ "items": [
+            { "name": "hub", "link": { "transport": "tcp", "via": null, "rtt_ms": 12.34 } },
+            { "name": "shop", "link": { "transport": "relay", "via": "hub", "rtt_ms": null } },
+        ] }))
+    });
+    let ended = roundsman(&["members", "--api", &node.url]);
+    let words: Vec<&str> = ended.out.split_whitespace().skip(7).collect();
+    assert_eq!(
+        words.join(" "),
+        "LINK RTT hub tcp 12.3ms shop relay via hub"
+    );
+}
+
+#[test]
 fn members_are_a_table_or_one_document() {
     let document = json!({ "items": [{ "name": "n1", "address": "127.0.0.1:7717", "state": "alive", "incarnation": 1, "zone": "eu", "weight": 1, "owned": 12, "version": "0.1.0" }] });
     let sent = document.clone();

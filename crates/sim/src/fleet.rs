@@ -18,6 +18,7 @@ pub mod provoked;
 mod readers;
 pub mod rehearsal;
 pub mod rollout;
+pub mod routed;
 mod run;
 pub mod scale;
 mod servers;

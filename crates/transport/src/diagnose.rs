@@ -72,7 +72,7 @@ impl Sender {
     /// Tests a connection to `to`, which has not responded to a join. Sends no message.
     pub async fn diagnose(&self, to: SocketAddr) -> JoinCause {
         let port = &self.port;
-        let mut stream = match timeout(TIMEOUT, connect(port, to)).await {
+        let mut stream = match timeout(TIMEOUT, connect(port, to, false)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
                 return JoinCause::Refused;

@@ -5,7 +5,8 @@
 //! client → listener   length 4 | sealed hello      then, as often as needed:   length 4 | sealed message
 //! ```
 //! Each frame is bound to the listener's random bytes and to its position on the connection, so it
-//! cannot be replayed, omitted or moved. The listener sends nothing after its greeting.
+//! cannot be replayed, omitted or moved. The listener sends nothing after its greeting, unless
+//! the hello is a [`DuplexHello`]; its frames are then bound to the client's random bytes.
 
 use std::net::SocketAddr;
 
@@ -27,12 +28,17 @@ pub(crate) const GREETING: usize = 17;
 
 const HELLO: u8 = 1;
 const MESSAGE: u8 = 2;
+const ROUTED: u8 = 3;
 /// The field of a hello that holds the client's cluster address.
 const ADDRESS: u64 = 1;
+/// The field of a hello that requests a two-way connection: instance 8 | random 16.
+const DUPLEX: u64 = 2;
 
 /// The position of the next frame: its connection and its sequence number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
+    /// Distinguishes the two directions, so that a frame cannot be reflected.
+    direction: u8,
     random: [u8; 16],
     nth: u64,
 }
@@ -43,7 +49,11 @@ impl Position {
     pub fn fresh() -> Self {
         let mut random = [0; 16];
         entropy::fill(&mut random);
-        Self { random, nth: 0 }
+        Self {
+            direction: b's',
+            random,
+            nth: 0,
+        }
     }
 
     /// The bytes that the listener sends first.
@@ -61,17 +71,53 @@ impl Position {
             return Err(Reason::Version);
         }
         let random = random.try_into().expect("16 bytes follow the version");
-        Ok(Self { random, nth: 0 })
+        Ok(Self {
+            direction: b's',
+            random,
+            nth: 0,
+        })
+    }
+
+    /// The start of the listener's frames on the connection that began with `hello`.
+    #[must_use]
+    pub const fn returning(hello: &DuplexHello) -> Self {
+        Self {
+            direction: b'r',
+            random: hello.random,
+            nth: 0,
+        }
     }
 
     /// Returns the context for sealing the next frame, and advances.
     #[must_use]
     pub fn step(&mut self) -> [u8; 25] {
-        let mut context = [b's'; 25];
+        let mut context = [self.direction; 25];
         context[1..17].copy_from_slice(&self.random);
         context[17..].copy_from_slice(&self.nth.to_be_bytes());
         self.nth += 1;
         context
+    }
+}
+
+/// The first frame in each direction of a two-way connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DuplexHello {
+    /// The sender's cluster address.
+    pub address: SocketAddr,
+    /// The random id of the sender's process.
+    pub instance: u64,
+    random: [u8; 16],
+}
+
+impl DuplexHello {
+    /// A hello for a new connection.
+    #[must_use]
+    pub fn fresh(address: SocketAddr, instance: u64) -> Self {
+        Self {
+            address,
+            instance,
+            random: Position::fresh().random,
+        }
     }
 }
 
@@ -82,6 +128,10 @@ pub enum Frame<'a> {
     Hello(SocketAddr),
     /// A message for the node.
     Message(&'a [u8]),
+    /// A hello that older releases read as [`Self::Hello`].
+    DuplexHello(DuplexHello),
+    /// A message for the router. Valid only on a two-way connection.
+    Routed(&'a [u8]),
 }
 
 impl<'a> Frame<'a> {
@@ -94,6 +144,17 @@ impl<'a> Frame<'a> {
                 out.push(HELLO);
                 out.extend_from_slice(&fields.finish());
             }
+            Self::DuplexHello(hello) => {
+                Self::Hello(hello.address).encode(out);
+                let mut fields = Writer::new();
+                let content = [&hello.instance.to_be_bytes()[..], &hello.random].concat();
+                fields.field_bytes(DUPLEX, &content);
+                out.extend_from_slice(&fields.finish());
+            }
+            Self::Routed(bytes) => {
+                out.push(ROUTED);
+                out.extend_from_slice(bytes);
+            }
             Self::Message(bytes) => {
                 out.push(MESSAGE);
                 out.extend_from_slice(bytes);
@@ -104,22 +165,34 @@ impl<'a> Frame<'a> {
     /// Decodes a frame, skipping unknown fields of a hello. Fails with [`Reason::Malformed`].
     pub fn decode(content: &'a [u8]) -> Result<Self, Reason> {
         match content.split_first().ok_or(Reason::Malformed)? {
-            (&HELLO, fields) => Ok(Self::Hello(hello(fields).ok_or(Reason::Malformed)?)),
+            (&HELLO, fields) => hello(fields).ok_or(Reason::Malformed),
+            (&ROUTED, bytes) => Ok(Self::Routed(bytes)),
             (&MESSAGE, bytes) => Ok(Self::Message(bytes)),
             _ => Err(Reason::Malformed),
         }
     }
 }
 
-fn hello(fields: &[u8]) -> Option<SocketAddr> {
+fn hello(fields: &[u8]) -> Option<Frame<'static>> {
     let mut reader = Reader::new(fields);
-    let mut address = None;
-    while let Some((tag, content)) = reader.field().ok()? {
+    let (mut address, mut duplex) = (None, None);
+    while let Some((tag, mut content)) = reader.field().ok()? {
         if tag == ADDRESS {
             address = content.rest_text().ok()?.parse().ok();
+        } else if tag == DUPLEX {
+            let instance = u64::from_be_bytes(content.raw(8).ok()?.try_into().ok()?);
+            duplex = Some((instance, content.raw(16).ok()?.try_into().ok()?));
         }
     }
-    address.filter(|address: &SocketAddr| address.port() != 0)
+    let address = address.filter(|address: &SocketAddr| address.port() != 0)?;
+    Some(match duplex {
+        Some((instance, random)) => Frame::DuplexHello(DuplexHello {
+            address,
+            instance,
+            random,
+        }),
+        None => Frame::Hello(address),
+    })
 }
 
 /// Decodes a length prefix. Fails with [`Reason::Oversized`] if it exceeds `limit`.
@@ -170,7 +243,7 @@ mod tests {
             let bytes = [&[HELLO][..], &fields.finish()].concat();
             assert_eq!(Frame::decode(&bytes), Err(Reason::Malformed), "{text}");
         }
-        for bytes in [&[][..], &[HELLO], &[HELLO, 1, 200], &[3]] {
+        for bytes in [&[][..], &[HELLO], &[HELLO, 1, 200], &[4]] {
             assert_eq!(Frame::decode(bytes), Err(Reason::Malformed), "{bytes:?}");
         }
     }

@@ -9,16 +9,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 
 use base::{Duration, Way};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::Arrival;
-use crate::frame::{FRAME_MAX, Frame, HELLO_MAX, Position, length};
+use crate::frame::{DuplexHello, FRAME_MAX, Frame, HELLO_MAX, Position, length};
 use crate::port::{Port, canonical};
 use crate::traffic::reason::Reason;
+use crate::{Arrival, Sender, duplex};
 
 /// The most inbound connections that have not authenticated yet.
 const UNAUTHENTICATED_MAX: usize = 64;
@@ -53,16 +53,12 @@ struct Unauthenticated {
     task: AbortHandle,
 }
 
-/// Accepts connections forever. `capacity` has one permit per buffered byte, [`FRAMES_MAX`] in all.
-pub(crate) async fn accept_connections(
-    port: Arc<Port>,
-    listener: TcpListener,
-    capacity: Arc<Semaphore>,
-) {
+/// Accepts connections forever.
+pub(crate) async fn accept_connections(sender: &Sender, listener: TcpListener) {
     let inbound = Arc::new(Inbound {
         unauthenticated: Mutex::default(),
         authenticated: Mutex::default(),
-        capacity,
+        capacity: Arc::clone(&sender.frames),
     });
     let mut id = 0;
     loop {
@@ -74,9 +70,9 @@ pub(crate) async fn accept_connections(
         let peer = canonical(peer);
         id += 1;
         if let Some(oldest) = inbound.evict_for(peer.ip()) {
-            port.dropped(Way::Stream, Reason::Crowded, oldest);
+            sender.port.dropped(Way::Stream, Reason::Crowded, oldest);
         }
-        let served = serve(Arc::clone(&port), Arc::clone(&inbound), stream, peer, id);
+        let served = serve(sender.clone(), Arc::clone(&inbound), stream, peer, id);
         let task = tokio::spawn(served).abort_handle();
         let ip = peer.ip();
         let connection = Unauthenticated { id, ip, task };
@@ -153,17 +149,28 @@ impl Drop for Admission {
 
 /// Serves one connection until it closes or sends something invalid.
 async fn serve(
-    port: Arc<Port>,
+    sender: Sender,
     inbound: Arc<Inbound>,
     mut stream: TcpStream,
     peer: SocketAddr,
     id: u64,
 ) {
-    let hello = timeout(HELLO_TIMEOUT, handshake(&port, &mut stream, peer)).await;
+    let port = &sender.port;
+    let hello = timeout(HELLO_TIMEOUT, handshake(port, &mut stream, peer)).await;
     inbound.end_handshake(id);
     let end = match hello {
-        Ok(Ok((from, position))) => {
-            read_messages(&port, &inbound, &mut stream, from, position).await
+        Ok(Ok((from, hello, position))) => {
+            match (inbound.admit(from), hello.zip(sender.routing.as_ref())) {
+                (Err(reason), _) => Err(reason),
+                (Ok(_admission), Some((mut hello, routing))) => {
+                    hello.address = from;
+                    return duplex::accept(&sender, routing.instance, stream, hello, position)
+                        .await;
+                }
+                (Ok(_admission), None) => {
+                    read_messages(port, &inbound, &mut stream, from, position).await
+                }
+            }
         }
         Ok(Err(reason)) => Err(reason),
         Err(_) => Err(Reason::Slow),
@@ -178,24 +185,26 @@ async fn handshake(
     port: &Port,
     stream: &mut TcpStream,
     peer: SocketAddr,
-) -> Result<(SocketAddr, Position), Reason> {
+) -> Result<(SocketAddr, Option<DuplexHello>, Position), Reason> {
     let mut position = Position::fresh();
     stream
         .write_all(&position.greeting())
         .await
         .map_err(|_| Reason::Truncated)?;
-    let frame = read_frame(port, stream, HELLO_MAX, None).await?;
+    let frame = read_frame(port, stream, HELLO_MAX, None, &|| ()).await?;
     let (mut sealed, _) = frame.ok_or(Reason::Truncated)?;
     let content = port.seal.open(&position.step(), &mut sealed)?;
-    let Frame::Hello(from) = Frame::decode(content)? else {
-        return Err(Reason::Malformed);
+    let (from, duplex) = match Frame::decode(content)? {
+        Frame::Hello(from) => (from, None),
+        Frame::DuplexHello(hello) => (hello.address, Some(hello)),
+        Frame::Message(_) | Frame::Routed(_) => return Err(Reason::Malformed),
     };
     let mut from = canonical(from);
     if from.ip().is_unspecified() {
         // The peer listens on all its addresses, so the source address is one of them.
         from.set_ip(peer.ip());
     }
-    Ok((from, position))
+    Ok((from, duplex, position))
 }
 
 /// Delivers the messages of `from` in order.
@@ -206,9 +215,10 @@ async fn read_messages(
     from: SocketAddr,
     mut position: Position,
 ) -> Result<(), Reason> {
-    let _admission = inbound.admit(from)?;
     let capacity = Some(&inbound.capacity);
-    while let Some((mut sealed, _permit)) = read_frame(port, stream, FRAME_MAX, capacity).await? {
+    while let Some((mut sealed, _permit)) =
+        read_frame(port, stream, FRAME_MAX, capacity, &|| ()).await?
+    {
         let content = port.seal.open(&position.step(), &mut sealed)?;
         let Frame::Message(bytes) = Frame::decode(content)? else {
             return Err(Reason::Malformed);
@@ -226,11 +236,13 @@ async fn read_messages(
 }
 
 /// Reads a sealed frame and reserves `capacity` for it. `None` if the connection is closed or idle.
-async fn read_frame(
+/// Calls `progress` for each part of a frame that does not arrive at once.
+pub(crate) async fn read_frame(
     port: &Port,
-    stream: &mut TcpStream,
+    stream: &mut (impl AsyncRead + Unpin),
     limit: usize,
     capacity: Option<&Arc<Semaphore>>,
+    progress: &(dyn Fn() + Sync),
 ) -> Result<Option<(Vec<u8>, Option<OwnedSemaphorePermit>)>, Reason> {
     let mut prefix = [0; 4];
     // The first byte is read alone: waiting for a frame and reading it have different timeouts.
@@ -252,7 +264,16 @@ async fn read_frame(
             taken = Some(share.expect("the semaphore is never closed"));
         }
         let mut sealed = vec![0; len];
-        stream.read_exact(&mut sealed).await.map_err(truncated)?;
+        let mut filled = 0;
+        while filled < len {
+            if filled > 0 {
+                progress();
+            }
+            match stream.read(&mut sealed[filled..]).await {
+                Ok(0) | Err(_) => return Err(Reason::Truncated),
+                Ok(read) => filled += read,
+            }
+        }
         Ok((sealed, taken))
     };
     let frame = timeout(FRAME_TIMEOUT, read)
@@ -264,7 +285,7 @@ async fn read_frame(
 }
 
 /// Delivers a message to the node, waiting while its queue is full.
-async fn deliver(port: &Port, mut arrival: Arrival) -> Result<(), Reason> {
+pub(crate) async fn deliver(port: &Port, mut arrival: Arrival) -> Result<(), Reason> {
     let end = Instant::now() + DELIVERY_TIMEOUT;
     while let Err(back) = (port.sink)(arrival) {
         if Instant::now() >= end {

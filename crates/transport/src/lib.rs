@@ -2,12 +2,14 @@
 //!
 //! [`Transport`] runs the sockets on its own thread, passes received messages to a callback, and
 //! provides non-blocking [`Sender`]s. `port.rs` handles datagrams, with replay protection in
-//! `sessions.rs`; `outbound.rs` and `inbound.rs` handle streams. Traffic that exceeds a limit is
+//! `sessions.rs`; `outbound.rs` and `inbound.rs` handle streams. Where those do not reach a peer,
+//! the router (`routing.rs`) uses two-way connections (`duplex.rs`). Traffic that exceeds a limit is
 //! dropped, counted by [`Reason`] and logged at most once an hour per reason.
 //! `docs/internals/wire.md` specifies the format and the guarantees.
 
 mod address;
 mod diagnose;
+mod duplex;
 mod entropy;
 mod frame;
 mod inbound;
@@ -17,6 +19,7 @@ mod own_address;
 mod packet;
 mod port;
 mod replay_window;
+mod routing;
 mod seal;
 mod sessions;
 pub mod traffic;
@@ -27,19 +30,22 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use base::{Duration, Way};
+use links::Input;
 use thiserror::Error;
 use tokio::runtime::Builder;
 use tokio::sync::{Semaphore, oneshot};
 
 use outbound::Outbound;
 use port::Port;
+use routing::Routing;
 use traffic::Traffic;
 
 pub use address::Address;
 pub use diagnose::JoinCause;
-pub use frame::{Frame, MESSAGE_EXTRA, MESSAGE_MAX, Position, length};
+pub use frame::{DuplexHello, Frame, MESSAGE_EXTRA, MESSAGE_MAX, Position, length};
 pub use inbound::{AUTHENTICATED_MAX, FRAMES_MAX, UNAUTHENTICATED_PER_IP};
 pub use keyring::{Keyring, KeyringError, fresh_key};
+pub use links::{Link, Route};
 pub use own_address::{OwnAddress, choose_advertised, choose_listen, detect_advertised};
 pub use packet::{Body, DATAGRAM_EXTRA, DATAGRAM_MAX, Header, PACKET_MAX, Packet};
 pub use seal::Seal;
@@ -61,6 +67,9 @@ pub struct Settings {
     pub keyring: Keyring,
     /// The counters to update.
     pub traffic: Arc<Traffic>,
+    /// Whether to fall back to TCP and relays. Without it, the transport behaves like that of a
+    /// release that has no router.
+    pub has_router: bool,
 }
 
 /// A received message.
@@ -110,7 +119,6 @@ pub struct Backlog {
 #[derive(Debug)]
 pub struct Transport {
     sender: Sender,
-    frames: Arc<Semaphore>,
     /// Dropping this stops the thread.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -143,18 +151,29 @@ impl Transport {
             Seal::new(&settings.label, settings.keyring),
             settings.traffic,
             Box::new(sink),
+            settings.has_router,
         ));
-        let frames = Arc::new(Semaphore::new(FRAMES_MAX));
+        let routing = settings
+            .has_router
+            .then(|| Arc::new(Routing::new(port.address)));
+        if let Some(routing) = &routing {
+            let _ = port.traffic.routing.set(Arc::clone(routing));
+        }
+        let sender = Sender {
+            port,
+            outbound,
+            routing,
+            frames: Arc::new(Semaphore::new(FRAMES_MAX)),
+        };
         let (stop, stopped) = oneshot::channel();
         let sockets = (bound.datagrams, bound.listener);
-        let serving = serve(Arc::clone(&port), sockets, Arc::clone(&frames), stopped);
+        let serving = serve(sender.clone(), sockets, stopped);
         let thread = std::thread::Builder::new()
             .name("cluster".into())
             .spawn(move || runtime.block_on(serving))
             .map_err(OpenError::Thread)?;
         Ok(Self {
-            sender: Sender { port, outbound },
-            frames,
+            sender,
             stop: Some(stop),
             thread: Some(thread),
         })
@@ -170,6 +189,7 @@ impl Transport {
     /// It can change while the node runs.
     pub fn advertise(&self, address: SocketAddr) {
         self.sender.port.advertised.store(Arc::new(address));
+        self.sender.route(Input::Moved(address));
     }
 
     /// Returns a handle for sending from any thread.
@@ -182,9 +202,15 @@ impl Transport {
     #[must_use]
     pub fn backlog(&self) -> Backlog {
         Backlog {
-            incoming: FRAMES_MAX - self.frames.available_permits(),
+            incoming: FRAMES_MAX - self.sender.frames.available_permits(),
             outgoing: self.sender.outbound.waiting(),
         }
+    }
+
+    /// The peer that rejected this node because another running node has the same cluster address.
+    #[must_use]
+    pub fn rejected_by(&self) -> Option<SocketAddr> {
+        self.sender.routing.as_ref()?.rejected_by.get().copied()
     }
 
     /// Replaces the keys for all further traffic.
@@ -222,6 +248,9 @@ impl Drop for Transport {
 pub struct Sender {
     port: Arc<Port>,
     outbound: Arc<Outbound>,
+    routing: Option<Arc<Routing>>,
+    /// One permit per byte of frames that are being read or awaiting delivery.
+    frames: Arc<Semaphore>,
 }
 
 impl Sender {
@@ -229,8 +258,15 @@ impl Sender {
     /// be sent or queued immediately is dropped and counted.
     pub fn send(&self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
         match way {
+            Way::Datagram if bytes.len() > DATAGRAM_MAX => {
+                self.port.dropped(way, Reason::Oversized, to)
+            }
+            Way::Stream if bytes.len() > MESSAGE_MAX => {
+                self.port.dropped(way, Reason::Oversized, to)
+            }
+            _ if self.routing.is_some() => drop(self.route(Input::Send(to, way, bytes))),
             Way::Datagram => self.port.send(to, bytes),
-            Way::Stream => self.outbound.queue(&self.port, to, bytes),
+            Way::Stream => self.outbound.queue(self, to, bytes),
         }
     }
 }
@@ -242,12 +278,13 @@ fn require_key(address: SocketAddr, keyring: &Keyring) -> Result<(), OpenError> 
     Ok(())
 }
 
-async fn receive_datagrams(port: &Port, socket: tokio::net::UdpSocket) {
+async fn receive_datagrams(sender: &Sender, socket: tokio::net::UdpSocket) {
     // The extra byte detects oversized datagrams.
     let mut buffer = vec![0; PACKET_MAX + 1];
+    let route = |input| drop(sender.route(input));
     loop {
         match socket.recv_from(&mut buffer).await {
-            Ok((len, from)) => port.receive(from, &mut buffer[..len]),
+            Ok((len, from)) => sender.port.receive(from, &mut buffer[..len], route),
             Err(error) => {
                 tracing::debug!(event = "datagram_receive_failed", %error, "cannot receive a cluster datagram");
                 tokio::time::sleep(Duration::from_millis(10)).await;
@@ -297,9 +334,8 @@ fn bind_both(address: SocketAddr) -> io::Result<Bound> {
 
 /// Listens until `stopped` resolves. Open connections close when the runtime is dropped.
 async fn serve(
-    port: Arc<Port>,
+    sender: Sender,
     (datagrams, listener): (UdpSocket, TcpListener),
-    frames: Arc<Semaphore>,
     stopped: oneshot::Receiver<()>,
 ) {
     let datagrams = tokio::net::UdpSocket::from_std(datagrams);
@@ -308,8 +344,9 @@ async fn serve(
         unreachable!("both sockets are non-blocking, and the runtime has I/O enabled");
     };
     tokio::select! {
-        () = receive_datagrams(&port, datagrams) => {}
-        () = inbound::accept_connections(Arc::clone(&port), listener, frames) => {}
+        () = receive_datagrams(&sender, datagrams) => {}
+        () = inbound::accept_connections(&sender, listener) => {}
+        () = sender.keep_time() => {}
         _ = stopped => {}
     }
 }

@@ -3,7 +3,8 @@
 //! ```text
 //! kind 1 | session 8 | number 8 | to 8 | message bytes, or the number of the rejected packet 8
 //! ```
-//! All numbers are big-endian.
+//! All numbers are big-endian. A control datagram has the form of a resend request for packet 0,
+//! followed by its payload, because older releases ignore that without a warning.
 
 use crate::seal::SEAL;
 use crate::traffic::reason::Reason;
@@ -15,8 +16,13 @@ const HEADER: usize = 25;
 pub const DATAGRAM_EXTRA: usize = SEAL + HEADER + 28;
 /// The largest message that fits in a datagram, in bytes.
 pub const DATAGRAM_MAX: usize = PACKET_MAX - SEAL - HEADER;
+/// The largest payload of a control datagram, in bytes.
+pub(crate) const CONTROL_MAX: usize = DATAGRAM_MAX - 8;
 /// The seal context of datagrams, so that a stream frame is not valid as a datagram.
 pub(crate) const CONTEXT: &[u8] = b"d";
+
+/// A session with a router numbers its packets from here, which signals that at no cost.
+pub(crate) const ROUTED_FROM: u64 = 1 << 62;
 
 const MESSAGE: u8 = 1;
 const RESEND: u8 = 2;
@@ -39,6 +45,8 @@ pub enum Body<'a> {
     Message(&'a [u8]),
     /// A request to resend the packet with this number, which named the wrong session.
     Resend(u64),
+    /// A message for the router.
+    Control(&'a [u8]),
 }
 
 /// A decrypted datagram.
@@ -55,7 +63,7 @@ impl<'a> Packet<'a> {
     pub fn encode(&self, out: &mut Vec<u8>) {
         let kind = match self.body {
             Body::Message(_) => MESSAGE,
-            Body::Resend(_) => RESEND,
+            Body::Resend(_) | Body::Control(_) => RESEND,
         };
         out.push(kind);
         for number in [self.header.session, self.header.number, self.header.to] {
@@ -64,6 +72,10 @@ impl<'a> Packet<'a> {
         match self.body {
             Body::Message(bytes) => out.extend_from_slice(bytes),
             Body::Resend(number) => out.extend_from_slice(&number.to_be_bytes()),
+            Body::Control(bytes) => {
+                out.extend_from_slice(&[0; 8]);
+                out.extend_from_slice(bytes);
+            }
         }
     }
 
@@ -76,7 +88,10 @@ impl<'a> Packet<'a> {
         let (to, rest) = number(rest)?;
         let body = match kind {
             MESSAGE => Body::Message(rest),
-            RESEND => Body::Resend(number(rest)?.0),
+            RESEND => match number(rest)? {
+                (0, bytes) => Body::Control(bytes),
+                (refused, _) => Body::Resend(refused),
+            },
             _ => return Err(Reason::Malformed),
         };
         if session == 0 {
@@ -108,7 +123,12 @@ mod tests {
 
     #[test]
     fn packets_round_trip_and_truncated_ones_do_not() {
-        for body in [Body::Message(b""), Body::Message(b"hello"), Body::Resend(9)] {
+        for body in [
+            Body::Message(b""),
+            Body::Message(b"hello"),
+            Body::Resend(9),
+            Body::Control(b"probe"),
+        ] {
             let packet = Packet {
                 header: SAMPLE_HEADER,
                 body,

@@ -11,10 +11,11 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Way};
+use links::Input;
 use net::clock::Clock;
 
 use crate::Arrival;
-use crate::packet::{Body, CONTEXT, DATAGRAM_MAX, Header, PACKET_MAX, Packet};
+use crate::packet::{Body, CONTEXT, CONTROL_MAX, Header, PACKET_MAX, Packet, ROUTED_FROM};
 use crate::seal::Seal;
 use crate::sessions::{Action, Sessions};
 use crate::traffic::Traffic;
@@ -36,7 +37,7 @@ pub(crate) struct Port {
     pub(crate) sink: Sink,
     socket: UdpSocket,
     sessions: Mutex<Sessions>,
-    clock: Clock,
+    pub(crate) clock: Clock,
     /// The second until which logging is suppressed, for datagrams and streams and per reason.
     suppressed_until: [[AtomicU64; Reason::ALL.len()]; 2],
 }
@@ -49,6 +50,7 @@ impl Port {
         seal: Seal,
         traffic: Arc<Traffic>,
         sink: Sink,
+        has_router: bool,
     ) -> Self {
         Self {
             address,
@@ -57,7 +59,11 @@ impl Port {
             traffic,
             sink,
             socket,
-            sessions: Mutex::new(Sessions::new()),
+            sessions: Mutex::new(Sessions::starting_at(if has_router {
+                ROUTED_FROM
+            } else {
+                0
+            })),
             clock: Clock::start(),
             suppressed_until: Default::default(),
         }
@@ -88,11 +94,8 @@ impl Port {
         }
     }
 
-    /// Sends a message as a datagram. It is dropped if it is too long or would block.
+    /// Sends a message as a datagram. It is dropped if it would block.
     pub(crate) fn send(&self, to: SocketAddr, bytes: Vec<u8>) {
-        if bytes.len() > DATAGRAM_MAX {
-            return self.dropped(Way::Datagram, Reason::Oversized, to);
-        }
         let mut sealed = Vec::with_capacity(PACKET_MAX);
         {
             let mut sessions = self.sessions.lock().expect("the lock is not poisoned");
@@ -104,18 +107,44 @@ impl Port {
         }
     }
 
-    pub(crate) fn receive(&self, from: SocketAddr, sealed: &mut [u8]) {
+    /// Sends a control datagram. An error is not a drop: the router is testing the path.
+    pub(crate) fn send_control(&self, to: SocketAddr, mut bytes: Vec<u8>) {
+        // Only the padding of a probe can exceed the limit.
+        bytes.truncate(CONTROL_MAX);
+        let mut sealed = Vec::with_capacity(PACKET_MAX);
+        {
+            let mut sessions = self.sessions.lock().expect("the lock is not poisoned");
+            let (header, bytes) = sessions.control(to, bytes);
+            self.close(header, Body::Control(bytes), &mut sealed);
+        }
+        if self
+            .socket
+            .send_to(&sealed, self.in_socket_family(to))
+            .is_ok()
+        {
+            let lane = self.traffic.of(Way::Datagram);
+            lane.bytes_out.add(sealed.len() as u64);
+        }
+    }
+
+    /// Handles a datagram, and reports it to the router through `route`.
+    pub(crate) fn receive(&self, from: SocketAddr, sealed: &mut [u8], route: impl Fn(Input)) {
         let from = canonical(from);
         self.traffic
             .of(Way::Datagram)
             .bytes_in
             .add(sealed.len() as u64);
-        if let Err(reason) = self.admit(from, sealed) {
+        if let Err(reason) = self.admit(from, sealed, route) {
             self.dropped(Way::Datagram, reason, from);
         }
     }
 
-    fn admit(&self, from: SocketAddr, sealed: &mut [u8]) -> Result<(), Reason> {
+    fn admit(
+        &self,
+        from: SocketAddr,
+        sealed: &mut [u8],
+        route: impl Fn(Input),
+    ) -> Result<(), Reason> {
         if sealed.len() > PACKET_MAX {
             return Err(Reason::Oversized);
         }
@@ -127,11 +156,15 @@ impl Port {
             sessions.incoming(now, from, &packet)
         };
         match action {
-            Action::Accept => {
-                if let Body::Message(bytes) = packet.body {
+            Action::Accept => match packet.body {
+                Body::Message(bytes) => {
+                    let is_legacy = packet.header.number < ROUTED_FROM;
+                    route(Input::Heard { from, is_legacy });
                     self.deliver(from, bytes.to_vec())?;
                 }
-            }
+                Body::Control(bytes) => route(Input::Control(from, bytes.to_vec())),
+                Body::Resend(_) => {}
+            },
             Action::RequestResend(header, number) => {
                 let mut sealed = Vec::with_capacity(PACKET_MAX);
                 self.close(header, Body::Resend(number), &mut sealed);
@@ -139,6 +172,7 @@ impl Port {
                 return Err(Reason::Session);
             }
             Action::Resend(to, bytes) => self.send(to, bytes),
+            Action::ResendControl(to, bytes) => self.send_control(to, bytes),
             Action::Drop(reason) => return Err(reason),
             Action::Ignore => {}
         }

@@ -33,6 +33,8 @@ pub(crate) enum Action {
     RequestResend(Header, u64),
     /// The peer at this address rejected our packet: resend its payload.
     Resend(SocketAddr, Vec<u8>),
+    /// The same for a control datagram.
+    ResendControl(SocketAddr, Vec<u8>),
     Drop(Reason),
     /// The resend request is stale or a duplicate.
     Ignore,
@@ -45,6 +47,7 @@ struct Sent {
     to: u64,
     /// `None` once it has been resent.
     bytes: Option<Vec<u8>>,
+    is_control: bool,
 }
 
 #[derive(Debug)]
@@ -72,8 +75,25 @@ impl Sessions {
         }
     }
 
+    /// Numbers the packets from `number` on.
+    pub(crate) fn starting_at(number: u64) -> Self {
+        Self {
+            number,
+            ..Self::new()
+        }
+    }
+
     /// Assigns a header to an outgoing message, and keeps the payload for resending.
     pub(crate) fn outgoing(&mut self, address: SocketAddr, bytes: Vec<u8>) -> (Header, &[u8]) {
+        self.assign(address, bytes, false)
+    }
+
+    /// Like [`Self::outgoing`], for a control datagram.
+    pub(crate) fn control(&mut self, address: SocketAddr, bytes: Vec<u8>) -> (Header, &[u8]) {
+        self.assign(address, bytes, true)
+    }
+
+    fn assign(&mut self, address: SocketAddr, bytes: Vec<u8>, is_control: bool) -> (Header, &[u8]) {
         self.number += 1;
         let to = self.peers.get(&address).copied().unwrap_or(0);
         if self.sent.len() == SENT_MAX {
@@ -83,6 +103,7 @@ impl Sessions {
             address,
             to,
             bytes: Some(bytes),
+            is_control,
         });
         let kept = self.sent.back().and_then(|sent| sent.bytes.as_deref());
         let header = Header {
@@ -159,9 +180,12 @@ impl Sessions {
         let Some(bytes) = sent.bytes.take() else {
             return Action::Ignore;
         };
-        let address = sent.address;
+        let (address, is_control) = (sent.address, sent.is_control);
         self.learn(address, session);
-        Action::Resend(address, bytes)
+        match is_control {
+            true => Action::ResendControl(address, bytes),
+            false => Action::Resend(address, bytes),
+        }
     }
 
     fn learn(&mut self, address: SocketAddr, session: u64) {

@@ -2,11 +2,15 @@
 
 pub(crate) mod reason;
 
+use std::net::SocketAddr;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 
 use base::Way;
+use links::Link;
 
+use crate::routing::Routing;
 use reason::Reason;
 
 /// An atomic counter or gauge.
@@ -31,11 +35,12 @@ impl Meter {
     }
 }
 
-/// The counters for datagrams and for streams.
+/// The counters for datagrams and for streams, and the state of the links.
 #[derive(Debug, Default)]
 pub struct Traffic {
     datagrams: Lane,
     streams: Lane,
+    pub(crate) routing: OnceLock<Arc<Routing>>,
 }
 
 /// The counters for either datagrams or streams.
@@ -54,6 +59,12 @@ pub struct Lane {
 }
 
 impl Traffic {
+    /// The link to the node at `peer`, or `None` if no route to it is known to work.
+    #[must_use]
+    pub fn link(&self, peer: SocketAddr) -> Option<Link> {
+        self.routing.get()?.link(peer)
+    }
+
     /// The counters for `way`.
     #[must_use]
     pub const fn of(&self, way: Way) -> &Lane {

@@ -72,6 +72,7 @@ impl Boot {
         drop(self);
         match driver.run(messages) {
             Some(ExitReason::Refused { name, at }) => Err(RunError::NameTaken { name, mine, at }),
+            Some(ExitReason::AddressTaken { by }) => Err(RunError::AddressTaken { mine, by }),
             Some(ExitReason::Left) | None => Ok(()),
         }
     }
@@ -234,6 +235,7 @@ fn transport(
         label: config.cluster.label.clone(),
         keyring: config.cluster.keyring.clone(),
         traffic: Arc::clone(&handle.meters.traffic),
+        has_router: true,
     };
     let queue = queue.clone();
     let sink = move |arrival| {

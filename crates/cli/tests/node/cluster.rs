@@ -90,6 +90,43 @@ fn downs(node: &Node) -> usize {
 }
 
 #[test]
+fn nodes_with_unreachable_addresses_are_full_members_and_show_their_links() {
+    let targets = Targets::start();
+    let (hub, config) = (free_address(), config(&targets, 9));
+    let hidden = |name: &str| {
+        let [listen, advertise] = [(); 2].map(|()| free_address().to_string());
+        let cluster = format!("cluster: {{ advertise: \"{advertise}\", join: [\"{hub}\"] }}\n");
+        Node::start_with(
+            &["--node", name, "--cluster-listen", &listen],
+            &(cluster + &config),
+        )
+    };
+    let fleet = Fleet {
+        nodes: vec![start(0, &[hub], &config), hidden("n1"), hidden("n2")],
+        addresses: vec![hub],
+    };
+    fleet.nodes.iter().for_each(Node::wait_ready);
+    let node = &fleet.nodes[1];
+    fleet.wait_until("the links are shown", |fleet| {
+        let members = node.get("/v1/members");
+        let [direct, relayed] = [0, 2].map(|at| &members["items"][at]["link"]);
+        let has = |path, text| {
+            node.try_get(path)
+                .is_some_and(|(_, body)| body.contains(text))
+        };
+        (direct["transport"] == "tcp" && direct["rtt_ms"].is_number() && relayed["via"] == "n0")
+            && has(
+                "/metrics",
+                r#"link_info{peer="n2",transport="relay",via="n0"} 1"#,
+            )
+            && has("/metrics", r#"roundsman_link_rtt_seconds{peer="n2"}"#)
+            && has("/", "relay via n0")
+            && fleet.alive()
+            && fleet.agrees()
+    });
+}
+
+#[test]
 fn three_nodes_share_the_targets_and_a_kill_of_one_is_no_alarm() {
     let targets = Targets::start();
     let config = config(&targets, 30);

@@ -62,6 +62,7 @@ fn a_flood_of_joins_with_the_key_fills_a_bounded_room_and_stops_no_check() {
         label: "".into(),
         keyring: Keyring::parse(&text).expect("a key"),
         traffic: Arc::new(Traffic::default()),
+        has_router: false,
     };
     // Responses are discarded.
     let attacker = Transport::open(settings, |_| Ok(())).expect("it opens");

@@ -9,6 +9,7 @@ mod groups;
 mod groups_defects;
 mod history;
 mod jobs;
+mod links;
 mod lone;
 mod lone_defects;
 mod lone_scenarios;

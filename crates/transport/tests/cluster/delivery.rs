@@ -151,6 +151,7 @@ fn a_non_loopback_address_requires_a_key_at_startup_and_on_rekey() {
         label: "".into(),
         keyring,
         traffic: Arc::default(),
+        has_router: true,
     };
     for open in ["0.0.0.0:0", "[::]:0", "192.0.2.1:0"] {
         let refused = Transport::open(settings(open, Keyring::plain()), Err);
@@ -171,6 +172,7 @@ fn a_bind_error_names_the_address() {
         label: "".into(),
         keyring: Keyring::plain(),
         traffic: Arc::default(),
+        has_router: true,
     };
     let error = Transport::open(settings, Err)
         .expect_err("taken")

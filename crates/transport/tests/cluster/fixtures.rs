@@ -35,7 +35,16 @@ impl Peer {
         Self::at("127.0.0.1:0", label, ring)
     }
 
+    /// Has no router, so that it sends only the packets that a test expects.
     pub(crate) fn at(listen: &str, label: &str, keyring: Keyring) -> Self {
+        Self::new(listen, label, keyring, false)
+    }
+
+    pub(crate) fn routed(listen: &str, keyring: &Keyring) -> Self {
+        Self::new(listen, "", keyring.clone(), true)
+    }
+
+    fn new(listen: &str, label: &str, keyring: Keyring, has_router: bool) -> Self {
         crate::logs::capture();
         let traffic = Arc::new(Traffic::default());
         let inbox: Arc<Mutex<Vec<Arrival>>> = Arc::default();
@@ -45,6 +54,7 @@ impl Peer {
             label: label.into(),
             keyring,
             traffic: Arc::clone(&traffic),
+            has_router,
         };
         let (full, received) = (Arc::clone(&is_full), Arc::clone(&inbox));
         let transport = Transport::open(settings, move |arrival| {

@@ -1,6 +1,7 @@
 //! Transports over loopback sockets, with valid peers and with invalid clients.
 
 mod delivery;
+mod fallback;
 mod fixtures;
 mod floods;
 mod logs;

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::{App, Freshness, JsonResult, NoQuery, OPENAPI};
 use crate::handle::joining::JoinFailure;
 use crate::telemetry::meters::Lag;
+use crate::web::link::MemberLink;
 
 /// `GET /v1/summary`.
 pub(super) async fn summary(State(app): App, _: NoQuery) -> JsonResult {
@@ -62,7 +63,11 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
     let identity = &app.handle.identity;
     let view = app.handle.view.load_full();
     if let Some(fleet) = view.fleet() {
-        let items: Vec<Value> = fleet.members.iter().map(member).collect();
+        let items: Vec<Value> = fleet
+            .members
+            .iter()
+            .map(|seat| member(seat, MemberLink::of(&app.handle, fleet, seat)))
+            .collect();
         let joining = app.handle.joining.load();
         let failures: Vec<Value> = joining.failures.iter().map(join_failure).collect();
         return Ok(Json(json!({
@@ -85,11 +90,12 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
             "draining": false,
             "version": env!("CARGO_PKG_VERSION"),
             "file_in_effect": true,
+            "link": null,
         }],
     })))
 }
 
-fn member(seat: &Seat) -> Value {
+fn member(seat: &Seat, link: Option<MemberLink>) -> Value {
     json!({
         "name": &*seat.name,
         "address": seat.address.to_string(),
@@ -101,6 +107,11 @@ fn member(seat: &Seat) -> Value {
         "draining": seat.is_draining,
         "version": format!("wire {}", seat.wire),
         "file_in_effect": seat.file,
+        "link": link.map(|link| json!({
+            "transport": link.transport,
+            "via": link.via,
+            "rtt_ms": link.rtt.map(|rtt| rtt.as_micros() as f64 / 1e3),
+        })),
     })
 }
 

@@ -1,10 +1,11 @@
-//! The list of cluster members with their state and target count.
+//! The list of cluster members with their state, target count and link.
 
 use health::{Fleet, Seat};
 use maud::{Markup, html};
 
 use super::parts;
-use crate::handle::joining::Joining;
+use crate::handle::NodeHandle;
+use crate::web::link::MemberLink;
 
 /// The most nodes to show, unhealthy ones first. `roundsman members` lists all.
 const SHOWN: usize = 24;
@@ -13,7 +14,8 @@ const ANOTHER_FILE: &str = "This node's config file is not in effect: deploy the
      `roundsman reload --force` on this node";
 
 /// Renders the members, or an empty placeholder for a standalone node.
-pub(super) fn strip(fleet: Option<&Fleet>, joining: &Joining) -> Markup {
+pub(super) fn strip(handle: &NodeHandle, fleet: Option<&Fleet>) -> Markup {
+    let joining = handle.joining.load();
     let Some(fleet) = fleet else {
         return html! { section.groups data-live="nodes" aria-label="Nodes" {} };
     };
@@ -28,7 +30,7 @@ pub(super) fn strip(fleet: Option<&Fleet>, joining: &Joining) -> Markup {
                 @else { (seen) " of " (known) " reachable" }
             } }
             ul {
-                @for seat in seats.iter().take(SHOWN) { li { (one(seat, &fleet.me)) } }
+                @for seat in seats.iter().take(SHOWN) { li { (one(seat, &fleet.me, MemberLink::of(handle, fleet, seat))) } }
             }
             @if hidden > 0 { p.more { "and " (hidden) " more" } }
             @for failure in joining.failures.iter().take(SHOWN) {
@@ -38,7 +40,7 @@ pub(super) fn strip(fleet: Option<&Fleet>, joining: &Joining) -> Markup {
     }
 }
 
-fn one(seat: &Seat, me: &str) -> Markup {
+fn one(seat: &Seat, me: &str, link: Option<MemberLink>) -> Markup {
     html! {
         span.group title=(seat.address) {
             span.name { (parts::shape(shape(seat))) " " (seat.name)
@@ -47,6 +49,13 @@ fn one(seat: &Seat, me: &str) -> Markup {
             span.tally {
                 @if seat.state == "alive" { span { (seat.owned) @if seat.owned == 1 { " target" } @else { " targets" } } }
                 @else { span class=(shape(seat)) { (seat.state) } }
+                @if let Some(link) = link {
+                    " " span title="The link from this node, and its round-trip time" {
+                        (link.transport)
+                        @if let Some(via) = link.via { " via " (via) }
+                        @if let Some(rtt) = link.rtt { (format!(" {:.1} ms", rtt.as_secs_f64() * 1e3)) }
+                    }
+                }
                 @if seat.is_draining && seat.state == "alive" { " " span { "draining" } }
                 @if seat.file == Some(false) && seat.state == "alive" {
                     " " span title=(ANOTHER_FILE) { "different config file" }

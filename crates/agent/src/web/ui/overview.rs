@@ -37,7 +37,7 @@ pub(super) async fn show(State(app): App, query: Query) -> Response {
         (tiles(&overview, &options))
         div.floor {
             (sinks::strip(&handle.board.load()))
-            (nodes::strip(view.fleet().map(|fleet| &**fleet), &handle.joining.load()))
+            (nodes::strip(handle, view.fleet().map(|fleet| &**fleet)))
             (groups::strip(&overview, &options))
             (wall::show(&view, &buckets, handle, now, options.query.get("wall")))
             section.list aria-label="Targets" {

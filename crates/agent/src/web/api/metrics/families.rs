@@ -1,5 +1,7 @@
 //! The families of `/metrics`: names, help, and where each number comes from.
 
+use std::collections::BTreeMap;
+
 use base::{Time, Way};
 use health::alerting::label_name;
 use health::{Finding, Phase, Row, State, View};
@@ -8,6 +10,7 @@ use transport::Reason;
 use super::writer::Writer;
 use crate::handle::NodeHandle;
 use crate::telemetry::meters::{ALERTED, IGNORED, Meters};
+use crate::web::link::MemberLink;
 
 /// A family with series for each target; the names are blackbox_exporter's.
 #[derive(Debug)]
@@ -139,6 +142,7 @@ pub(super) fn node(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer
     targets(handle, view, now, out);
     cluster(&handle.meters, view, out);
     joining(handle, out);
+    links(handle, view, out);
     queues(&handle.meters, out);
     alerts(handle, out);
     lists(&handle.meters, out);
@@ -282,6 +286,38 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
     out.family(name, "counter", help);
     for (reason, meter) in IGNORED.into_iter().zip(&meters.ignored) {
         out.sample(name, &[("reason", reason)], meter.get());
+    }
+}
+
+fn links(handle: &NodeHandle, view: &View, out: &mut Writer) {
+    let links = view.fleet().into_iter().flat_map(|fleet| {
+        let link = move |seat| MemberLink::of(handle, fleet, seat);
+        let seats = fleet.members.iter();
+        seats.filter_map(move |seat| Some((&*seat.name, link(seat)?)))
+    });
+    let links: BTreeMap<&str, MemberLink> = links.collect();
+    let name = "roundsman_link_info";
+    let help =
+        "1 for the transport from this node to each live member, with the relay if there is one.";
+    out.family(name, "gauge", help);
+    for (&peer, link) in &links {
+        let via = link.via.as_deref().unwrap_or("");
+        out.sample(
+            name,
+            &[("peer", peer), ("transport", link.transport), ("via", via)],
+            1,
+        );
+    }
+    let name = "roundsman_link_rtt_seconds";
+    out.family(
+        name,
+        "gauge",
+        "Round-trip time from this node to each live member.",
+    );
+    for (&peer, link) in &links {
+        if let Some(rtt) = link.rtt {
+            out.sample(name, &[("peer", peer)], rtt.as_secs_f64());
+        }
     }
 }
 

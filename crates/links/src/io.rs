@@ -1,0 +1,117 @@
+//! The inputs and outputs of a [`Router`](crate::Router).
+
+use std::net::SocketAddr;
+
+use base::{Duration, Way};
+
+/// A two-way TCP connection. The driver assigns the number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Connection {
+    /// The address that was dialed, or the cluster address in the hello of an accepted connection.
+    pub peer: SocketAddr,
+    /// Unique within this process.
+    pub number: u64,
+}
+
+/// An event that the driver reports. All received bytes are already authenticated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Input {
+    /// The node sends a message.
+    Send(SocketAddr, Way, Vec<u8>),
+    /// A datagram for the node arrived.
+    Heard {
+        /// The source address.
+        from: SocketAddr,
+        /// The sender runs a release without a router.
+        is_legacy: bool,
+    },
+    /// A control datagram arrived from this source address.
+    Control(SocketAddr, Vec<u8>),
+    /// The connection for an [`Output::Stream`] could not be opened; the message is returned.
+    StreamFailed(SocketAddr, Vec<u8>),
+    /// Both ends of a connection have authenticated.
+    Opened {
+        /// The connection.
+        connection: Connection,
+        /// The random id of the process at the other end.
+        instance: u64,
+        /// The connection is the result of an [`Output::Dial`].
+        is_dialed: bool,
+    },
+    /// An [`Output::Dial`] failed.
+    DialFailed(SocketAddr),
+    /// A frame arrived.
+    Frame(Connection, Vec<u8>),
+    /// A part of a long frame arrived.
+    Progress(Connection),
+    /// The peer closed the connection, or it failed.
+    Closed(Connection),
+    /// This node has a new cluster address.
+    Moved(SocketAddr),
+    /// The deadline has passed.
+    Tick,
+}
+
+/// An action for the driver.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Send a message of the node as a datagram.
+    Datagram(SocketAddr, Vec<u8>),
+    /// Send a message of the node on a one-way stream.
+    Stream(SocketAddr, Vec<u8>),
+    /// Send a control datagram.
+    Control(SocketAddr, Vec<u8>),
+    /// Open a connection, then report [`Input::Opened`] or [`Input::DialFailed`].
+    Dial {
+        /// The peer.
+        to: SocketAddr,
+        /// The path drops large packets, so the connection must use small segments.
+        is_narrow: bool,
+    },
+    /// Send a frame.
+    Frame(Connection, Vec<u8>),
+    /// Send the queued frames, then close the connection. Frames may still arrive on it.
+    Close(Connection),
+    /// Pass a message from this peer to the node.
+    Deliver(SocketAddr, Way, Vec<u8>),
+    /// A message for this peer was dropped because no route was found.
+    Unreachable(SocketAddr),
+    /// Log that the route to this peer has changed.
+    Rerouted(SocketAddr, Route),
+    /// Two running nodes use this cluster address; one of them was rejected.
+    Duplicate(SocketAddr),
+    /// This peer rejected this node, because another running node has the same cluster address.
+    Rejected(SocketAddr),
+}
+
+/// How datagram messages reach a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// As datagrams.
+    Udp,
+    /// On a two-way connection.
+    Tcp,
+    /// Through the node at this address.
+    Relay(SocketAddr),
+}
+
+impl Route {
+    /// The name in the API, metrics and logs.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Udp => "udp",
+            Self::Tcp => "tcp",
+            Self::Relay(_) => "relay",
+        }
+    }
+}
+
+/// The state of the link to one peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// The route in use.
+    pub route: Route,
+    /// The smoothed round-trip time on that route, once it has been measured.
+    pub rtt: Option<Duration>,
+}

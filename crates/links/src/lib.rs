@@ -1,0 +1,315 @@
+//! Chooses how each message reaches a peer: by UDP, on a two-way TCP connection, or through a relay.
+//!
+//! A pure state machine between the node and the sockets. `udp.rs` detects failures, `tcp.rs`
+//! manages connections and `relay.rs` finds relays. `docs/internals/wire.md` specifies the protocol,
+//! and the simulator tests it with whole nodes. Start reading at [`Router::handle`].
+
+mod io;
+mod message;
+mod peer;
+mod relay;
+mod tcp;
+mod udp;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+
+use base::{Duration, Time, Way};
+
+pub use io::{Connection, Input, Link, Output, Route};
+pub use message::{Echo, Message, OVERHEAD_MAX};
+use peer::{Budget, Peer, RETENTION};
+
+/// The most peers with an entry. Further peers are sent plain datagrams and streams.
+const PEERS_MAX: usize = 8_192;
+/// No connection is dialed while this many are open or being dialed.
+pub const CONNECTIONS_MAX: usize = 192;
+/// The limits for messages that wait for a route, across all peers.
+const HELD_MAX: usize = 256;
+const HELD_BYTES: usize = 8 << 20;
+const HELD_TIMEOUT: Duration = Duration::from_secs(3);
+/// The resolution of all timers. There are no ticks while UDP works.
+const TICK: Duration = Duration::from_millis(50);
+
+/// The routes of one node.
+#[derive(Debug)]
+pub struct Router {
+    address: SocketAddr,
+    instance: u64,
+    now: Time,
+    peers: BTreeMap<SocketAddr, Box<Peer>>,
+    /// The peers that have a running timer.
+    active: BTreeSet<SocketAddr>,
+    tick_at: Time,
+    /// Connections that are open or being dialed.
+    connections: usize,
+    /// Counts opened connections.
+    topology: u64,
+    /// The budgets do not apply until then, because some peer recently needed a fallback.
+    wary_until: Time,
+    small_probes: Budget,
+    large_probes: Budget,
+    /// Messages that wait for a route, with their peer and expiry, oldest first.
+    held: VecDeque<(SocketAddr, Time, Held)>,
+    outputs: VecDeque<Output>,
+}
+
+#[derive(Debug)]
+enum Held {
+    /// A stream message, which may take any route.
+    Stream(Vec<u8>),
+    /// A frame to or from a relay, which needs a connection.
+    Frame(Vec<u8>),
+}
+
+impl Held {
+    const fn len(&self) -> usize {
+        let (Self::Stream(bytes) | Self::Frame(bytes)) = self;
+        bytes.len()
+    }
+}
+
+impl Router {
+    /// Creates the router of the node with this cluster address. `instance` must be random.
+    #[must_use]
+    pub const fn new(address: SocketAddr, instance: u64) -> Self {
+        Self {
+            address,
+            instance,
+            now: Time::ZERO,
+            peers: BTreeMap::new(),
+            active: BTreeSet::new(),
+            tick_at: Time::ZERO,
+            connections: 0,
+            topology: 0,
+            wary_until: Time::ZERO,
+            small_probes: Budget::one_per(Duration::from_secs(10)),
+            large_probes: Budget::one_per(Duration::from_secs(1)),
+            held: VecDeque::new(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Handles one input. Call [`Self::poll`] until it returns `None` afterwards.
+    pub fn handle(&mut self, now: Time, input: Input) {
+        self.now = now;
+        match input {
+            Input::Send(to, way, bytes) => self.send(to, way, bytes),
+            Input::Heard { from, is_legacy } => self.with_peer(from, |_, peer| {
+                if is_legacy && !peer.is_legacy {
+                    (peer.udp, peer.relay) = Default::default();
+                    peer.tcp.is_undialable = false;
+                }
+                peer.is_legacy = is_legacy;
+                peer.udp.hear(now);
+            }),
+            Input::Control(source, bytes) => self.control(source, &bytes),
+            Input::StreamFailed(to, bytes) => self.with_peer(to, |router, peer| {
+                if peer.is_legacy {
+                    return router.outputs.push_back(Output::Unreachable(to));
+                }
+                (peer.tcp.is_undialable, peer.used) = (true, now);
+                if !router.divert(to, peer, Way::Stream, &bytes) {
+                    router.hold(to, Held::Stream(bytes));
+                }
+            }),
+            Input::Opened {
+                connection,
+                instance,
+                is_dialed,
+            } => self.with_peer(connection.peer, |router, peer| {
+                router.opened(peer, connection, instance, is_dialed);
+            }),
+            Input::DialFailed(to) => self.with_peer(to, |it, peer| it.dial_ended(peer, true)),
+            Input::Frame(connection, bytes) => self.frame(connection, &bytes),
+            Input::Progress(connection) => {
+                self.with_peer(connection.peer, |it, peer| it.progressed(peer, connection));
+            }
+            Input::Closed(connection) => {
+                self.with_peer(connection.peer, |it, peer| it.closed(peer, connection));
+            }
+            Input::Moved(address) => self.moved(address),
+            Input::Tick => self.tick(),
+        }
+    }
+
+    /// The next action.
+    pub fn poll(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// When [`Input::Tick`] is due.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Time> {
+        (!self.active.is_empty() || !self.held.is_empty()).then_some(self.tick_at)
+    }
+
+    /// The link to a peer, or `None` if no route to it is known to work.
+    #[must_use]
+    pub fn link(&self, peer: SocketAddr) -> Option<Link> {
+        self.peers.get(&peer)?.link()
+    }
+
+    /// Runs `action` on a peer's entry, which is out of the table meanwhile. If the table is full,
+    /// the entry is temporary.
+    fn with_peer(&mut self, address: SocketAddr, action: impl FnOnce(&mut Self, &mut Peer)) {
+        let (now, known) = (self.now, self.peers.remove(&address));
+        if known.is_none() && self.peers.len() >= PEERS_MAX && self.large_probes.take(now) {
+            self.peers
+                .retain(|_, peer| peer.tcp.is_pinned() || now.since(peer.used) < RETENTION);
+        }
+        let fits = known.is_some() || self.peers.len() < PEERS_MAX;
+        let mut peer = known.unwrap_or_default();
+        peer.is_legacy |= !fits;
+        action(self, &mut peer);
+        if let Some(route) = peer.route_to_log(now) {
+            self.outputs.push_back(Output::Rerouted(address, route));
+        }
+        if peer.udp.is_testing() || peer.tcp.is_active(now) || peer.needs_fallback(now) {
+            self.active.insert(address);
+        } else {
+            self.active.remove(&address);
+        }
+        // The driver limits the connections, and thereby these additional entries.
+        if fits || peer.tcp.is_pinned() {
+            self.peers.insert(address, peer);
+        }
+    }
+
+    fn send(&mut self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
+        self.with_peer(to, |router, peer| {
+            peer.used = router.now;
+            let (len, is_routed) = (bytes.len(), !peer.is_legacy && to != router.address);
+            match way {
+                Way::Datagram if peer.udp.is_avoided() && router.divert(to, peer, way, &bytes) => {
+                    router.datagram_diverted(peer, len);
+                }
+                Way::Datagram => {
+                    router.outputs.push_back(Output::Datagram(to, bytes));
+                    if is_routed {
+                        router.datagram_sent(to, peer, len);
+                    }
+                }
+                Way::Stream => {
+                    // On its own stream, a long message does not delay the pings.
+                    let is_bulk =
+                        len > udp::PING_MAX && peer.tcp.has_dialed() && !peer.udp.is_narrow;
+                    if !is_routed || is_bulk || !router.divert(to, peer, way, &bytes) {
+                        router.outputs.push_back(Output::Stream(to, bytes));
+                    }
+                    if is_routed {
+                        router.stream_sent(to, peer, len);
+                    }
+                }
+            }
+        });
+    }
+
+    /// Sends a message on a connection or through a relay. Returns `false` if there is neither.
+    fn divert(&mut self, to: SocketAddr, peer: &mut Peer, way: Way, bytes: &[u8]) -> bool {
+        let data = || Message::Data(way, bytes).encode();
+        // A stale connection is the last resort: its next frame may only be late.
+        let stale = peer.tcp.any().filter(|_| peer.needs_fallback(self.now));
+        match (peer.tcp.healthy(), peer.relay.via, stale) {
+            (Some(connection), ..) | (None, None, Some(connection)) => {
+                self.write(peer, connection, data());
+            }
+            (None, Some(via), _) => self.forward(via, to, &data()),
+            (None, None, None) => return false,
+        }
+        true
+    }
+
+    fn hold(&mut self, to: SocketAddr, message: Held) {
+        let bytes: usize = self.held.iter().map(|(.., held)| held.len()).sum();
+        if self.held.len() >= HELD_MAX || bytes + message.len() > HELD_BYTES {
+            return self.outputs.push_back(Output::Unreachable(to));
+        }
+        self.held.push_back((to, self.now + HELD_TIMEOUT, message));
+    }
+
+    fn control(&mut self, source: SocketAddr, bytes: &[u8]) {
+        let now = self.now;
+        match Message::decode(bytes) {
+            Some(Message::Probe {
+                mut from,
+                echo,
+                wants_connection,
+            }) => {
+                if from.ip().is_unspecified() {
+                    from.set_ip(source.ip());
+                }
+                let ack = Message::Ack(echo, self.instance).encode();
+                self.outputs.push_back(Output::Control(from, ack));
+                if wants_connection && from != self.address {
+                    self.with_peer(from, |_, peer| peer.tcp.want(now));
+                }
+            }
+            Some(Message::Ack(echo, instance)) => self.with_peer(echo.to, |router, peer| {
+                peer.tcp.responder = Some((instance, echo.sent));
+                router.acknowledged(peer, echo);
+            }),
+            Some(Message::Find(from, target)) => self.relay_requested(from, target),
+            Some(Message::Offer(via, target)) => self.relay_offered(via, target),
+            _ => {}
+        }
+    }
+
+    fn frame(&mut self, connection: Connection, bytes: &[u8]) {
+        let (now, from, message) = (self.now, connection.peer, Message::decode(bytes));
+        self.with_peer(from, |router, peer| {
+            router.progressed(peer, connection);
+            match message {
+                Some(Message::Ping(sent, is_needed)) => {
+                    router.write(peer, connection, Message::Pong(sent).encode());
+                    if is_needed {
+                        peer.tcp.want(now);
+                    }
+                }
+                Some(Message::Pong(sent)) => peer.tcp.rtt.add(now.since(sent)),
+                _ => {}
+            }
+        });
+        match message {
+            Some(Message::Data(way, bytes)) => {
+                self.outputs
+                    .push_back(Output::Deliver(from, way, bytes.to_vec()));
+            }
+            Some(Message::Find(_, target)) => self.relay_requested(from, target),
+            Some(Message::Offer(_, target)) => self.relay_offered(from, target),
+            Some(Message::Forward(to, inner)) => self.forward_requested(from, to, inner),
+            Some(Message::Forwarded(origin, inner)) => self.relayed(Some(from), origin, inner),
+            Some(Message::Reject) => self.outputs.push_back(Output::Rejected(from)),
+            _ => {}
+        }
+    }
+
+    /// Closes all connections, because peers know each by the address in its hello.
+    fn moved(&mut self, address: SocketAddr) {
+        if std::mem::replace(&mut self.address, address) != address {
+            for peer in self.active.clone() {
+                self.with_peer(peer, |router, peer| router.close_if(peer, |_| true));
+            }
+        }
+    }
+
+    fn tick(&mut self) {
+        let now = self.now;
+        self.tick_at = now + TICK;
+        for address in std::mem::take(&mut self.active) {
+            self.with_peer(address, |router, peer| {
+                router.tick_udp(address, peer);
+                router.tick_tcp(address, peer);
+                router.tick_relay(address, peer);
+            });
+        }
+        for (to, expires, message) in std::mem::take(&mut self.held) {
+            self.with_peer(to, |router, peer| match (message, peer.tcp.any()) {
+                (Held::Frame(frame), Some(connection)) => router.write(peer, connection, frame),
+                (Held::Stream(bytes), _) if router.divert(to, peer, Way::Stream, &bytes) => {}
+                _ if now >= expires => router.outputs.push_back(Output::Unreachable(to)),
+                (message, _) => router.held.push_back((to, expires, message)),
+            });
+        }
+    }
+}

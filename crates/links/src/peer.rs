@@ -1,0 +1,148 @@
+//! The state of one peer, and the route that follows from it.
+
+use base::{Duration, Time};
+
+use crate::io::{Link, Route};
+use crate::relay::Relay;
+use crate::tcp::Tcp;
+use crate::udp::Udp;
+
+/// How long after its last message a peer without a connection is still sought.
+const DEMAND: Duration = Duration::from_secs(5);
+/// How long after its last message a peer keeps its connection and its entry.
+pub(crate) const RETENTION: Duration = Duration::from_secs(600);
+/// A fallback is logged once it has lasted this long, so that a peer's restart is not logged.
+const LOG_AFTER: Duration = Duration::from_secs(3);
+const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
+
+#[derive(Debug, Default)]
+pub(crate) struct Peer {
+    /// When the node last sent the peer a message.
+    pub(crate) used: Time,
+    /// Whether the peer's last datagram came from a release without a router.
+    pub(crate) is_legacy: bool,
+    pub(crate) udp: Udp,
+    pub(crate) tcp: Tcp,
+    pub(crate) relay: Relay,
+    /// Since when messages have taken a route other than UDP.
+    fallback_since: Option<Time>,
+    /// The last logged route was a fallback.
+    is_logged: bool,
+    /// Until when a fallback to TCP, and to a relay, is not logged again.
+    quiet_until: [Time; 2],
+}
+
+impl Peer {
+    /// The working route other than UDP and one-way streams.
+    pub(crate) fn fallback(&self) -> Option<Link> {
+        let tcp = self.tcp.healthy().map(|_| Link {
+            route: Route::Tcp,
+            rtt: self.tcp.rtt.get(),
+        });
+        tcp.or(self.relay.via.map(|via| Link {
+            route: Route::Relay(via),
+            rtt: self.relay.rtt.get(),
+        }))
+    }
+
+    pub(crate) fn link(&self) -> Option<Link> {
+        if self.udp.has_failed {
+            return self.fallback();
+        }
+        self.udp.heard.map(|_| Link {
+            route: Route::Udp,
+            rtt: self.udp.rtt.get(),
+        })
+    }
+
+    /// Whether the node has messages that neither UDP nor a one-way stream can carry.
+    pub(crate) fn needs_fallback(&self, now: Time) -> bool {
+        let limit = match self.tcp.healthy() {
+            Some(_) => RETENTION,
+            None => DEMAND,
+        };
+        (self.udp.has_failed || self.tcp.is_undialable) && now.since(self.used) < limit
+    }
+
+    /// Whether the fallback has lasted long enough to be more than a restart or a stall.
+    pub(crate) fn is_settled(&self, now: Time) -> bool {
+        self.fallback_since
+            .is_some_and(|since| now.since(since) >= LOG_AFTER)
+    }
+
+    /// The route to log now, if any.
+    pub(crate) fn route_to_log(&mut self, now: Time) -> Option<Route> {
+        let route = self.link().map(|link| link.route);
+        let Some(route @ (Route::Tcp | Route::Relay(_))) = route else {
+            self.fallback_since = None;
+            return route.filter(|_| std::mem::take(&mut self.is_logged));
+        };
+        self.fallback_since.get_or_insert(now);
+        let index = usize::from(route != Route::Tcp);
+        if !self.is_settled(now) || now < self.quiet_until[index] {
+            return None;
+        }
+        self.quiet_until[index] = now + LOG_INTERVAL;
+        self.is_logged = true;
+        Some(route)
+    }
+}
+
+/// A smoothed round-trip time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Rtt(Option<Duration>);
+
+impl Rtt {
+    /// Longer samples measure a stalled process, not the network.
+    const MAX: Duration = Duration::from_secs(2);
+
+    pub(crate) const fn get(self) -> Option<Duration> {
+        self.0
+    }
+
+    /// Follows a much lower sample at once, because a first sample may include a handshake.
+    pub(crate) fn add(&mut self, sample: Duration) {
+        if sample <= Self::MAX {
+            let before = self.0.filter(|&before| sample * 3 > before * 2);
+            self.0 = Some(before.map_or(sample, |before| (before * 3 + sample) / 4));
+        }
+    }
+
+    /// Takes a sample as it is, for rare samples. Returns whether it is close to the previous one.
+    pub(crate) fn replace(&mut self, sample: Duration) -> bool {
+        let before = self.0.replace(sample.min(Self::MAX));
+        before.is_some_and(|it| it.abs_diff(sample) <= it / 4 + Duration::from_millis(1))
+    }
+
+    /// How long a response may take.
+    pub(crate) fn timeout(self) -> Duration {
+        let measured = |rtt| rtt * 5 / 4 + Duration::from_millis(100);
+        self.0.map_or(Duration::from_millis(500), measured)
+    }
+}
+
+/// A rate limit that allows bursts.
+#[derive(Debug)]
+pub(crate) struct Budget {
+    interval: Duration,
+    spent_until: Time,
+}
+
+impl Budget {
+    const BURST: u32 = 16;
+
+    pub(crate) const fn one_per(interval: Duration) -> Self {
+        Self {
+            interval,
+            spent_until: Time::ZERO,
+        }
+    }
+
+    pub(crate) fn take(&mut self, now: Time) -> bool {
+        let is_available = self.spent_until < now + self.interval * Self::BURST;
+        if is_available {
+            self.spent_until = self.spent_until.max(now) + self.interval;
+        }
+        is_available
+    }
+}

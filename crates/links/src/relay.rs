@@ -1,0 +1,187 @@
+//! Finds and monitors a relay: a node that has connections to both ends.
+//!
+//! A relay forwards only on its own connections, so a message takes at most two hops and cannot
+//! loop. Each hop is authenticated like any other frame.
+
+use std::net::SocketAddr;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use base::{Duration, Time};
+
+use crate::message::Message;
+use crate::peer::{Peer, Rtt};
+use crate::{Output, Router};
+
+/// How many peers receive one request for a relay: those with a connection, and others.
+const CANDIDATES: usize = 4;
+/// The interval between searches, for the first [`QUICK_SEARCHES`] and afterwards.
+const SEARCH: [Duration; 2] = [Duration::from_millis(400), Duration::from_secs(10)];
+const QUICK_SEARCHES: u8 = 8;
+/// The interval between pings through a relay that is in use.
+const PING: Duration = Duration::from_secs(1);
+/// Added to the timeout of such a ping, for retransmissions on either hop.
+const GRACE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct Relay {
+    pub(crate) via: Option<SocketAddr>,
+    pub(crate) rtt: Rtt,
+    pinged: Time,
+    /// The time by which a message must arrive through the relay.
+    expires: Option<Time>,
+    searches: u8,
+    searched: Time,
+    /// The value of [`Router::topology`] at the last search.
+    topology: u64,
+    /// The last candidate of each kind; the next search continues after it.
+    cursors: [Option<SocketAddr>; 2],
+}
+
+impl Router {
+    /// Sends an encoded message to `to` through `via`.
+    pub(crate) fn forward(&mut self, via: SocketAddr, to: SocketAddr, inner: &[u8]) {
+        self.send_connected(via, Message::Forward(to, inner).encode());
+    }
+
+    /// Sends a frame to a peer, opening a connection first if necessary.
+    fn send_connected(&mut self, to: SocketAddr, frame: Vec<u8>) {
+        self.with_peer(to, |router, peer| {
+            peer.tcp.want_for_relay(router.now);
+            match peer.tcp.any() {
+                Some(connection) => router.write(peer, connection, frame),
+                None => router.hold(to, crate::Held::Frame(frame)),
+            }
+        });
+    }
+
+    /// Sends a message about relays on the connection if there is one, or else as a datagram.
+    fn signal(&mut self, to: SocketAddr, message: Message<'_>) {
+        let connection = self.peers.get(&to).and_then(|peer| peer.tcp.healthy());
+        self.outputs.push_back(match connection {
+            Some(connection) => Output::Frame(connection, message.encode()),
+            None => Output::Control(to, message.encode()),
+        });
+    }
+
+    /// Offers to relay if this node has a connection to `target`, and otherwise tries to open one
+    /// for the next request. A node that was dialed at another address offers to reach itself.
+    pub(crate) fn relay_requested(&mut self, from: SocketAddr, target: SocketAddr) {
+        let peer = self.peers.get(&target);
+        if target == self.address || peer.is_some_and(|peer| peer.tcp.healthy().is_some()) {
+            self.signal(from, Message::Offer(self.address, target));
+        } else if peer.is_some_and(|peer| is_candidate(peer) && !peer.tcp.is_undialable) {
+            self.with_peer(target, |router, peer| peer.tcp.want(router.now));
+        }
+    }
+
+    pub(crate) fn relay_offered(&mut self, via: SocketAddr, target: SocketAddr) {
+        self.with_peer(target, |router, peer| {
+            if via != target && peer.fallback().is_none() && peer.needs_fallback(router.now) {
+                peer.relay.via = Some(via);
+                (peer.relay.rtt, peer.relay.expires) = (Rtt::default(), None);
+            }
+        });
+    }
+
+    pub(crate) fn forward_requested(&mut self, from: SocketAddr, to: SocketAddr, inner: &[u8]) {
+        if to == self.address {
+            return self.relayed(None, from, inner);
+        }
+        if self.peers.contains_key(&to) {
+            self.send_connected(to, Message::Forwarded(from, inner).encode());
+        }
+    }
+
+    /// Handles a message from `from` that came through `via`, or that `from` forwarded to this node
+    /// itself.
+    pub(crate) fn relayed(&mut self, via: Option<SocketAddr>, from: SocketAddr, inner: &[u8]) {
+        let (now, message) = (self.now, Message::decode(inner));
+        match (message, via) {
+            (Some(Message::Data(way, bytes)), _) => {
+                self.outputs
+                    .push_back(Output::Deliver(from, way, bytes.to_vec()));
+            }
+            (Some(Message::Ping(sent, _)), Some(via)) => {
+                self.forward(via, from, &Message::Pong(sent).encode());
+            }
+            (Some(Message::Ping(sent, _)), None) => {
+                let pong = Message::Pong(sent).encode();
+                self.send_connected(from, Message::Forwarded(self.address, &pong).encode());
+            }
+            _ => {}
+        }
+        let Some(via) = via.filter(|&via| via != from && from != self.address) else {
+            return;
+        };
+        self.with_peer(from, |router, peer| {
+            if peer.fallback().is_none() {
+                (peer.relay.via, peer.relay.rtt) = (Some(via), Rtt::default());
+                router.verify_udp(from, peer);
+            }
+            if let (Some(Message::Pong(sent)), true) = (message, peer.relay.via == Some(via)) {
+                peer.relay.rtt.add(now.since(sent));
+                (peer.relay.expires, peer.relay.searches) = (None, 0);
+            }
+        });
+    }
+
+    pub(crate) fn tick_relay(&mut self, to: SocketAddr, peer: &mut Peer) {
+        let now = self.now;
+        let is_needed = peer.needs_fallback(now) && peer.tcp.healthy().is_none();
+        let relay = &mut peer.relay;
+        let is_direct = !peer.udp.has_failed && !peer.udp.is_testing() && !peer.tcp.is_undialable;
+        let has_expired = relay.expires.is_some_and(|due| now >= due);
+        if is_direct || has_expired || peer.tcp.healthy().is_some() {
+            (relay.via, relay.expires) = (None, None);
+        }
+        if !is_needed {
+            return;
+        }
+        let Some(via) = relay.via else {
+            return self.search(to, relay);
+        };
+        if now.since(relay.pinged) >= PING {
+            relay.pinged = now;
+            // The first ping may have to wait for a connection to the relay.
+            let grace = GRACE * if relay.rtt.get().is_some() { 1 } else { 3 };
+            relay
+                .expires
+                .get_or_insert(now + grace + relay.rtt.timeout());
+            self.forward(via, to, &Message::Ping(now, false).encode());
+        }
+    }
+
+    fn search(&mut self, target: SocketAddr, relay: &mut Relay) {
+        // A new connection may lead to a relay.
+        if std::mem::replace(&mut relay.topology, self.topology) != self.topology {
+            relay.searches = relay.searches.min(QUICK_SEARCHES / 2);
+        }
+        let interval = SEARCH[usize::from(relay.searches >= QUICK_SEARCHES)];
+        if self.now.since(relay.searched) < interval {
+            return;
+        }
+        (relay.searched, relay.searches) = (self.now, relay.searches.saturating_add(1));
+        for (cursor, is_connected) in relay.cursors.iter_mut().zip([true, false]) {
+            let start = cursor.unwrap_or(target);
+            let after = self.peers.range((Excluded(start), Unbounded));
+            let candidates: Vec<SocketAddr> = after
+                .chain(self.peers.range(..=start))
+                .filter(|(_, peer)| match peer.tcp.healthy() {
+                    Some(_) => is_connected,
+                    None => !is_connected && is_candidate(peer),
+                })
+                .map(|(&address, _)| address)
+                .take(CANDIDATES)
+                .collect();
+            *cursor = candidates.last().copied();
+            for candidate in candidates {
+                self.signal(candidate, Message::Find(self.address, target));
+            }
+        }
+    }
+}
+
+/// Whether a peer has a router and is reachable by UDP.
+fn is_candidate(peer: &Peer) -> bool {
+    !peer.is_legacy && !peer.udp.has_failed && peer.udp.heard.is_some()
+}

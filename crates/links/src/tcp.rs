@@ -1,0 +1,258 @@
+//! Opens, monitors and closes the two-way connections to a peer.
+//!
+//! Either end may dial. An end that needs a connection also requests one by datagram, because it
+//! may be unable to dial. Both ends send a frame at least every [`KEEPALIVE`], which keeps NAT
+//! mappings alive and reveals a dead connection within about a second.
+
+use std::net::SocketAddr;
+
+use base::{Duration, Time};
+
+use crate::message::Message;
+use crate::peer::{Peer, Rtt};
+use crate::{CONNECTIONS_MAX, Connection, Output, Router};
+
+const KEEPALIVE: Duration = Duration::from_millis(500);
+/// The interval between round-trip measurements on a busy connection.
+const MEASURE: Duration = Duration::from_secs(3);
+/// Added to the expected gap between frames before a connection is stale and a new one is dialed.
+const GRACE: Duration = Duration::from_millis(300);
+/// A connection that is silent for this long is closed.
+const DEAD: Duration = Duration::from_secs(10);
+/// How long a connection is kept, or dialed again, after the last sign that it is needed.
+const LINGER: Duration = Duration::from_secs(10);
+/// The delay after a failed dial doubles from the first value to the second.
+const BACKOFF: [Duration; 2] = [Duration::from_millis(125), Duration::from_secs(2)];
+/// The interval between attempts to dial a peer that has connected to this node instead.
+const REDIAL: Duration = Duration::from_secs(60);
+/// The interval between requests that the peer dial.
+const REQUEST: Duration = Duration::from_secs(1);
+/// A process that still sends this long after another appeared at its address was not restarted.
+const OVERLAP: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct Tcp {
+    /// Oldest first.
+    open: Vec<Open>,
+    pub(crate) rtt: Rtt,
+    /// The last attempt to connect to the peer failed.
+    pub(crate) is_undialable: bool,
+    /// A connection is wanted until then, because the peer or a relayed message needs it.
+    wanted_until: Time,
+    relaying_until: Time,
+    is_dialing: bool,
+    dial_at: Time,
+    request_at: Time,
+    backoff: Duration,
+    /// The process that responded to the last UDP probe, and when.
+    pub(crate) responder: Option<(u64, Time)>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Open {
+    connection: Connection,
+    instance: u64,
+    is_dialed: bool,
+    is_stale: bool,
+    opened: Time,
+    heard: Time,
+    sent: Time,
+    ping_at: Time,
+}
+
+impl Tcp {
+    /// The oldest working connection, so that a second node at the same address receives nothing.
+    pub(crate) fn healthy(&self) -> Option<Connection> {
+        let open = self.open.iter().find(|open| !open.is_stale);
+        open.map(|open| open.connection)
+    }
+
+    /// Whether a working connection proves that the peer can be dialed.
+    pub(crate) fn has_dialed(&self) -> bool {
+        !self.is_undialable
+            && self
+                .open
+                .iter()
+                .any(|open| open.is_dialed && !open.is_stale)
+    }
+
+    /// A connection that may work.
+    pub(crate) fn any(&self) -> Option<Connection> {
+        let newest = self.open.last().map(|open| open.connection);
+        self.healthy().or(newest)
+    }
+
+    pub(crate) fn is_active(&self, now: Time) -> bool {
+        !self.open.is_empty() || now < self.wanted_until
+    }
+
+    /// Whether the router's count of connections includes this peer.
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.is_dialing || !self.open.is_empty()
+    }
+
+    pub(crate) fn want(&mut self, now: Time) {
+        self.wanted_until = now + LINGER;
+    }
+
+    pub(crate) fn want_for_relay(&mut self, now: Time) {
+        self.want(now);
+        self.relaying_until = now + LINGER * 6;
+    }
+
+    fn find(&mut self, connection: Connection) -> Option<&mut Open> {
+        self.open.iter_mut().find(|it| it.connection == connection)
+    }
+}
+
+impl Router {
+    pub(crate) fn write(&mut self, peer: &mut Peer, connection: Connection, bytes: Vec<u8>) {
+        if let Some(open) = peer.tcp.find(connection) {
+            open.sent = self.now;
+        }
+        self.outputs.push_back(Output::Frame(connection, bytes));
+    }
+
+    pub(crate) fn opened(
+        &mut self,
+        peer: &mut Peer,
+        connection: Connection,
+        instance: u64,
+        is_dialed: bool,
+    ) {
+        let now = self.now;
+        if is_dialed {
+            self.dial_ended(peer, false);
+        }
+        if instance == self.instance {
+            peer.tcp.dial_at = now + REDIAL;
+            return self.outputs.push_back(Output::Close(connection));
+        }
+        if connection.peer == self.address && !is_dialed {
+            return self.reject(peer, connection);
+        }
+        // The dialing end opens a connection only to replace its previous one.
+        self.close_if(peer, |open| {
+            open.is_dialed == is_dialed && (is_dialed || open.instance == instance)
+        });
+        self.connections += 1;
+        peer.tcp.open.push(Open {
+            connection,
+            instance,
+            is_dialed,
+            is_stale: false,
+            opened: now,
+            heard: now,
+            sent: now,
+            ping_at: now,
+        });
+        peer.is_legacy = false;
+        self.topology += 1;
+        self.retry_udp(connection.peer, peer);
+    }
+
+    pub(crate) fn dial_ended(&mut self, peer: &mut Peer, has_failed: bool) {
+        let tcp = &mut peer.tcp;
+        self.connections -= usize::from(std::mem::take(&mut tcp.is_dialing));
+        tcp.is_undialable = has_failed && !peer.is_legacy;
+        tcp.backoff = (tcp.backoff * 2).clamp(BACKOFF[0], BACKOFF[1]);
+        tcp.dial_at = self.now + tcp.backoff;
+    }
+
+    pub(crate) fn closed(&mut self, peer: &mut Peer, connection: Connection) {
+        self.close_if(peer, |open| open.connection == connection);
+    }
+
+    pub(crate) fn close_if(&mut self, peer: &mut Peer, condition: impl Fn(&Open) -> bool) {
+        for open in peer.tcp.open.extract_if(.., |open| condition(open)) {
+            self.connections -= 1;
+            self.outputs.push_back(Output::Close(open.connection));
+        }
+    }
+
+    /// Records that bytes arrived, and rejects one of two live processes that share the address.
+    pub(crate) fn progressed(&mut self, peer: &mut Peer, connection: Connection) {
+        let now = self.now;
+        let Some(open) = peer.tcp.find(connection) else {
+            return;
+        };
+        (open.heard, open.is_stale) = (now, false);
+        let (instance, opened, is_dialed) = (open.instance, open.opened, open.is_dialed);
+        if now.since(opened) > BACKOFF[1] {
+            peer.tcp.backoff = Duration::ZERO;
+        }
+        let overlaps = |other: u64, since: Time| {
+            other != instance && since > opened && now.since(since) > OVERLAP
+        };
+        let mut others = peer.tcp.open.iter();
+        let newer = others.find(|it| !it.is_stale && overlaps(it.instance, it.opened));
+        // A process that this node reached at the address is its rightful user.
+        let loser = match newer {
+            Some(newer) if !newer.is_dialed => Some(newer.connection),
+            Some(_) => Some(connection),
+            None => {
+                let responder = peer.tcp.responder.filter(|&(it, at)| overlaps(it, at));
+                responder.filter(|_| !is_dialed).map(|_| connection)
+            }
+        };
+        if let Some(loser) = loser {
+            self.reject(peer, loser);
+        }
+    }
+
+    fn reject(&mut self, peer: &mut Peer, connection: Connection) {
+        self.write(peer, connection, Message::Reject.encode());
+        self.outputs.push_back(Output::Duplicate(connection.peer));
+        match peer.tcp.find(connection) {
+            Some(_) => self.closed(peer, connection),
+            None => self.outputs.push_back(Output::Close(connection)),
+        }
+    }
+
+    pub(crate) fn tick_tcp(&mut self, to: SocketAddr, peer: &mut Peer) {
+        let now = self.now;
+        let is_needed = peer.needs_fallback(now) || now < peer.tcp.relaying_until;
+        if is_needed && peer.tcp.healthy().is_some() {
+            peer.tcp.want(now);
+        }
+        let is_wanted = is_needed || now < peer.tcp.wanted_until || peer.udp.is_doubtful();
+        self.close_if(peer, |open| {
+            let is_unused = !is_wanted && open.is_dialed && now.since(open.opened) > LINGER;
+            is_unused || now.since(open.heard) > DEAD
+        });
+        let limit = KEEPALIVE + GRACE + peer.tcp.rtt.timeout();
+        for open in &mut peer.tcp.open {
+            open.is_stale = now.since(open.heard) > limit;
+            if now.since(open.sent) >= KEEPALIVE || now >= open.ping_at {
+                (open.sent, open.ping_at) = (now, now + MEASURE);
+                let ping = Message::Ping(now, is_needed).encode();
+                self.outputs.push_back(Output::Frame(open.connection, ping));
+            }
+        }
+        if is_wanted && !peer.is_legacy {
+            self.dial(to, peer);
+        }
+        let is_missing = is_needed && peer.tcp.is_undialable && peer.tcp.healthy().is_none();
+        if is_missing && now >= peer.tcp.request_at {
+            peer.tcp.request_at = now + REQUEST;
+            self.probe(to, 0, true);
+        }
+    }
+
+    fn dial(&mut self, to: SocketAddr, peer: &mut Peer) {
+        let (now, tcp) = (self.now, &mut peer.tcp);
+        let due = match tcp.healthy() {
+            None => tcp.dial_at,
+            // A successful dial shows that one-way streams work again, which ends the fallback.
+            Some(_) if tcp.is_undialable && !peer.udp.has_failed => tcp.dial_at + REDIAL,
+            Some(_) => return,
+        };
+        if tcp.is_dialing || now < due || self.connections >= CONNECTIONS_MAX {
+            return;
+        }
+        tcp.is_dialing = true;
+        self.connections += 1;
+        let is_narrow = peer.udp.is_narrow;
+        self.outputs.push_back(Output::Dial { to, is_narrow });
+    }
+}
