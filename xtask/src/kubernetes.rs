@@ -1,11 +1,15 @@
 //! The campaign's tests against a real Kubernetes API server.
 
 mod api_server;
+pub(crate) mod chart;
 mod discovery;
+mod pod;
+mod release;
 
 use anyhow::Result;
 
 /// Runs every test, each with an API server of its own.
 pub(crate) fn run() -> Result<()> {
-    discovery::run()
+    // The chart comes last, because programs cannot be installed inside its network namespace.
+    discovery::run().and(chart::run())
 }

@@ -72,6 +72,9 @@ enum Command {
     },
     /// Run only the campaign's tests against a real Kubernetes API server from conda-forge
     Kubernetes,
+    /// The part of `kubernetes` that runs in a private network namespace
+    #[command(hide = true)]
+    IsolatedChart { program: std::path::PathBuf },
     /// Run the libFuzzer targets for the internal formats, one at a time
     Fuzz {
         /// Time to run each target, in seconds
@@ -116,6 +119,7 @@ fn perform(command: Command) -> anyhow::Result<()> {
         Command::Test { strict, lints, .. } => test::run_all(strict, lints),
         Command::Campaign { seeds } => campaign::run(seeds),
         Command::Kubernetes => kubernetes::run(),
+        Command::IsolatedChart { program } => kubernetes::chart::run_isolated(&program),
         Command::Fuzz { seconds, targets } => fuzz::run_all(seconds, &targets),
         Command::Specs(options) => specs::run(&options)
             .map(|checked| println!("{checked} checks gave the expected result")),

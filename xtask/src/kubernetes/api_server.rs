@@ -149,6 +149,11 @@ impl Daemon {
             child.with_context(|| format!("cannot start {program}"))?,
         ))
     }
+
+    /// The process id.
+    pub(crate) fn id(&self) -> u32 {
+        self.0.id()
+    }
 }
 
 impl Drop for Daemon {

@@ -1,0 +1,10 @@
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "roundsman.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "roundsman.labels" . | nindent 4 }}
+data:
+  roundsman.yaml: |
+    {{- include "roundsman.config" . | nindent 4 }}
