@@ -23,7 +23,10 @@ use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::alerting::{self, Board, Kind, Patterns, Silence, Subject, Warning};
 use health::history::Slice;
-use health::{Account, Answer, Cause, Definition, Diff, Heartbeat, Missing, Row, View};
+use health::{
+    Account, Answer, Cause, Definition, Diff, Heartbeat, Locations, Missing, Row, State, View,
+    split_zone,
+};
 use ipnet::IpNet;
 use net::clock::Clock;
 use probes::blackbox::Exporter;
@@ -35,7 +38,7 @@ use crate::storage::history::{HistoryHandle, HistoryResponse, NodeContext};
 use crate::telemetry::liveness::{Liveness, LivenessMonitor};
 use crate::telemetry::log::Log;
 use crate::telemetry::meters::Meters;
-use crate::telemetry::statistics::Statistics;
+use crate::telemetry::statistics::{Reading, Statistics};
 use crate::telemetry::supervisor::Supervisor;
 use applied::Applied;
 use events::Events;
@@ -288,6 +291,9 @@ impl NodeHandle {
 
     /// Deletes a target that was created through the API. Completes once the change is on disk.
     pub async fn delete(&self, name: &str) -> Response<Answer> {
+        if split_zone(name).1.is_some() {
+            return Ok(Answer::NotFound);
+        }
         self.call(|tx| NodeRequest::Delete(name.into(), tx)).await
     }
 
@@ -409,17 +415,36 @@ impl NodeHandle {
     /// The time of the last conclusive check of `row`, as measured here or reported by its owner.
     #[must_use]
     pub fn checked_at(&self, row: &Row, now: Time) -> Option<Time> {
-        if self.is_checked_here(row) {
+        if !self.is_checked_here(row) {
+            return self.view.load().freshness(row, now)?.checked;
+        }
+        if !row.is_overall() {
             return self.statistics.checked_at(row.slot);
         }
-        self.view.load().freshness(row, now)?.checked
+        let view = self.view.load();
+        let zones = view.zone_rows(row);
+        zones.filter_map(|(_, row)| self.checked_at(row, now)).max()
+    }
+
+    /// This node's statistics of `row`. An overall row has none, even if it had before `each` was set.
+    #[must_use]
+    pub fn reading(&self, row: &Row) -> Reading {
+        match row.is_overall() {
+            true => Reading::default(),
+            false => self.statistics.read(row.slot),
+        }
     }
 
     /// Whether this node owns `row`. Only the owner's statistics describe the target.
     #[must_use]
     pub fn is_checked_here(&self, row: &Row) -> bool {
         let view = self.view.load();
-        view.fleet().is_none() || view.owners(row.slot).next() == Some(&self.identity.name)
+        if view.fleet().is_some() {
+            return view.owners(row.slot).next() == Some(&self.identity.name);
+        }
+        let from = row.locations();
+        let zones = from.as_ref().and_then(Locations::named);
+        zones.is_none_or(|zones| zones.contains(&self.identity.zone))
     }
 
     /// Whether an active maintenance window covers `row`.
@@ -433,9 +458,7 @@ impl NodeHandle {
         }
         // Windows select a per-zone check by the name of its target.
         let view = self.view.load();
-        let target = row
-            .zone()
-            .and_then(|_| view.get(health::split_zone(row.name()).0));
+        let target = row.zone().and_then(|_| view.get(split_zone(row.name()).0));
         let subject = Subject::of_row(&target.unwrap_or(row).open(), now, probes::PROBE_KINDS);
         let patterns = Patterns(notify::pattern_matches);
         open.any(|window| window.covers(&subject, Kind::Outage, now, patterns))
@@ -446,7 +469,12 @@ impl NodeHandle {
     pub fn is_stale(&self, row: &Row, now: Time) -> bool {
         let view = self.view.load();
         if !self.is_checked_here(row) {
-            return view.is_stale_remotely(row, now, || self.clock.wall());
+            return row.has_no_live_node()
+                || view.is_stale_remotely(row, now, || self.clock.wall());
+        }
+        if row.is_overall() {
+            let mut zones = view.zone_rows(row);
+            return row.state() != State::Paused && zones.all(|(_, row)| self.is_stale(row, now));
         }
         let checked = self.statistics.checked_at(row.slot);
         // An inherited status has an unknown age, so it is trusted only until the first attempt.

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::client::{Client, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{ago, items, millis, pad, plain, prefixed, scalar, span, text};
+use crate::table::{ago, from_zone, items, millis, pad, plain, prefixed, rows, scalar, span, text};
 
 /// Prints the node's explanation for `target`.
 pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<(), Failure> {
@@ -21,17 +21,77 @@ pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<(), Fai
 }
 
 fn details(document: &Value) -> Vec<String> {
-    let mut lines = headline(&document["target"]);
+    let target = &document["target"];
+    let mut lines = headline(&text(target, "name"), target);
+    lines.extend(document["locations"].as_str().map(plain));
     let quiet = text(&document["quiet"], "text");
     if !quiet.is_empty() {
         lines.push(format!("notifications suppressed: {quiet}"));
     }
     let warnings = document["warnings"].as_array().into_iter().flatten();
     lines.extend(warnings.map(|warning| format!("warning: {}", text(warning, "text"))));
-    lines.extend(counters(document));
-    lines.extend(next(document));
-    if document["partial"] == Value::Bool(true) {
-        let why = match text(document, "missing") {
+    lines.extend(progress(document, target));
+    let (zones, mut definition) = (items(&target["zones"]), Vec::new());
+    section(&mut lines, "zones", zone_table(zones));
+    results(&mut lines, document);
+    for checks in items(&document["zones"]) {
+        if let Some(zone) = zones.iter().find(|zone| zone["zone"] == checks["zone"]) {
+            let mut body = headline(&text(target, "name"), zone);
+            body.extend(progress(checks, zone));
+            results(&mut body, checks);
+            section(&mut lines, &from_zone(&text(zone, "zone")), body);
+        }
+    }
+    flatten("", &document["definition"], &mut definition);
+    section(&mut lines, "definition", definition);
+    lines
+}
+
+fn section(lines: &mut Vec<String>, title: &str, body: Vec<String>) {
+    if !body.is_empty() {
+        lines.extend([String::new(), title.to_owned()]);
+        let indent = |line: String| {
+            if line.is_empty() {
+                line
+            } else {
+                format!("  {line}")
+            }
+        };
+        lines.extend(body.into_iter().map(indent));
+    }
+}
+
+fn zone_table(zones: &[Value]) -> Vec<String> {
+    let cells = |zone: &Value| {
+        let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
+        let stale = if zone["stale"] == true {
+            " (stale)"
+        } else {
+            ""
+        };
+        [
+            from_zone(&text(zone, "zone")),
+            text(zone, "state") + stale,
+            or_dash(zone["since"].as_str().and_then(ago).map(span)),
+            or_dash(zone["latency_ms"].as_f64().map(millis)),
+            or_dash(zone["owner"].as_str().map(plain)),
+            text(zone, "error"),
+        ]
+    };
+    let cells: Vec<[String; 6]> = zones.iter().map(cells).collect();
+    let headings = ["ZONE", "STATE", "FOR", "LATENCY", "NODE", "ERROR"];
+    match cells.is_empty() {
+        true => Vec::new(),
+        false => rows(headings, &cells, usize::MAX),
+    }
+}
+
+/// The counters and the schedule of a target or of one of its zones.
+fn progress(checks: &Value, status: &Value) -> Vec<String> {
+    let mut lines = counters(&checks["counters"], &status["state"]);
+    lines.extend(next(checks));
+    if checks["partial"] == true && status["reason"] != "no_live_node" {
+        let why = match text(checks, "missing") {
             why if why.is_empty() => "the owner is unreachable".to_owned(),
             why => why,
         };
@@ -39,31 +99,24 @@ fn details(document: &Value) -> Vec<String> {
             "{why}; showing only the data available from other nodes"
         ));
     }
-    let mut definition = Vec::new();
-    flatten("", &document["definition"], &mut definition);
-    let each = |key: &str, line: fn(&Value) -> String| items(&document[key]).iter().map(line);
-    for (title, body) in [
-        ("last check", last(&document["last"])),
-        ("recent checks", each("recent", recent).collect()),
-        ("transitions", each("transitions", transition).collect()),
-        ("votes", each("votes", vote).collect()),
-        (
-            "reported as unreachable",
-            each("accused", accused).collect(),
-        ),
-        ("definition", definition),
-    ] {
-        if !body.is_empty() {
-            lines.extend([String::new(), title.to_owned()]);
-            lines.extend(body.into_iter().map(|line| format!("  {line}")));
-        }
-    }
     lines
 }
 
+/// Appends the results and decisions of a target or of one of its zones.
+fn results(lines: &mut Vec<String>, checks: &Value) {
+    section(lines, "last check", last(&checks["last"]));
+    let mut each = |title, key: &str, line: fn(&Value) -> String| {
+        section(lines, title, items(&checks[key]).iter().map(line).collect());
+    };
+    each("recent checks", "recent", recent);
+    each("transitions", "transitions", transition);
+    each("votes", "votes", vote);
+    each("reported as unreachable", "accused", accused);
+}
+
 /// "shop is down since …, for 3m20s: status 503".
-fn headline(target: &Value) -> Vec<String> {
-    let (name, state) = (text(target, "name"), text(target, "state"));
+fn headline(name: &str, target: &Value) -> Vec<String> {
+    let state = text(target, "state");
     let mut line = format!("{name} is {state}");
     if let Some(since) = target["since"].as_str() {
         line += &format!(" since {}", plain(since));
@@ -86,8 +139,7 @@ fn headline(target: &Value) -> Vec<String> {
 }
 
 /// Progress towards each state that the target is not in.
-fn counters(document: &Value) -> Vec<String> {
-    let (state, counters) = (&document["target"]["state"], &document["counters"]);
+fn counters(counters: &Value, state: &Value) -> Vec<String> {
     let number = |key: &str| counters[key].as_u64();
     let mut lines = Vec::new();
     if let (Some(failures), Some(fall)) = (number("failures"), number("fall")) {
@@ -122,7 +174,11 @@ fn next(document: &Value) -> Vec<String> {
             .filter(|name| *name != owner)
             .collect();
         let then = prefixed(", then ", &others.join(", "));
-        lines.push(format!("checked by {owner}{then}"));
+        let verb = match document["zones"].is_array() {
+            true => "evaluated",
+            false => "checked",
+        };
+        lines.push(format!("{verb} by {owner}{then}"));
     }
     let unable = items(&document["unable"]);
     for name in unable.iter().filter_map(Value::as_str).map(plain) {

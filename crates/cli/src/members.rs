@@ -27,6 +27,12 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
     for line in rows(headings, &cells, out::columns()) {
         out::print_line(line);
     }
+    let in_zones = items.iter().filter(|m| m["zone_checks"].as_u64() > Some(0));
+    let counts = in_zones.map(|m| format!("{} on {}", text(m, "zone_checks"), text(m, "name")));
+    let counts = counts.collect::<Vec<_>>().join(", ");
+    if !counts.is_empty() {
+        out::print_line(format!("per-zone checks, in addition to OWNED: {counts}"));
+    }
     if document["joined"] == false {
         out::print_line("this node has not joined its cluster and runs alone");
     }

@@ -12,7 +12,7 @@ use crate::arguments::Status;
 use crate::client::{Client, query};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{ago, cut, millis, pad, plain, span, thousands};
+use crate::table::{ago, cut, from_zone, millis, pad, plain, span, thousands};
 
 /// Number of targets per request.
 const PAGE: &str = "1000";
@@ -44,6 +44,9 @@ struct Target {
     error: Option<String>,
     doubt: Option<String>,
     quiet: Value,
+    /// With `each`, the target from each zone. These have a `zone` instead of a `name`.
+    zones: Vec<Self>,
+    zone: Option<String>,
 }
 
 pub(crate) fn status(node: &Client, status: &Status) -> Result<ExitCode, Failure> {
@@ -90,7 +93,7 @@ fn print_json(listing: &Listing<Box<RawValue>>) -> Result<Vec<Target>, Failure> 
 
 fn print_table(targets: &mut [Target]) {
     targets.sort_by_cached_key(|target| (rank(target), target.name.clone()));
-    let rows: Vec<Row> = targets.iter().map(Row::of).collect();
+    let rows: Vec<Row> = targets.iter().flat_map(with_zones).map(Row::of).collect();
     let layout = Layout::of(&rows, out::columns());
     if !rows.is_empty() {
         out::print_line(layout.heading());
@@ -102,6 +105,10 @@ fn print_table(targets: &mut [Target]) {
         out::print_line(lines.join("\n"));
     }
     out::print_line(totals(targets));
+}
+
+fn with_zones(target: &Target) -> impl Iterator<Item = &Target> {
+    std::iter::once(target).chain(&target.zones)
 }
 
 fn selectors(status: &Status) -> Vec<(&str, &str)> {
@@ -207,7 +214,7 @@ impl Row {
         let span = target.since.as_deref().and_then(ago).map(span);
         let error = target.error.as_deref().or(target.doubt.as_deref());
         let mut error = plain(error.unwrap_or_default());
-        if target.stale {
+        if target.stale && target.reason.as_deref() != Some("no_live_node") {
             let age = target.age_ms.map(std::time::Duration::from_millis);
             let age = age.map_or_else(
                 || "stale".to_owned(),
@@ -232,7 +239,10 @@ impl Row {
         Self {
             state: plain(&target.state),
             is_outage: is_outage(target),
-            name: plain(&target.name),
+            name: match &target.zone {
+                Some(zone) => format!("  {}", from_zone(zone)),
+                None => plain(&target.name),
+            },
             span: span.unwrap_or_else(|| "-".to_owned()),
             latency: latency.unwrap_or_else(|| "-".to_owned()),
             error,

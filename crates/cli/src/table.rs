@@ -90,6 +90,14 @@ pub(crate) fn millis(ms: f64) -> String {
     }
 }
 
+/// "from eu". The zone is empty in a cluster where no node has one.
+pub(crate) fn from_zone(zone: &str) -> String {
+    match zone {
+        "" => "from all nodes".to_owned(),
+        zone => format!("from {}", plain(zone)),
+    }
+}
+
 /// The sanitized text at `key`, or "" if the key is missing.
 pub(crate) fn text(document: &Value, key: &str) -> String {
     match &document[key] {

@@ -9,7 +9,7 @@ use crate::arguments::Uptime;
 use crate::client::{Client, query, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{millis, rows, span, text};
+use crate::table::{from_zone, items, millis, rows, span, text};
 
 /// Number of targets per request.
 const PAGE: &str = "400";
@@ -25,7 +25,7 @@ pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<(), Failure> {
     }
     let percent = |item: &Value| item["uptime_percent"].as_f64().unwrap_or(f64::INFINITY);
     items.sort_by(|a, b| percent(a).total_cmp(&percent(b)));
-    let cells: Vec<[String; 8]> = items.iter().map(line).collect();
+    let cells: Vec<[String; 8]> = items.iter().flat_map(with_zones).map(line).collect();
     let headings = [
         "TARGET", "UPTIME", "DOWN", "SEEN", "MEDIAN", "P95", "P99", "APDEX",
     ];
@@ -33,6 +33,10 @@ pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<(), Failure> {
         out::print_line(line);
     }
     Ok(())
+}
+
+fn with_zones(item: &Value) -> impl Iterator<Item = &Value> {
+    std::iter::once(item).chain(items(&item["zones"]))
 }
 
 fn named(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
@@ -90,7 +94,10 @@ fn line(item: &Value) -> [String; 8] {
     };
     let apdex = item["apdex"].as_f64();
     [
-        text(item, "target"),
+        match item["zone"].as_str() {
+            Some(zone) => format!("  {}", from_zone(zone)),
+            None => text(item, "target"),
+        },
         percent.map_or_else(nothing, percent_in_words) + mark,
         span(long(&item["down_ms"])),
         span(long(&item["up_ms"]) + long(&item["down_ms"])),

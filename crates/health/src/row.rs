@@ -281,6 +281,12 @@ impl Row {
         self.state == State::Unknown && self.status().is_unconfirmed()
     }
 
+    /// Whether it is unknown because none of its zones has a live node.
+    #[must_use]
+    pub fn has_no_live_node(&self) -> bool {
+        self.state == State::Unknown && self.status().reason == crate::Reason::NoLiveNode
+    }
+
     /// Whether people are to take it for an outage: it is down, or unconfirmed.
     #[must_use]
     pub fn is_outage(&self) -> bool {

@@ -147,6 +147,13 @@ impl View {
         })
     }
 
+    /// All per-zone checks by internal name, those after `after` only if given.
+    pub fn zone_checks(&self, after: Option<&str>) -> impl ExactSizeIterator<Item = &Row> {
+        let is_skipped = |&slot: &Slot| Some(self.at(slot).name()) <= after;
+        let from = self.zone_checks.partition_point(is_skipped);
+        self.zone_checks[from..].iter().map(|&slot| self.at(slot))
+    }
+
     /// All targets, and then all per-zone checks.
     pub fn all_rows(&self) -> impl Iterator<Item = &Row> {
         let slots = self.by_name.iter().chain(self.zone_checks.iter());

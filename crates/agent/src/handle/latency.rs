@@ -3,13 +3,15 @@
 //! Latencies change with every check, so they are not replicated. A node requests those of one page
 //! from their owners and caches them. The messages travel in the wire's history section, under tags
 //! that history and older releases skip. No status or notification depends on them.
+//!
+//! Per-zone checks also report their certificate's expiry, for the metrics of their target.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::wire::{DecodeError, Reader, Writer};
-use base::{Duration, Time, hash64};
-use health::{Row, State, View};
+use base::{Duration, Time, Wall, hash64};
+use health::{Row, State, View, split_zone};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -19,10 +21,14 @@ use crate::handle::NodeHandle;
 const REQUEST: u64 = 0x7e;
 /// The rank, then for each name its hash and the latency in microseconds plus one, or 0.
 const RESPONSE: u64 = 0x7f;
+/// Follows a response. For each per-zone check that saw a certificate, its hash and the expiry.
+const CERTIFICATES: u64 = 0x7d;
 /// The size at which a request is split, so that it and its response fit in a datagram each.
 const MESSAGE_BYTES: usize = 1_100;
 /// The longest entry of a response.
 const ENTRY_BYTES: usize = 15;
+/// The same with a certificate.
+const ZONE_ENTRY_BYTES: usize = 35;
 
 /// The longest time that a reader waits for other nodes.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(400);
@@ -42,6 +48,7 @@ pub(crate) struct Latencies {
 struct Cache {
     /// By the hash of the target's name.
     entries: HashMap<u64, Entry>,
+    certificates: HashMap<u64, Wall>,
     timed_out: HashMap<Arc<str>, Time>,
 }
 
@@ -70,8 +77,17 @@ fn measured_here(handle: &NodeHandle, row: &Row) -> Option<Duration> {
         .map(|last| last.latency)
 }
 
-/// The last latency of `row` that this node knows.
+/// The last latency of `row` that this node knows. With `each`, that of the slowest fresh zone.
 pub(crate) fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
+    if row.is_overall() {
+        let (view, now) = (handle.view.load(), handle.clock.now());
+        let zones = view.zone_rows(row).map(|(_, row)| row);
+        let fresh = zones.filter(|row| !handle.is_stale(row, now));
+        return fresh.filter_map(|row| last_known(handle, row)).max();
+    }
+    if row.has_no_live_node() {
+        return None;
+    }
     measured_here(handle, row).or_else(|| {
         let micros = handle
             .latencies
@@ -83,16 +99,41 @@ pub(crate) fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
     })
 }
 
+/// The last certificate expiry that this node knows for a per-zone check.
+pub(crate) fn cert_expiry(handle: &NodeHandle, row: &Row) -> Option<Wall> {
+    // A zone that cannot see a renewal must not keep an alert firing.
+    if row.has_no_live_node() {
+        return None;
+    }
+    let measured = handle.statistics.read(row.slot).cert_expiry;
+    let cached = || {
+        handle
+            .latencies
+            .lock()
+            .certificates
+            .get(&key(row.name()))
+            .copied()
+    };
+    measured.or_else(cached)
+}
+
 /// Updates the latencies of `rows` from their owners, waiting for at most `timeout`.
 pub(crate) async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: Duration) {
     if view.fleet().is_none() {
         return;
     }
+    let mut probed = Vec::with_capacity(rows.len());
+    for &row in rows {
+        match row.is_overall() {
+            true => probed.extend(view.zone_rows(row).map(|(_, row)| row)),
+            false => probed.push(row),
+        }
+    }
     let (deadline, mut retry_at) = (Instant::now() + timeout, Instant::now());
     let began = handle.clock.now();
     loop {
         let updated = handle.latencies.updated.notified();
-        let mut missing = missing(handle, view, rows, began);
+        let mut missing = missing(handle, view, &probed, began);
         if Instant::now() >= retry_at {
             retry_at = Instant::now() + RETRY;
             for ((node, rank), names) in &missing {
@@ -147,7 +188,8 @@ fn requests(rank: usize, mut names: &[&str]) -> Vec<Vec<u8>> {
     while !names.is_empty() {
         let mut size = 0;
         let fitting = names.iter().take_while(|name| {
-            size += ENTRY_BYTES.max(name.len() + 2);
+            let entry = split_zone(name).1.map_or(ENTRY_BYTES, |_| ZONE_ENTRY_BYTES);
+            size += entry.max(name.len() + 2);
             size <= MESSAGE_BYTES
         });
         let (batch, rest) = names.split_at(fitting.count().max(1));
@@ -164,9 +206,10 @@ fn requests(rank: usize, mut names: &[&str]) -> Vec<Vec<u8>> {
 
 /// Handles a message from another node. Returns `false` if it is not about latencies.
 pub(crate) fn receive(handle: &NodeHandle, from: &Arc<str>, bytes: &[u8]) -> bool {
-    let handled = match Reader::new(bytes).field() {
+    let mut message = Reader::new(bytes);
+    let handled = match message.field() {
         Ok(Some((REQUEST, request))) => respond(handle, from, request),
-        Ok(Some((RESPONSE, response))) => store(handle, from, response),
+        Ok(Some((RESPONSE, response))) => store(handle, from, response, message),
         _ => return false,
     };
     if let Err(error) = handled {
@@ -177,31 +220,51 @@ pub(crate) fn receive(handle: &NodeHandle, from: &Arc<str>, bytes: &[u8]) -> boo
 
 fn respond(handle: &NodeHandle, to: &Arc<str>, mut request: Reader<'_>) -> Result<(), DecodeError> {
     let (view, mut entries) = (handle.view.load(), Writer::new());
+    let mut certificates = Writer::new();
     entries.number(request.number()?);
-    while !request.is_empty() && entries.len() <= MESSAGE_BYTES {
+    while !request.is_empty() && entries.len() + certificates.len() <= MESSAGE_BYTES {
         let name = request.text()?;
-        let latency = view.get(name).and_then(|row| measured_here(handle, row));
+        let reading = view.find(name).map(|row| handle.reading(row));
+        let reading = reading.unwrap_or_default();
+        let latency = reading.last.map(|last| last.latency);
+        if let Some(expiry) = reading.cert_expiry.filter(|_| split_zone(name).1.is_some()) {
+            certificates.number(key(name));
+            certificates.signed(expiry.0);
+        }
         entries.number(key(name));
         entries.number(latency.map_or(0, |latency| latency.as_micros() as u64 + 1));
     }
     let mut w = Writer::new();
     w.field_bytes(RESPONSE, &entries.finish());
+    if !certificates.is_empty() {
+        w.field_bytes(CERTIFICATES, &certificates.finish());
+    }
     handle.post(Arc::clone(to), w.finish());
     Ok(())
 }
 
-fn store(handle: &NodeHandle, from: &str, mut response: Reader<'_>) -> Result<(), DecodeError> {
+fn store(
+    handle: &NodeHandle,
+    from: &str,
+    mut response: Reader<'_>,
+    mut rest: Reader<'_>,
+) -> Result<(), DecodeError> {
     let rank = usize::from(response.number()? > 0);
     let expires = handle.clock.now() + MAX_AGE;
     let mut cache = handle.latencies.lock();
     cache.timed_out.remove(from);
     // This bounds the entries of deleted targets.
-    if cache.entries.len() > handle.view.load().len() * 2 + 1_000 {
+    let view = handle.view.load();
+    if cache.entries.len() > (view.len() + view.zone_checks(None).len()) * 2 + 1_000 {
         cache.entries.clear();
+        cache.certificates.clear();
     }
     while !response.is_empty() {
-        let entry = cache.entries.entry(response.number()?).or_default();
-        let micros = response.number()?.checked_sub(1);
+        let (key, micros) = (response.number()?, response.number()?.checked_sub(1));
+        if micros.is_some() {
+            cache.certificates.remove(&key);
+        }
+        let entry = cache.entries.entry(key).or_default();
         entry.micros = micros
             .and_then(|micros| micros.try_into().ok())
             .or(entry.micros);
@@ -211,6 +274,12 @@ fn store(handle: &NodeHandle, from: &str, mut response: Reader<'_>) -> Result<()
         } else {
             handle.clock.now()
         };
+    }
+    if let Some((CERTIFICATES, mut certificates)) = rest.field()? {
+        while !certificates.is_empty() {
+            let (key, expiry) = (certificates.number()?, Wall(certificates.signed()?));
+            cache.certificates.insert(key, expiry);
+        }
     }
     handle.latencies.updated.notify_waiters();
     Ok(())

@@ -194,9 +194,10 @@ impl HistoryHandle {
             for row in rows {
                 let mut past = pasts.next().unwrap_or_default();
                 // A disconnected site may be recording results that have not arrived yet.
-                let is_unreachable = view.fleet().is_some()
-                    && row.locations().is_some()
-                    && view.owners(row.slot).next().is_none();
+                let is_unreachable = row.has_no_live_node()
+                    || view.fleet().is_some()
+                        && row.locations().is_some()
+                        && view.owners(row.slot).next().is_none();
                 if may_be_lost
                     || is_unreachable
                     || replicas
@@ -207,7 +208,7 @@ impl HistoryHandle {
                     mark_partial(&mut past, &slices);
                 }
                 // Without any history, the outages alone would read as 0 %.
-                if let Some(now) = now.filter(|_| !all.silent.contains(me)) {
+                if let Some(now) = now.filter(|_| !is_unreachable && !all.silent.contains(me)) {
                     let status = row.status();
                     slices
                         .iter()

@@ -26,6 +26,7 @@ mod targets;
 mod token;
 mod uptime;
 mod writes;
+pub(crate) mod zones;
 
 use std::sync::Arc;
 
@@ -54,6 +55,7 @@ type JsonResult = Result<axum::Json<serde_json::Value>, Problem>;
 pub(crate) struct AppState {
     pub(crate) handle: Arc<NodeHandle>,
     overview: overview::OverviewCache,
+    zone_uptimes: metrics::UptimeCache,
     streams: Arc<Semaphore>,
 }
 
@@ -62,6 +64,7 @@ impl AppState {
         Self {
             handle,
             overview: overview::OverviewCache::default(),
+            zone_uptimes: metrics::UptimeCache::default(),
             streams: Arc::new(Semaphore::new(streams)),
         }
     }

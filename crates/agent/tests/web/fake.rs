@@ -352,7 +352,10 @@ impl Driver {
     fn account(&self, name: &str) -> AccountResult {
         let handle = self.handle();
         let view = handle.view.load_full();
-        let row = view.get(name).ok_or(Missing::NoTarget)?;
+        let row = view.find(name).ok_or(Missing::NoTarget)?;
+        if !handle.is_checked_here(row) {
+            return Err(Missing::Unowned);
+        }
         let slot = row.slot;
         let is_down = row.state() == State::Down;
         let explanation = Explanation {

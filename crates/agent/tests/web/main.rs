@@ -17,3 +17,4 @@ mod routes;
 mod schema;
 mod sockets;
 mod uptime;
+mod zones;

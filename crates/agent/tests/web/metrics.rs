@@ -78,24 +78,27 @@ async fn series_of_targets_can_be_switched_off() {
 
 #[tokio::test]
 async fn promtool_accepts_the_metrics_with_unusual_names() {
+    assert_promtool_accepts(&get(&web::router(fake::odd()), "/metrics").await.text);
+}
+
+pub(crate) fn assert_promtool_accepts(text: &str) {
     let Some(promtool) = testkit::program("ROUNDSMAN_TEST_PROMTOOL", "promtool") else {
         return;
     };
-    let text = get(&web::router(fake::odd()), "/metrics").await.text;
     let mut child = Command::new(promtool)
         .args(["check", "metrics"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .unwrap();
+        .expect("promtool starts");
     child
         .stdin
         .take()
-        .unwrap()
+        .expect("a pipe")
         .write_all(text.as_bytes())
-        .unwrap();
-    let said = child.wait_with_output().unwrap();
+        .expect("promtool reads");
+    let said = child.wait_with_output().expect("promtool exits");
     let words =
         [said.stdout, said.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     assert!(

@@ -28,17 +28,17 @@ pub(crate) fn remember(handle: &Arc<NodeHandle>, minutes: i64) {
     let view = handle.view.load_full();
     let now = handle.clock.wall().0;
     let mut notes = Vec::new();
-    for row in view.rows(None) {
+    for row in view.all_rows() {
         let terms = Terms {
             name: base::hash64(row.name().as_bytes()),
             good_for: Duration::from_secs(130),
-            content: Duration::from_millis(500),
+            content: Duration::from_millis(if row.is_overall() { 0 } else { 500 }),
         };
         notes.push(Note::Terms(row.slot, terms));
     }
     for ago in (0..=minutes).rev() {
         let at = Wall(now - ago * 60_000);
-        for row in view.rows(None) {
+        for row in view.all_rows() {
             let is_down = row.slot == Slot(0) && ago <= 5;
             let millis = 20 + u64::from(row.slot.0 % 7) * 10 + (ago % 9).unsigned_abs();
             let seen = Seen {
@@ -88,7 +88,7 @@ pub(crate) fn remember_a_year(handle: &Arc<NodeHandle>) {
     }
 }
 
-async fn read(router: &Router, path: &str, target: &str) -> Value {
+pub(crate) async fn read(router: &Router, path: &str, target: &str) -> Value {
     let answer = get(router, target).await;
     demand_documented(path, &Method::GET, &answer);
     assert_eq!(answer.status, StatusCode::OK, "{}", answer.text);

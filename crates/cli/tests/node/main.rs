@@ -33,3 +33,4 @@ mod support;
 mod tls;
 mod verdicts;
 mod zone_config;
+mod zone_reads;

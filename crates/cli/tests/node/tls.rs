@@ -1,6 +1,7 @@
 //! The OpenSSL fallback is visible in `check`, `explain` and the metrics.
 
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
@@ -9,7 +10,7 @@ use crate::cluster::Fleet;
 
 const CIPHER: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA";
 
-struct Server(Child);
+pub(crate) struct Server(Child);
 
 impl Drop for Server {
     fn drop(&mut self) {
@@ -18,29 +19,34 @@ impl Drop for Server {
     }
 }
 
-#[test]
-fn the_fallback_is_reported_by_check_metrics_and_explain_on_every_node() {
-    let folder = tempfile::tempdir().unwrap();
-    let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).unwrap();
+/// Starts an HTTPS server that needs the fallback, and returns its address.
+pub(crate) fn serve(folder: &Path) -> Option<(Server, String)> {
+    let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).expect("a certificate");
     let pem = made.cert.pem() + &made.signing_key.serialize_pem();
-    std::fs::write(folder.path().join("server.pem"), pem).unwrap();
+    std::fs::write(folder.join("server.pem"), pem).expect("a file");
     let mut command = Command::new("openssl");
     command
-        .current_dir(&folder)
+        .current_dir(folder)
         .stdout(Stdio::piped())
         .stderr(Stdio::null());
     command.args(["s_server", "-accept", "127.0.0.1:0", "-www", "-tls1_2"]);
     command.args(["-cipher", "ECDHE-ECDSA-AES128-SHA"]);
     let Ok(mut server) = command.spawn().map(Server) else {
         testkit::skip("needs openssl");
+        return None;
+    };
+    let mut lines = BufReader::new(server.0.stdout.take().expect("a pipe")).lines();
+    let address = lines.find_map(|line| Some(line.ok()?.strip_prefix("ACCEPT ")?.to_owned()));
+    Some((server, address.expect("openssl listens")))
+}
+
+#[test]
+fn the_fallback_is_reported_by_check_metrics_and_explain_on_every_node() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some((_server, address)) = serve(folder.path()) else {
         return;
     };
-    let mut lines = BufReader::new(server.0.stdout.take().unwrap()).lines();
-    let address = lines.find_map(|line| Some(line.ok()?.strip_prefix("ACCEPT ")?.to_owned()));
-    let http = format!(
-        "{{url: 'https://{}/', tls: {{verify: false}}}}",
-        address.unwrap()
-    );
+    let http = format!("{{url: 'https://{address}/', tls: {{verify: false}}}}");
     let config = format!("targets:\n  - {{name: old, interval: 2s, http: {http}}}\n");
     let line = format!("OpenSSL, TLS 1.2, {CIPHER}");
 

@@ -58,7 +58,8 @@ fn a_per_zone_check_uses_the_name_and_restrictions_of_its_target() {
     node.wait_ready();
     node.wait("the job passes", || node.state("job") == "up");
     node.wait("it has uptime", || millis(&node, "job", "up_ms") > 0);
-    assert_eq!(uptime(&node, "job")["apdex"], Value::Null);
+    let job = uptime(&node, "job");
+    assert_eq!(job["apdex"], job["zones"][0]["apdex"]);
     assert_eq!(node.get("/v1/targets/printer")["reason"], "no_live_node");
 
     let (status, _) = node

@@ -8,13 +8,16 @@ use base::{Time, Wall};
 use config_reader::text::{
     finding_code, finding_name, millis, parse_rfc3339, rfc3339, whole_millis,
 };
-use health::{Explanation, Finding, Missing, OpenRow, Past, Phase, State as Condition, Transition};
+use health::{
+    Explanation, Finding, Missing, OpenRow, Past, Phase, Row, State as Condition, Transition,
+};
 use serde_json::{Value, json};
 
 use super::failure::{code, failure};
 use super::target::{Target, ballots, order};
+use super::zones::{locations_text, selected};
 use super::{App, JsonResult, Name, NoQuery, Problem, Query};
-use crate::handle::{AccountResult, NodeHandle};
+use crate::handle::{AccountResult, NodeHandle, latency};
 use crate::telemetry::statistics::Reading;
 
 /// A transition with its error detail, if that is still known.
@@ -77,13 +80,12 @@ pub(crate) fn transitions(handle: &NodeHandle, row: &OpenRow) -> Vec<Change> {
 
 /// `GET /v1/targets/{name}/history`.
 pub(super) async fn history(State(app): App, Name(name): Name, query: Query) -> JsonResult {
-    query.allow(&["since"], &[])?;
+    query.allow(&["since", "zone"], &[])?;
     let expected = "an RFC 3339 time such as 2026-01-31T12:00:00Z";
     let since = query.parse("since", expected, parse_rfc3339)?;
     let handle = &*app.handle;
     let view = handle.view.load_full();
-    let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
-    let row = &row.open();
+    let row = &selected(&view, &name, &query)?.open();
     let transitions: Vec<Value> = transitions(handle, row)
         .iter()
         .filter(|change| since.is_none_or(|since| change.transition.at >= since))
@@ -113,11 +115,13 @@ pub(super) async fn history(State(app): App, Name(name): Name, query: Query) -> 
 async fn outcomes(handle: &NodeHandle, row: &OpenRow) -> Result<(Arc<str>, Vec<Past>), Missing> {
     if handle.is_checked_here(row) {
         let by = Arc::clone(&handle.identity.name);
-        return Ok((by, handle.statistics.recent(row.slot)));
+        let recent = (!row.is_overall()).then(|| handle.statistics.recent(row.slot));
+        return Ok((by, recent.unwrap_or_default()));
     }
     let result = handle.account(row.name()).await;
     let account = result.unwrap_or(Err(Missing::TooMany))?;
-    Ok((account.by, account.findings.recent))
+    let recent = (!row.is_overall()).then_some(account.findings.recent);
+    Ok((account.by, recent.unwrap_or_default()))
 }
 
 pub(crate) fn missing(why: &Missing) -> String {
@@ -144,13 +148,36 @@ fn past_to_json(past: &Past) -> Value {
 /// `GET /v1/targets/{name}/explain`.
 pub(super) async fn explain(State(app): App, Name(name): Name, _: NoQuery) -> JsonResult {
     let handle = &*app.handle;
-    if handle.view.load().get(&name).is_none() {
-        return Err(Problem::no_target(&name));
-    }
-    let result = handle.account(&name).await?;
+    let view = handle.view.load_full();
+    let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
+    // The owners are queried at the same time, so that their timeouts do not add up.
+    let fetch = |(zone, row): (_, &Row)| {
+        let (handle, name) = (Arc::clone(&app.handle), row.title());
+        let task = tokio::spawn(async move {
+            let result = handle.account(&name).await.unwrap_or(Err(Missing::TooMany));
+            TargetDetails::new(&handle, &name, result)
+        });
+        (zone, task)
+    };
+    let tasks: Vec<_> = view.zone_rows(row).map(fetch).collect();
+    let probed: Vec<&Row> = view.zone_rows(row).map(|(_, row)| row).collect();
+    let latencies = latency::refresh(handle, &view, &probed, latency::TIMEOUT);
+    let (result, ()) = tokio::join!(handle.account(&name), latencies);
     let details =
-        TargetDetails::new(handle, &name, result).ok_or_else(|| Problem::no_target(&name))?;
-    Ok(Json(details.to_json(handle)))
+        TargetDetails::new(handle, &name, result?).ok_or_else(|| Problem::no_target(&name))?;
+    let mut zones = Vec::new();
+    for (zone, task) in tasks {
+        if let Ok(Some(details)) = task.await {
+            let mut json = details.checks_to_json(handle);
+            json["zone"] = zone.into();
+            zones.push(json);
+        }
+    }
+    let mut json = details.to_json(handle);
+    if row.is_overall() {
+        json["zones"] = zones.into();
+    }
+    Ok(Json(json))
 }
 
 /// A snapshot of everything known about one target.
@@ -176,8 +203,9 @@ impl TargetDetails {
     /// Combines local state with the owner's details. Returns `None` if the target does not exist.
     pub(crate) fn new(handle: &NodeHandle, name: &str, result: AccountResult) -> Option<Self> {
         let view = handle.view.load_full();
-        let row = &view.get(name)?.open();
-        let account = result.as_ref().ok();
+        let row = &view.find(name)?.open();
+        // An overall row is not probed, so it has neither results nor counters.
+        let account = result.as_ref().ok().filter(|_| !row.is_overall());
         let findings = account.map(|account| &account.findings);
         Some(Self {
             row: row.clone(),
@@ -198,6 +226,20 @@ impl TargetDetails {
     }
 
     fn to_json(&self, handle: &NodeHandle) -> Value {
+        let mut all = self.checks_to_json(handle);
+        all["target"] = json!(Target::read(handle, &self.row, &self.reading, self.now));
+        all["quiet"] = json!(super::alerts::quiet(handle, &self.row));
+        all["warnings"] = super::alerts::warnings(handle, &self.row).into();
+        all["definition"] = json!(probes::target::target_to_json(&self.row.definition));
+        all["shadowed"] = self.row.shadowed().into();
+        if let Some(from) = &self.row.definition.from {
+            all["locations"] = locations_text(from).into();
+        }
+        all
+    }
+
+    /// The fields that a target and a per-zone check have in common.
+    fn checks_to_json(&self, handle: &NodeHandle) -> Value {
         let (rule, counters) = (self.row.definition.rule, self.counters.as_ref());
         let next_due = counters.and_then(|c| c.next_due);
         let next_due = next_due.map(|at| whole_millis(at.since(self.now)));
@@ -205,7 +247,6 @@ impl TargetDetails {
         let accused: Vec<Value> = self.accusations.iter().map(Accusation::to_json).collect();
         let changes: Vec<Value> = self.changes.iter().map(Change::to_json).collect();
         json!({
-            "target": Target::read(handle, &self.row, &self.reading, self.now),
             "owner": order(handle, &self.row).first(),
             "order": order(handle, &self.row),
             "unable": self.unable.iter().map(|name| &**name).collect::<Vec<&str>>(),
@@ -224,12 +265,8 @@ impl TargetDetails {
             "votes": ballots(&self.row),
             "accused": accused,
             "why": self.why(),
-            "quiet": super::alerts::quiet(handle, &self.row),
-            "warnings": super::alerts::warnings(handle, &self.row),
-            "definition": probes::target::target_to_json(&self.row.definition),
-            "shadowed": self.row.shadowed(),
             "by": self.by.as_ref().ok(),
-            "partial": counters.is_none(),
+            "partial": self.by.is_err(),
             "missing": self.by.as_ref().err().map(missing),
         })
     }
@@ -258,8 +295,17 @@ impl TargetDetails {
             Condition::Paused => {
                 return format!("paused since {since} in the target's configuration");
             }
+            Condition::Unknown if self.row.has_no_live_node() => {
+                let cause = self.cause();
+                return format!("unknown since {since}{cause}; other zones never check it");
+            }
             Condition::Unknown if status.transition == 0 => {
                 "unknown: not enough checks yet".to_owned()
+            }
+            state if self.row.is_overall() => {
+                let zones = status.detail.as_deref();
+                let zones = zones.unwrap_or("no zone with fresh data reports a failure");
+                return format!("{} since {since}: {zones}", state.name());
             }
             Condition::Unknown => {
                 format!(

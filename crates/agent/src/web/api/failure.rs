@@ -14,6 +14,7 @@ pub(crate) fn failure(reason: Reason, detail: Option<&str>) -> Option<String> {
     let detail = detail.and_then(|detail| detail.lines().next());
     Some(match detail.filter(|detail| !detail.is_empty()) {
         None => words,
+        Some(detail) if reason == Reason::NoLiveNode => detail.to_owned(),
         Some(detail) => format!("{words}: {detail}"),
     })
 }
@@ -33,6 +34,10 @@ pub(crate) fn code(reason: Reason) -> Option<String> {
 
 /// The error of `row`: from its last check if that failed, otherwise from its current outage.
 pub(crate) fn error_of(row: &Row, reading: &Reading) -> Option<String> {
+    if row.is_overall() || row.has_no_live_node() {
+        // The detail names the zones, and those that fail with their reasons.
+        return row.status().detail.as_deref().map(str::to_owned);
+    }
     let votes = (row.state() == State::Down).then(|| row.votes()).flatten();
     let sole_voter = votes
         .as_ref()

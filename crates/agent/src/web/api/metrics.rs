@@ -5,6 +5,7 @@
 
 mod families;
 mod writer;
+mod zones;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,13 +21,21 @@ use super::App;
 use crate::handle::NodeHandle;
 use families::{Family, PER_TARGET, node};
 use writer::Writer;
+use zones::{PER_ZONE, Uptimes, ZoneFamily};
+
+pub(super) use zones::UptimeCache;
 
 /// How many targets are written at once.
 const ROWS: usize = 256;
 
 /// `GET /metrics`. The query string is ignored, because scrapers add their own parameters.
 pub(super) async fn exposition(State(app): App) -> Response {
-    let chunks = Exposition::of(Arc::clone(&app.handle)).map(Ok::<_, Infallible>);
+    let mut exposition = Exposition::of(Arc::clone(&app.handle));
+    if !exposition.zone_families.is_empty() {
+        exposition.uptimes = zones::fetch(&app.handle, &exposition.view, &app.zone_uptimes).await;
+        exposition.now = app.handle.clock.now();
+    }
+    let chunks = exposition.map(Ok::<_, Infallible>);
     let kind = [(
         header::CONTENT_TYPE,
         "text/plain; version=0.0.4; charset=utf-8",
@@ -34,23 +43,24 @@ pub(super) async fn exposition(State(app): App) -> Response {
     (kind, Body::from_stream(tokio_stream::iter(chunks))).into_response()
 }
 
-/// Yields the response in chunks: the node's metrics, then each per-target family.
+/// Yields the response in chunks: the node's metrics, then each per-target and per-zone family.
 struct Exposition {
     handle: Arc<NodeHandle>,
     view: Arc<View>,
     now: Time,
     has_begun: bool,
     families: &'static [Family],
+    zone_families: &'static [ZoneFamily],
+    uptimes: Uptimes,
     /// The last target that was written of the first family.
     after: Option<Arc<str>>,
 }
 
 impl Exposition {
     fn of(handle: Arc<NodeHandle>) -> Self {
-        let families = if handle.settings.load().metrics.per_target {
-            PER_TARGET
-        } else {
-            &[]
+        let (families, zone_families) = match handle.settings.load().metrics.per_target {
+            true => (PER_TARGET, PER_ZONE),
+            false => Default::default(),
         };
         Self {
             view: handle.view.load_full(),
@@ -58,8 +68,39 @@ impl Exposition {
             handle,
             has_begun: false,
             families,
+            zone_families,
+            uptimes: Uptimes::new(),
             after: None,
         }
+    }
+
+    /// Whether this node exports the targets that no node owns: the first live member does.
+    fn exports_unowned(&self) -> bool {
+        self.view.fleet().is_none_or(|fleet| {
+            let first = fleet.members.iter().find(|seat| seat.state == "alive");
+            first.is_none_or(|seat| seat.name == fleet.me)
+        })
+    }
+
+    fn next_of_zones(&mut self) -> Option<Bytes> {
+        let mut out = Writer::default();
+        let (family, rest) = self.zone_families.split_first()?;
+        if self.after.is_none() {
+            out.family(family.name, "gauge", family.help);
+        }
+        let rows: Vec<&Row> = self
+            .view
+            .zone_checks(self.after.as_deref())
+            .take(ROWS)
+            .collect();
+        for row in &rows {
+            family.write(row, &self.handle, &self.uptimes, &mut out);
+        }
+        self.after = rows.get(ROWS - 1).map(|row| row.title());
+        if self.after.is_none() {
+            self.zone_families = rest;
+        }
+        Some(out.into_bytes())
     }
 }
 
@@ -71,15 +112,21 @@ impl Iterator for Exposition {
         if !self.has_begun {
             self.has_begun = true;
             node(&self.handle, &self.view, self.now, &mut out);
+            zones::live_nodes(&self.handle, &self.view, &mut out);
             return Some(out.into_bytes());
         }
-        let (family, rest) = self.families.split_first()?;
+        let Some((family, rest)) = self.families.split_first() else {
+            return self.next_of_zones();
+        };
         if self.after.is_none() {
             out.family(family.name, "gauge", family.help);
         }
         let rows: Vec<&Row> = self.view.rows(self.after.as_deref()).take(ROWS).collect();
-        for row in rows.iter().filter(|row| self.handle.is_checked_here(row)) {
-            (family.write)(row, &self.handle, &mut out);
+        let (handle, exports_unowned) = (&*self.handle, self.exports_unowned());
+        for row in &rows {
+            if handle.is_checked_here(row) || exports_unowned && row.has_no_live_node() {
+                (family.write)(row, handle, &mut out);
+            }
         }
         let last = rows.last().filter(|_| rows.len() == ROWS);
         self.after = last.map(|row| row.title());

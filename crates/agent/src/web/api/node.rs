@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use health::{Counts, Seat};
 use serde_json::{Value, json};
 
+use super::zones::{owned, zone_checks_by_node};
 use super::{App, Freshness, JsonResult, NoQuery, OPENAPI};
 use crate::handle::joining::JoinFailure;
 use crate::telemetry::meters::Lag;
@@ -62,11 +63,18 @@ fn lag(lag: &Lag) -> Value {
 pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
     let identity = &app.handle.identity;
     let view = app.handle.view.load_full();
+    let zone_checks = zone_checks_by_node(&app.handle, &view);
     if let Some(fleet) = view.fleet() {
         let items: Vec<Value> = fleet
             .members
             .iter()
-            .map(|seat| member(seat, MemberLink::of(&app.handle, fleet, seat)))
+            .map(|seat| {
+                member(
+                    seat,
+                    MemberLink::of(&app.handle, fleet, seat),
+                    owned(seat, &zone_checks),
+                )
+            })
             .collect();
         let joining = app.handle.joining.load();
         let failures: Vec<Value> = joining.failures.iter().map(join_failure).collect();
@@ -86,7 +94,8 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
             "incarnation": identity.incarnation,
             "zone": &*identity.zone,
             "weight": identity.weight,
-            "owned": view.len(),
+            "owned": view.rows(None).filter(|row| app.handle.is_checked_here(row)).count(),
+            "zone_checks": zone_checks.values().sum::<u32>(),
             "draining": false,
             "version": env!("CARGO_PKG_VERSION"),
             "file_in_effect": true,
@@ -95,7 +104,7 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult {
     })))
 }
 
-fn member(seat: &Seat, link: Option<MemberLink>) -> Value {
+fn member(seat: &Seat, link: Option<MemberLink>, (targets, zone_checks): (u32, u32)) -> Value {
     json!({
         "name": &*seat.name,
         "address": seat.address.to_string(),
@@ -103,7 +112,8 @@ fn member(seat: &Seat, link: Option<MemberLink>) -> Value {
         "incarnation": seat.incarnation,
         "zone": &*seat.zone,
         "weight": seat.weight,
-        "owned": seat.owned,
+        "owned": targets,
+        "zone_checks": zone_checks,
         "draining": seat.is_draining,
         "version": format!("wire {}", seat.wire),
         "file_in_effect": seat.file,

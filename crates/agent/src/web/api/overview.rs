@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use base::{Duration, Time};
-use health::{Counts, View};
+use health::{Counts, Row, View};
 
 use crate::handle::NodeHandle;
 
@@ -69,6 +69,12 @@ impl OverviewCache {
     }
 }
 
+/// Whether no live node checks `row`.
+pub(super) fn is_unowned(view: &View, row: &Row, now: Time) -> bool {
+    let freshness = view.freshness(row, now);
+    freshness.map_or_else(|| row.has_no_live_node(), |freshness| !freshness.is_owned)
+}
+
 impl Overview {
     pub(crate) fn outages(&self) -> usize {
         self.view.counts().down + self.unconfirmed
@@ -95,8 +101,7 @@ impl Overview {
             let is_unconfirmed = usize::from(row.is_unconfirmed());
             group.unconfirmed += is_unconfirmed;
             unconfirmed += is_unconfirmed;
-            let freshness = view.freshness(row, now);
-            unowned += usize::from(freshness.is_some_and(|freshness| !freshness.is_owned));
+            unowned += usize::from(is_unowned(&view, row, now));
         }
         let ungrouped = groups.remove(&None).map(|counted| (None, counted));
         let groups = groups

@@ -10,6 +10,7 @@ use serde::ser::Serializer;
 use serde_json::Value;
 
 use super::failure::{code, error_of};
+use super::zones::{Zone, locations_json};
 use crate::handle::{NodeHandle, found_by};
 use crate::telemetry::statistics::Reading;
 
@@ -42,6 +43,10 @@ pub(crate) struct Target<'a> {
     pub(crate) shadowed: bool,
     /// Why its alerts are suppressed.
     quiet: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    zones: Option<Vec<Zone>>,
 }
 
 /// One node's vote in the last decision.
@@ -56,7 +61,8 @@ pub(crate) struct Ballot<'a> {
 pub(crate) fn order(handle: &NodeHandle, row: &Row) -> Vec<String> {
     let view = handle.view.load();
     if view.fleet().is_none() {
-        return vec![handle.identity.name.to_string()];
+        let is_here = handle.is_checked_here(row);
+        return Vec::from_iter(is_here.then(|| handle.identity.name.to_string()));
     }
     view.owners(row.slot).map(ToString::to_string).collect()
 }
@@ -84,7 +90,7 @@ impl Serialize for Labels<'_> {
 impl<'a> Target<'a> {
     /// Describes `row` with this node's statistics.
     pub(crate) fn of(handle: &'a NodeHandle, row: &'a OpenRow, now: Time) -> Self {
-        Self::read(handle, row, &handle.statistics.read(row.slot), now)
+        Self::read(handle, row, &handle.reading(row), now)
     }
 
     /// Describes `row` with the given statistics.
@@ -133,6 +139,8 @@ impl<'a> Target<'a> {
             address: probes::safe_address(&definition.probe).into(),
             shadowed: row.shadowed(),
             quiet: super::alerts::quiet(handle, row),
+            from: definition.from.as_ref().map(locations_json),
+            zones: Zone::all(handle, row, now),
         }
     }
 }

@@ -4,11 +4,12 @@ use axum::Json;
 use axum::extract::State;
 use base::{Duration, Wall};
 use config_reader::text::{millis, rfc3339, whole_millis};
-use health::Row;
 use health::history::{Cell, Past, Ring, Sum};
+use health::{Row, split_zone};
 use serde_json::{Value, json};
 
 use super::targets::Page;
+use super::zones::{Histories, recall, selected};
 use super::{App, Filter, JsonResult, Name, Problem, Query};
 use crate::handle::NodeHandle;
 use crate::storage::history::{Uptime, cell_percent, slice};
@@ -21,20 +22,20 @@ const LEAST: Duration = Duration::from_mins(5);
 
 /// `GET /v1/targets/{name}/uptime`.
 pub(super) async fn one(State(app): App, Name(name): Name, query: Query) -> JsonResult {
-    query.allow(&["over", "periods"], &[])?;
+    query.allow(&["over", "periods", "zone"], &[])?;
     let (over, over_text) = (over(&query)?, over_text(&query));
     let with_periods = query.flag("periods", false)?;
     let handle = &*app.handle;
     let view = handle.view.load_full();
-    let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
+    let row = selected(&view, &name, &query)?;
     let now = handle.clock.wall();
     let slices = vec![slice(over, now)];
-    let history = handle.recall((&view, &[row]), slices).await;
-    let past = history.pasts.into_iter().next().unwrap_or_default();
-    let mut answer = to_json(row, &past, (over_text, over), now);
-    answer["silent"] = history.silent.iter().map(|name| &**name).collect();
+    let (histories, silent) = recall(handle, &view, &[row], slices).await;
+    let history = histories.into_iter().next().unwrap_or_default();
+    let mut answer = with_zones(row, &history, (over_text, over), now);
+    answer["silent"] = silent.iter().map(|name| &**name).collect();
     if with_periods {
-        answer["periods"] = periods(&past);
+        answer["periods"] = periods(&history.past);
     }
     Ok(Json(answer))
 }
@@ -50,16 +51,16 @@ pub(super) async fn list(State(app): App, query: Query) -> JsonResult {
     let page = Page::read(&query)?.at_most(TARGETS);
     let (rows, next) = page.of(handle, &view, &filter);
     let slices = vec![slice(over, now)];
-    let history = handle.recall((&view, &rows), slices).await;
-    let items = rows.iter().zip(&history.pasts);
-    let items = items.map(|(row, past)| to_json(row, past, (over_text, over), now));
+    let (histories, silent) = recall(handle, &view, &rows, slices).await;
+    let items = rows.iter().zip(&histories);
+    let items = items.map(|(row, history)| with_zones(row, history, (over_text, over), now));
     let items: Vec<Value> = items.collect();
     let is_partial = items.iter().any(|item| item["partial"] == true);
     Ok(Json(json!({
         "items": items,
         "next": next,
         "partial": is_partial,
-    "silent": history.silent.iter().map(|name| &**name).collect::<Value>(),
+        "silent": silent.iter().map(|name| &**name).collect::<Value>(),
     })))
 }
 
@@ -78,10 +79,22 @@ fn over_text(query: &Query) -> &str {
     query.get("over").unwrap_or("24h")
 }
 
+fn with_zones(row: &Row, history: &Histories<'_>, over: (&str, Duration), now: Wall) -> Value {
+    let mut json = to_json(row, &history.past, over, now);
+    if row.is_overall() {
+        let zones = history.zones.iter();
+        json["zones"] = zones
+            .map(|(_, row, past)| to_json(row, past, over, now))
+            .collect();
+    }
+    json
+}
+
 fn to_json(row: &Row, past: &Past, (over_text, over): (&str, Duration), now: Wall) -> Value {
     let uptime = Uptime::of(past, over, now);
-    json!({
-        "target": row.name(),
+    let (target, zone) = split_zone(row.name());
+    let mut json = json!({
+        "target": target,
         "over": over_text,
         "from": rfc3339(uptime.from),
         "until": rfc3339(uptime.until),
@@ -92,7 +105,11 @@ fn to_json(row: &Row, past: &Past, (over_text, over): (&str, Duration), now: Wal
         "latency_ms": latencies(|rank| uptime.latency(rank)),
         "apdex": uptime.apdex(),
         "partial": uptime.is_partial(),
-    })
+    });
+    if let Some(zone) = zone {
+        json["zone"] = zone.into();
+    }
+    json
 }
 
 fn latencies(of: impl Fn(u64) -> Option<Duration>) -> Value {
@@ -125,7 +142,6 @@ pub(super) async fn of_one(handle: &NodeHandle, name: &str, over: Duration) -> O
     let row = view.get(name)?;
     let now = handle.clock.wall();
     let slices = vec![slice(over, now)];
-    let history = handle.recall((&view, &[row]), slices).await;
-    let past = history.pasts.into_iter().next()?;
-    Some(Uptime::of(&past, over, now))
+    let (histories, _) = recall(handle, &view, &[row], slices).await;
+    Some(Uptime::of(&histories.first()?.past, over, now))
 }

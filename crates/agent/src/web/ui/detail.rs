@@ -4,19 +4,20 @@ mod chart;
 mod months;
 mod outages;
 mod quiet;
+mod zones;
 
 use axum::extract::State;
 use axum::response::Response;
 use base::{Duration, Time, Wall};
 use config_reader::text::encode_segment;
-use health::history::Past;
-use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condition, View};
+use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condition};
 use maud::{Markup, html};
 use probes::target::target_to_json;
 
 use super::{bad_request, format, live_page, not_found, parts};
-use crate::handle::{NodeHandle, found_by};
+use crate::handle::{NodeHandle, found_by, latency};
 use crate::storage::history::{Uptime, slice};
+use crate::web::api::zones::{locations_text, recall, selected};
 use crate::web::api::{App, Change, Name, Problem, Query, TargetDetails, failure, missing, order};
 
 /// The timeout for the owner's details. The driver waits half a second for the owner.
@@ -29,29 +30,53 @@ pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Qu
         Err(why) => return bad_request(&app, "Invalid target name", &why),
     };
     let handle = &*app.handle;
-    if handle.view.load().get(&name).is_none() {
-        return not_found(&app, &format!("There is no target “{name}”."));
-    }
-    // After a timeout, the page is shown without the owner's details.
-    let response = tokio::time::timeout(DETAILS_TIMEOUT, handle.account(&name));
-    let (response, past) = tokio::join!(response, read_history(handle, &name));
-    let result = response.ok().and_then(Result::ok);
-    let result = result.unwrap_or(Err(Missing::TooMany));
-    let Some(details) = TargetDetails::new(handle, &name, result) else {
+    let view = handle.view.load_full();
+    let Some(row) = view.get(&name) else {
         return not_found(&app, &format!("There is no target “{name}”."));
     };
+    let shown = match selected(&view, &name, &query) {
+        // A zone without a name is the only one, and no link can select it.
+        Ok(shown) => view
+            .zone_rows(shown)
+            .find(|it| it.0.is_empty())
+            .map_or(shown, |it| it.1),
+        Err(why) => return bad_request(&app, "Invalid zone", &why),
+    };
+    let zone_details = async {
+        shown.zone()?;
+        read_details(handle, shown).await
+    };
+    // The longest window of each ring holds the others.
+    let slices = [0, 2, 4, 5].map(|at| slice(Uptime::WINDOWS[at].1, handle.clock.wall()));
+    let (rows, probed) = ([row], Vec::from_iter(view.zone_rows(row).map(|it| it.1)));
+    let (details, zone_details, (histories, _), ()) = tokio::join!(
+        read_details(handle, row),
+        zone_details,
+        recall(handle, &view, &rows, slices.to_vec()),
+        latency::refresh(handle, &view, &probed, latency::TIMEOUT),
+    );
+    let Some(details) = details else {
+        return not_found(&app, &format!("There is no target “{name}”."));
+    };
+    let history = histories.into_iter().next().unwrap_or_default();
+    let (checks, over) = (zone_details.as_ref().unwrap_or(&details), query.get("over"));
+    let (zone, is_probed) = (checks.row.zone(), !checks.row.is_overall());
+    let of_zone = history.zones.iter().find(|it| Some(it.0) == zone);
+    let past = of_zone.map_or(&history.past, |it| &it.2);
     let content = html! {
         div.one data-live="target" {
             p.back { a href="/" data-back { "← All targets" } }
             (head(handle, &details))
-            div.cards {
-                (last(&details))
-                (counters(&details))
+            @if row.is_overall() {
+                (zones::card(handle, &history.zones, zone, Uptime::WINDOWS[months::window(over)], details.wall))
+            }
+            div.cards .overall[!is_probed] {
+                @if is_probed { (last(checks)) (counters(checks)) }
                 (quiet::card(handle, &details))
-                (months::card(&past, query.get("over"), details.wall))
-                (outages::card(&details))
-                (recent(&details))
-                (changes(&details))
+                (months::card(past, over, zone, details.wall))
+                (outages::card(checks))
+                @if is_probed { (recent(checks)) }
+                (changes(checks))
                 (definition(&details))
             }
         }
@@ -59,17 +84,11 @@ pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Qu
     live_page(&app, &name, &content, query.get("fragment").is_some())
 }
 
-/// Reads a target's history for all uptime windows.
-async fn read_history(handle: &NodeHandle, name: &str) -> Past {
-    let (view, now) = (handle.view.load_full(), handle.clock.wall());
-    let Some(row) = view.get(name) else {
-        return Past::new();
-    };
-    // The longest window of each ring holds the others.
-    let windows = [0, 2, 4, 5].map(|at| slice(Uptime::WINDOWS[at].1, now));
-    let rows: (&View, &[&Row]) = (&view, &[row]);
-    let history = handle.recall(rows, windows.to_vec()).await;
-    history.pasts.into_iter().next().unwrap_or_default()
+/// After a timeout, the page is shown without the owner's details.
+async fn read_details(handle: &NodeHandle, row: &Row) -> Option<TargetDetails> {
+    let response = tokio::time::timeout(DETAILS_TIMEOUT, handle.account(row.name())).await;
+    let result = response.ok().and_then(Result::ok);
+    TargetDetails::new(handle, row.name(), result.unwrap_or(Err(Missing::TooMany)))
 }
 
 fn origin(row: &OpenRow) -> String {
@@ -104,7 +123,7 @@ fn head(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                 @let order = order(handle, row);
                 @match order.split_first() {
                     Some((owner, standbys)) => span {
-                        "checked by " (owner)
+                        @if row.is_overall() { "evaluated by " } @else { "checked by " } (owner)
                         @if !standbys.is_empty() { ", then " (standbys.join(", ")) }
                     }
                     None => span { "no reachable owner" }
@@ -120,6 +139,7 @@ fn head(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                 }
             }
             p class={ "why " (parts::look(&row.status)) } { (details.why()) "." }
+            @if let Some(from) = &definition.from { p.quiet { "Locations: " (locations_text(from)) } }
             @if let Some(votes) = &row.votes { p.quiet { "Votes: " (ballots(&votes.votes)) } }
             @let accused = accused(details);
             @if !accused.is_empty() { p.quiet { "Not responding: " (accused) } }

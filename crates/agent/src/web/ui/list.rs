@@ -9,7 +9,9 @@ use maud::{Markup, html};
 use super::options::ListOptions;
 use super::{parts, timeline};
 use crate::handle::NodeHandle;
+use crate::handle::latency::last_known;
 use crate::storage::history::Uptime;
+use crate::web::api::zones::zone_title;
 use crate::web::api::{error_of, suppression, suppression_label};
 
 const ROWS: usize = 100;
@@ -89,7 +91,7 @@ pub(super) fn show(
 }
 
 fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wall)) -> Markup {
-    let reading = handle.statistics.read(row.slot);
+    let reading = handle.reading(row);
     let name = row.name();
     let doubt = match reading.last.map(|last| last.finding) {
         Some(Finding::Inconclusive(doubt)) => Some(doubt.words()),
@@ -107,6 +109,7 @@ fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wal
             th scope="row" {
                 a href={ "/targets/" (encode_segment(name)) } data-row { (name) }
                 span.address { (probes::safe_address(&row.definition.probe)) }
+                @if row.is_overall() { (zones(handle, row, now)) }
             }
             td.since { (parts::ago(row.status.since, wall)) }
             @let uptime = Uptime::of(past, WINDOW, wall);
@@ -114,12 +117,27 @@ fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wal
                 (timeline::bar(past, &uptime))
                 @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) } }
             }
-            td.latency { @if let Some(latency) = crate::handle::latency::last_known(handle, row) { (text::latency(latency)) } }
+            td.latency { @if let Some(latency) = last_known(handle, row) { (text::latency(latency)) } }
             td.error {
                 @if let Some(error) = error_of(row, &reading) { (error) }
                 @else if let Some(doubt) = doubt { span.doubt { "inconclusive: " (doubt) } }
             }
         }
+    }
+}
+
+/// The state and latency from each zone.
+fn zones(handle: &NodeHandle, row: &Row, now: Time) -> Markup {
+    let view = handle.view.load();
+    html! {
+        ul.from { @for (zone, row) in view.zone_rows(row) {
+            @let is_stale = !row.has_no_live_node() && handle.is_stale(row, now);
+            @let look = if is_stale { "stale" } else { parts::look(&row.status()) };
+            li {
+                (parts::shape(look)) (zone_title(zone)) span.unseen { " " (look) }
+                @if let Some(latency) = last_known(handle, row).filter(|_| !is_stale) { " " (text::latency(latency)) }
+            }
+        } }
     }
 }
 

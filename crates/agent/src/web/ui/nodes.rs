@@ -1,10 +1,13 @@
 //! The list of cluster members with their state, target count and link.
 
+use std::collections::BTreeMap;
+
 use health::{Fleet, Seat};
 use maud::{Markup, html};
 
 use super::parts;
 use crate::handle::NodeHandle;
+use crate::web::api::zones::owned;
 use crate::web::link::MemberLink;
 
 /// The most nodes to show, unhealthy ones first. `roundsman members` lists all.
@@ -14,7 +17,11 @@ const ANOTHER_FILE: &str = "This node's config file is not in effect: deploy the
      `roundsman reload --force` on this node";
 
 /// Renders the members, or an empty placeholder for a standalone node.
-pub(super) fn strip(handle: &NodeHandle, fleet: Option<&Fleet>) -> Markup {
+pub(super) fn strip(
+    handle: &NodeHandle,
+    fleet: Option<&Fleet>,
+    zone_checks: &BTreeMap<&str, u32>,
+) -> Markup {
     let joining = handle.joining.load();
     let Some(fleet) = fleet else {
         return html! { section.groups data-live="nodes" aria-label="Nodes" {} };
@@ -30,7 +37,7 @@ pub(super) fn strip(handle: &NodeHandle, fleet: Option<&Fleet>) -> Markup {
                 @else { (seen) " of " (known) " reachable" }
             } }
             ul {
-                @for seat in seats.iter().take(SHOWN) { li { (one(seat, &fleet.me, MemberLink::of(handle, fleet, seat))) } }
+                @for seat in seats.iter().take(SHOWN) { li { (one(seat, &fleet.me, MemberLink::of(handle, fleet, seat), owned(seat, zone_checks))) } }
             }
             @if hidden > 0 { p.more { "and " (hidden) " more" } }
             @for failure in joining.failures.iter().take(SHOWN) {
@@ -40,14 +47,22 @@ pub(super) fn strip(handle: &NodeHandle, fleet: Option<&Fleet>) -> Markup {
     }
 }
 
-fn one(seat: &Seat, me: &str, link: Option<MemberLink>) -> Markup {
+fn one(
+    seat: &Seat,
+    me: &str,
+    link: Option<MemberLink>,
+    (targets, zone_checks): (u32, u32),
+) -> Markup {
     html! {
         span.group title=(seat.address) {
             span.name { (parts::shape(shape(seat))) " " (seat.name)
                 @if *seat.name == *me { small { " (this one)" } }
             } " "
             span.tally {
-                @if seat.state == "alive" { span { (seat.owned) @if seat.owned == 1 { " target" } @else { " targets" } } }
+                @if seat.state == "alive" { span {
+                    (targets) @if targets == 1 { " target" } @else { " targets" }
+                    @if zone_checks > 0 { ", " (zone_checks) " per-zone" }
+                } }
                 @else { span class=(shape(seat)) { (seat.state) } }
                 @if let Some(link) = link {
                     " " span title="The link from this node, and its round-trip time" {

@@ -14,6 +14,7 @@ use super::{bad_request, groups, list, live_page, nodes, parts, sinks, wall};
 use crate::handle::NodeHandle;
 use crate::handle::latency;
 use crate::storage::history::slice;
+use crate::web::api::zones::zone_checks_by_node;
 use crate::web::api::{App, Filter, Freshness, Overview, Query};
 
 /// `GET /`.
@@ -37,7 +38,7 @@ pub(super) async fn show(State(app): App, query: Query) -> Response {
         (tiles(&overview, &options))
         div.floor {
             (sinks::strip(&handle.board.load()))
-            (nodes::strip(handle, view.fleet().map(|fleet| &**fleet)))
+            (nodes::strip(handle, view.fleet().map(|fleet| &**fleet), &zone_checks_by_node(handle, &view)))
             (groups::strip(&overview, &options))
             (wall::show(&view, &buckets, handle, now, options.query.get("wall")))
             section.list aria-label="Targets" {

@@ -8,8 +8,9 @@ use health::{Finding, Phase, Row, State, View};
 use transport::Reason;
 
 use super::writer::Writer;
-use crate::handle::NodeHandle;
+use crate::handle::{NodeHandle, latency};
 use crate::telemetry::meters::{ALERTED, IGNORED, Meters};
+use crate::web::api::overview::is_unowned;
 use crate::web::link::MemberLink;
 
 /// A family with series for each target; the names are blackbox_exporter's.
@@ -78,7 +79,11 @@ fn state(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 
 fn success(row: &Row, handle: &NodeHandle, out: &mut Writer) {
     let statistics = &handle.statistics;
-    let mut last = statistics.read(row.slot).last.map(|last| last.finding);
+    let mut last = handle.reading(row).last.map(|last| last.finding);
+    if row.is_overall() && (row.state() == State::Up || row.is_outage()) {
+        let value = u8::from(row.state() == State::Up);
+        return out.sample("probe_success", &[("target", row.name())], value);
+    }
     if matches!(last, Some(Finding::Inconclusive(_))) {
         let recent = statistics.recent(row.slot);
         let mut findings = recent.iter().map(|past| past.finding);
@@ -91,18 +96,18 @@ fn success(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 }
 
 fn duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    if let Some(last) = handle.statistics.read(row.slot).last {
+    let latency = match row.is_overall() {
+        true => latency::last_known(handle, row),
+        false => handle.statistics.read(row.slot).last.map(|it| it.latency),
+    };
+    if let Some(latency) = latency {
         let labels = [("target", row.name())];
-        out.sample(
-            "probe_duration_seconds",
-            &labels,
-            last.latency.as_secs_f64(),
-        );
+        out.sample("probe_duration_seconds", &labels, latency.as_secs_f64());
     }
 }
 
 fn http_duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let reading = handle.statistics.read(row.slot);
+    let reading = handle.reading(row);
     if reading.last.is_none() || probes::kind_of(row.probe_tag()) != "http" {
         return;
     }
@@ -114,7 +119,17 @@ fn http_duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 }
 
 fn cert_expiry(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    if let Some(at) = handle.statistics.read(row.slot).cert_expiry {
+    let expiry = match row.is_overall() {
+        true => {
+            let view = handle.view.load();
+            let zones = view.zone_rows(row);
+            zones
+                .filter_map(|(_, row)| latency::cert_expiry(handle, row))
+                .min()
+        }
+        false => handle.statistics.read(row.slot).cert_expiry,
+    };
+    if let Some(at) = expiry {
         let labels = [("target", row.name())];
         out.sample(
             "probe_ssl_earliest_cert_expiry",
@@ -125,8 +140,16 @@ fn cert_expiry(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 }
 
 fn tls_fallback(row: &Row, handle: &NodeHandle, out: &mut Writer) {
-    let statistics = &handle.statistics;
-    if let Some(tls) = statistics.read(row.slot).tls_fallback {
+    let fallback = |row: &Row| handle.statistics.read(row.slot).tls_fallback;
+    let found = match row.is_overall() {
+        true => handle
+            .view
+            .load()
+            .zone_rows(row)
+            .find_map(|it| fallback(it.1)),
+        false => fallback(row),
+    };
+    if let Some(tls) = found {
         let labels = [
             ("target", row.name()),
             ("version", &tls.version),
@@ -203,12 +226,16 @@ fn targets(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
     let help = "Targets whose next conclusive check is overdue.";
     out.single("roundsman_targets_stale", "gauge", help, stale);
     let help = "Targets that no live node checks.";
-    let freshness = view.rows(None).filter_map(|row| view.freshness(row, now));
-    let unowned = freshness.filter(|freshness| !freshness.is_owned).count();
+    let unowned = count(&|row| is_unowned(view, row, now));
     out.single("roundsman_targets_unowned", "gauge", help, unowned);
     let help = "Targets that this node checks.";
     let owned = count(&|row| handle.is_checked_here(row));
     out.single("roundsman_owned_targets", "gauge", help, owned);
+    let help = "Per-zone checks that this node runs for targets with from.each.";
+    let owned = view
+        .zone_checks(None)
+        .filter(|row| handle.is_checked_here(row));
+    out.single("roundsman_owned_zone_checks", "gauge", help, owned.count());
 }
 
 fn joining(handle: &NodeHandle, out: &mut Writer) {

@@ -13,12 +13,17 @@ const NAMES: [&str; 6] = ["hour", "24 hours", "7 days", "30 days", "90 days", "y
 const FIRST: usize = 1;
 const HEIGHT: f64 = 100.0;
 
-/// The uptime of all windows, each linking to its chart.
-pub(super) fn card(past: &Past, chosen: Option<&str>, now: Wall) -> Markup {
+/// The index of the chosen window.
+pub(super) fn window(chosen: Option<&str>) -> usize {
     let found = Uptime::WINDOWS
         .iter()
         .position(|(key, _)| Some(*key) == chosen);
-    let at = found.unwrap_or(FIRST);
+    found.unwrap_or(FIRST)
+}
+
+/// The uptime of all windows, each linking to its chart.
+pub(super) fn card(past: &Past, chosen: Option<&str>, zone: Option<&str>, now: Wall) -> Markup {
+    let at = window(chosen);
     let windows = Uptime::WINDOWS.map(|(_, over)| Uptime::of(past, over, now));
     html! {
         section.card.wide.months aria-label="Uptime" {
@@ -27,7 +32,7 @@ pub(super) fn card(past: &Past, chosen: Option<&str>, now: Wall) -> Markup {
                 @for (index, uptime) in windows.iter().enumerate() {
                     @let is_chosen = index == at;
                     li {
-                        a href={ "?over=" (Uptime::WINDOWS[index].0) } aria-current=[is_chosen.then_some("true")] {
+                        a href={ "?over=" (Uptime::WINDOWS[index].0) @if let Some(zone) = zone { "&zone=" (text::encode_segment(zone)) } } aria-current=[is_chosen.then_some("true")] {
                             span.name { (NAMES[index]) }
                             b { (uptime.label()) }
                         }
@@ -205,10 +210,10 @@ mod tests {
     #[test]
     fn the_axis_names_moments_that_every_reader_can_put_into_local_time() {
         let now = Wall(1_792_972_800_000);
-        let page = card(&past(0..0), None, now).into_string();
+        let page = card(&past(0..0), None, None, now).into_string();
         assert!(!page.contains("class=\"axis\""), "nothing to draw");
         let hour = Ring::Hours.period_at(now);
-        let page = card(&past(hour - 24..=hour), None, now).into_string();
+        let page = card(&past(hour - 24..=hour), None, None, now).into_string();
         let moments: Vec<&str> = page
             .split("<time datetime=\"")
             .skip(1)

@@ -1,0 +1,200 @@
+//! Targets with `from`: their zones, and the state and history of each zone.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::Time;
+use config_reader::text::{millis, rfc3339, whole_millis};
+use health::history::{Past, Slice};
+use health::{DownIf, Locations, Row, Seat, View};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::failure::{code, error_of};
+use super::target::order;
+use super::{Problem, Query};
+use crate::handle::{NodeHandle, latency};
+use crate::telemetry::statistics::Reading;
+
+/// A target with `each`, as one zone sees it.
+#[derive(Debug, Serialize)]
+pub(crate) struct Zone {
+    zone: String,
+    state: &'static str,
+    since: String,
+    reason: Option<String>,
+    detail: Option<String>,
+    error: Option<String>,
+    owner: Option<String>,
+    age_ms: Option<u64>,
+    stale: bool,
+    latency_ms: Option<f64>,
+}
+
+impl Zone {
+    /// Describes each zone of `row`; `None` without `each`.
+    pub(super) fn all(handle: &NodeHandle, row: &Row, now: Time) -> Option<Vec<Self>> {
+        let view = row.is_overall().then(|| handle.view.load())?;
+        let zones = view.zone_rows(row).map(|(zone, row)| {
+            let status = row.status();
+            Self {
+                zone: zone.to_owned(),
+                state: status.state.name(),
+                since: rfc3339(status.since),
+                reason: code(status.reason),
+                detail: status.detail.as_deref().map(str::to_owned),
+                error: zone_error(handle, row),
+                owner: order(handle, row).into_iter().next(),
+                age_ms: handle.age(row, now).map(whole_millis),
+                stale: handle.is_stale(row, now),
+                latency_ms: latency::last_known(handle, row).map(millis),
+            }
+        });
+        Some(zones.collect())
+    }
+}
+
+/// The error of a per-zone check. Only its owner's statistics describe it.
+pub(crate) fn zone_error(handle: &NodeHandle, row: &Row) -> Option<String> {
+    match handle.is_checked_here(row) {
+        true => error_of(row, &handle.reading(row)),
+        false => error_of(row, &Reading::default()),
+    }
+}
+
+/// `from` in the form of the config file.
+pub(super) fn locations_json(from: &Locations) -> Value {
+    let names = |zones: &[Arc<str>]| zones.iter().map(|zone| &**zone).collect::<Value>();
+    let zones = from
+        .named()
+        .map_or_else(|| "all".into(), |zones| names(zones));
+    match from {
+        Locations::Only(_) => zones,
+        Locations::Each(_, down_if) => json!({ "each": zones, "down_if": down_if.name() }),
+    }
+}
+
+/// Describes which zones may check a target, and how they decide its state.
+pub(crate) fn locations_text(from: &Locations) -> String {
+    match from {
+        Locations::Only(zones) => {
+            format!(
+                "only nodes in zone {} check it and vote",
+                zones.join(" or ")
+            )
+        }
+        Locations::Each(zones, down_if) => {
+            let zones = zones
+                .as_ref()
+                .map(|zones| format!("each of {}", zones.join(", ")));
+            let share = match down_if {
+                DownIf::Any => "any",
+                DownIf::Majority => "more than half",
+                DownIf::All => "all",
+            };
+            format!(
+                "checked from {}; down if {share} of the zones with fresh data report it down (down_if: {})",
+                zones.as_deref().unwrap_or("every zone"),
+                down_if.name()
+            )
+        }
+    }
+}
+
+/// The name to show for a zone. It is empty in a cluster where no node has a zone.
+pub(crate) const fn zone_title(zone: &str) -> &str {
+    if zone.is_empty() { "all nodes" } else { zone }
+}
+
+/// The row of a target, or that of its check from the zone in the parameter `zone`.
+pub(crate) fn selected<'a>(view: &'a View, name: &str, query: &Query) -> Result<&'a Row, Problem> {
+    let row = view.get(name).ok_or_else(|| Problem::no_target(name))?;
+    let Some(wanted) = query.get("zone") else {
+        return Ok(row);
+    };
+    if !row.is_overall() {
+        return Err(Problem::bad_request(format!(
+            "target '{name}' has no results per zone; 'zone' requires 'from.each' in its definition"
+        )));
+    }
+    let found = view.zone_rows(row).find(|(zone, _)| *zone == wanted);
+    found.map(|(_, row)| row).ok_or_else(|| {
+        let zones: Vec<&str> = view.zone_rows(row).map(|it| zone_title(it.0)).collect();
+        Problem::not_found(format!(
+            "target '{name}' is not checked from zone '{wanted}' (it is checked from {})",
+            zones.join(", ")
+        ))
+    })
+}
+
+/// How many per-zone checks each node runs. The ownership counts include them.
+pub(crate) fn zone_checks_by_node<'a>(
+    handle: &'a NodeHandle,
+    view: &'a View,
+) -> BTreeMap<&'a str, u32> {
+    let mut counts = BTreeMap::new();
+    for row in view.zone_checks(None) {
+        let owner = match view.fleet() {
+            Some(_) => view.owners(row.slot).next(),
+            None => handle.is_checked_here(row).then_some(&handle.identity.name),
+        };
+        if let Some(owner) = owner {
+            *counts.entry(&**owner).or_default() += 1;
+        }
+    }
+    counts
+}
+
+/// The targets and the per-zone checks that a member owns.
+pub(crate) fn owned(seat: &Seat, zone_checks: &BTreeMap<&str, u32>) -> (u32, u32) {
+    let checks = zone_checks
+        .get(&*seat.name)
+        .map_or(0, |count| seat.owned.min(*count));
+    (seat.owned - checks, checks)
+}
+
+/// The history of one target and of its zones.
+#[derive(Debug, Default)]
+pub(crate) struct Histories<'a> {
+    pub(crate) past: Past,
+    pub(crate) zones: Vec<(&'a str, &'a Row, Past)>,
+}
+
+/// Reads the history of `rows` and their zones. Also returns the nodes that did not respond.
+pub(crate) async fn recall<'a>(
+    handle: &NodeHandle,
+    view: &'a View,
+    rows: &[&'a Row],
+    slices: Vec<Slice>,
+) -> (Vec<Histories<'a>>, Vec<Arc<str>>) {
+    let mut all = Vec::with_capacity(rows.len());
+    for &row in rows {
+        all.push(row);
+        all.extend(view.zone_rows(row).map(|(_, row)| row));
+    }
+    let history = handle.recall((view, &all), slices).await;
+    let mut pasts = history.pasts.into_iter();
+    let mut next = || pasts.next().unwrap_or_default();
+    let histories = rows.iter().map(|row| {
+        let mut past = next();
+        let zones: Vec<_> = view
+            .zone_rows(row)
+            .map(|(zone, row)| (zone, row, next()))
+            .collect();
+        if row.is_overall() {
+            take_slowest(&mut past, &zones);
+        }
+        Histories { past, zones }
+    });
+    (histories.collect(), history.silent)
+}
+
+/// An overall row is not probed, so each period gets the response times of its slowest zone.
+fn take_slowest(overall: &mut Past, zones: &[(&str, &Row, Past)]) {
+    for (period, cell) in overall {
+        let cells = zones.iter().filter_map(|(_, _, past)| past.get(period));
+        if let Some(slowest) = cells.max_by_key(|cell| cell.steps[2].micros()) {
+            (cell.steps, cell.score) = (slowest.steps, slowest.score);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! The table of zones of a target with `each`.
+
+use base::{Duration, Wall};
+use config_reader::text::{self, encode_segment};
+use health::Row;
+use health::history::Past;
+use maud::{Markup, html};
+
+use crate::handle::{NodeHandle, latency};
+use crate::storage::history::Uptime;
+use crate::web::api::order;
+use crate::web::api::zones::{zone_error, zone_title};
+use crate::web::ui::{parts, timeline};
+
+/// One row per zone, with its uptime in `window`. Each links to the details of its checks.
+pub(super) fn card(
+    handle: &NodeHandle,
+    zones: &[(&str, &Row, Past)],
+    chosen: Option<&str>,
+    (key, window): (&str, Duration),
+    wall: Wall,
+) -> Markup {
+    let now = handle.clock.now();
+    html! {
+        section.card.zones aria-label="Zones" {
+            h2 {
+                "Zones "
+                small {
+                    @match chosen {
+                        Some("") => {},
+                        Some(zone) => { "showing the checks from " b { (zone) } " · " a href={ "?over=" (key) } { "show overall" } },
+                        None => "select one to see its checks",
+                    }
+                }
+            }
+            table {
+                thead { tr {
+                    th scope="col" { "State" } th scope="col" { "Zone" } th.since scope="col" { "For" }
+                    th.beats scope="col" { "Uptime, " (key) } th.latency scope="col" { "Latency" }
+                    th.error scope="col" { "Error" }
+                } }
+                tbody { @for (zone, row, past) in zones {
+                    @let uptime = Uptime::of(past, window, wall);
+                    tr data-key={ "z" (zone) } {
+                        td {
+                            (parts::status(&row.status()))
+                            @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
+                        }
+                        th scope="row" {
+                            a href={ "?zone=" (encode_segment(zone)) "&over=" (key) }
+                                aria-current=[(chosen == Some(*zone)).then_some("true")] { (zone_title(zone)) }
+                            @if let Some(owner) = order(handle, row).first() { span.address { "checked by " (owner) } }
+                        }
+                        td.since { (parts::ago(row.since(), wall)) }
+                        td.beats { (timeline::bar(past, &uptime)) span { (uptime.label()) } }
+                        td.latency { @if let Some(latency) = latency::last_known(handle, row) { (text::latency(latency)) } }
+                        td.error { (zone_error(handle, row).unwrap_or_default()) }
+                    }
+                } }
+            }
+        }
+    }
+}
