@@ -51,16 +51,8 @@ pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
         Kind::Partial,
         None,
     );
-    for one in [outage, partial, item(zone("office"), Kind::Outage, None)] {
-        let ended = Item {
-            ended: Some((Wall(90_000), End::Well)),
-            ..one.clone()
-        };
-        all.extend([
-            message(sink, Act::Begins, vec![one]),
-            message(sink, Act::Ends, vec![ended]),
-        ]);
-    }
+    let of_zones = [outage, partial, item(zone("office"), Kind::Outage, None)];
+    all.extend(of_zones.map(|one| message(sink, Act::Begins, vec![one])));
     for end in [End::Well, End::Paused, End::Gone] {
         let subject = Subject::example("web", State::Up, "");
         let ended = item(subject, Kind::Outage, Some((Wall(90_000), end)));

@@ -23,7 +23,7 @@ fn every_form_survives_the_api_and_the_store() {
     for (from, expected) in [
         ("office", json!(["office"])),
         ("[us, eu]", json!(["eu", "us"])),
-        ("[any, all, 7, a$$b]", json!(["7", "a$$b", "all", "any"])),
+        ("[any, all, 7, a$$b]", json!(["7", "a$b", "all", "any"])),
         ("'${HOST}'", json!(["shop.example"])),
         ("any", Value::Null),
         ("{ each: [us, eu] }", each(json!(["eu", "us"]), "majority")),
@@ -69,7 +69,7 @@ fn invalid_zones_are_reported_at_their_position() {
             "{from}: {errors:?}"
         );
     }
-    let errors = errors("targets:\n- name: t\n  push: {}\n  from: eu");
+    let errors = errors("targets:\n- name: t\n  push: { every: 1d }\n  from: eu");
     assert!(
         errors[0].starts_with("4:9: 'from' does not apply to a 'push'"),
         "{errors:?}"
@@ -83,7 +83,7 @@ fn the_default_applies_unless_it_is_overridden_or_the_target_is_pushed() {
 - { name: a, tcp: 'a:1' }
 - { name: b, tcp: 'a:1', from: lab }
 - { name: c, tcp: 'a:1', from: any }
-- { name: d, push: {} }
+- { name: d, push: { every: 1d } }
 defaults: { from: office }
 discover:
 - { name: a, file_sd: { files: [a.json] }, probe: tcp }
