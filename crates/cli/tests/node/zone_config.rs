@@ -186,3 +186,17 @@ fn from_is_rejected_or_reported_while_an_older_member_exists() {
     assert_eq!(new.post("/v1/members/old/forget"), Some(202));
     new.wait("the target is accepted", || put().0 == 201);
 }
+
+#[test]
+fn a_maintenance_window_covers_the_checks_of_every_zone() {
+    let config = "defaults: { interval: 500ms, from: { each: all } }
+maintenance: [{ name: always, cron: '* * * * *', for: 2h, match: { target: db } }]
+targets: [{ name: db, tcp: '127.0.0.1:1' }, { name: web, tcp: '127.0.0.1:1' }]";
+    let node = start("eu", &[], config);
+    node.wait_ready();
+    node.wait("both are down", || node.count("down") == 2);
+    let down = |name| uptime(&node, name)["zones"][0]["down_ms"].as_i64();
+    let before = down("web").expect("a number");
+    node.wait("downtime is recorded", || down("web") > Some(before + 600));
+    assert_eq!(down("db"), Some(0));
+}
