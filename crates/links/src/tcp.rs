@@ -40,6 +40,8 @@ pub(crate) struct Tcp {
     /// A connection is wanted until then, because the peer or a relayed message needs it.
     wanted_until: Time,
     relaying_until: Time,
+    /// The last connection that stalled did so soon after it opened, as in an MTU black hole.
+    has_stalled_early: bool,
     is_dialing: bool,
     dial_at: Time,
     request_at: Time,
@@ -223,6 +225,9 @@ impl Router {
         let limit = KEEPALIVE + GRACE + peer.tcp.rtt.timeout();
         for open in &mut peer.tcp.open {
             open.is_stale = now.since(open.heard) > limit;
+            if open.is_stale {
+                peer.tcp.has_stalled_early = open.heard.since(open.opened) < LINGER;
+            }
             if now.since(open.sent) >= KEEPALIVE || now >= open.ping_at {
                 (open.sent, open.ping_at) = (now, now + MEASURE);
                 let ping = Message::Ping(now, is_needed).encode();
@@ -252,7 +257,7 @@ impl Router {
         }
         tcp.is_dialing = true;
         self.connections += 1;
-        let is_narrow = peer.udp.is_narrow;
+        let is_narrow = peer.udp.is_narrow || tcp.has_stalled_early;
         self.outputs.push_back(Output::Dial { to, is_narrow });
     }
 }
