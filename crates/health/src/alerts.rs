@@ -198,6 +198,10 @@ impl Alerts {
         subject.is_some_and(|subject| !subject.troubles.is_empty())
     }
 
+    pub(crate) fn has_subject(&self, id: &str) -> bool {
+        self.subjects.contains_key(id)
+    }
+
     /// Whether a subject has an outage, or a sink may have been notified of one.
     pub(crate) fn is_out(&self, id: &str) -> bool {
         let subject = self.subjects.get(id);

@@ -94,6 +94,12 @@ pub enum Defect {
     PartialIsSilent,
     /// The loss of a zone raises no alert of its own.
     LostZoneIsSilent,
+    /// An overall outage is written before the other zones have reported.
+    FirstZoneDecides,
+    /// A site without a connection to the outside counts its failures of public targets.
+    OfflineSiteDecides,
+    /// The other zones write statuses for a target whose zones have no live node.
+    MaskIsStored,
 }
 
 impl Defect {

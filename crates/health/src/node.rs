@@ -23,6 +23,7 @@ mod isolation;
 mod leaving;
 mod leftovers;
 mod notices;
+mod offline;
 mod older;
 mod origins;
 mod otherwise;
@@ -75,6 +76,7 @@ use inquire::Inquiries;
 use isolation::Isolation;
 use leftovers::Leftovers;
 use notices::Untold;
+use offline::Outside;
 use origins::Origins;
 use overall::Overalls;
 use readers::Readers;
@@ -201,6 +203,7 @@ pub struct Node {
     handing_over: HandingOver,
     yielding: Yielding,
     zoning: Zoning,
+    outside: Outside,
     overalls: Overalls,
     /// Members under suspicion.
     suspects: BTreeSet<Arc<str>>,
@@ -285,6 +288,7 @@ impl Node {
             handing_over: HandingOver::default(),
             yielding: Yielding::default(),
             zoning: Zoning::default(),
+            outside: Outside::default(),
             overalls: Overalls::default(),
             suspects: BTreeSet::new(),
             confirmation_probes: ConfirmationProbes::default(),

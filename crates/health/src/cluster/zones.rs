@@ -1,10 +1,11 @@
 //! The members of each zone, and the quorum of a target that is restricted to zones.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::NodeId;
+use base::{NodeId, Time};
 use membership::{Member, State};
 
 use super::{Cluster, Quorum};
@@ -64,8 +65,38 @@ impl Cluster {
         members.filter(|member| member.is_eligible(zones)).count()
     }
 
+    /// The members of each zone that has any.
+    pub(crate) fn populated_zones(&self) -> impl Iterator<Item = &Vec<NodeId>> + Clone {
+        self.zones.values().filter(|members| !members.is_empty())
+    }
+
+    /// Whether other zones have members, and no packet has arrived from any of them since then.
+    pub(crate) fn are_other_zones_silent(&self, since: Time) -> bool {
+        let mine = &self.membership.me().meta.zone;
+        let others = self.zones.iter().filter(|(zone, _)| *zone != mine);
+        let mut others = others.flat_map(|(_, members)| members).peekable();
+        others.peek().is_some() && others.all(|id| self.peers.heard_from(*id) < Some(since))
+    }
+
     /// Whether fewer than half of the members are alive, as on the small side of a partition.
-    pub(crate) fn is_minority(&self) -> bool {
+    pub(crate) fn sees_few_nodes(&self) -> bool {
         self.membership.living() * 2 < self.total + self.quorum.unmet()
+    }
+
+    /// Whether this node is probably the one that is cut off. Zones count before nodes, because
+    /// the largest site can be disconnected too.
+    pub(crate) fn is_minority(&self) -> bool {
+        let lives = |id: &NodeId| {
+            let member = self.membership.member(*id);
+            member.is_some_and(|it| matches!(it.state, State::Alive | State::Suspect))
+        };
+        let zones = self.populated_zones();
+        let live = zones.clone().filter(|it| it.iter().any(lives)).count();
+        match (live * 2).cmp(&zones.count()) {
+            Ordering::Less => true,
+            // A node that has not met its peers does not know their zones.
+            Ordering::Greater if live > 1 => false,
+            _ => self.sees_few_nodes(),
+        }
     }
 }

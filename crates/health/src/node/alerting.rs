@@ -216,16 +216,42 @@ impl Node {
             if is_unchecked || row.zone().is_some() {
                 continue;
             }
-            if !self.alerting.core.is_out(row.name()) && self.may_be_outdated(slot) {
-                self.alerting.deferred.insert(slot);
+            let Some(row) = self.row_for_alerts(slot) else {
                 continue;
-            }
+            };
             let warnings = self.alerting.warnings.get(row.name());
             let warnings = warnings.map_or(&[][..], |warnings| warnings);
             let subject = Arc::new(Subject::of(&row.open(), warnings, wall, self.config.probes));
             let name = Arc::clone(&subject.name);
             self.tell_alerts(alerts::Input::Subject(name, Some(subject)));
         }
+    }
+
+    /// The row that alerts are based on; `None` while its status may be outdated.
+    fn row_for_alerts(&mut self, slot: Slot) -> Option<crate::Row> {
+        // A masked outage would count as unconfirmed, and be notified again when it is unmasked.
+        let row = self
+            .zoning
+            .masked(slot)
+            .unwrap_or_else(|| self.row(slot))
+            .clone();
+        let is_notified = row.is_overall() && self.alerting.core.is_out(row.name());
+        if !self.may_be_outdated(slot, is_notified) {
+            return Some(row);
+        }
+        self.alerting.deferred.insert(slot);
+        if !is_notified || self.alerting.core.has_subject(row.name()) {
+            return None;
+        }
+        // The other side notified it, and without a subject the target would look deleted.
+        if self.cluster.is_minority() || !row.is_outage() {
+            return Some(row);
+        }
+        let wall = self.clock.wall(self.now);
+        let up = row
+            .status()
+            .changed(State::Up, wall, crate::Reason::None, None, 0);
+        Some(row.with_status(&up, &None))
     }
 
     /// Whether a target that this node owns or is a standby of is up but has begun to fail.

@@ -143,8 +143,14 @@ impl Node {
         }
         active.in_flight = false;
         self.update_warnings(&probed);
-        let active = &mut self.active[probed.slot.index()];
         let judged = verdict::judge(&probed);
+        if self.withhold_if_offline(&probed, judged) {
+            let withheld = Finding::Inconclusive(Doubt::NothingAnswers);
+            return self
+                .outputs
+                .push_back(Output::Judged(probed.slot, withheld));
+        }
+        let active = &mut self.active[probed.slot.index()];
         let was_silent = active.is_silent;
         match judged {
             Finding::Inconclusive(_) => {}

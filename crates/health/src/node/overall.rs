@@ -38,6 +38,8 @@ pub(super) struct Overalls {
     stale: BTreeMap<Slot, Time>,
     partial: BTreeMap<Slot, Time>,
     falling: BTreeMap<Slot, Time>,
+    /// Since when the zones have contradicted an overall status. Every node keeps this.
+    contradicted: BTreeMap<Slot, Time>,
 }
 
 #[derive(Debug)]
@@ -68,6 +70,7 @@ impl Overalls {
     pub(super) fn define(&mut self, slot: Slot, overall: Option<(Arc<Definition>, Box<[Slot]>)>) {
         self.forget_timers(slot);
         self.all.remove(&slot);
+        self.contradicted.remove(&slot);
         if let Some((definition, checks)) = overall
             && let Some(Locations::Each(_, down_if)) = definition.from
         {
@@ -221,8 +224,10 @@ impl Node {
         let is_falling =
             wanted.is_some_and(|(state, _)| state == State::Down) && !status.is_outage();
         let waited = timer(&mut self.overalls.falling, slot, self.now, is_falling);
-        let is_early =
-            is_falling && is_split && waited < GATHER_MAX.min(self.row(slot).pace().1 + SPREAD);
+        let is_early = !Defect::FirstZoneDecides.is_in(self.config.defect)
+            && is_falling
+            && is_split
+            && waited < GATHER_MAX.min(self.row(slot).pace().1 + SPREAD);
         if is_early || wanted.is_none() && zones.iter().any(|zone| zone.data == Data::Awaited) {
             self.overalls.waiting.insert(slot);
         }
@@ -361,35 +366,45 @@ impl Node {
             && !Defect::PartialIsSilent.is_in(self.config.defect)
     }
 
-    /// Whether an overall outage may be what a zone wrote while it was cut off. Alerts then wait a
-    /// bounded time for the owner to correct it.
-    pub(super) fn may_be_outdated(&self, slot: Slot) -> bool {
-        let (Some(overall), Some((merged, _))) = (self.overalls.all.get(&slot), self.zoning.merged)
-        else {
+    /// Whether an overall status may be what the other side of a partition wrote. Alerts then wait
+    /// a bounded time for the owner to correct it.
+    pub(super) fn may_be_outdated(&mut self, slot: Slot, is_notified: bool) -> bool {
+        let Some(overall) = self.overalls.all.get(&slot) else {
             return false;
         };
-        let (row, since) = (self.row(slot), self.now.since(merged));
+        let (row, zoning) = (self.row(slot), &self.zoning);
+        let limit = MERGE + row.pace().0 * 2;
+        let merged = |within| zoning.merged.filter(|(at, _)| self.now.since(*at) < within);
+        let is_older = merged(MERGE).is_some_and(|(_, wall)| row.since() <= wall);
+        let is_unverified = row.is_outage() && is_older && !is_notified;
+        // A returning zone's writes may arrive before its nodes are known to be alive.
+        let is_masked = |check: &Slot| zoning.masked(*check).is_some();
+        let is_merging = merged(limit).is_some() || overall.checks.iter().any(is_masked);
         let last = |check: &Slot| ZoneState {
             zone: "",
             state: self.row(*check).state(),
-            reason: Reason::None,
-            data: self
-                .zoning
-                .masked(*check)
-                .map_or(Data::Awaited, |_| Data::Missing),
+            reason: self.row(*check).status().reason,
+            data: if is_masked(check) {
+                Data::Missing
+            } else {
+                Data::Fresh
+            },
         };
-        let is_contradicted = || {
+        let is_contradicted = is_merging && {
             let zones: Vec<ZoneState<'_>> = overall.checks.iter().map(last).collect();
-            by_last(overall.terms.down_if, &zones) == Some(State::Up)
+            match by_last(overall.terms.down_if, &zones) {
+                Some(State::Up) => row.is_outage(),
+                Some(_) => row.state() == State::Up,
+                None => false,
+            }
         };
-        let is_older = || {
-            self.zoning
-                .merged
-                .is_some_and(|(_, wall)| row.since() <= wall)
-        };
-        row.is_outage()
-            && is_older()
-            && (since < MERGE || since < MERGE + row.pace().0 * 2 && is_contradicted())
+        let lasted = timer(
+            &mut self.overalls.contradicted,
+            slot,
+            self.now,
+            is_contradicted,
+        );
+        is_unverified || is_contradicted && lasted < limit
     }
 }
 

@@ -42,6 +42,11 @@ impl Zoning {
         self.are_members_old = true;
     }
 
+    /// Whether any target has `from`.
+    pub(super) fn is_used(&self) -> bool {
+        !self.named.is_empty()
+    }
+
     pub(super) fn is_live(&self, zone: &str) -> bool {
         self.live.as_ref().is_some_and(|live| live.contains(zone))
     }
@@ -254,6 +259,10 @@ impl Node {
             (status.state, status.reason) = (State::Unknown, Reason::NoLiveNode);
             status.detail = Some(format!("no live node in zone {}", zones.join(" or ")).into());
         }
+        if Defect::MaskIsStored.is_in(self.config.defect) && row.transition() < 8 {
+            let next = |it: Status, _| it.changed(State::Up, it.since, Reason::None, None, 0);
+            self.write_entry(slot, (0..8).fold(row.status(), next), None);
+        }
         self.replace_row(row.with_status(&status, &None));
         self.zoning.masked.insert(slot, row);
     }
@@ -292,11 +301,18 @@ impl Node {
         named > derived || derived > 0 && has_members()
     }
 
-    /// The zones that targets need and that have no live node. A minority reports none, because it
-    /// is probably the one that is cut off.
+    /// Whether this node is probably the one that is cut off, and must not blame the others.
+    pub(super) fn is_cut_off(&self) -> bool {
+        match self.is_offline() {
+            // The only other zone may have failed together with the targets that it hosts.
+            true => self.cluster.populated_zones().count() > 2,
+            false => self.cluster.is_minority() && self.cluster.sees_few_nodes(),
+        }
+    }
+
+    /// The zones that targets need and that have no live node.
     pub(super) fn unreachable_zones(&self) -> Vec<&Arc<str>> {
-        let is_blind = self.zoning.live.is_none() || self.cluster.is_minority();
-        if is_blind || Defect::LostZoneIsSilent.is_in(self.config.defect) {
+        if self.zoning.live.is_none() || Defect::LostZoneIsSilent.is_in(self.config.defect) {
             return Vec::new();
         }
         let named = self.zoning.named.keys().flat_map(|zones| zones.iter());

@@ -118,9 +118,14 @@ impl Node {
             let why = "the node cannot reach any target; other nodes have taken over its checks";
             troubles.insert(Arc::clone(name), why.into());
         }
-        if cluster.membership.living() < dead.len() {
+        if self.is_offline() {
+            // Withheld failures make the checks of the site's own nodes overdue.
+            troubles.clear();
+        }
+        if self.zoning.is_used() && self.is_cut_off() {
             return troubles;
         }
+        let is_minority = cluster.membership.living() < dead.len();
         for zone in self.unreachable_zones() {
             dead.retain(|member| member.meta.zone != *zone);
             troubles.insert(
@@ -128,7 +133,7 @@ impl Node {
                 self.why_unreachable(zone).into(),
             );
         }
-        for member in dead {
+        for member in dead.into_iter().filter(|_| !is_minority) {
             let why = "the node does not respond to other nodes";
             troubles.insert(Arc::clone(&member.name), why.into());
         }
