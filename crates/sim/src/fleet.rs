@@ -22,6 +22,7 @@ pub mod routed;
 mod run;
 pub mod scale;
 mod servers;
+pub mod sites;
 pub mod telling;
 mod trouble;
 

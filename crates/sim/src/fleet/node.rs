@@ -127,6 +127,12 @@ pub struct Process {
 
 impl Process {
     pub(super) fn new(boot: &Boot, setup: &Setup) -> Self {
+        // Every boot is an upgrade, or the way back.
+        let is_old = boot.seed.is_multiple_of(3);
+        Self::in_zone(boot, setup, "", if is_old { WIRE_OLDEST } else { WIRE })
+    }
+
+    pub(super) fn in_zone(boot: &Boot, setup: &Setup, zone: &str, wire: u8) -> Self {
         let wall = boot.wall_ms - boot.skew_ms;
         let wall_ms = i64::try_from(wall).expect("a wall clock") + setup.skew_ms;
         let others = (0..setup.contacts).map(Host).filter(|h| *h != boot.host);
@@ -134,19 +140,14 @@ impl Process {
             is_alone: setup.is_alone,
             name: name_of(boot.host, setup.first),
             address: boot.address,
-            zone: "".into(),
+            zone: zone.into(),
             weight: 1,
             join: others.map(|host| host.address(0)).collect(),
             seeks: false,
             forget_unlisted_after: None,
             seed: boot.seed,
             fresh_id: NodeId(hash64(&boot.seed.to_le_bytes()) | 1),
-            // Every boot is an upgrade, or the way back.
-            wire: if boot.seed.is_multiple_of(3) {
-                WIRE_OLDEST
-            } else {
-                WIRE
-            },
+            wire,
             wall_ms: wall_ms.unsigned_abs(),
         };
         let config = Config {

@@ -14,6 +14,7 @@ mod forecast;
 mod look;
 mod outages;
 mod run;
+mod zones;
 
 pub use breaks::Breach;
 pub use forecast::{Bounds, Fate, Forecast, Gap, Healed, Share, Spread};

@@ -16,6 +16,7 @@ mod lone_scenarios;
 mod membership;
 mod membership_defects;
 mod membership_scenarios;
+mod sites;
 mod store;
 mod store_defects;
 mod store_promises;
