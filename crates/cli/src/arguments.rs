@@ -470,6 +470,33 @@ pub(crate) struct Simulate {
     #[arg(long, value_name = "NODES[/NODES…]@TIME-TIME")]
     pub(crate) partition: Vec<String>,
 
+    /// Put nodes into a zone, as in `eu=1-3`; every node then needs one. The report lists the
+    /// notifications, and --loss applies only between zones (can be repeated)
+    #[arg(long, value_name = "NAME=NODES")]
+    pub(crate) zone: Vec<String>,
+
+    /// Round-trip time between zones [default: 100ms]
+    #[arg(long, value_name = "DURATION", requires = "zone", value_parser = humantime::parse_duration)]
+    pub(crate) zone_rtt: Option<Duration>,
+
+    /// Check all targets only from these zones, as `from: [eu, us]` does
+    #[arg(long, value_name = "ZONES", requires = "zone", conflicts_with_all = ["each", "down_if"])]
+    pub(crate) from: Option<String>,
+
+    /// Check all targets from each of these zones, or from `all`. Every second outage then affects
+    /// only one zone
+    #[arg(long, value_name = "ZONES", requires = "zone")]
+    pub(crate) each: Option<String>,
+
+    /// The zones that must see a failure for a target to be down [default: majority]
+    #[arg(long, value_name = "RULE", requires = "each", value_parser = health::DownIf::ALL.map(health::DownIf::name))]
+    pub(crate) down_if: Option<String>,
+
+    /// Disconnect a zone from the other zones, the targets and the sink, as in `ap@2m-5m` (can be
+    /// repeated)
+    #[arg(long, value_name = "ZONE@TIME-TIME", requires = "zone")]
+    pub(crate) disconnect: Vec<String>,
+
     /// Number of targets that have one outage. An outage lasts about a minute at the default
     /// interval [default: 20% of the targets, if the simulation is long enough]
     #[arg(long, value_name = "N")]

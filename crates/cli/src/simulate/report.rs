@@ -302,14 +302,14 @@ const fn invariant(promise: Promise) -> &'static str {
     }
 }
 
-fn counted(count: u64, what: &str) -> String {
+pub(super) fn counted(count: u64, what: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{} {what}{plural}", thousands(count))
 }
 
 /// Wraps `text` at `columns`. If it contains a double space, continuation lines are indented to the
 /// position after it.
-fn wrap(text: &str, columns: usize) -> Vec<String> {
+pub(super) fn wrap(text: &str, columns: usize) -> Vec<String> {
     let indent = text.find("  ").map_or(0, |at| at + 2);
     let mut lines = Vec::new();
     let mut line = String::new();

@@ -220,7 +220,7 @@ fn partition(rehearsal: &Rehearsal, text: &str) -> Result<Partition, String> {
 }
 
 /// `1,n2,4-6`.
-fn hosts(rehearsal: &Rehearsal, side: &str) -> Result<Vec<Host>, String> {
+pub(super) fn hosts(rehearsal: &Rehearsal, side: &str) -> Result<Vec<Host>, String> {
     let mut hosts = Vec::new();
     for part in side.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
@@ -245,7 +245,7 @@ fn host(rehearsal: &Rehearsal, text: &str) -> Result<Host, String> {
     })
 }
 
-fn time(text: &str) -> Result<Time, String> {
+pub(super) fn time(text: &str) -> Result<Time, String> {
     let span = humantime::parse_duration(text);
     let span = span.map_err(|_| {
         format!(
@@ -260,7 +260,7 @@ fn time(text: &str) -> Result<Time, String> {
     Ok(Time(micros))
 }
 
-fn within(rehearsal: &Rehearsal, at: Time) -> Result<(), String> {
+pub(super) fn within(rehearsal: &Rehearsal, at: Time) -> Result<(), String> {
     let end = Time::ZERO + rehearsal.span;
     if at >= end {
         return Err(format!(
@@ -273,7 +273,7 @@ fn within(rehearsal: &Rehearsal, at: Time) -> Result<(), String> {
     Ok(())
 }
 
-fn ends_after(from: Time, until: Time) -> Result<(), String> {
+pub(super) fn ends_after(from: Time, until: Time) -> Result<(), String> {
     if until <= from {
         return Err(format!(
             "the end time ({}) must be after the start time ({})",

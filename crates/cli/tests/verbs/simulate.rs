@@ -241,3 +241,47 @@ fn odd_fleets_are_tried_out_like_any_other() {
         assert!(ended.out.contains("All invariants held."), "{ended:?}");
     }
 }
+
+#[test]
+fn zones_report_regional_outages_and_a_lost_zone() {
+    let zones = [
+        "--zone=eu=1,2",
+        "--zone=us=3",
+        "--zone=ap=4",
+        "--each=all",
+        "--zone-rtt=300ms",
+    ];
+    for (arguments, expected) in [
+        ("--down-if=any", "), up from eu, us"),
+        ("--disconnect=ap@20s-100s", "zone ap is unreachable"),
+    ] {
+        let ended = simulate(
+            &[
+                &zones[..],
+                &[arguments, "--targets=2", "--outages=2", "--json"],
+            ]
+            .concat(),
+        );
+        assert_eq!((ended.code, ended.err.as_str()), (0, ""), "{ended:?}");
+        assert_eq!(ended.out.matches(expected).count(), 1, "{ended:?}");
+    }
+}
+
+#[test]
+fn invalid_zone_arguments_are_rejected() {
+    for (arguments, expected) in [
+        ("--zone=eu=1-3", "n4 is in no zone"),
+        ("--zone=eu", "expected NAME=NODES"),
+        ("--zone=eu=1-4 --zone=us=4", "n4 is listed twice"),
+        ("--zone=eu=1-4 --from=us", "unknown zone 'us'"),
+        (
+            "--zone=eu=1-4 --disconnect=eu@1m",
+            "expected ZONE@TIME-TIME",
+        ),
+        ("--zone=eu=1-4 --zone-rtt=2s", "the limit is 500ms"),
+        ("--each=all", "--zone"),
+    ] {
+        let ended = simulate(&arguments.split(' ').collect::<Vec<_>>());
+        assert!(ended.code == 2 && ended.err.contains(expected), "{ended:?}");
+    }
+}
