@@ -164,7 +164,7 @@ fn fleet(rest: &[String]) -> Result<()> {
     let mut command = cargo(&["test", "--package", "roundsman"]);
     command
         .args(["--test", "fleet", "--", "--ignored", "--nocapture"])
-        .arg("--test-threads=1")
+        .args(["--test-threads=1", "--skip", "sites::"])
         .args(rest);
     process::run(&mut command)
 }

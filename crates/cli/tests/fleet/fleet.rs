@@ -162,7 +162,7 @@ impl Drop for Fleet {
     }
 }
 
-fn keygen(directory: &Path) {
+pub(crate) fn keygen(directory: &Path) {
     let binary = env!("CARGO_BIN_EXE_roundsman");
     let key = Command::new(binary).arg("keygen").output();
     let key = key.expect("the binary runs").stdout;

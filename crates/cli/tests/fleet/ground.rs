@@ -87,16 +87,7 @@ impl Ground {
             targets: Ipv4Addr::new(10, 78, 0, 1),
             allowed: "10.78.0.0/16",
         };
-        let inside = std::thread::spawn(move || {
-            let net = std::fs::File::open(hub.path()).expect("the namespace is there");
-            rustix::thread::move_into_link_name_space(net.as_fd(), None)
-                .expect("what could be made can be entered");
-            test(ground);
-            drop(hub);
-        });
-        if let Err(panic) = inside.join() {
-            std::panic::resume_unwind(panic);
-        }
+        hub.enter(|| test(ground));
         Some(())
     }
 
@@ -169,12 +160,12 @@ fn inner(nth: usize) -> String {
 }
 
 /// A network namespace that exists until its holder process exits.
-struct Net {
+pub(crate) struct Net {
     holder: Child,
 }
 
 impl Net {
-    fn new() -> Option<Self> {
+    pub(crate) fn new() -> Option<Self> {
         let holder = Command::new("unshare")
             .args(["--net", "cat"])
             // However this process ends, its end of the pipe closes, and the namespace is gone.
@@ -197,11 +188,23 @@ impl Net {
         }
     }
 
-    fn path(&self) -> String {
+    /// Runs `work` in this namespace. Its sockets and threads stay there.
+    pub(crate) fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        let net = std::fs::File::open(self.path()).expect("the namespace exists");
+        let inside = || {
+            rustix::thread::move_into_link_name_space(net.as_fd(), None)
+                .expect("the namespace can be entered");
+            work()
+        };
+        let result = std::thread::scope(|scope| scope.spawn(inside).join());
+        result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
+    pub(crate) fn path(&self) -> String {
         format!("/proc/{}/ns/net", self.holder.id())
     }
 
-    fn command(&self, program: &str) -> Command {
+    pub(crate) fn command(&self, program: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net={}", self.path())).arg(program);
         command
@@ -223,7 +226,7 @@ impl Net {
     }
 
     /// Runs a program with `script` on its standard input, and returns whether it succeeded.
-    fn run(&self, program: &str, script: &str) -> bool {
+    pub(crate) fn run(&self, program: &str, script: &str) -> bool {
         let mut words = program.split(' ');
         let mut command = self.command(words.next().expect("a program"));
         let child = command

@@ -1,0 +1,434 @@
+//! One cluster across three sites with NAT, blocked UDP, delay and loss (`internet.rs`).
+//!
+//! Every step lists the alerts that it must cause, and any other alert fails the test.
+//! `ROUNDSMAN_QUIET_SECONDS` shortens the initial period without faults, which is ten minutes.
+
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::fleet::keygen;
+use crate::internet::{Internet, LOSS_PERCENT, PUBLIC, ROUND_TRIP, Site};
+use crate::node::Node;
+use crate::report::Report;
+use crate::targets::{Mood, Targets};
+use crate::webhook::Inbox;
+
+/// The site of each node. Every site is a minority.
+const NODES: [Site; 5] = [Site::Eu, Site::Eu, Site::Us, Site::Office, Site::Office];
+/// The first public targets, which every zone checks.
+const EACH: [(&str, &str); 3] = [
+    ("shop", "{ each: [eu, us, office] }"),
+    ("pay", "{ each: [eu, us, office], down_if: any }"),
+    ("cdn", "{ each: all }"),
+];
+/// The number of public targets. Those after [`EACH`] have no `from`.
+const PUBLIC_TARGETS: usize = 15;
+/// Only a failing test waits this long.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// Longer than any delay of an alert: the grace period for nodes (20 s) and grouping (15 s).
+const LATE_ALERTS: Duration = Duration::from_secs(40);
+
+struct Cluster {
+    nodes: Vec<Node>,
+    internet: Internet,
+    public: Targets,
+    printers: [Targets; 3],
+    inbox: Inbox,
+    /// The prefix of an alert that may arrive once, but need not.
+    tolerated: Option<String>,
+    report: Report,
+    started: Instant,
+}
+
+#[test]
+#[ignore = "takes twenty minutes: `cargo xtask campaign`"]
+fn three_sites_on_bad_links_send_exactly_the_expected_alerts() {
+    let Some(internet) = Internet::new() else {
+        return testkit::skip("needs network namespaces, ip and nft");
+    };
+    let quiet = std::env::var("ROUNDSMAN_QUIET_SECONDS");
+    let quiet = quiet.map_or(600, |text| text.parse().expect("a number of seconds"));
+    // A failure keeps the nodes' logs.
+    let directory = tempfile::tempdir().expect("a directory").keep();
+    let mut cluster = Cluster::start(internet, &directory);
+    cluster.links();
+    cluster.quiet_period(Duration::from_secs(quiet));
+    cluster.private_outage();
+    cluster.regional_outage();
+    cluster.disconnect(Site::Office);
+    cluster.disconnect(Site::Us);
+    cluster.end();
+    std::fs::remove_dir_all(directory).expect("the nodes have exited");
+}
+
+impl Cluster {
+    fn start(internet: Internet, directory: &Path) -> Self {
+        let (inbox, servers) = (Inbox::default(), &internet.servers);
+        let public = servers.enter(|| Targets::start(PUBLIC, PUBLIC_TARGETS));
+        let printer = |site: Site| {
+            internet
+                .site(site)
+                .enter(|| Targets::start(site.printer(), 1))
+        };
+        let printers = Site::ALL.map(printer);
+        let hook = servers.enter(|| inbox.listen(public_address(PUBLIC_TARGETS)));
+        let mut alerts = format!("alerts:\n- {{ name: public, webhook: '{hook}' }}\n");
+        let mut targets = "defaults: { interval: 4s, timeout: 3s }\ntargets:\n".to_owned();
+        for site in Site::ALL {
+            let (zone, url) = (site.zone(), printers[site as usize].url(0));
+            targets += &format!("- {{ name: printer-{zone}, http: '{url}', from: [{zone}] }}\n");
+            let hook = internet.site(site).enter(|| inbox.listen(site.sink()));
+            alerts += &format!(
+                "- {{ name: {zone}, webhook: '{hook}', match: {{ target: printer-{zone} }} }}\n"
+            );
+        }
+        for nth in 0..PUBLIC_TARGETS {
+            let url = public.url(nth);
+            targets += &match EACH.get(nth) {
+                Some((name, from)) => {
+                    format!("- {{ name: {name}, http: '{url}', from: {from} }}\n")
+                }
+                None => format!("- {{ name: web{nth}, http: '{url}' }}\n"),
+            };
+        }
+        keygen(directory);
+        let (key, hub) = (directory.join("key"), Site::Eu.host());
+        let nodes = NODES.into_iter().zip(0_u16..).map(|(site, nth)| {
+            let api = SocketAddr::from(([127, 0, 0, 1], 7700 + nth));
+            let config = format!(
+                "node: {{ name: n{nth}, zone: {} }}\napi: {{ listen: '{api}' }}\n\
+                 cluster: {{ listen: '{}:780{nth}', join: ['{hub}:7800', '{hub}:7801'], key_file: '{}' }}\n\
+                 {targets}{alerts}",
+                site.zone(),
+                site.host(),
+                key.display(),
+            );
+            let mut node = Node::new(nth.into(), api, directory, &config);
+            node.start(internet.site(site).command(env!("CARGO_BIN_EXE_roundsman")), &[]);
+            node
+        });
+        let mut cluster = Self {
+            nodes: nodes.collect(),
+            internet,
+            public,
+            printers,
+            inbox,
+            tolerated: None,
+            report: Report::default(),
+            started: Instant::now(),
+        };
+        cluster.part(&format!("start in {}", directory.display()));
+        cluster.wait_until_all_is_up();
+        cluster
+    }
+
+    /// Verifies that the network is as bad as intended, and that the nodes show it.
+    fn links(&mut self) {
+        self.wait("links show transport and delay", |cluster, nth| {
+            let members = cluster.items(nth, "/v1/members");
+            let is_wrong = |member: &&Value| {
+                let peer = cluster
+                    .nodes
+                    .iter()
+                    .position(|it| member["name"] == it.door.name);
+                let (link, peer) = (&member["link"], peer.expect("a known node"));
+                let rtt = Duration::from_secs_f64(link["rtt_ms"].as_f64().unwrap_or(0.0) / 1e3);
+                match NODES[peer] == NODES[nth] {
+                    true => peer != nth && link["transport"] != "udp",
+                    false => link["transport"] != "tcp" || rtt < ROUND_TRIP,
+                }
+            };
+            members.iter().find(is_wrong).map(Value::to_string)
+        });
+    }
+
+    fn quiet_period(&mut self, length: Duration) {
+        self.part(&format!("no faults for {length:?}"));
+        let before = ["dead", "suspect"].map(|state| self.member_changes(state));
+        let (end, mut wrong) = (Instant::now() + length, Vec::new());
+        let mut partial = Vec::new();
+        while Instant::now() < end {
+            for route in ["history", "uptime"] {
+                let response = self.get(0, &format!("/v1/targets/printer-office/{route}"));
+                partial.push(response["partial"] != false);
+            }
+            for nth in 0..NODES.len() {
+                let not_up = self.target_that(nth, |target| target["state"] != "up");
+                wrong.extend(not_up.map(|target| format!("n{nth}: {target}")));
+            }
+            std::thread::sleep(Duration::from_secs(2));
+        }
+        self.report.none("targets that were not up", &wrong);
+        // A retransmission can exceed the timeout of a query, so some responses are partial.
+        let (count, all) = (partial.iter().filter(|it| **it).count(), partial.len());
+        let measured = format!("{count} of {all}");
+        self.report.line(
+            "partial responses about another site",
+            "under half",
+            &measured,
+            count * 2 < all,
+        );
+        self.expect(&[], Duration::ZERO);
+        let dead = self.member_changes("dead") - before[0];
+        self.report
+            .line("members declared dead", "0", &dead.to_string(), dead == 0);
+        let suspected = self.member_changes("suspect") - before[1];
+        self.report
+            .note(&format!("the nodes logged {suspected} suspicions"));
+    }
+
+    /// Two nodes vote in the office, one decides alone in `us`, and all sites vote on `web3`.
+    fn private_outage(&mut self) {
+        self.part("private and public outages");
+        for (mood, state, text) in [(Mood::Ill, "down", "down"), (Mood::Well, "up", "up again")] {
+            self.public.set(3, mood);
+            let mut expected = vec![format!("public {state}: web3 is {text}")];
+            for site in [Site::Office, Site::Us] {
+                self.printers[site as usize].set(0, mood);
+                let zone = site.zone();
+                let alert = |sink| format!("{sink} {state}: printer-{zone} is {text}");
+                expected.extend(["public", zone].map(alert));
+            }
+            self.expect(&expected, Duration::ZERO);
+        }
+    }
+
+    fn regional_outage(&mut self) {
+        self.part("regional outages");
+        let blocked = [
+            (Site::Office, 0),
+            (Site::Us, 1),
+            (Site::Eu, 2),
+            (Site::Us, 2),
+        ];
+        self.internet.router().blocked = blocked
+            .map(|(site, nth)| (site, public_address(nth)))
+            .into();
+        let alerts = [
+            "public warning: shop is down from office (timeout in connect), up from eu, us",
+            "public down: pay is down from us (timeout in connect), up from eu, office",
+            "public down: cdn is down from eu (timeout in connect), us (timeout in connect), up from office",
+        ];
+        self.expect(&alerts.map(str::to_owned), Duration::from_secs(15));
+        self.internet.router().blocked.clear();
+        let recoveries = [
+            "public up: shop is no longer reported down from any zone",
+            "public up: pay is up again",
+            "public up: cdn is up again",
+        ];
+        self.expect(&recoveries.map(str::to_owned), Duration::from_secs(15));
+        self.wait_until_all_is_up();
+    }
+
+    /// The site's printer fails and recovers while no other site can observe it.
+    fn disconnect(&mut self, site: Site) {
+        let (zone, printer) = (site.zone(), format!("printer-{}", site.zone()));
+        self.part(&format!("{zone} is disconnected"));
+        let inside = NODES.iter().position(|it| *it == site).expect("a node");
+        let earlier = self.outages(inside, &printer).len();
+        let deaths = self.member_changes("dead");
+        self.internet.router().disconnected = Some(site);
+        let alert = format!("public down: zone {zone} is unreachable");
+        self.expect(&[alert], Duration::ZERO);
+        let dead = self.member_changes("dead") - deaths;
+        self.report
+            .line("members declared dead", "some", &dead.to_string(), dead > 0);
+        self.wait("other sites show the printer as unknown", |cluster, nth| {
+            let target = cluster.get(nth, &format!("/v1/targets/{printer}"));
+            let is_masked = target["state"] == "unknown" && target["reason"] == "no_live_node";
+            (is_masked == (NODES[nth] == site)).then(|| target.to_string())
+        });
+        let downtime = self.downtime(inside, &printer);
+        for (mood, state, text) in [(Mood::Ill, "down", "down"), (Mood::Well, "up", "up again")] {
+            self.printers[site as usize].set(0, mood);
+            let alert = format!("{zone} {state}: {printer} is {text}");
+            self.expect(&[alert], Duration::from_secs(5));
+        }
+        let outages = self.outages(inside, &printer);
+        let (before, downtime) = (downtime, self.downtime(inside, &printer));
+        let is_recorded = outages.len() == earlier + 1 && downtime > before;
+        let recorded = format!("{} ms", downtime.saturating_sub(before));
+        self.report
+            .line("the site records the outage", "one", &recorded, is_recorded);
+
+        self.part(&format!("{zone} returns"));
+        self.internet.router().disconnected = None;
+        // An alert whose request timed out may have been delivered, so its recovery may follow.
+        self.tolerated = Some(format!("public up: {printer} is up again"));
+        self.expect(
+            &[format!("public up: zone {zone} is reachable again")],
+            LATE_ALERTS,
+        );
+        self.wait_until_all_is_up();
+        self.wait("all nodes show the site's history", |cluster, nth| {
+            let found = (
+                cluster.outages(nth, &printer),
+                cluster.downtime(nth, &printer),
+            );
+            (found.0 != outages || found.1 != downtime)
+                .then(|| format!("{found:?} instead of {outages:?} and {downtime} ms"))
+        });
+        // The site timed out on every public target, but the targets were up all the time.
+        self.wait("no downtime of unaffected targets", |cluster, nth| {
+            let names = (4..PUBLIC_TARGETS).map(|nth| format!("web{nth}"));
+            let mut times = names
+                .chain(["shop".to_owned()])
+                .map(|it| (cluster.downtime(nth, &it), it));
+            times.find(|(ms, _)| *ms > 0).map(|it| format!("{it:?}"))
+        });
+    }
+
+    fn end(mut self) {
+        self.part("the whole run");
+        self.expect(&[], Duration::ZERO);
+        let leaks = self.internet.router().leaks.clone();
+        let leaks: Vec<String> = leaks
+            .iter()
+            .map(|(from, to)| format!("{from} to {to}"))
+            .collect();
+        self.report
+            .none("private targets contacted from elsewhere", &leaks);
+        let socket = self
+            .internet
+            .site(Site::Eu)
+            .enter(|| UdpSocket::bind("0.0.0.0:0"));
+        let sent = socket.and_then(|it| it.send_to(b"leak", (Site::Office.printer(), 9)));
+        sent.expect("eu has a default route");
+        self.wait("the router detects such a contact", |cluster, _| {
+            cluster.internet.router().leaks.is_empty().then(String::new)
+        });
+        let router = self.internet.router();
+        let (lost, all) = (router.lost, router.lost + router.forwarded);
+        drop(router);
+        let is_lossy = (lost * 100 + all / 2) / all == LOSS_PERCENT;
+        let (required, measured) = (format!("{LOSS_PERCENT} %"), format!("{lost} of {all}"));
+        self.report
+            .line("packets lost", &required, &measured, is_lossy);
+        let counts = Site::ALL.map(|site| self.internet.retransmissions(site));
+        let measured = format!("{counts:?}");
+        self.report.line(
+            "TCP retransmissions",
+            "in every site",
+            &measured,
+            !counts.contains(&0),
+        );
+        self.report.end();
+    }
+
+    fn part(&mut self, title: &str) {
+        let seconds = self.started.elapsed().as_secs();
+        self.report.part(&format!("{seconds} s: {title}"));
+    }
+
+    /// Waits for one alert with each of these prefixes, and then for `linger`. Any other alert fails.
+    fn expect(&mut self, prefixes: &[String], linger: Duration) {
+        let (mut missing, mut unexpected) = (prefixes.to_vec(), Vec::new());
+        let start = Instant::now();
+        let mut end = start + if missing.is_empty() { linger } else { TIMEOUT };
+        loop {
+            for alert in self.inbox.take() {
+                self.report
+                    .note(&format!("after {:.1?}: {alert}", start.elapsed()));
+                let Some(at) = missing.iter().position(|it| alert.starts_with(it)) else {
+                    if self
+                        .tolerated
+                        .take_if(|it| alert.starts_with(&*it))
+                        .is_none()
+                    {
+                        unexpected.push(alert);
+                    }
+                    continue;
+                };
+                missing.remove(at);
+                if missing.is_empty() {
+                    end = Instant::now() + linger;
+                }
+            }
+            if Instant::now() >= end {
+                break;
+            }
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        self.report.none("missing alerts", &missing);
+        self.report.none("unexpected alerts", &unexpected);
+    }
+
+    /// Waits until `problem` finds nothing on any node.
+    fn wait(&mut self, what: &str, problem: impl Fn(&Self, usize) -> Option<String>) {
+        let start = Instant::now();
+        let found = loop {
+            let on = |nth| Some(format!("n{nth}: {}", problem(self, nth)?));
+            match (0..NODES.len()).find_map(on) {
+                Some(_) if start.elapsed() < TIMEOUT => std::thread::sleep(Duration::from_secs(1)),
+                found => break found,
+            }
+        };
+        let took = format!("{:.1?}", start.elapsed());
+        self.report.line(what, "eventually", &took, found.is_none());
+        found.inspect(|problem| self.report.note(problem));
+    }
+
+    fn wait_until_all_is_up(&mut self) {
+        self.wait("all targets are up and fresh", |cluster, nth| {
+            let is_wrong = |it: &Value| it["state"] != "up" || it["stale"] != false;
+            cluster.target_that(nth, |target| {
+                let zones = target["zones"].as_array();
+                is_wrong(target) || zones.is_some_and(|it| it.len() != 3 || it.iter().any(is_wrong))
+            })
+        });
+    }
+
+    /// Describes a target that matches, or an incomplete list of targets.
+    fn target_that(&self, nth: usize, matches: impl Fn(&Value) -> bool) -> Option<String> {
+        let targets = self.items(nth, "/v1/targets");
+        if targets.len() != PUBLIC_TARGETS + Site::ALL.len() {
+            return Some(format!("{} targets", targets.len()));
+        }
+        targets.into_iter().find(matches).map(|it| it.to_string())
+    }
+
+    /// The start times of a target's outages.
+    fn outages(&self, nth: usize, name: &str) -> Vec<Value> {
+        let history = self.get(nth, &format!("/v1/targets/{name}/history"));
+        let all = history["transitions"].as_array().into_iter().flatten();
+        all.filter(|it| it["to"] == "down")
+            .map(|it| it["at"].clone())
+            .collect()
+    }
+
+    /// A target's downtime in milliseconds.
+    fn downtime(&self, nth: usize, name: &str) -> u64 {
+        let uptime = self.get(nth, &format!("/v1/targets/{name}/uptime"));
+        uptime["down_ms"].as_u64().expect("the node responds")
+    }
+
+    /// How often any node has logged that a member entered this state.
+    fn member_changes(&self, state: &str) -> usize {
+        let logs: String = self.nodes.iter().map(Node::log).collect();
+        let lines = logs
+            .lines()
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let is_it = |it: &Value| it["event"] == "member_state_changed" && it["state"] == state;
+        lines.filter(|line| is_it(&line["fields"])).count()
+    }
+
+    fn items(&self, nth: usize, path: &str) -> Vec<Value> {
+        self.get(nth, path)["items"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    fn get(&self, nth: usize, path: &str) -> Value {
+        let door = &self.nodes[nth].door;
+        let response = self.internet.site(NODES[nth]).enter(|| door.get(path));
+        response.map(|(_, body)| body).unwrap_or_default()
+    }
+}
+
+fn public_address(nth: usize) -> Ipv4Addr {
+    Ipv4Addr::from_bits(PUBLIC.to_bits() + u32::try_from(nth).expect("few targets"))
+}
