@@ -37,7 +37,7 @@ struct Cluster {
     public: Targets,
     printers: [Targets; 3],
     inbox: Inbox,
-    /// The prefix of an alert that may arrive once, but need not.
+    /// The prefix of an alert that may arrive, but need not.
     tolerated: Option<String>,
     report: Report,
     started: Instant,
@@ -257,6 +257,7 @@ impl Cluster {
         self.part(&format!("{zone} returns"));
         self.internet.router().disconnected = None;
         // An alert whose request timed out may have been delivered, so its recovery may follow.
+        // Both sides of the partition may send it.
         self.tolerated = Some(format!("public up: {printer} is up again"));
         self.expect(
             &[format!("public up: zone {zone} is reachable again")],
@@ -268,7 +269,8 @@ impl Cluster {
                 cluster.outages(nth, &printer),
                 cluster.downtime(nth, &printer),
             );
-            (found.0 != outages || found.1 != downtime)
+            // The replicas' figures can differ by a few milliseconds.
+            (found.0 != outages || found.1.abs_diff(downtime) > 10)
                 .then(|| format!("{found:?} instead of {outages:?} and {downtime} ms"))
         });
         // The site timed out on every public target, but the targets were up all the time.
@@ -333,11 +335,7 @@ impl Cluster {
                 self.report
                     .note(&format!("after {:.1?}: {alert}", start.elapsed()));
                 let Some(at) = missing.iter().position(|it| alert.starts_with(it)) else {
-                    if self
-                        .tolerated
-                        .take_if(|it| alert.starts_with(&*it))
-                        .is_none()
-                    {
+                    if !self.tolerated.iter().any(|it| alert.starts_with(it)) {
                         unexpected.push(alert);
                     }
                     continue;
