@@ -23,6 +23,10 @@ pub enum Checker {
     Floor,
     /// Three roundsman nodes that share the targets, all on the one core
     Three,
+    /// One node in a cluster, with `from` naming its zone
+    OneZone,
+    /// Three nodes in three zones that each check every target, all on the one core
+    ThreeZones,
 }
 
 /// The processes of a checker that was started.
@@ -76,6 +80,8 @@ impl Checker {
             Self::Before => "before",
             Self::Floor => "bare loop",
             Self::Three => "three nodes",
+            Self::OneZone => "one zone",
+            Self::ThreeZones => "three zones",
         }
     }
 
@@ -109,15 +115,26 @@ impl Checker {
                     format!("--port={}", job.port),
                 ],
             ),
-            Self::Three => {
-                let all = (1..=3).map(|nth| {
+            Self::Three | Self::OneZone | Self::ThreeZones => {
+                let (nodes, from) = match self {
+                    Self::OneZone => (1, Some("[z1]")),
+                    Self::ThreeZones => (3, Some("{ each: [z1, z2, z3] }")),
+                    _ => (3, None),
+                };
+                let all = (1..=nodes).map(|nth| {
                     let name = format!("bench-{nth}");
                     let mut arguments = roundsman(job, folder, &name)?;
                     arguments.extend([
                         format!("--listen=127.0.0.1:1879{nth}"),
                         format!("--cluster-listen=127.0.0.1:1880{nth}"),
-                        "--join=127.0.0.1:18801,127.0.0.1:18802,127.0.0.1:18803".to_owned(),
                     ]);
+                    arguments.extend((1..=nodes).map(|to| format!("--join=127.0.0.1:1880{to}")));
+                    if let Some(from) = from {
+                        let defaults =
+                            format!("node: {{ zone: z{nth} }}\ndefaults: {{ from: {from},");
+                        let config = roundsman_config(job).replacen("defaults: {", &defaults, 1);
+                        fs::write(&arguments[1], config)?;
+                    }
                     let log = log(&name);
                     let running = Running::pinned(0, &beside("roundsman")?, &arguments, &log)?;
                     Ok((running, log))

@@ -244,7 +244,10 @@ impl Bench<'_> {
         let mut running = checker.start(job, self.folder)?;
         await_all(checker, &mut running, targets, job)?;
         // Nodes that have just found each other hand over targets for a while.
-        let settled = if checker == Checker::Three { 20 } else { 2 };
+        let settled = match checker {
+            Checker::Three | Checker::OneZone | Checker::ThreeZones => 20,
+            _ => 2,
+        };
         thread::sleep(Duration::from_secs(settled));
         running.check(checker.name())?;
         targets.records()?;

@@ -554,7 +554,7 @@ fn following_events_resumes_after_the_last_one_seen() {
 #[test]
 fn members_show_the_transport_and_round_trip_time_of_each_link() {
     let node = Node::start(|_| {
-        json(&json!({ "items": [
+        json(json!({ "items": [
             { "name": "hub", "link": { "transport": "tcp", "via": null, "rtt_ms": 12.34 } },
             { "name": "shop", "link": { "transport": "relay", "via": "hub", "rtt_ms": null } },
         ] }))

@@ -150,11 +150,9 @@ async fn read_frames(
         drop(sealed);
         match sender.route(input) {
             Some(arrival) if arrival.way == Way::Stream => deliver(port, arrival).await?,
-            Some(arrival) => {
-                if (port.sink)(arrival).is_err() {
-                    port.dropped(Way::Stream, Reason::Queue, connection.peer);
-                }
-            }
+            Some(arrival) => (port.sink)(arrival).unwrap_or_else(|_| {
+                port.dropped(Way::Stream, Reason::Queue, connection.peer);
+            }),
             None => {}
         }
         port.traffic.of(Way::Stream).messages_in.add(1);

@@ -79,7 +79,6 @@ fn assert_detects(scenario: &Scenario, defects: &[(Defect, u64, &[Invariant])]) 
 fn drawn_incidents_violate_no_invariant() {
     for seed in world::fewer_seeds(1, 4) {
         let incident = Incident::ALL[usize::try_from((seed + 2) % 8).expect("below 8")];
-        println!("{incident:?}, seed {seed}");
         assert_holds(&Scenario::draw(incident, seed));
     }
 }
