@@ -135,6 +135,8 @@ pub(crate) struct Alerts {
     silences_received: BTreeMap<Arc<str>, Time>,
     deliveries: BTreeMap<Arc<str>, Delivery>,
     is_complete: bool,
+    /// Some target has `from`, so members of older releases must not send.
+    pub(crate) needs_zones: bool,
     hold_until: Time,
     /// An input has arrived since the last evaluation.
     is_news: bool,
@@ -166,6 +168,7 @@ impl Alerts {
             silences_received: BTreeMap::new(),
             deliveries: BTreeMap::new(),
             is_complete: false,
+            needs_zones: false,
             hold_until: Time::ZERO,
             is_news: false,
             looked: Time::ZERO,

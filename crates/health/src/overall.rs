@@ -65,7 +65,7 @@ fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {
     (up + down > 0).then_some(if is_down { State::Down } else { State::Up })
 }
 
-/// For example `down from ap (timeout in connect), up from eu, us`; `None` if no zone sees a failure.
+/// For example `down from ap (timeout in connect), up from eu, us`; `None` if no zone saw a failure.
 pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
     let heading = |zone: &ZoneState<'_>| match zone.state {
         _ if zone.is_unconfirmed() => "unconfirmed",
@@ -74,9 +74,10 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
         State::Up => "up",
         State::Unknown | State::Paused => "no data",
     };
-    if zones
+    // A zone that was last down is named too, or its loss would read like a recovery.
+    if !zones
         .iter()
-        .all(|zone| matches!(heading(zone), "up" | "no data"))
+        .any(|it| it.state == State::Down || it.is_unconfirmed())
     {
         return None;
     }
@@ -155,6 +156,7 @@ mod tests {
             &*text("ud-"),
             "down from eu (refused), up from ap, no data from us"
         );
-        assert_eq!(&*text("uu-"), "");
+        assert_eq!(&*text("uu-"), "up from ap, eu, no data from us");
+        assert_eq!(&*text("uuU"), "");
     }
 }

@@ -241,6 +241,12 @@ fn by_zone(item: &Item) -> Option<String> {
 }
 
 /// The states from each zone get at most `width` bytes.
+/// The state from each zone, if an alert ends while a zone that saw the failure has no data.
+fn lost_zones(item: &Item) -> Option<&str> {
+    let zones = item.subject.detail.as_deref()?;
+    (item.subject.is_overall && zones.contains("no data from")).then_some(zones)
+}
+
 fn headline(item: &Item, now: Wall, width: usize) -> String {
     let name = &item.subject.name;
     let lasted = format_duration(lasted(item, now));
@@ -254,6 +260,12 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             }
             (End::Well, Kind::Outage) if item.subject.is_node => {
                 format!("node {name} is back after {lasted}")
+            }
+            (End::Well, Kind::Outage | Kind::Partial) if let Some(zones) = lost_zones(item) => {
+                format!(
+                    "{name} is no longer known to be down: {}",
+                    shortened(zones, width)
+                )
             }
             (End::Well, Kind::Outage) => format!("{name} is up again after {lasted}"),
             (End::Well, Kind::Flapping) => {

@@ -15,7 +15,7 @@ use super::due::{Due, Sight};
 use super::message::Act;
 use super::plan::Sink;
 use super::retry::Retries;
-use super::sender::{REJECTED, THROTTLED};
+use super::sender::{Failure, REJECTED, THROTTLED};
 use super::subject::{Kind, after};
 use crate::defect::Defect;
 
@@ -53,6 +53,7 @@ impl Alerts {
                 self.set_failure(sink, delivery, now, node, None);
             }
         }
+        self.pass_over_older(sink, delivery, (now, wall));
         if !self.is_sender(delivery) {
             (delivery.begins_since, delivery.ends_since) = (None, None);
             (delivery.repeat_at, delivery.postponed) = (now, None);
@@ -88,6 +89,28 @@ impl Alerts {
             }
         }
         self.enqueue(sink, delivery, due, (now, wall), fails);
+    }
+
+    /// An older release cannot see targets with `from`, and as a sender it would drop their alerts.
+    /// The first newer node records a failure in its name, which makes it leave the sink to others.
+    fn pass_over_older(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
+        let members = self.members.iter().flatten().filter(|_| self.needs_zones);
+        let older = members.filter(|(member, _)| !member.supports_zones);
+        let older: Vec<_> = older.map(|(member, _)| Arc::clone(&member.name)).collect();
+        if delivery.order.iter().find(|node| !older.contains(node)) != Some(&self.me) {
+            return;
+        }
+        for node in older {
+            if delivery.failures.get(&node).is_none() {
+                let failure = Failure {
+                    at: wall,
+                    why: format!("node '{node}' does not support 'from'; upgrade it").into(),
+                    times: 1,
+                    is_partial: true,
+                };
+                self.set_failure(sink, delivery, now, node, Some(failure));
+            }
+        }
     }
 
     pub(super) fn is_sender(&self, delivery: &Delivery) -> bool {

@@ -78,6 +78,13 @@ impl Cluster {
         others.peek().is_some() && others.all(|id| self.peers.heard_from(*id) < Some(since))
     }
 
+    /// Whether there are two zones and this node's has more members. It can then confirm outages
+    /// alone, and must keep doing so when the other zone is lost.
+    pub(crate) fn is_larger_of_two_zones(&self) -> bool {
+        let mine = self.zones.get(&self.membership.me().meta.zone);
+        self.populated_zones().count() == 2 && mine.map_or(0, Vec::len) * 2 > self.total
+    }
+
     /// Whether fewer than half of the members are alive, as on the small side of a partition.
     pub(crate) fn sees_few_nodes(&self) -> bool {
         self.membership.living() * 2 < self.total + self.quorum.unmet()

@@ -159,6 +159,7 @@ impl Node {
         // The callback borrows `self`, so the core is moved out for the call.
         let nobody = Alerts::new("".into(), Patterns::default(), None);
         let mut core = std::mem::replace(&mut self.alerting.core, nobody);
+        core.needs_zones = self.zoning.is_used();
         core.turn(self.now, wall, &|| self.does_anybody_fail());
         self.alerting.core = core;
         while let Some(output) = self.alerting.core.poll() {
@@ -235,7 +236,10 @@ impl Node {
             .masked(slot)
             .unwrap_or_else(|| self.row(slot))
             .clone();
-        let is_notified = row.is_overall() && self.alerting.core.is_out(row.name());
+        if self.zones_of(slot).is_none() {
+            return Some(row);
+        }
+        let is_notified = self.alerting.core.is_out(row.name());
         if !self.may_be_outdated(slot, is_notified) {
             return Some(row);
         }

@@ -37,6 +37,7 @@ impl Node {
         let since = self.now - PROOF_MIN.max(interval + timeout);
         let is_offline = self.outside.responded.is_none_or(|at| at < since)
             && self.cluster.are_other_zones_silent(since)
+            && !self.cluster.is_larger_of_two_zones()
             && !Defect::OfflineSiteDecides.is_in(self.config.defect);
         self.outside.withheld = is_offline.then_some(self.now);
         is_offline
@@ -48,7 +49,7 @@ impl Node {
         withheld.is_some_and(|at| self.cluster.are_other_zones_silent(at))
     }
 
-    /// Whether more than one zone may check a target.
+    /// Whether more than one zone may check a target, or it has `each`.
     fn is_public(&self, slot: Slot) -> bool {
         self.zones_of(slot).is_none_or(|zones| zones.len() > 1) || self.row(slot).zone().is_some()
     }

@@ -148,6 +148,9 @@ impl Node {
         let is_mine = overall.is_some() && self.owns(slot) && !self.row(slot).is_paused();
         let Some(overall) = overall.filter(|_| is_mine && !self.is_booting) else {
             self.overalls.forget_timers(slot);
+            if self.overalls.contains(slot) && self.owns(slot) && !self.is_booting {
+                self.drop_partial_warning(slot);
+            }
             return false;
         };
         let (terms, written) = (overall.terms, self.cluster.store.version());
@@ -270,10 +273,15 @@ impl Node {
         let is_blunt = Defect::DownIfIgnored.is_in(self.config.defect);
         let down_if = if is_blunt { DownIf::Any } else { terms.down_if };
         let is_minority = self.cluster.is_minority();
+        let warnings = self.alerting.warnings.get(self.row(slot).name());
+        let is_partial = status.state == State::Up
+            && warnings.is_some_and(|all| all.iter().any(|it| matches!(it, Warning::Partial(_))));
         let unconfirmed = (State::Unknown, Reason::Unconfirmed);
         let down = zones.iter().filter(|zone| zone.is_fresh(State::Down));
         let reason = down.map(|zone| zone.reason).min_by_key(|it| it.is_silent());
         match (decide(down_if, zones), reason) {
+            // Losing contact with the zones that saw it up does not make a partial outage a full one.
+            (Some(State::Down), _) if is_minority && is_partial => Some((State::Up, Reason::None)),
             // A minority cannot tell a silent target from its own broken uplink.
             (Some(State::Down), Some(reason))
                 if is_minority && reason.is_silent() && status.state != State::Down =>
@@ -357,6 +365,18 @@ impl Node {
         }
     }
 
+    /// The warning of a paused target would otherwise be sent again when it is resumed.
+    fn drop_partial_warning(&mut self, slot: Slot) {
+        let stored = self.alerting.warnings.get(self.row(slot).name());
+        let mut warnings = stored.map_or_else(Vec::new, |all| all.to_vec());
+        if warnings
+            .pop_if(|last| matches!(last, Warning::Partial(_)))
+            .is_some()
+        {
+            self.store_warnings(slot, &warnings, Duration::ZERO);
+        }
+    }
+
     /// Whether a partial outage is more than the start or the end of a full one.
     fn is_settled(&self, slot: Slot, terms: Terms, lasted: Duration) -> bool {
         let ((interval, timeout), status) = (self.row(slot).pace(), self.newest(slot));
@@ -366,17 +386,18 @@ impl Node {
             && !Defect::PartialIsSilent.is_in(self.config.defect)
     }
 
-    /// Whether an overall status may be what the other side of a partition wrote. Alerts then wait
+    /// Whether a restricted target's status may be what the other side of a partition wrote. Alerts then wait
     /// a bounded time for the owner to correct it.
     pub(super) fn may_be_outdated(&mut self, slot: Slot, is_notified: bool) -> bool {
-        let Some(overall) = self.overalls.all.get(&slot) else {
-            return false;
-        };
         let (row, zoning) = (self.row(slot), &self.zoning);
-        let limit = MERGE + row.pace().0 * 2;
         let merged = |within| zoning.merged.filter(|(at, _)| self.now.since(*at) < within);
         let is_older = merged(MERGE).is_some_and(|(_, wall)| row.since() <= wall);
         let is_unverified = row.is_outage() && is_older && !is_notified;
+        let Some(overall) = self.overalls.all.get(&slot) else {
+            // The site may have notified it already, and its delivery records are still arriving.
+            return is_unverified && merged(GATHER_MAX).is_some();
+        };
+        let limit = MERGE + row.pace().0 * 2;
         // A returning zone's writes may arrive before its nodes are known to be alive.
         let is_masked = |check: &Slot| zoning.masked(*check).is_some();
         let is_merging = merged(limit).is_some() || overall.checks.iter().any(is_masked);

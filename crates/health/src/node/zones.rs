@@ -303,11 +303,9 @@ impl Node {
 
     /// Whether this node is probably the one that is cut off, and must not blame the others.
     pub(super) fn is_cut_off(&self) -> bool {
-        match self.is_offline() {
-            // The only other zone may have failed together with the targets that it hosts.
-            true => self.cluster.populated_zones().count() > 2,
-            false => self.cluster.is_minority() && self.cluster.sees_few_nodes(),
-        }
+        // Of two zones, each reports the other: no third one could do it instead.
+        self.cluster.populated_zones().count() != 2
+            && (self.is_offline() || self.cluster.is_minority() && self.cluster.sees_few_nodes())
     }
 
     /// The zones that targets need and that have no live node.
@@ -327,8 +325,7 @@ impl Node {
         let mut names: Vec<Arc<str>> = members.map(|id| self.cluster.name_of(*id)).collect();
         names.sort_unstable();
         if names.is_empty() {
-            return "no running node has this 'node.zone', so nothing is checked from it"
-                .to_owned();
+            return "all its nodes were stopped, or no node has this 'node.zone'".to_owned();
         }
         if names.len() > NAMED_MAX {
             let more = names.split_off(NAMED_MAX).len();

@@ -47,6 +47,15 @@ fn the_headline_names_the_state_from_each_zone_once() {
         text(&[ended(&partial)], NOW),
         "shop is no longer reported down from any zone"
     );
+    let lost = item(
+        overall(State::Up, "up from eu, no data from ap"),
+        Kind::Outage,
+        None,
+    );
+    assert_eq!(
+        title(&[ended(&lost)], NOW),
+        "shop is no longer known to be down: up from eu, no data from ap"
+    );
     let unchecked = item(
         Subject::example("db", State::Unknown, "no live node"),
         Kind::Outage,

@@ -256,6 +256,62 @@ fn a_site_that_lost_its_uplink_causes_no_alert_when_it_returns() {
 }
 
 #[test]
+fn of_two_zones_the_smaller_reports_the_larger_and_the_larger_keeps_confirming() {
+    let file = vec![only("nas", "a"), only("printer", "b"), target("web", 2)];
+    let mut scene = sites(&["a", "b", "b"], file.clone());
+    (1..3).for_each(|at| scene.kill(at));
+    scene.run(40);
+    assert_eq!(sent(&mut scene), ["zone b"]);
+    let mut scene = sites(&["a", "b", "b"], file);
+    scene.kill(0);
+    scene.everybody_sees("web", SILENT);
+    scene.run(40);
+    assert_eq!(sent(&mut scene), ["outage web", "zone a"]);
+}
+
+#[test]
+fn a_disconnected_site_does_not_turn_its_partial_outage_into_a_full_one() {
+    let mut scene = sites(&SITES, shop(DownIf::Majority));
+    shop_from(&mut scene, 0, REFUSED);
+    scene.run(12);
+    assert_eq!(sent(&mut scene).len(), 1);
+    disconnect_first(&mut scene);
+    scene.run(40);
+    assert_eq!(scene.state(0, "shop"), (State::Up, 1));
+}
+
+#[test]
+fn a_partial_warning_does_not_outlast_a_pause() {
+    let mut scene = sites(&SITES, shop(DownIf::Majority));
+    shop_from(&mut scene, 0, REFUSED);
+    scene.run(12);
+    for paused in [true, false] {
+        Arc::make_mut(&mut scene.file[0]).paused = paused;
+        (0..3).for_each(|at| scene.reload(at, crate::file::Cause::Asked));
+        shop_from(&mut scene, 0, Finding::Passed);
+        scene.run(8);
+    }
+    assert_eq!(sent(&mut scene)[1..], ["end of partial shop"]);
+}
+
+#[test]
+fn an_older_node_leaves_the_sinks_to_newer_ones() {
+    for older in 0..2 {
+        let mut scene = Scene::with_agents(2, vec![only("printer", "a")], |at, agent| {
+            (agent.zone, agent.wire) = ("a", if at == older { 3 } else { WIRE });
+        });
+        (0..2).for_each(|at| add_sink(&mut scene, at));
+        scene.run(10);
+        scene.everybody_sees("printer", REFUSED);
+        scene.run(8);
+        assert_eq!(
+            sent_by(&mut scene, 1 - older..2 - older),
+            ["outage printer"]
+        );
+    }
+}
+
+#[test]
 fn each_all_follows_the_zones_and_a_removed_target_leaves_nothing() {
     let file = vec![located("shop", Locations::Each(None, DownIf::Majority))];
     let mut scene = sites(&["", "eu", "us"], file);
