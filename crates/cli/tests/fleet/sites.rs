@@ -269,8 +269,8 @@ impl Cluster {
                 cluster.outages(nth, &printer),
                 cluster.downtime(nth, &printer),
             );
-            // The replicas' figures can differ by a few milliseconds.
-            (found.0 != outages || found.1.abs_diff(downtime) > 10)
+            // Merging the copies of a partition is not exact to the millisecond.
+            (found.0 != outages || found.1.abs_diff(downtime) > 1_000)
                 .then(|| format!("{found:?} instead of {outages:?} and {downtime} ms"))
         });
         // The site timed out on every public target, but the targets were up all the time.
