@@ -35,6 +35,8 @@ pub enum Input {
         connection: Connection,
         /// The random id of the process at the other end.
         instance: u64,
+        /// The cluster address of that process, which may differ from the address that was dialed.
+        address: SocketAddr,
         /// The connection is the result of an [`Output::Dial`].
         is_dialed: bool,
     },

@@ -98,7 +98,7 @@ impl Router {
             Input::Heard { from, is_legacy } => self.with_peer(from, |_, peer| {
                 if is_legacy && !peer.is_legacy {
                     (peer.udp, peer.relay) = Default::default();
-                    peer.tcp.is_undialable = false;
+                    (peer.tcp.is_undialable, peer.listener) = (false, None);
                 }
                 peer.is_legacy = is_legacy;
                 peer.udp.hear(now);
@@ -116,9 +116,10 @@ impl Router {
             Input::Opened {
                 connection,
                 instance,
+                address,
                 is_dialed,
             } => self.with_peer(connection.peer, |router, peer| {
-                router.opened(peer, connection, instance, is_dialed);
+                router.opened(peer, connection, (address, instance), is_dialed);
             }),
             Input::DialFailed(to) => self.with_peer(to, |it, peer| it.dial_ended(peer, true)),
             Input::Frame(connection, bytes) => self.frame(connection, &bytes),
@@ -147,7 +148,21 @@ impl Router {
     /// The link to a peer, or `None` if no route to it is known to work.
     #[must_use]
     pub fn link(&self, peer: SocketAddr) -> Option<Link> {
-        self.peers.get(&peer)?.link()
+        let link = self.peers.get(&peer)?.link()?;
+        let route = self.resolve(peer, link.route);
+        Some(Link { route, ..link })
+    }
+
+    /// Names a relay by its cluster address. A peer that was dialed at an alias relays to itself,
+    /// which is a direct connection.
+    fn resolve(&self, peer: SocketAddr, route: Route) -> Route {
+        let Route::Relay(via) = route else {
+            return route;
+        };
+        match self.peers.get(&via).and_then(|via| via.listener) {
+            Some(listener) if listener == peer => Route::Tcp,
+            listener => Route::Relay(listener.unwrap_or(via)),
+        }
     }
 
     /// Runs `action` on a peer's entry, which is out of the table meanwhile. If the table is full,
@@ -163,9 +178,11 @@ impl Router {
         peer.is_legacy |= !fits;
         action(self, &mut peer);
         if let Some(route) = peer.route_to_log(now) {
+            let route = self.resolve(address, route);
             self.outputs.push_back(Output::Rerouted(address, route));
         }
-        if peer.udp.is_testing() || peer.tcp.is_active(now) || peer.needs_fallback(now) {
+        let is_needed = peer.needs_fallback(now) || peer.needs_relay(now);
+        if peer.udp.is_testing() || peer.tcp.is_active(now) || is_needed {
             self.active.insert(address);
         } else {
             self.active.remove(&address);
@@ -185,7 +202,10 @@ impl Router {
                     router.datagram_diverted(peer, len);
                 }
                 Way::Datagram => {
-                    router.outputs.push_back(Output::Datagram(to, bytes));
+                    // Probing continues, to detect when the peer itself listens at its address.
+                    if peer.listener.is_none() || !router.divert(to, peer, way, &bytes) {
+                        router.outputs.push_back(Output::Datagram(to, bytes));
+                    }
                     if is_routed {
                         router.datagram_sent(to, peer, len);
                     }
@@ -208,9 +228,10 @@ impl Router {
     /// Sends a message on a connection or through a relay. Returns `false` if there is neither.
     fn divert(&mut self, to: SocketAddr, peer: &mut Peer, way: Way, bytes: &[u8]) -> bool {
         let data = || Message::Data(way, bytes).encode();
-        // A stale connection is the last resort: its next frame may only be late.
-        let stale = peer.tcp.any().filter(|_| peer.needs_fallback(self.now));
-        match (peer.tcp.healthy(), peer.relay.via, stale) {
+        // The last resort is a stale connection, whose next frame may only be late, or an alias.
+        let is_usable = peer.needs_fallback(self.now) || peer.tcp.healthy().is_some();
+        let last_resort = peer.tcp.any().filter(|_| is_usable);
+        match (peer.tcp.verified(), peer.relay.via, last_resort) {
             (Some(connection), ..) | (None, None, Some(connection)) => {
                 self.write(peer, connection, data());
             }
@@ -236,17 +257,29 @@ impl Router {
                 echo,
                 wants_connection,
             }) => {
+                let ack = Message::Ack {
+                    from: self.address,
+                    to: from,
+                    echo,
+                    instance: self.instance,
+                };
                 if from.ip().is_unspecified() {
                     from.set_ip(source.ip());
                 }
-                let ack = Message::Ack(echo, self.instance).encode();
-                self.outputs.push_back(Output::Control(from, ack));
+                self.outputs.push_back(Output::Control(from, ack.encode()));
                 if wants_connection && from != self.address {
                     self.with_peer(from, |_, peer| peer.tcp.want(now));
                 }
             }
-            Some(Message::Ack(echo, instance)) => self.with_peer(echo.to, |router, peer| {
-                peer.tcp.responder = Some((instance, echo.sent));
+            Some(Message::Ack {
+                from,
+                to,
+                echo,
+                instance,
+            }) if to == self.address => self.with_peer(echo.to, |router, peer| {
+                if router.identify(peer, echo.to, (from, instance)) {
+                    peer.tcp.responder = Some((instance, echo.sent));
+                }
                 router.acknowledged(peer, echo);
             }),
             Some(Message::Find(from, target)) => self.relay_requested(from, target),
@@ -312,4 +345,11 @@ impl Router {
             });
         }
     }
+}
+
+/// Whether a node with the cluster address `own` is the node known as `address`. A node that has
+/// not chosen an IP address yet matches any.
+fn is_same(own: SocketAddr, address: SocketAddr) -> bool {
+    let ip = own.ip().to_canonical();
+    own.port() == address.port() && (ip.is_unspecified() || ip == address.ip().to_canonical())
 }

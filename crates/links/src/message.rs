@@ -24,8 +24,18 @@ pub enum Message<'a> {
         /// Requests that the receiver open a connection to the sender.
         wants_connection: bool,
     },
-    /// The response to a probe, with the responder's instance.
-    Ack(Echo, u64),
+    /// The response to a probe. It names both ends, because the probe and the response may each
+    /// reach a node other than the one with that cluster address.
+    Ack {
+        /// The responder's cluster address.
+        from: SocketAddr,
+        /// The cluster address of the probe's sender.
+        to: SocketAddr,
+        /// The fields of the probe.
+        echo: Echo,
+        /// The random id of the responder's process.
+        instance: u64,
+    },
     /// Keeps a connection alive and measures it. The flag is set if the sender depends on it.
     Ping(Time, bool),
     /// The response to a ping.
@@ -77,13 +87,14 @@ impl<'a> Message<'a> {
                 let numbers = [echo.sent.0, echo.size.into(), wants_connection.into()];
                 put(1, &[from, echo.to], &numbers, &[]);
             }
-            Self::Ack(echo, instance) => {
-                put(
-                    2,
-                    &[echo.to],
-                    &[echo.sent.0, echo.size.into(), instance],
-                    &[],
-                );
+            Self::Ack {
+                from,
+                to,
+                echo,
+                instance,
+            } => {
+                let numbers = [echo.sent.0, echo.size.into(), instance];
+                put(2, &[from, to, echo.to], &numbers, &[]);
             }
             Self::Ping(sent, is_needed) => put(3, &[], &[sent.0, is_needed.into()], &[]),
             Self::Pong(sent) => put(4, &[], &[sent.0], &[]),
@@ -113,7 +124,12 @@ impl<'a> Message<'a> {
                 echo: echo(reader)?,
                 wants_connection: reader.number().ok()? != 0,
             },
-            2 => Self::Ack(echo(reader)?, reader.number().ok()?),
+            2 => Self::Ack {
+                from: address(reader)?,
+                to: address(reader)?,
+                echo: echo(reader)?,
+                instance: reader.number().ok()?,
+            },
             3 => Self::Ping(Time(reader.number().ok()?), reader.number().ok()? != 0),
             4 => Self::Pong(Time(reader.number().ok()?)),
             5 => Self::Data(Way::Datagram, rest(reader)?),

@@ -1,5 +1,7 @@
 //! The state of one peer, and the route that follows from it.
 
+use std::net::SocketAddr;
+
 use base::{Duration, Time};
 
 use crate::io::{Link, Route};
@@ -21,6 +23,11 @@ pub(crate) struct Peer {
     pub(crate) used: Time,
     /// Whether the peer's last datagram came from a release without a router.
     pub(crate) is_legacy: bool,
+    /// The cluster address of the node that listens at the peer's address, if that is a different
+    /// one. The peer's address is then an alias of that node, such as a join address, or it
+    /// belongs to a node in another private network. The listener therefore receives messages only
+    /// while there is no route to a node that has the peer's address as its cluster address.
+    pub(crate) listener: Option<SocketAddr>,
     pub(crate) udp: Udp,
     pub(crate) tcp: Tcp,
     pub(crate) relay: Relay,
@@ -35,7 +42,7 @@ pub(crate) struct Peer {
 impl Peer {
     /// The working route other than UDP and one-way streams.
     pub(crate) fn fallback(&self) -> Option<Link> {
-        let tcp = self.tcp.healthy().map(|_| Link {
+        let tcp = self.tcp.verified().map(|_| Link {
             route: Route::Tcp,
             rtt: self.tcp.rtt.get(),
         });
@@ -46,7 +53,7 @@ impl Peer {
     }
 
     pub(crate) fn link(&self) -> Option<Link> {
-        if self.udp.has_failed {
+        if self.udp.has_failed || self.listener.is_some() {
             return self.fallback();
         }
         self.udp.heard.map(|_| Link {
@@ -61,7 +68,19 @@ impl Peer {
             Some(_) => RETENTION,
             None => DEMAND,
         };
-        (self.udp.has_failed || self.tcp.is_undialable) && now.since(self.used) < limit
+        let is_shadowed = self.listener.is_some() && self.tcp.last_verified().is_some();
+        (self.udp.has_failed || self.tcp.is_undialable || is_shadowed)
+            && now.since(self.used) < limit
+    }
+
+    /// Whether the node has messages for which there is no direct route to the peer itself.
+    pub(crate) fn needs_relay(&self, now: Time) -> bool {
+        !self.is_direct() && self.tcp.verified().is_none() && now.since(self.used) < DEMAND
+    }
+
+    /// Whether datagrams and one-way streams are assumed to reach the peer itself.
+    pub(crate) const fn is_direct(&self) -> bool {
+        !self.udp.has_failed && !self.tcp.is_undialable && self.listener.is_none()
     }
 
     /// Whether the fallback has lasted long enough to be more than a restart or a stall.

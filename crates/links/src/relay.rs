@@ -67,16 +67,16 @@ impl Router {
     /// for the next request. A node that was dialed at another address offers to reach itself.
     pub(crate) fn relay_requested(&mut self, from: SocketAddr, target: SocketAddr) {
         let peer = self.peers.get(&target);
-        if target == self.address || peer.is_some_and(|peer| peer.tcp.healthy().is_some()) {
+        if target == self.address || peer.is_some_and(|peer| peer.tcp.verified().is_some()) {
             self.signal(from, Message::Offer(self.address, target));
-        } else if peer.is_some_and(|peer| is_candidate(peer) && !peer.tcp.is_undialable) {
+        } else if peer.is_some_and(|peer| is_candidate(peer) && peer.is_direct()) {
             self.with_peer(target, |router, peer| peer.tcp.want(router.now));
         }
     }
 
     pub(crate) fn relay_offered(&mut self, via: SocketAddr, target: SocketAddr) {
         self.with_peer(target, |router, peer| {
-            if via != target && peer.fallback().is_none() && peer.needs_fallback(router.now) {
+            if via != target && peer.fallback().is_none() && peer.needs_relay(router.now) {
                 peer.relay.via = Some(via);
                 (peer.relay.rtt, peer.relay.expires) = (Rtt::default(), None);
             }
@@ -127,11 +127,11 @@ impl Router {
 
     pub(crate) fn tick_relay(&mut self, to: SocketAddr, peer: &mut Peer) {
         let now = self.now;
-        let is_needed = peer.needs_fallback(now) && peer.tcp.healthy().is_none();
+        let is_needed = peer.needs_relay(now);
+        let is_direct = peer.is_direct() && !peer.udp.is_testing();
         let relay = &mut peer.relay;
-        let is_direct = !peer.udp.has_failed && !peer.udp.is_testing() && !peer.tcp.is_undialable;
         let has_expired = relay.expires.is_some_and(|due| now >= due);
-        if is_direct || has_expired || peer.tcp.healthy().is_some() {
+        if is_direct || has_expired || peer.tcp.verified().is_some() {
             (relay.via, relay.expires) = (None, None);
         }
         if !is_needed {

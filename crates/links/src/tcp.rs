@@ -55,6 +55,8 @@ pub(crate) struct Open {
     connection: Connection,
     instance: u64,
     is_dialed: bool,
+    /// The other end's cluster address is not the address that was dialed.
+    is_alias: bool,
     is_stale: bool,
     opened: Time,
     heard: Time,
@@ -63,10 +65,23 @@ pub(crate) struct Open {
 }
 
 impl Tcp {
-    /// The oldest working connection, so that a second node at the same address receives nothing.
+    /// The oldest working connection to a node that has the peer's address as its cluster address,
+    /// so that a second node with that address receives nothing.
+    pub(crate) fn verified(&self) -> Option<Connection> {
+        let open = self.open.iter().find(|it| !it.is_stale && !it.is_alias);
+        open.map(|open| open.connection)
+    }
+
+    /// The newest connection to such a node, even if it is stale.
+    pub(crate) fn last_verified(&self) -> Option<Connection> {
+        let open = self.open.iter().rfind(|open| !open.is_alias);
+        open.map(|open| open.connection)
+    }
+
+    /// A working connection, which may lead to another node that listens at the peer's address.
     pub(crate) fn healthy(&self) -> Option<Connection> {
         let open = self.open.iter().find(|open| !open.is_stale);
-        open.map(|open| open.connection)
+        self.verified().or(open.map(|open| open.connection))
     }
 
     /// Whether a working connection proves that the peer can be dialed.
@@ -75,13 +90,13 @@ impl Tcp {
             && self
                 .open
                 .iter()
-                .any(|open| open.is_dialed && !open.is_stale)
+                .any(|open| open.is_dialed && !open.is_stale && !open.is_alias)
     }
 
     /// A connection that may work.
     pub(crate) fn any(&self) -> Option<Connection> {
         let newest = self.open.last().map(|open| open.connection);
-        self.healthy().or(newest)
+        self.verified().or(self.last_verified()).or(newest)
     }
 
     pub(crate) fn is_active(&self, now: Time) -> bool {
@@ -115,17 +130,35 @@ impl Router {
         self.outputs.push_back(Output::Frame(connection, bytes));
     }
 
+    /// Records which node responded at the address `to`. Returns whether that node is the peer.
+    pub(crate) fn identify(
+        &mut self,
+        peer: &mut Peer,
+        to: SocketAddr,
+        (address, instance): (SocketAddr, u64),
+    ) -> bool {
+        let is_peer = instance != self.instance && crate::is_same(address, to);
+        peer.listener = (!is_peer).then_some(address);
+        if is_peer {
+            self.close_if(peer, |open| open.is_alias);
+        } else {
+            peer.tcp.responder = None;
+        }
+        is_peer
+    }
+
     pub(crate) fn opened(
         &mut self,
         peer: &mut Peer,
         connection: Connection,
-        instance: u64,
+        (address, instance): (SocketAddr, u64),
         is_dialed: bool,
     ) {
         let now = self.now;
         if is_dialed {
             self.dial_ended(peer, false);
         }
+        let is_alias = is_dialed && !self.identify(peer, connection.peer, (address, instance));
         if instance == self.instance {
             peer.tcp.dial_at = now + REDIAL;
             return self.outputs.push_back(Output::Close(connection));
@@ -142,6 +175,7 @@ impl Router {
             connection,
             instance,
             is_dialed,
+            is_alias,
             is_stale: false,
             opened: now,
             heard: now,
@@ -180,13 +214,17 @@ impl Router {
         };
         (open.heard, open.is_stale) = (now, false);
         let (instance, opened, is_dialed) = (open.instance, open.opened, open.is_dialed);
+        let is_alias = open.is_alias;
         if now.since(opened) > BACKOFF[1] {
             peer.tcp.backoff = Duration::ZERO;
+        }
+        if is_alias {
+            return;
         }
         let overlaps = |other: u64, since: Time| {
             other != instance && since > opened && now.since(since) > OVERLAP
         };
-        let mut others = peer.tcp.open.iter();
+        let mut others = peer.tcp.open.iter().filter(|it| !it.is_alias);
         let newer = others.find(|it| !it.is_stale && overlaps(it.instance, it.opened));
         // A process that this node reached at the address is its rightful user.
         let loser = match newer {
@@ -218,9 +256,11 @@ impl Router {
             peer.tcp.want(now);
         }
         let is_wanted = is_needed || now < peer.tcp.wanted_until || peer.udp.is_doubtful();
+        // Frames on an alias count as the peer's, which is wrong once the peer itself is found.
+        let is_found = peer.fallback().is_some();
         self.close_if(peer, |open| {
             let is_unused = !is_wanted && open.is_dialed && now.since(open.opened) > LINGER;
-            is_unused || now.since(open.heard) > DEAD
+            is_unused || open.is_alias && is_found || now.since(open.heard) > DEAD
         });
         let limit = KEEPALIVE + GRACE + peer.tcp.rtt.timeout();
         for open in &mut peer.tcp.open {
@@ -245,8 +285,10 @@ impl Router {
     }
 
     fn dial(&mut self, to: SocketAddr, peer: &mut Peer) {
+        let is_shadowed = peer.listener.is_some() && peer.fallback().is_some();
         let (now, tcp) = (self.now, &mut peer.tcp);
         let due = match tcp.healthy() {
+            None if is_shadowed => tcp.dial_at + REDIAL,
             None => tcp.dial_at,
             // A successful dial shows that one-way streams work again, which ends the fallback.
             Some(_) if tcp.is_undialable && !peer.udp.has_failed => tcp.dial_at + REDIAL,

@@ -29,6 +29,8 @@ struct Established {
     stream: TcpStream,
     peer: SocketAddr,
     instance: u64,
+    /// The cluster address in the other end's hello.
+    address: SocketAddr,
     is_dialed: bool,
     reading: Position,
     writing: Position,
@@ -67,6 +69,7 @@ async fn handshake(
         stream,
         peer: to,
         instance: response.instance,
+        address: response.address,
         is_dialed: true,
         reading,
         writing,
@@ -90,6 +93,7 @@ pub(crate) async fn accept(
             stream,
             peer: hello.address,
             instance: hello.instance,
+            address: hello.address,
             is_dialed: false,
             reading,
             writing,
@@ -105,6 +109,7 @@ async fn serve(sender: &Sender, established: Established) {
     sender.route(Input::Opened {
         connection,
         instance: established.instance,
+        address: established.address,
         is_dialed: established.is_dialed,
     });
     let (reader, writer) = established.stream.into_split();

@@ -105,6 +105,27 @@ fn a_second_node_with_the_same_address_is_rejected_but_a_restarted_one_is_not() 
 }
 
 #[test]
+fn a_neighbour_that_listens_at_the_address_of_a_remote_member_does_not_replace_it() {
+    holds(|seed| Scenario {
+        shadows: vec![[3, 1, 2]],
+        ..Scenario::new(seed, &[Open, Nat, Nat, Nat], &[])
+    });
+    // Neither host 1 nor host 3 has a failure that would make it seek a relay to the other.
+    holds(|seed| Scenario {
+        shadows: vec![[3, 1, 2], [1, 3, 4]],
+        ..Scenario::new(seed, &[Open, Nat, Nat, Nat, Nat], &[])
+    });
+}
+
+#[test]
+fn a_hub_that_reaches_itself_at_the_address_of_a_member_does_not_reject_it() {
+    holds(|seed| Scenario {
+        shadows: vec![[0, 1, 0]],
+        ..hub(seed)
+    });
+}
+
+#[test]
 fn each_invariant_detects_a_defect() {
     let cases = [
         (EdgeDefect::NoRedial, flushed(1), Invariant::NoFalseDeath),

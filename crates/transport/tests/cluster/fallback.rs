@@ -80,6 +80,25 @@ fn nodes_that_only_connect_outwards_reach_the_hub_and_each_other() {
 }
 
 #[test]
+fn a_hub_that_is_dialed_at_an_alias_has_a_direct_link_and_relays_under_its_cluster_address() {
+    let keys = ring(&[&key()]);
+    let addresses = [unreachable(), unreachable(), unreachable()];
+    let [hub_at, left_at, right_at] = addresses.each_ref().map(|it| it.0);
+    let [hub, left, right] = [hub_at, left_at, right_at].map(|at| hidden(at, &keys));
+    let pairs = [
+        (&left, hub.address()),
+        (&right, hub.address()),
+        (&left, hub_at),
+        (&left, right_at),
+    ];
+    ping_until("both links work", &pairs, || {
+        has_route(&left, hub_at, Route::Tcp) && has_route(&left, right_at, Route::Relay(hub_at))
+    });
+    assert_delivery((&left, left_at), (&hub, hub.address()));
+    assert_delivery((&left, left_at), (&hub, hub_at));
+}
+
+#[test]
 fn a_link_returns_to_udp_when_datagrams_arrive_again() {
     let keys = ring(&[&key()]);
     let (hub, (at, _socket)) = (Peer::routed("127.0.0.1:0", &keys), unreachable());

@@ -103,6 +103,10 @@ impl Run<'_> {
             return Ok(());
         }
         let link = node.router.link(peer.address);
+        let transports = match self.network.is_local(from, to) {
+            true => &["udp"],
+            false => own.access.transports_to(peer.access),
+        };
         let is_best = link.is_some_and(|link| {
             let hops = 1 + u32::from(matches!(link.route, Route::Relay(_)));
             let rtt = self.scenario.rtt * hops;
@@ -110,7 +114,6 @@ impl Run<'_> {
             let is_measured = link.rtt.is_some_and(|rtt| plausible.contains(&rtt));
             // The budget spreads the first measurements in a large cluster over a longer time.
             let is_exempt = peer.access == Access::Legacy || self.nodes.len() > 12;
-            let transports = own.access.transports_to(peer.access);
             transports.contains(&link.route.name()) && (is_measured || is_exempt)
         });
         require(is_best, Invariant::BestRoute, || {
@@ -119,7 +122,6 @@ impl Run<'_> {
         let logged = self.logged.get(&(from, peer.address));
         let logged: Vec<_> = logged.into_iter().flatten().map(|it| it.name()).collect();
         let times = |name| logged.iter().filter(|&&it| it == name).count();
-        let transports = own.access.transports_to(peer.access);
         let is_logged = match *transports {
             ["udp"] if self.is_flat() => logged.is_empty(),
             [only] if only != "udp" => times(only) == 1,

@@ -46,6 +46,7 @@ pub(super) struct Network {
     pub(super) machines: Vec<Machine>,
     /// Arrivals, with the host and the process that they are for.
     pub(super) agenda: Agenda<(usize, Option<u64>, Arrival)>,
+    shadows: Vec<[usize; 3]>,
     rtt: Duration,
     loss: u64,
     rng: Rng,
@@ -68,6 +69,7 @@ impl Network {
         Self {
             machines: (0..).zip(&scenario.hosts).map(machine).collect(),
             agenda: Agenda::default(),
+            shadows: scenario.shadows.clone(),
             rtt: scenario.rtt,
             loss: scenario.loss,
             rng: Rng::new(scenario.seed ^ 0x11e7),
@@ -94,9 +96,31 @@ impl Network {
         self.machines[host].instance.map(|_| host)
     }
 
-    fn listening_at(&self, address: SocketAddr) -> Option<usize> {
+    /// The host in the private network of `from` that listens at another host's address.
+    fn shadow_at(&self, from: usize, address: SocketAddr) -> Option<usize> {
+        let mut shadows = self.shadows.iter();
+        let found = shadows.find(|it| it[0] == from && self.machines[it[1]].address == address);
+        found.map(|it| it[2])
+    }
+
+    /// Whether two hosts share a private network with a shadowed address.
+    pub(super) fn is_local(&self, a: usize, b: usize) -> bool {
+        let mut pairs = self.shadows.iter().map(|it| (it[0], it[2]));
+        pairs.any(|pair| pair == (a, b) || pair == (b, a))
+    }
+
+    /// The host that `from` reaches at `address` without passing a NAT.
+    fn local_at(&self, from: usize, address: SocketAddr) -> Option<usize> {
+        let is_there =
+            |&it: &usize| self.machines[it].address == address && self.is_local(from, it);
+        let host = self.shadow_at(from, address);
+        host.or_else(|| (0..self.machines.len()).find(is_there))
+    }
+
+    fn listening_at(&self, from: usize, address: SocketAddr) -> Option<usize> {
         let host = self.running_at(address);
-        host.filter(|&host| self.machines[host].access.is_dialable())
+        let public = host.filter(|&host| self.machines[host].access.is_dialable());
+        self.local_at(from, address).or(public)
     }
 
     fn arrive(&mut self, at: Time, host: usize, arrival: Arrival) {
@@ -127,7 +151,8 @@ impl Network {
         bytes: Vec<u8>,
         is_control: bool,
     ) {
-        let Some(host) = self.running_at(to) else {
+        let local = self.local_at(from, to);
+        let Some(host) = local.or(self.running_at(to)) else {
             return;
         };
         let (sender, receiver) = (self.machines[from].access, self.machines[host].access);
@@ -137,13 +162,13 @@ impl Network {
         let is_blocked = matches!(sender, Access::NoUdp | Access::NoUdpOut)
             || matches!(receiver, Access::NoUdp | Access::NoUdpIn)
             || bytes.len() > MTU && [sender, receiver].contains(&Access::SmallMtu)
-            || !receiver.is_dialable() && !is_response;
+            || !receiver.is_dialable() && !is_response && local.is_none();
         if is_blocked || self.rng.chance(self.loss) {
             return;
         }
         // The first contact costs a round trip to learn the receiver's session.
         let legs = if is_first && flow.is_none() { 3 } else { 1 };
-        let source = self.source(from);
+        let source = local.map_or(self.source(from), |_| self.machines[from].address);
         let arrival = match is_control {
             true => Arrival::Router(Input::Control(source, bytes)),
             false => Arrival::Message(source, Way::Datagram, bytes, sender == Access::Legacy),
@@ -152,7 +177,7 @@ impl Network {
     }
 
     pub(super) fn stream(&mut self, now: Time, from: usize, to: SocketAddr, bytes: Vec<u8>) {
-        let Some(host) = self.listening_at(to) else {
+        let Some(host) = self.listening_at(from, to) else {
             let failed = Arrival::Router(Input::StreamFailed(to, bytes));
             return self.arrive(now + STREAM_TIMEOUT, from, failed);
         };
@@ -170,7 +195,7 @@ impl Network {
     }
 
     pub(super) fn dial(&mut self, now: Time, from: usize, to: SocketAddr) {
-        let host = self.listening_at(to);
+        let host = self.listening_at(from, to);
         let Some(host) = host.filter(|&host| self.machines[host].access != Access::Legacy) else {
             let failed = Arrival::Router(Input::DialFailed(to));
             return self.arrive(now + DIAL_TIMEOUT, from, failed);
@@ -188,7 +213,8 @@ impl Network {
             let opened = Input::Opened {
                 connection,
                 instance: self.machines[other].instance.expect("both ends run"),
-                is_dialed: end == from,
+                address: self.machines[other].address,
+                is_dialed: connection == ends[0].1,
             };
             self.arrive(at, end, Arrival::Router(opened));
         }

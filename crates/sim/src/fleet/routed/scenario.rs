@@ -47,6 +47,9 @@ pub struct Scenario {
     pub changes: Vec<(u64, Change)>,
     /// This host has the same address as the host before it, and runs only after a [`Change::Start`].
     pub twin: Option<usize>,
+    /// Overlapping private networks: packets from the first host to the address of the second
+    /// reach the third.
+    pub shadows: Vec<[usize; 3]>,
     /// The round-trip time between any two hosts.
     pub rtt: Duration,
     /// The share of lost packets, in percent.
@@ -66,6 +69,7 @@ impl Scenario {
             hosts: hosts.to_vec(),
             changes: changes.to_vec(),
             twin: None,
+            shadows: Vec::new(),
             rtt: Duration::from_millis(rtt_ms),
             loss: Rng::new(seed).below(3),
             seconds: last.unwrap_or(0) + 40,

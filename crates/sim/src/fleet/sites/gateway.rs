@@ -149,6 +149,7 @@ impl Gateway {
                 Input::Opened {
                     connection,
                     instance: value,
+                    address: peer,
                     is_dialed,
                 },
             );
