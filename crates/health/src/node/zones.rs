@@ -277,7 +277,10 @@ impl Node {
     fn replace_row(&mut self, row: Row) {
         self.counts.remove(self.row(row.slot).state());
         self.counts.add(row.state());
+        let slot = row.slot;
         self.place(row);
+        // The owner's checksum depends on who wrote the status, which a mask hides.
+        self.count_assignment(slot);
     }
 
     /// Whether targets depend on a zone. `each: all` does not need one whose nodes have all left.

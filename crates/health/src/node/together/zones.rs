@@ -312,6 +312,24 @@ fn an_older_node_leaves_the_sinks_to_newer_ones() {
 }
 
 #[test]
+fn a_returning_zone_is_fresh_although_its_owner_did_not_write_the_statuses() {
+    let file = (0..8).map(|i| only(&format!("t{i}"), "a")).collect();
+    let mut scene = sites(&["a", "a", "b"], file);
+    scene.kill(1);
+    scene.run(15);
+    disconnect_first(&mut scene);
+    scene.run(25);
+    scene.heal();
+    scene.run(20);
+    let view = scene.node(2).view();
+    let is_stale = |row: &&Row| view.freshness(row, scene.now()).unwrap().is_stale;
+    assert_eq!(
+        Vec::from_iter(view.rows(None).filter(is_stale).map(Row::name)),
+        [""; 0]
+    );
+}
+
+#[test]
 fn each_all_follows_the_zones_and_a_removed_target_leaves_nothing() {
     let file = vec![located("shop", Locations::Each(None, DownIf::Majority))];
     let mut scene = sites(&["", "eu", "us"], file);
