@@ -25,7 +25,7 @@ pub enum Checker {
     Three,
     /// One node in a cluster, with `from` naming its zone
     OneZone,
-    /// Three nodes in three zones that each check every target, all on the one core
+    /// Three nodes in three zones that each check every target, on both cores
     ThreeZones,
 }
 
@@ -136,7 +136,9 @@ impl Checker {
                         fs::write(&arguments[1], config)?;
                     }
                     let log = log(&name);
-                    let running = Running::pinned(0, &beside("roundsman")?, &arguments, &log)?;
+                    // On one core, the first statuses of all zones would overload the nodes.
+                    let core = if self == Self::ThreeZones { nth % 2 } else { 0 };
+                    let running = Running::pinned(core, &beside("roundsman")?, &arguments, &log)?;
                     Ok((running, log))
                 });
                 let all = all.collect::<Result<_>>()?;

@@ -245,7 +245,8 @@ impl Bench<'_> {
         await_all(checker, &mut running, targets, job)?;
         // Nodes that have just found each other hand over targets for a while.
         let settled = match checker {
-            Checker::Three | Checker::OneZone | Checker::ThreeZones => 20,
+            Checker::Three | Checker::OneZone => 20,
+            Checker::ThreeZones => 40,
             _ => 2,
         };
         thread::sleep(Duration::from_secs(settled));
