@@ -171,19 +171,24 @@ async fn a_follower_forwards_and_reports_a_write_as_refused_only_if_it_was_not_s
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_and_its_watch_leave_a_server_that_stops_responding() {
     let trio = Trio::start().await;
-    let (leader, front) = (trio.leader().await, testkit::free_address().to_string());
-    let relay = Relay::start(&front, trio.addresses[leader].clone(), Duration::ZERO).await;
-    // Two followers would be a majority, and the client could start with them and learn the
-    // leader's real address. With one follower it waits for the relay.
-    let addresses = [front, trio.addresses[(leader + 1) % 3].clone()];
     for member in trio.members.iter().flatten() {
         until_size(member, 3, 0).await;
     }
+    let (leader, front) = (trio.leader().await, testkit::free_address().to_string());
+    let relay = Relay::start(&front, trio.addresses[leader].clone(), Duration::ZERO).await;
+    let mut addresses = trio.addresses.clone();
+    addresses[leader] = front;
     let log = Log::new(addresses);
-    let Ok(Reply::Written(revision)) = put(&log, "k1".to_owned()).await else {
+    let Ok(Reply::Written(revision)) = put(&log, "k0".to_owned()).await else {
         panic!("no first write");
     };
+    // The watch takes a pooled connection. A write that first had to open a new one through the
+    // frozen relay would not be sent, and could safely go to another server.
     let mut watch = log.watch("k".into(), revision);
+    written(&log, "k1").await;
+    let notice = timeout(Duration::from_secs(60), watch.next()).await;
+    assert!(matches!(notice, Ok(Some(Notice::Events(_)))), "{notice:?}");
+    written(&log, "unwatched").await;
     relay.is_frozen.send_replace(true);
     let lost = put(&log, "k2".to_owned()).await;
     assert!(
