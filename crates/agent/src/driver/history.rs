@@ -130,9 +130,8 @@ impl Driver {
             .members
             .iter()
             .filter(|seat| matches!(seat.state, "alive" | "suspect"));
-        let is_drained = |seat: &Seat| {
-            seat.name == self.handle.identity.name && seat.is_draining && seat.owned == 0
-        };
+        // A draining node keeps only targets that no other node can take, as in a one-node zone.
+        let is_drained = |seat: &Seat| seat.name == self.handle.identity.name && seat.is_draining;
         let is_final = live.clone().any(is_drained) || live.clone().all(|seat| seat.is_draining);
         if is_final && !std::mem::replace(&mut self.history.has_left, true) {
             self.handle.history.leave();

@@ -113,6 +113,7 @@ fn the_history_of_a_site_is_merged_and_outlives_its_only_node() {
     office.wait("hq is back", || has_member(&office, "hq", "alive"));
     let up = millis(&office, "t", "up_ms");
     stop(&mut office);
+    assert!(!office.log().contains("history_handover_timeout"));
 
     // Statuses also hold outages, but only the history holds the time that a target was up.
     let is_kept =
