@@ -4,7 +4,11 @@ use std::collections::HashSet;
 
 use config_reader::expand::escape;
 
+use crate::input::Input;
 use crate::{Imported, variables};
+
+/// Ends a warning about a check that is weaker than the original.
+const WEAKER: &str = "; THE CHECK MAY PASS WHERE THE ORIGINAL FAILS";
 
 /// A YAML value.
 #[derive(Clone, Debug, PartialEq)]
@@ -126,6 +130,20 @@ impl Entry {
 
     pub(crate) fn warn(&mut self, warning: impl Into<String>) {
         self.warnings.push(warning.into());
+    }
+
+    /// Warns about a difference that can let the check pass where the original fails.
+    #[expect(dead_code, reason = "the importers are being converted")]
+    pub(crate) fn warn_weaker(&mut self, warning: impl Into<String>) {
+        self.warn(format!("{}{WEAKER}", warning.into()));
+    }
+
+    /// Warns about each value below `input` that was not read. Call it after the conversion.
+    #[expect(dead_code, reason = "the importers are being converted")]
+    pub(crate) fn report_unread(&mut self, input: Input<'_>) {
+        for path in input.unread() {
+            self.warn(format!("'{path}' is not imported"));
+        }
     }
 }
 

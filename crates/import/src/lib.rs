@@ -7,6 +7,8 @@ mod builder;
 mod conditions;
 mod discover;
 mod gatus;
+#[expect(dead_code, reason = "the importers are being converted")]
+mod input;
 mod kuma;
 mod modules;
 mod prometheus;
@@ -22,6 +24,7 @@ use config_reader::source;
 use serde_json::Value;
 
 use builder::{Builder, Node};
+use input::Document;
 
 /// The format to import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +60,31 @@ pub fn import(source: Source, files: &[PathBuf]) -> Result<Imported, Vec<ConfigE
         Source::Blackbox => blackbox(files),
     };
     Ok(builder?.finish())
+}
+
+/// Parses each file.
+#[expect(dead_code, reason = "the importers are being converted")]
+fn documents(files: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigError>> {
+    let read = |path: &PathBuf| Ok(Document::new(path, source::tree(path)?));
+    files.iter().map(read).collect()
+}
+
+/// Runs `importer`, and reports every value that it did not account for.
+#[expect(dead_code, reason = "the importers are being converted")]
+fn convert(
+    documents: &[Document],
+    importer: fn(&[Document]) -> Result<Builder, Vec<ConfigError>>,
+) -> Result<Builder, Vec<ConfigError>> {
+    let mut builder = importer(documents)?;
+    for document in documents {
+        for path in document.remainder() {
+            builder.skip(match documents {
+                [_] => format!("'{path}'"),
+                _ => format!("'{path}' of {}", document.file().display()),
+            });
+        }
+    }
+    Ok(builder)
 }
 
 /// Replaces each directory with the config files in it, sorted by name.
