@@ -156,6 +156,14 @@ pub enum NodeRequest {
     ),
     /// Delete a target that was created through the API.
     Delete(Arc<str>, oneshot::Sender<Answer>),
+    /// Pause the selected targets on all nodes.
+    Pause(
+        Vec<health::Selector>,
+        Box<health::Pause>,
+        oneshot::Sender<Result<Answer, Vec<String>>>,
+    ),
+    /// End the pauses of the selected targets.
+    Resume(Vec<health::Selector>, oneshot::Sender<Answer>),
     /// Hand over all targets to other nodes.
     Drain(oneshot::Sender<Answer>),
     /// Hand over all targets, leave the cluster and exit.

@@ -155,6 +155,21 @@ pub(crate) enum Command {
     /// Example: roundsman silence shop --for 2h --why "disk replacement"
     #[command(args_conflicts_with_subcommands = true)]
     Silence(Silence),
+    /// Stop checking targets on all nodes (requires the API token)
+    ///
+    /// Works for targets from the config file, discovery and the API. A pause by label also applies
+    /// to targets that appear later.
+    ///
+    /// Example: roundsman pause --label team=db --for 2h --why "database upgrade"
+    Pause(crate::pause::Pause),
+    /// Check paused targets again (requires the API token)
+    Resume(crate::pause::Selection),
+    /// List the pauses that were set with `pause`
+    Pauses {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Acknowledge an outage to stop repeat notifications (requires the API token)
     Ack(Ack),
     /// Test notification sinks (requires the API token)
@@ -299,7 +314,7 @@ pub(crate) struct Restore {
 }
 
 /// Parses a `KEY=VALUE` label.
-fn pair(text: &str) -> Result<(String, String), String> {
+pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
     let pair = pair.map(|(key, value)| (key.to_owned(), value.to_owned()));
     pair.ok_or_else(|| "expected KEY=VALUE".to_owned())

@@ -24,6 +24,9 @@ fn details(document: &Value) -> Vec<String> {
     let target = &document["target"];
     let mut lines = headline(&text(target, "name"), target);
     lines.extend(document["locations"].as_str().map(plain));
+    if target["state"] == "paused" {
+        lines.push(text(document, "why"));
+    }
     let quiet = text(&document["quiet"], "text");
     if !quiet.is_empty() {
         lines.push(format!("notifications suppressed: {quiet}"));

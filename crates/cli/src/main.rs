@@ -16,6 +16,7 @@ mod manual;
 mod members;
 mod out;
 mod owners;
+mod pause;
 mod reload;
 mod run;
 mod silence;
@@ -77,6 +78,9 @@ fn execute(
         Command::Events(events) => events::events(node()?, events),
         Command::Explain { target, json } => explain::explain(&node()?, target, *json),
         Command::Reload { force, json } => reload::reload(&node()?, *force, *json),
+        Command::Pause(options) => pause::pause(&node()?, options),
+        Command::Resume(selection) => pause::resume(&node()?, selection),
+        Command::Pauses { json } => pause::list(&node()?, *json),
         Command::Drain => leave::drain(&node()?),
         Command::Leave => leave::leave(&node()?),
         Command::Forget { member } => leave::forget(&node()?, member),

@@ -23,6 +23,7 @@ use crate::file::File;
 use crate::heartbeat::Heartbeat;
 pub use crate::outcome::Probed;
 use crate::outcome::{Finding, Outcome};
+use crate::pause::{Pause, Selector};
 use crate::section::{Changes, Section};
 pub use crate::status::Event;
 use crate::view::View;
@@ -43,6 +44,10 @@ pub enum Input {
     Put(Request, Arc<Definition>),
     /// Take a target made through the API away.
     Delete(Request, Arc<str>),
+    /// Pause the selected targets.
+    Pause(Request, Vec<Selector>, Box<Pause>),
+    /// End the pauses of the selected targets.
+    Resume(Request, Vec<Selector>),
     /// A probe came back.
     Probed(Probed),
     /// A decrypted packet from another node. For a stream, the address is the peer's cluster

@@ -21,6 +21,7 @@ mod node;
 mod outcome;
 mod overall;
 mod pace;
+mod pause;
 mod reach;
 mod record;
 pub mod redact;
@@ -74,6 +75,7 @@ pub use input::{
 };
 pub use node::{Config, ConfigError, Node, Tally};
 pub use outcome::{Doubt, Finding, Outcome, Phase, Phases, Reason, TlsFallback};
+pub use pause::{Pause, Pauses, Selector};
 pub use reach::Reach;
 pub use record::count_on_under;
 pub use row::{OpenRow, Row};

@@ -29,6 +29,7 @@ mod origins;
 mod otherwise;
 mod overall;
 mod ownership;
+mod pauses;
 mod readers;
 mod restore;
 mod sections;
@@ -79,6 +80,7 @@ use notices::Untold;
 use offline::Outside;
 use origins::Origins;
 use overall::Overalls;
+use pauses::Pausing;
 use readers::Readers;
 use sections::Sections;
 use streaks::Streaks;
@@ -203,6 +205,7 @@ pub struct Node {
     handing_over: HandingOver,
     yielding: Yielding,
     zoning: Zoning,
+    pausing: Pausing,
     outside: Outside,
     overalls: Overalls,
     /// Members under suspicion.
@@ -288,6 +291,7 @@ impl Node {
             handing_over: HandingOver::default(),
             yielding: Yielding::default(),
             zoning: Zoning::default(),
+            pausing: Pausing::default(),
             outside: Outside::default(),
             overalls: Overalls::default(),
             suspects: BTreeSet::new(),
@@ -325,6 +329,8 @@ impl Node {
             Input::Load(..)
             | Input::Put(..)
             | Input::Delete(..)
+            | Input::Pause(..)
+            | Input::Resume(..)
             | Input::Drain(..)
             | Input::Forget(..)
             | Input::Inquire(..)
@@ -337,6 +343,8 @@ impl Node {
             Input::Unusable(items) => self.set_unusable(items),
             Input::Put(request, definition) => self.put(request, &definition),
             Input::Delete(request, name) => self.delete(request, &name),
+            Input::Pause(request, selectors, pause) => self.pause(request, selectors, &pause),
+            Input::Resume(request, selectors) => self.resume(request, &selectors),
             Input::Probed(probed) => self.probed(probed),
             Input::Persisted(batch) => self.persisted(batch),
             Input::Received(from, way, bytes) => self.received(from, way, &bytes),
@@ -418,6 +426,7 @@ impl Node {
         or(self.own_file.deadline());
         or(self.inquiries.deadline());
         or(self.alerting.deadline());
+        or(self.pausing.is_due().then_some(self.now));
         or(self.overalls.is_due().then_some(self.now));
         first
     }

@@ -24,15 +24,19 @@ pub struct Row {
     status: Arc<[u8]>,
     /// Where its figures lie.
     pub slot: Slot,
-    /// Where the status's bytes begin. The highest bit says that the API defines the same name.
+    /// Where the status's bytes begin. The highest bits are [`FLAGS`].
     at: u16,
     /// Where the definition comes from.
     pub source: Source,
     state: State,
 }
 
-/// A key has at most 801 bytes.
+/// The API defines the same name.
 const SHADOWED: u16 = 1 << 15;
+/// An operator's pause selects the target.
+const SUSPENDED: u16 = 1 << 14;
+/// These bits of an offset are free, because a key has at most 801 bytes.
+const FLAGS: u16 = SHADOWED | SUSPENDED;
 
 /// A row opened: everything of it at hand.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,7 +122,7 @@ impl Row {
         let from = u16::try_from(from).expect("a key has at most 801 bytes");
         Self {
             status: entry,
-            at: self.at & SHADOWED | from,
+            at: self.at & FLAGS | from,
             state,
             ..self.clone()
         }
@@ -161,7 +165,7 @@ impl Row {
     }
 
     fn status_bytes(&self) -> &[u8] {
-        &self.status[usize::from(self.at & !SHADOWED)..]
+        &self.status[usize::from(self.at & !FLAGS)..]
     }
 
     /// The hash of its status, if another than this node found what it says, or it was chosen among
@@ -246,9 +250,27 @@ impl Row {
         Arc::new(definition.expect("what was read once can be read again"))
     }
 
-    /// Whether it is paused by its definition.
-    pub(crate) fn is_paused(&self) -> bool {
-        definition::is_paused_in(&self.definition)
+    /// Whether its definition or an operator pauses it. Its state follows once the owner writes it.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.is_suspended() || definition::is_paused_in(&self.definition)
+    }
+
+    /// Whether an operator's pause selects it.
+    pub(crate) const fn is_suspended(&self) -> bool {
+        self.at & SUSPENDED != 0
+    }
+
+    pub(crate) fn with_suspended(mut self, is_suspended: bool) -> Self {
+        self.at = self.at & !SUSPENDED | if is_suspended { SUSPENDED } else { 0 };
+        self
+    }
+
+    /// The definition as the schedule uses it: `paused` includes an operator's pause.
+    pub(crate) fn scheduled(&self) -> Arc<Definition> {
+        let mut definition = self.definition();
+        Arc::make_mut(&mut definition).paused |= self.is_suspended();
+        definition
     }
 
     /// Its status and its votes; who wrote it only if it is the store's entry.

@@ -11,6 +11,7 @@ use base::{Slot, Version};
 
 use crate::fleet::{Fleet, Owned};
 use crate::input::{Answer, Batch, Diff, Event, Output, Request, Write};
+use crate::pause::Pauses;
 use crate::row::Row;
 use crate::rows::{Rows, place};
 use crate::view::View;
@@ -26,6 +27,7 @@ pub(crate) struct Stage {
     pub(crate) answers: Vec<(Request, Answer)>,
     pub(crate) loaded: Vec<Diff>,
     pub(crate) owners: Vec<(Slot, Owned)>,
+    pub(crate) pauses: Option<Arc<Pauses>>,
     pub(crate) fleet: Option<Arc<Fleet>>,
     pub(crate) writes: Vec<Write>,
 }
@@ -38,6 +40,7 @@ impl Stage {
             answers,
             loaded,
             owners,
+            pauses,
             fleet,
             writes,
         } = self;
@@ -46,6 +49,7 @@ impl Stage {
             && answers.is_empty()
             && loaded.is_empty()
             && owners.is_empty()
+            && pauses.is_none()
             && fleet.is_none()
             && writes.is_empty()
     }
@@ -61,6 +65,7 @@ impl Stage {
         self.answers.extend(later.answers);
         self.loaded.extend(later.loaded);
         self.owners.extend(later.owners);
+        self.pauses = later.pauses.or(self.pauses.take());
         self.fleet = later.fleet.or(self.fleet.take());
     }
 }
@@ -189,6 +194,7 @@ impl Staging {
         self.is_ready = false;
         let is_other = !ready.changes.is_empty()
             || !ready.owners.is_empty()
+            || ready.pauses.is_some()
             || ready.fleet.is_some()
             || self.view.version != self.ready_version;
         if is_other {
@@ -203,7 +209,7 @@ impl Staging {
                     self.ahead.remove(slot);
                 }
             }
-            let view = view.with_owners(ready.owners);
+            let view = view.with_owners(ready.owners).with_pauses(ready.pauses);
             self.view = Arc::new(match ready.fleet {
                 Some(fleet) => view.with_fleet(fleet),
                 None => view,

@@ -13,6 +13,7 @@ use base::{Duration, Slot, Time, Version, Wall};
 
 use crate::definition::{is_zone_check, split_zone};
 use crate::fleet::{self, Fleet, Freshness, Owned};
+use crate::pause::Pauses;
 use crate::row::{OpenRow, Row};
 use crate::rows::{Rows, place};
 use crate::status::State;
@@ -82,6 +83,7 @@ pub struct View {
     zone_checks: Arc<[Slot]>,
     index: index::Index,
     counts: Counts,
+    pauses: Arc<Pauses>,
     /// Owner and standbys by slot, in chunks.
     owners: Vec<Arc<[Owned; CHUNK]>>,
     fleet: Option<Arc<Fleet>>,
@@ -98,6 +100,7 @@ impl View {
             zone_checks: Arc::new([]),
             index: index::Index::default(),
             counts: Counts::default(),
+            pauses: Arc::default(),
             owners: Vec::new(),
             fleet: None,
         }
@@ -266,6 +269,17 @@ impl View {
     pub(crate) fn with_fleet(mut self, fleet: Arc<Fleet>) -> Self {
         self.fleet = Some(fleet);
         self
+    }
+
+    pub(crate) fn with_pauses(mut self, changed: Option<Arc<Pauses>>) -> Self {
+        self.pauses = changed.unwrap_or(self.pauses);
+        self
+    }
+
+    /// The pauses that operators have set.
+    #[must_use]
+    pub fn pauses(&self) -> &Pauses {
+        &self.pauses
     }
 
     /// How many targets there are.

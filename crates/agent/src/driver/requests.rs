@@ -31,7 +31,11 @@ impl Driver {
         // While the disk fails, writes are refused by dropping the reply channel.
         let is_write = matches!(
             request,
-            NodeRequest::Put(..) | NodeRequest::Delete(..) | NodeRequest::Silence(..)
+            NodeRequest::Pause(..)
+                | NodeRequest::Resume(..)
+                | NodeRequest::Put(..)
+                | NodeRequest::Delete(..)
+                | NodeRequest::Silence(..)
         );
         if is_write && self.disk.state().is_failing.load(Relaxed) {
             return;
@@ -39,6 +43,16 @@ impl Driver {
         match request {
             NodeRequest::Put(definition, reply) => self.put(definition, reply),
             NodeRequest::Delete(name, reply) => self.submit(reply, |id| Input::Delete(id, name)),
+            NodeRequest::Pause(selectors, pause, reply) => match self.pauses_too_new() {
+                Some(error) => drop(reply.send(Err(vec![error]))),
+                None => {
+                    let request = self.wait_for(Reply::Put(reply));
+                    self.feed(Input::Pause(request, selectors, pause));
+                }
+            },
+            NodeRequest::Resume(selectors, reply) => {
+                self.submit(reply, |id| Input::Resume(id, selectors));
+            }
             NodeRequest::Drain(reply) => self.submit(reply, Input::Drain),
             NodeRequest::Forget(name, reply) => self.submit(reply, |id| Input::Forget(id, name)),
             NodeRequest::Leave(reply) => {

@@ -28,16 +28,17 @@ impl Driver {
             true => "'from'",
             false => "the probe",
         };
-        let (target, node) = (split_zone(&target.name).0, &oldest.name);
-        let remedy = match oldest.state {
-            "dead" => format!(", or run `roundsman forget {node}` if that node is gone for good"),
-            _ => String::new(),
-        };
-        Some(format!(
-            "{feature} of target '{target}' is not supported by node '{node}' (wire version {}); \
-             upgrade all nodes before you use it{remedy}",
-            oldest.wire
+        let target = split_zone(&target.name).0;
+        Some(unsupported(
+            &format!("{feature} of target '{target}'"),
+            oldest,
         ))
+    }
+
+    /// An error message if a member would ignore pauses and keep checking.
+    pub(super) fn pauses_too_new(&self) -> Option<String> {
+        let oldest = self.oldest_member().filter(|it| it.wire <= COMPATIBLE)?;
+        Some(unsupported("pausing", oldest))
     }
 
     /// A dead member counts, because it may be behind a partition. Version 0 means that this node
@@ -67,7 +68,9 @@ impl Driver {
             .find(|row| row.locations().is_some());
         let restricted = restricted.map(health::Row::definition);
         let checked = self.defined.values().map(|it| &it.definition);
-        if let Some(error) = self.too_new(restricted.iter().chain(checked)) {
+        let pause = self.node.view().pauses().iter().next();
+        let error = self.too_new(restricted.iter().chain(checked));
+        if let Some(error) = error.or_else(|| pause.and(self.pauses_too_new())) {
             self.log_too_new(&format!(
                 "{error}; until then, alerts may be missing or false"
             ));
@@ -81,4 +84,16 @@ impl Driver {
             tracing::error!(event = "member_too_old", "{error}");
         }
     }
+}
+
+fn unsupported(feature: &str, member: &Seat) -> String {
+    let (node, wire) = (&member.name, member.wire);
+    let remedy = match member.state {
+        "dead" => format!(", or run `roundsman forget {node}` if that node is gone for good"),
+        _ => String::new(),
+    };
+    format!(
+        "{feature} is not supported by node '{node}' (wire version {wire}); upgrade all nodes \
+         before you use it{remedy}"
+    )
 }

@@ -16,6 +16,7 @@ pub(crate) mod liveness;
 mod metrics;
 mod node;
 mod overview;
+pub(crate) mod pauses;
 mod probe;
 mod problem;
 mod push;
@@ -87,6 +88,8 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
         ("/v1/push/{name}", get(push::push).post(push::push)),
         ("/v1/targets/{name}/uptime", get(uptime::one)),
         ("/v1/targets/{name}/badge.svg", get(badge::badge)),
+        ("/v1/pauses", get(pauses::list).post(pauses::post)),
+        ("/v1/resume", post(pauses::end)),
         ("/v1/uptime", get(uptime::list)),
         ("/v1/summary", get(node::summary)),
         ("/v1/config", get(node::config)),

@@ -19,6 +19,7 @@ mod kubernetes;
 mod lists;
 mod outages;
 mod outside;
+mod pauses;
 mod push;
 mod quickstart;
 mod reads;

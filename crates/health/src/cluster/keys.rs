@@ -12,6 +12,7 @@
 //! | `u`, node, 0, name | nothing: this node can't probe this target |
 //! | `o`, node id | the origins that this node writes and wrote under, as far as they are open; and the last statuses that it found in former lives |
 //! | `x`, node id | the same, of a node that is gone for good: everybody retires them |
+//! | `p`, selector | a pause that an operator has set (`pause.rs`) |
 //! | `n` … | what concerns alerts (`alerts/key.rs`) |
 //!
 //! A status never keeps a definition alive: they are separate keys.
@@ -24,6 +25,7 @@ use base::{NodeId, Origin, Version};
 use crate::alerts;
 use crate::definition::Source;
 use crate::file::TARGETS;
+use crate::pause::Selector;
 
 /// What a key stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +37,7 @@ pub(crate) enum Kind {
     /// Of the section content with this hash.
     Chunk(u64, u16),
     Reading(NodeId),
+    Pause(Selector),
     Unable(Arc<str>, Arc<str>),
     Origins(NodeId),
     Gone(NodeId),
@@ -146,6 +149,7 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
         b'f' => Some(Kind::Definition(Source::File, name()?)),
         b'a' => Some(Kind::Definition(Source::Api, name()?)),
         b's' => Some(Kind::Status(name()?)),
+        b'p' => Some(Kind::Pause(Selector::from_key(key)?)),
         b'o' => Some(Kind::Origins(node_of(rest)?)),
         b'x' => Some(Kind::Gone(node_of(rest)?)),
         b'c' => Some(Kind::Reading(node_of(rest)?)),

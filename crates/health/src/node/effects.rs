@@ -83,6 +83,7 @@ impl Node {
             self.housekeeping_at = now + HOUSEKEEPING_EVERY;
             self.housekeeping();
         }
+        self.apply_pauses();
         self.turn_zones();
         self.turn_alerts();
         // The steps above write to the store, which produces further effects.
@@ -184,6 +185,7 @@ impl Node {
             Some(Kind::Chunk(sum, index)) => self.chunk_stored(sum, index),
             Some(Kind::Reading(node)) => self.reading_stored(node, key),
             Some(Kind::Unable(node, target)) => self.unable_stored(&node, &target, key),
+            Some(Kind::Pause(selector)) => self.pause_stored(selector),
             Some(Kind::Origins(node)) => self.origins_stored(node, key),
             Some(Kind::Gone(node)) => self.gone_stored(node, key),
             Some(Kind::Alerts(key)) => self.alerts_stored(key),
@@ -245,6 +247,7 @@ impl Node {
         self.sweep_statuses();
         self.sweep_leftovers();
         self.stamp_jobs();
+        self.expire_pauses();
         self.answer_the_late();
         self.go_when_nothing_is_left();
     }

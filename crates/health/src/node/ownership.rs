@@ -299,7 +299,7 @@ impl Node {
             active.waits = true;
             self.pace.wait(slot, None);
         }
-        let definition = row.definition();
+        let definition = row.scheduled();
         self.join_beat(slot, &definition);
         if let Some(lapse) = lapse {
             self.note_missed(slot, &definition, lapse);
@@ -344,7 +344,7 @@ impl Node {
         } else {
             self.drop_vote_round(slot);
         }
-        let definition = self.row(slot).definition();
+        let definition = self.row(slot).scheduled();
         self.leave_beat(slot, &definition);
         self.active.deactivate(slot);
         // A running confirmation probe still needs the definition and removes it when it ends.

@@ -175,6 +175,7 @@ impl Node {
                     self.unable_stored(&node, &target, &key);
                     self.able_again(&node, &target);
                 }
+                Some(Kind::Pause(selector)) => self.pause_stored(selector),
                 Some(Kind::Gone(node)) => self.gone_stored(node, &key),
                 Some(Kind::Origins(node)) => self.origins_stored(node, &key),
                 Some(Kind::Alerts(key)) => self.alerts_stored(key),

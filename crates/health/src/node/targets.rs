@@ -230,10 +230,15 @@ impl Node {
         let origin = (winner.source, winner.shadowed);
         let fresh = Row::new(slot, kept, origin, &status, &None);
         // The store may already hold a status, from a peer or from before a restart.
-        let row = self.as_stored(&name, fresh);
+        let row = self.as_stored(&name, self.with_pauses(fresh));
         self.counts.add(row.state());
         self.place(row);
         self.enter_order(slot, &name);
+    }
+
+    fn with_pauses(&self, row: Row) -> Row {
+        let is_suspended = self.pausing.covers(&row);
+        row.with_suspended(is_suspended)
     }
 
     /// The same is checked, but its source or shadow changed.
@@ -253,10 +258,10 @@ impl Node {
 
     /// Another definition under the same name: the status stays, and the counters too unless
     /// the target is asked in another way.
-    fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
+    pub(super) fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
         let role = self.active[slot.index()].role;
         if role != Role::None {
-            self.leave_beat(slot, &before.definition);
+            self.leave_beat(slot, &self.row(slot).scheduled());
         }
         if role == Role::Owner {
             self.disown(slot);
@@ -265,11 +270,16 @@ impl Node {
             self.drop_vote_round(slot);
         }
         let kept = self.kept(&after);
+        let origin = (after.source, after.shadowed);
+        let row = self.with_pauses(self.row(slot).with_definition(kept, origin));
+        let is_resumed = self.row(slot).is_suspended() && !row.is_paused();
         let definition = after.definition;
         let active = &mut self.active[slot.index()];
         active.interval = definition.interval;
         active.rule = definition.rule;
         active.owed = false;
+        // A resumed target is `unknown` until its first check, which must not wait for a long interval.
+        active.was_checked &= !is_resumed;
         let asked_otherwise = !self
             .config
             .probes
@@ -286,7 +296,7 @@ impl Node {
             // The old counters must not come back after a crash.
             self.mark_dirty(slot);
         }
-        if definition.paused {
+        if row.is_paused() {
             // Discard the running probe, which belongs to no watermark round any more. Setting the
             // state also stops a queued check from starting.
             let active = &mut self.active[slot.index()];
@@ -295,14 +305,13 @@ impl Node {
             active.counters = Counters::new(State::Paused);
         }
         if role != Role::None {
-            self.join_beat(slot, &definition);
+            self.join_beat(slot, &row.scheduled());
         }
         if self.is_defined(slot) {
             self.outputs
                 .push_back(Output::Define(slot, Arc::clone(&definition), after.source));
         }
-        let origin = (after.source, after.shadowed);
-        self.place(self.row(slot).with_definition(kept, origin));
+        self.place(row);
         self.count_assignment(slot);
         if role == Role::Owner {
             self.own_again(slot);
@@ -326,7 +335,7 @@ impl Node {
         self.staging.change(slot, None);
         self.alerting.lose(row.name());
         if role != Role::None {
-            self.leave_beat(slot, &row.definition());
+            self.leave_beat(slot, &row.scheduled());
         }
         self.active.deactivate(slot);
         self.try_again(row.name());
@@ -408,10 +417,11 @@ impl Node {
     }
 
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {
-        if self.is_booting {
+        let row = self.row(slot);
+        // A changed pause is applied later in this turn, and may explain the status.
+        if self.is_booting || row.is_suspended() != self.pausing.covers(row) {
             return;
         }
-        let row = self.row(slot);
         match (row.is_paused(), row.state()) {
             (true, State::Up | State::Down | State::Unknown) => {
                 self.declare(slot, State::Paused, Reason::None, None)

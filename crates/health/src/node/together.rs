@@ -19,6 +19,7 @@ mod moved;
 mod once;
 mod opinions;
 mod pair;
+mod pauses;
 mod pods;
 mod redefined;
 mod revisions;

@@ -192,6 +192,8 @@ pub(crate) struct TargetDetails {
     pub(crate) by: Result<String, Missing>,
     /// Nodes that are temporarily excluded from the ownership order.
     unable: Vec<Arc<str>>,
+    /// Why the target is paused, if it is.
+    paused_by: String,
     /// Reports of unresponsive members that may affect this target.
     pub(crate) accusations: Vec<Accusation>,
     pub(crate) changes: Vec<Change>,
@@ -213,6 +215,7 @@ impl TargetDetails {
             recent: findings.map_or_else(Vec::new, |findings| findings.recent.clone()),
             counters: account.map(|account| account.explanation),
             unable: account.map_or_else(Vec::new, |account| account.unable.clone()),
+            paused_by: super::pauses::cause(&view, row),
             accusations: accusations(handle, row),
             by: match &result {
                 Ok(account) if account.by.is_empty() => Ok(handle.identity.name.to_string()),
@@ -293,7 +296,7 @@ impl TargetDetails {
         let since = moment(status.since, self.is_of_today());
         let mut why = match status.state {
             Condition::Paused => {
-                return format!("paused since {since} in the target's configuration");
+                return format!("paused since {since} {}", self.paused_by);
             }
             Condition::Unknown if self.row.has_no_live_node() => {
                 let cause = self.cause();

@@ -44,6 +44,8 @@ pub(crate) struct Target<'a> {
     /// Why its alerts are suppressed.
     quiet: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pause: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     zones: Option<Vec<Zone>>,
@@ -139,6 +141,7 @@ impl<'a> Target<'a> {
             address: probes::safe_address(&definition.probe).into(),
             shadowed: row.shadowed(),
             quiet: super::alerts::quiet(handle, row),
+            pause: super::pauses::of_target(&handle.view.load(), row),
             from: definition.from.as_ref().map(locations_json),
             zones: Zone::all(handle, row, now),
         }

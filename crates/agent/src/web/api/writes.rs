@@ -92,6 +92,7 @@ pub(super) async fn delete(
     match app.handle.delete(&name).await? {
         Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
             tracing::info!(event = "target_removed", target = name, %version, "target removed through the API");
+            super::pauses::forget(&app.handle, &name).await;
             let version = token::token(&app.handle, version);
             Ok((StatusCode::NO_CONTENT, [(VERSION, version)]).into_response())
         }
