@@ -18,7 +18,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
 use config::tls::ServerTls;
-use config::{Config, Metrics, ReadCredentials};
+use config::{Config, Metrics, ReadCredentials, Token};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::alerting::{self, Board, Kind, Patterns, Silence, Subject, Warning};
@@ -112,8 +112,10 @@ pub struct Identity {
 /// The part of the config that the API needs.
 #[derive(Debug, Default)]
 pub struct Settings {
-    /// The token for writes. Without one, all writes are refused.
+    /// The unnamed admin token. Without any token, all writes are refused.
     pub token: Option<Secret>,
+    /// The named tokens.
+    pub tokens: Vec<Token>,
     /// The credentials for reads. Without them, reads are open.
     pub readers: Option<ReadCredentials>,
     /// The TLS settings of the API port.
@@ -135,6 +137,7 @@ impl Settings {
         let api = &config.api;
         Self {
             token: api.token.clone(),
+            tokens: api.tokens.clone(),
             readers: api.readers.clone(),
             secured: api.tls.clone(),
             allow_targets: api.allow_targets.clone(),

@@ -11,13 +11,15 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
+use axum::handler::Handler as _;
 use axum::http::header::{self, HeaderValue};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 
 use crate::handle::NodeHandle;
-use api::{App, AppState, ErrorText, Problem};
+use api::{AppState, ErrorText, Problem};
+use auth::Route;
 
 pub use server::serve;
 
@@ -26,17 +28,26 @@ pub fn router(handle: Arc<NodeHandle>) -> Router {
     router_with(handle, 512)
 }
 
+/// The paths of the API and the UI.
+#[must_use]
+pub fn paths() -> Vec<&'static str> {
+    let pages = ui::routes().into_iter().map(|(path, _)| path);
+    api::paths().into_iter().chain(pages).collect()
+}
+
 fn router_with(handle: Arc<NodeHandle>, streams: usize) -> Router {
     let app = Arc::new(AppState::new(handle, streams));
+    let admit = |route: Route| from_fn_with_state((Arc::clone(&app), route), auth::admit);
     let mut router = Router::new();
-    for (path, methods) in api::routes().into_iter().chain(ui::routes()) {
-        router = router.route(path, methods);
+    for (path, methods) in api::routes() {
+        router = router.route(path, methods.route_layer(admit(Route::Api(path))));
+    }
+    for (path, methods) in ui::routes() {
+        router = router.route(path, methods.route_layer(admit(Route::Page(path))));
     }
     router
-        .fallback(not_found)
-        .method_not_allowed_fallback(wrong_method)
-        .layer(from_fn_with_state(Arc::clone(&app), loading::gate))
-        .layer(from_fn_with_state(Arc::clone(&app), auth::admit))
+        .fallback(not_found.layer(admit(Route::Unknown)))
+        .method_not_allowed_fallback(wrong_method.layer(admit(Route::Unknown)))
         .layer(from_fn(alertmanager_errors))
         .layer(map_response(harden))
         .with_state(app)
@@ -51,9 +62,9 @@ fn accepts_html(request: &Request) -> bool {
         .is_some_and(|accept| accept.contains("text/html"))
 }
 
-async fn not_found(State(app): App, request: Request) -> Response {
+async fn not_found(viewer: ui::Viewer, request: Request) -> Response {
     if accepts_html(&request) {
-        return ui::not_found(&app, "This page does not exist.");
+        return ui::not_found(&viewer, "This page does not exist.");
     }
     let path = request.uri().path();
     Problem::not_found(format!("no route matches '{path}'; see /openapi.json")).into_response()

@@ -243,7 +243,7 @@ pub(crate) struct Silence {
     #[arg(long, value_name = "TEXT")]
     pub(crate) why: Option<String>,
 
-    /// Author of the silence [default: $USER]
+    /// Author of the silence, shown after the name of a named token [default: $USER]
     #[arg(long, value_name = "NAME")]
     pub(crate) by: Option<String>,
 }
@@ -273,7 +273,7 @@ pub(crate) struct Ack {
     #[arg(long, value_name = "TEXT")]
     pub(crate) why: Option<String>,
 
-    /// Author of the acknowledgement [default: $USER]
+    /// Author of the acknowledgement, shown after the name of a named token [default: $USER]
     #[arg(long, value_name = "NAME")]
     pub(crate) by: Option<String>,
 }

@@ -233,7 +233,7 @@ impl Client {
         let detail = match self.token {
             None => "this command requires the API token; use --token-file or set ROUNDSMAN_TOKEN",
             Some(_) => {
-                "invalid API token; it must match api.token_file or api.token in the \
+                "invalid API token; it must match api.token_file, api.token or one of api.tokens in the \
                      node's config"
             }
         };

@@ -229,7 +229,7 @@ impl Row {
         let quiet = match target.quiet["kind"].as_str() {
             None => "",
             Some("window") => "in maintenance",
-            Some("acknowledged") => "in hand",
+            Some("acknowledgement") => "acknowledged",
             Some("dependency") => "suppressed by a dependency",
             Some(_) => "silenced",
         };

@@ -1,12 +1,12 @@
 //! The `api.read` and `api.tls` sections.
 
 use config_reader::values::secret;
-use config_reader::{Decoder, Fields, Node, Secret};
+use config_reader::{Decoder, Fields, Kind, Node, Secret};
 use health::SecretSource;
 
 use crate::tls::ServerTls;
 
-/// The credentials for reading the API. Either kind is sufficient.
+/// The credentials for reading the API, besides the API tokens. Any one is sufficient.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadCredentials {
     /// A bearer token.
@@ -16,8 +16,21 @@ pub struct ReadCredentials {
 }
 
 /// Reads `api.read`. An empty mapping is an error, because it would protect nothing.
-pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<ReadCredentials> {
+pub(crate) fn read(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+    has_tokens: bool,
+) -> Option<ReadCredentials> {
     let at = node.at;
+    if matches!(&node.kind, Kind::Scalar { text, .. } if text == "tokens") {
+        if !has_tokens {
+            decoder.error(
+                at,
+                "'read: tokens' requires 'tokens', 'token' or 'token_file' in 'api'",
+            );
+        }
+        return Some(ReadCredentials::default());
+    }
     let before = decoder.errors.count();
     let mut fields = decoder.fields("'read'", node)?;
     let token = secret(decoder, &mut fields, ("token", "token_file"));

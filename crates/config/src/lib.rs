@@ -17,6 +17,7 @@ mod startup;
 #[cfg(test)]
 mod tests;
 pub mod tls;
+mod tokens;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -38,6 +39,7 @@ pub use config_reader::values::check_node_name;
 pub use sections::{check_cluster_node, host_name};
 pub use shared::SharedSections;
 pub use startup::{DeferredTargets, load_at_startup};
+pub use tokens::{Role, Token};
 
 /// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,8 +90,10 @@ pub struct Api {
     pub listen: SocketAddr,
     /// The external URL, for links in notifications. Default: the listen address.
     pub url: Option<Arc<str>>,
-    /// The token for writes. Without one, every write is rejected.
+    /// The unnamed admin token. Without any token, every write is rejected.
     pub token: Option<Secret>,
+    /// The named tokens. Their names and values are unique.
+    pub tokens: Vec<Token>,
     /// The credentials for reads. Without them, reads are public.
     pub readers: Option<ReadCredentials>,
     /// The server certificate. Without one, the API uses plain HTTP.
@@ -154,6 +158,7 @@ impl Default for Config {
                 listen: Api::LISTEN,
                 url: None,
                 token: None,
+                tokens: Vec::new(),
                 readers: None,
                 tls: None,
                 allow_targets: Vec::new(),
@@ -190,7 +195,9 @@ impl Config {
     pub fn warnings(&self, now: base::Wall) -> Vec<String> {
         let lists = self.discover.as_deref();
         let has_lists = lists.is_some_and(|lists| !lists.is_empty());
-        lint::warnings(&self.alerting, &self.targets, has_lists, now)
+        let mut warnings = lint::warnings(&self.alerting, &self.targets, has_lists, now);
+        warnings.extend(tokens::warning(&self.api));
+        warnings
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config_reader::values::check_node_name;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError};
-use config_reader::{Decoder, Env, Fields, Secret, narrow, network, quote};
+use config_reader::{Decoder, Env, narrow, network, quote};
 use health::ClusterConfig;
 use probes::target::defaults::{Defaults, defaults};
 use transport::{Address, Keyring, KeyringError};
@@ -71,7 +71,10 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
         return;
     };
     let listen = fields.read(decoder, "listen", Decoder::socket);
-    api.token = token(decoder, &mut fields);
+    let has_tokens = ["token", "token_file", "tokens"]
+        .iter()
+        .any(|key| fields.has(key));
+    api.token = crate::tokens::secret(decoder, &mut fields);
     let url = fields.read(decoder, "url", |r, k, n| {
         let text = r.expanded(k, n)?;
         // The normalized form is safe to embed in links.
@@ -84,7 +87,10 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
         r.value(n.at, url.ok_or_else(|| message.to_owned()))
     });
     if let Some(node) = fields.take("read") {
-        api.readers = crate::api_access::read(decoder, node);
+        api.readers = crate::api_access::read(decoder, node, has_tokens);
+    }
+    if let Some(node) = fields.take("tokens") {
+        crate::tokens::read(decoder, node, api);
     }
     if let Some(node) = fields.take("tls") {
         api.tls = crate::api_access::tls(decoder, node);
@@ -97,17 +103,6 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
     fields.finish(decoder, &[]);
     api.listen = listen.unwrap_or(api.listen);
     api.url = url;
-}
-
-/// Resolves `token` or `token_file` immediately, because the token is never replicated.
-fn token(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Secret> {
-    let (source, at) =
-        config_reader::values::secret_source(decoder, fields, "token", "token_file")?;
-    let secret = decoder.resolved(at, &source)?;
-    let printable = secret.expose().bytes().all(|b| b.is_ascii_graphic());
-    let message =
-        "the token must be printable ASCII without spaces, because it is sent in a header";
-    decoder.value(at, printable.then_some(secret).ok_or(message.to_owned()))
 }
 
 pub(crate) fn cluster(decoder: &mut Decoder<'_>, tree: Tree<'_>, cluster: &mut Cluster) {

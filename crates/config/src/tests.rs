@@ -8,6 +8,7 @@ mod hostile;
 mod lint;
 mod locations;
 mod round_trip;
+mod tokens;
 mod valid;
 
 use crate::*;

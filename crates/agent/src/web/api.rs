@@ -4,7 +4,7 @@
 //! reading at `routes`. `openapi.json` describes every route, and `tests/web` checks it.
 
 pub(crate) mod access;
-mod alerts;
+pub(crate) mod alerts;
 mod backup;
 mod badge;
 mod detail;
@@ -21,7 +21,8 @@ mod probe;
 mod problem;
 mod push;
 mod query;
-mod silences;
+pub(crate) mod session;
+pub(crate) mod silences;
 mod target;
 mod targets;
 mod token;
@@ -38,7 +39,7 @@ use crate::handle::NodeHandle;
 
 pub(crate) use alerts::{quiet as suppression, suppression_label, warnings};
 pub(crate) use detail::{Change, TargetDetails, missing};
-pub(crate) use extract::{App, Name};
+pub(crate) use extract::{App, Name, read_limited};
 use extract::{Authorized, NoQuery};
 pub(crate) use failure::{error_of, failure};
 pub(crate) use filter::Filter;
@@ -55,6 +56,7 @@ type JsonResult = Result<axum::Json<serde_json::Value>, Problem>;
 #[derive(Debug)]
 pub(crate) struct AppState {
     pub(crate) handle: Arc<NodeHandle>,
+    pub(crate) sessions: session::Sessions,
     overview: overview::OverviewCache,
     zone_uptimes: metrics::UptimeCache,
     streams: Arc<Semaphore>,
@@ -64,6 +66,7 @@ impl AppState {
     pub(crate) fn new(handle: Arc<NodeHandle>, streams: usize) -> Self {
         Self {
             handle,
+            sessions: session::Sessions::default(),
             overview: overview::OverviewCache::default(),
             zone_uptimes: metrics::UptimeCache::default(),
             streams: Arc::new(Semaphore::new(streams)),

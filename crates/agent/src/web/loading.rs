@@ -1,27 +1,28 @@
 //! Responds with 503 while the node is loading.
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use crate::telemetry::liveness::Liveness;
-use crate::web::api::App;
 use crate::web::api::liveness::{loading, unavailable};
-use crate::web::ui;
+use crate::web::ui::{self, Viewer};
 
 /// Rejects requests during startup, because an empty target list would look like a healthy one.
-pub(super) async fn gate(State(app): App, request: Request, next: Next) -> Response {
-    let liveness = app.handle.liveness();
+pub(super) async fn gate(viewer: &Viewer, request: Request, next: Next) -> Response {
+    let liveness = viewer.app.handle.liveness();
     let path = request.uri().path();
     let is_open = matches!(path, "/healthz" | "/readyz" | "/openapi.json");
     if !matches!(liveness, Liveness::Loading(..)) || is_open || path.starts_with("/static/") {
         return next.run(request).await;
     }
     let mut response = match super::accepts_html(&request) {
-        // This page is public, so it must not reveal the number of targets.
-        true if path == "/status" => unavailable("loading".to_owned()).into_response(),
-        true => ui::loading(&app, &loading(liveness)),
+        // Public pages must not reveal the number of targets.
+        _ if path == "/status" || !viewer.may(config::Role::Read) => {
+            unavailable("loading".to_owned()).into_response()
+        }
+        true => ui::loading(viewer, &loading(liveness)),
         false => unavailable(loading(liveness)).into_response(),
     };
     let soon = HeaderValue::from_static("1");

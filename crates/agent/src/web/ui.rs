@@ -4,8 +4,10 @@
 //! by fetching the same URL with `fragment=1` and patching the differences. Nothing is inline,
 //! which allows a strict content security policy.
 
+mod actions;
 mod assets;
 mod detail;
+mod form;
 mod format;
 mod groups;
 mod layout;
@@ -15,8 +17,10 @@ mod options;
 mod overview;
 mod parts;
 mod public;
+mod sign_in;
 mod sinks;
 mod timeline;
+mod viewer;
 mod wall;
 
 use std::sync::Arc;
@@ -25,15 +29,17 @@ use axum::Extension;
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, get};
+use axum::routing::{MethodRouter, get, post};
 use maud::{Markup, html};
 
 use crate::handle::NodeHandle;
 use crate::web::api::{AppState, Problem};
-use layout::Frame;
 
 pub(crate) use assets::is_asset;
+pub(crate) use form::Form;
 pub(crate) use public::public_name;
+pub(crate) use sign_in::refused;
+pub(crate) use viewer::Viewer;
 
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \
     img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'self'; \
@@ -43,6 +49,11 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
     vec![
         ("/", get(overview::show)),
         ("/targets/{name}", get(detail::show)),
+        ("/targets/{name}/silence", post(actions::silence)),
+        ("/targets/{name}/acknowledge", post(actions::acknowledge)),
+        ("/targets/{name}/end-silence", post(actions::end_silence)),
+        ("/sign-in", get(sign_in::show).post(sign_in::submit)),
+        ("/sign-out", post(sign_in::sign_out)),
         (
             "/status",
             get(public::show).layer(Extension(public::PublicPage::default())),
@@ -52,43 +63,22 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
 }
 
 /// The 404 page.
-pub(crate) fn not_found(app: &AppState, why: &str) -> Response {
-    error_page(app, StatusCode::NOT_FOUND, "Not found", why)
+pub(crate) fn not_found(viewer: &Viewer, why: &str) -> Response {
+    viewer.message(StatusCode::NOT_FOUND, "Not found", why)
 }
 
-fn bad_request(app: &AppState, title: &str, why: &Problem) -> Response {
-    error_page(app, StatusCode::BAD_REQUEST, title, why.detail())
+fn bad_request(viewer: &Viewer, title: &str, why: &Problem) -> Response {
+    viewer.message(StatusCode::BAD_REQUEST, title, why.detail())
 }
 
 /// The page shown during startup. The browser reloads it automatically.
-pub(crate) fn loading(app: &AppState, progress: &str) -> Response {
-    let content = html! { h1 { "This node is starting" } p { (progress) } };
-    message_page(app, StatusCode::SERVICE_UNAVAILABLE, "Loading", &content)
-}
-
-fn error_page(app: &AppState, status: StatusCode, title: &str, why: &str) -> Response {
-    let content = html! { h1 { (title) } p { (why) } p { a href="/" { "All targets" } } };
-    message_page(app, status, title, &content)
-}
-
-/// A page that the script keeps up to date.
-fn live_page(app: &AppState, title: &str, content: &Markup, is_fragment: bool) -> Response {
-    let frame = Frame {
-        app,
-        title,
-        is_live: true,
-    };
-    respond(&app.handle, frame.render(content, is_fragment))
-}
-
-fn message_page(app: &AppState, status: StatusCode, title: &str, content: &Markup) -> Response {
-    let frame = Frame {
-        app,
-        title,
-        is_live: false,
-    };
-    let markup = frame.render(&html! { section.empty { (content) } }, false);
-    (status, respond(&app.handle, markup)).into_response()
+pub(crate) fn loading(viewer: &Viewer, progress: &str) -> Response {
+    let content = html! { p { (progress) } };
+    viewer.page(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "This node is starting",
+        &content,
+    )
 }
 
 /// Builds an HTML response with the security headers and the external path prefix.

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use health::{Reason, State};
+use health::{Definition, OpenRow, Reason, State, View};
 use roundsman_agent::handle::NodeHandle;
 use roundsman_agent::web;
 
 use crate::devtools::{Browser, artifacts};
-use crate::{fake, uptime};
+use crate::{fake, uptime, user};
 
 /// Serves `handle` on a separate thread until the process exits.
 fn serve(handle: Arc<NodeHandle>, port: u16) -> SocketAddr {
@@ -179,32 +179,72 @@ fn months_are_shown_in_the_readers_own_time() {
 }
 
 #[test]
-fn a_target_is_silenced_by_hand() {
+fn a_refresh_keeps_the_input_of_a_silence() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(12);
-    fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
-    let place = serve(handle, 0);
+    user::configure(&handle, |_| {});
+    let place = serve(Arc::clone(&handle), 0);
     browser.appear(1400, 900, "light");
     browser.open(&format!("http://{place}/targets/shop-eu-0000"));
+    browser.follow(".actions a");
+    browser.fill("#token", "otto-token");
+    browser.follow("main button");
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
-    let click = |value: &str| format!("document.querySelector('.hush [value={value}]').click()");
-    let says = |text: &str| {
-        format!("document.querySelector('.hush output').textContent.startsWith('{text}')")
-    };
-    browser.eval(&click("silence"));
-    browser.until(&says("writes require the node"));
-    let token = fake::TOKEN;
-    browser.eval(&format!(
-        "document.querySelector('.hush [name=token]').value = '{token}'"
-    ));
-    browser.eval(&click("silence"));
-    browser.until(&says("Done."));
-    browser
-        .until("document.querySelector('[aria-label=Alerts]').textContent.includes('Suppressed')");
-    // The browser has stored the token.
-    browser.eval("document.querySelector('.hush output').textContent = ''");
-    browser.eval(&click("ack"));
-    browser.until(&says("Done."));
+
+    browser.click("#silence summary");
+    browser.fill("#comment", "new ");
+    fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
+    browser.until("document.querySelector('#acknowledge')");
+    browser.press("Escape");
+    browser.type_text("disk");
+    browser.follow("#silence button");
+    browser.until_text(".notes", "Silenced by otto until ");
+    browser.until_text(".notes", ": new disk");
+    browser.follow(".notes button");
+    browser.follow("#acknowledge");
+    assert_eq!(
+        browser.eval(
+            "[...document.querySelectorAll('.notes li > span')].map(it => it.innerText).join()"
+        ),
+        "Acknowledged by otto"
+    );
+    assert_eq!(browser.complaints(), [""; 0]);
+}
+
+#[test]
+fn the_first_outage_is_visible_on_a_phone_without_scrolling() {
+    let Some(mut browser) = browser() else { return };
+    let handle = fake::populated(300);
+    user::configure(&handle, |_| {});
+    let view = handle.view.load_full();
+    let rows = view.rows(None).map(|row| {
+        let mut definition = Definition::clone(&row.definition());
+        definition.group = Some(format!("group {}", row.slot.0 % 30).into());
+        OpenRow::new(
+            row.slot,
+            definition.into(),
+            (row.source, false),
+            row.status(),
+            None,
+        )
+    });
+    handle
+        .view
+        .store(Arc::new(View::of(view.version, rows.collect())));
+    browser.appear(390, 660, "light");
+    browser.open(&format!("http://{}/sign-in", serve(handle, 0)));
+    browser.fill("#token", "ada-token");
+    browser.follow("main button");
+    browser.picture(&artifacts().join("page-phone.png"));
+    let bottom =
+        browser.eval("document.querySelector('tr.down').getBoundingClientRect().bottom + scrollY");
+    assert!(
+        bottom
+            .as_f64()
+            .is_some_and(|it| (1.0..=660.0).contains(&it)),
+        "{bottom}"
+    );
+    assert_eq!(browser.eval("document.documentElement.scrollWidth"), 390);
 }
 
 /// Saves screenshots of all pages to the artifacts directory for manual review.

@@ -102,6 +102,12 @@ impl Browser {
 
     /// Calls `method` and waits for its result.
     pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
+        let message = self.exchange(method, params);
+        assert!(message["error"].is_null(), "{method}: {}", message["error"]);
+        message["result"].clone()
+    }
+
+    fn exchange(&mut self, method: &str, params: Value) -> Value {
         self.calls += 1;
         let mut request = json!({ "id": self.calls, "method": method, "params": params });
         if !self.session.is_empty() {
@@ -116,8 +122,7 @@ impl Browser {
             };
             let message: Value = serde_json::from_str(&text).expect("JSON");
             if message["id"] == self.calls {
-                assert!(message["error"].is_null(), "{method}: {}", message["error"]);
-                return message["result"].clone();
+                return message;
             }
             self.listen(&message);
         }
@@ -166,10 +171,16 @@ impl Browser {
     /// Waits until `condition` holds in the page; at most 10 s.
     pub(crate) fn until(&mut self, condition: &str) {
         let start = Instant::now();
-        while self.eval(&format!("!!({condition})")) != true {
+        let params = json!({ "expression": format!("!!({condition})"), "returnByValue": true });
+        loop {
+            // The call fails while the browser replaces the document.
+            let message = self.exchange("Runtime.evaluate", params.clone());
+            if message["result"]["result"]["value"] == true {
+                return;
+            }
             assert!(
                 start.elapsed() < Duration::from_secs(10),
-                "not within 10 s: {condition}"
+                "not within 10 s: {condition}: {message}"
             );
             std::thread::sleep(Duration::from_millis(30));
         }
@@ -196,6 +207,41 @@ impl Browser {
     /// Types `text` where the focus is.
     pub(crate) fn type_text(&mut self, text: &str) {
         self.call("Input.insertText", json!({ "text": text }));
+    }
+
+    /// Clicks the element, which must be visible and not covered. One script finds and clicks it,
+    /// because a live update could move it between two calls.
+    pub(crate) fn click(&mut self, selector: &str) {
+        let element = format!("document.querySelector({})", json!(selector));
+        self.until(&element);
+        self.eval(&format!(
+            "{{ const it = {element}; it.scrollIntoView({{ block: 'center' }});
+            const [box] = it.getClientRects();
+            const hit = document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2);
+            if (!it.contains(hit)) throw new Error('the element is covered');
+            it.focus(); it.click(); it.select?.(); }}"
+        ));
+    }
+
+    /// Clicks a link or a submit button, and waits for the next page.
+    pub(crate) fn follow(&mut self, selector: &str) {
+        self.eval("window.isPreviousPage = true");
+        self.click(selector);
+        self.until("!window.isPreviousPage && document.readyState === 'complete'");
+    }
+
+    /// Replaces the text of a field.
+    pub(crate) fn fill(&mut self, selector: &str, text: &str) {
+        self.click(selector);
+        self.type_text(text);
+    }
+
+    /// Waits until the element shows `text`.
+    pub(crate) fn until_text(&mut self, selector: &str, text: &str) {
+        let (selector, text) = (json!(selector), json!(text));
+        self.until(&format!(
+            "document.querySelector({selector})?.innerText.includes({text})"
+        ));
     }
 
     /// Sets the window size and the colour scheme.

@@ -3,6 +3,7 @@ node: { name: a, zone: eu-1, weight: 1 }
 api:
   listen: "127.0.0.1:7717"
   token: ${TOKEN}
+  tokens: [{ name: ann, role: operate, token: x1 }]
   allow_targets: [10.0.0.0/8]
 cluster: { listen: "10.0.0.1:7718" }
 metrics: { per_target: true }

@@ -1,17 +1,104 @@
-//! Checks a request's credentials: a bearer token or basic authentication.
-//!
-//! The write token also grants read access.
+//! Identifies the caller of a request by a bearer token, Basic credentials or a session.
 
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use config::ReadCredentials;
+use config::{ReadCredentials, Role, Token};
 
-use super::Problem;
-use crate::handle::{NodeHandle, Settings};
+use super::session::Session;
+use crate::handle::Settings;
+
+/// The sender of a request. The middleware stores it in the request's extensions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Caller {
+    pub(crate) token: Option<Token>,
+    /// Set if the token was identified by a cookie.
+    pub(crate) session: Option<Session>,
+    /// Whether reads are open, or the request has the credentials of `api.read`.
+    is_reader: bool,
+}
+
+impl Caller {
+    /// Reads the `Authorization` header.
+    pub(crate) fn of(settings: &Settings, headers: &HeaderMap) -> Self {
+        let is_given = |given: &str, token: &Token| {
+            constant_time_eq(given.as_bytes(), token.secret.expose().as_bytes())
+        };
+        let token = bearer_token(headers)
+            .and_then(|given| tokens(settings).find(|token| is_given(given, token)));
+        let readers = settings.readers.as_ref();
+        Self {
+            token,
+            session: None,
+            is_reader: readers.is_none_or(|readers| is_reader(readers, headers)),
+        }
+    }
+
+    pub(crate) fn with(self, session: Option<Session>) -> Self {
+        Self {
+            token: session.as_ref().map(|session| session.token.clone()),
+            session,
+            ..self
+        }
+    }
+
+    pub(crate) fn may(&self, role: Role) -> bool {
+        match &self.token {
+            Some(token) => token.role >= role,
+            None => role == Role::Read && self.is_reader,
+        }
+    }
+}
+
+/// `api.token` and `api.tokens`.
+pub(crate) fn tokens(settings: &Settings) -> impl Iterator<Item = Token> {
+    let unnamed = settings.token.clone().map(|secret| Token {
+        name: Token::DEFAULT_NAME.into(),
+        role: Role::Admin,
+        secret,
+    });
+    unnamed.into_iter().chain(settings.tokens.iter().cloned())
+}
+
+/// The author to record for a write: the token's name, followed by the name that the client gave.
+///
+/// `api.token` is shared and has no name of its own, so its clients choose any author that does not
+/// begin with the name of another token.
+pub(super) fn author(settings: &Settings, token: &Token, given: &str) -> String {
+    let (name, given) = (&*token.name, given.trim());
+    let begins_with = |name: &str| given.split_whitespace().next() == Some(name);
+    let is_unnamed = settings.token.as_ref() == Some(&token.secret);
+    let is_free = is_unnamed && !settings.tokens.iter().any(|other| begins_with(&other.name));
+    match given {
+        "" => name.to_owned(),
+        // A client that updates a silence sends the recorded author back.
+        _ if is_free || begins_with(name) => given.to_owned(),
+        _ => format!("{name} ({given})"),
+    }
+}
+
+/// Whether a browser sent the request on behalf of another origin.
+pub(crate) fn is_cross_site(settings: &Settings, headers: &HeaderMap) -> bool {
+    // Browsers send this header only to HTTPS and loopback origins.
+    if let Some(site) = headers.get("sec-fetch-site") {
+        return site != "same-origin" && site != "none";
+    }
+    let Some(origin) = headers.get(header::ORIGIN) else {
+        return false;
+    };
+    let origin = origin.to_str().unwrap_or_default();
+    let host = headers.get(header::HOST);
+    let is_host = (origin.split_once("://").zip(host)).is_some_and(|((_, it), host)| host == it);
+    // A proxy may have replaced the Host header.
+    let external = settings
+        .url
+        .as_deref()
+        .and_then(|it| url::Url::parse(it).ok());
+    !is_host && external.is_none_or(|url| url.origin().ascii_serialization() != origin)
+}
 
 /// The token in the header, if there is one.
-pub(super) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     credentials(headers, "bearer")
 }
 
@@ -23,22 +110,9 @@ fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
         .then(|| credentials.trim())
 }
 
-pub(super) fn has_writers_token(settings: &Settings, headers: &HeaderMap) -> bool {
-    let credentials = bearer_token(headers).unwrap_or_default().as_bytes();
-    let token = settings.token.as_ref();
-    token.is_some_and(|token| constant_time_eq(credentials, token.expose().as_bytes()))
-}
-
-pub(crate) fn may_read(
-    readers: &ReadCredentials,
-    settings: &Settings,
-    headers: &HeaderMap,
-) -> bool {
-    if let Some(credentials) = bearer_token(headers) {
-        let known = [&readers.token, &settings.token].into_iter().flatten();
-        return known.fold(false, |is, token| {
-            is | constant_time_eq(credentials.as_bytes(), token.expose().as_bytes())
-        });
+fn is_reader(readers: &ReadCredentials, headers: &HeaderMap) -> bool {
+    if let Some((given, token)) = bearer_token(headers).zip(readers.token.as_ref()) {
+        return constant_time_eq(given.as_bytes(), token.expose().as_bytes());
     }
     let (Some((user, password)), Some(credentials)) =
         (&readers.basic, credentials(headers, "basic"))
@@ -48,32 +122,6 @@ pub(crate) fn may_read(
     let expected = [user.as_bytes(), b":", password.expose().as_bytes()].concat();
     let credentials = STANDARD.decode(credentials).unwrap_or_default();
     constant_time_eq(&credentials, &expected)
-}
-
-pub(super) fn authorize(handle: &NodeHandle, headers: &HeaderMap) -> Result<(), Problem> {
-    let settings = handle.settings.load();
-    let Some(token) = settings.token.as_ref() else {
-        return Err(Problem::new(
-            StatusCode::FORBIDDEN,
-            "writes are disabled because no token is configured; set api.token_file in \
-                 the config",
-        ));
-    };
-    let given = headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| value.as_bytes().split_at_checked("Bearer ".len()))
-        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Bearer "))
-        .map(|(_, given)| given);
-    if given.is_some_and(|given| constant_time_eq(given, token.expose().as_bytes())) {
-        return Ok(());
-    }
-    let detail = if given.is_some() {
-        "invalid token"
-    } else {
-        "writes require the node's token in the header 'Authorization: Bearer TOKEN'"
-    };
-    Err(Problem::new(StatusCode::UNAUTHORIZED, detail)
-        .with("www-authenticate", "Bearer realm=\"roundsman\""))
 }
 
 /// Compares in constant time. The duration depends only on the length of `given`, which its sender
@@ -94,35 +142,32 @@ mod tests {
 
     #[test]
     fn readers_authenticate_with_a_token_or_a_password() {
-        let settings = Settings {
+        let settings = |basic| Settings {
             token: Some(Secret::new("writer")),
+            readers: Some(ReadCredentials {
+                token: Some(Secret::new("reader")),
+                basic,
+            }),
             ..Settings::default()
         };
-        let readers = ReadCredentials {
-            token: Some(Secret::new("reader")),
-            basic: Some(("ops".to_owned(), Secret::new("pä:ss"))),
-        };
-        let reads = |credentials: &str| {
+        let (both, token_alone) = (
+            settings(Some(("ops".to_owned(), Secret::new("pä:ss")))),
+            settings(None),
+        );
+        let may_read = |settings: &Settings, credentials: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::AUTHORIZATION, credentials.parse().unwrap());
-            may_read(&readers, &settings, &headers)
+            Caller::of(settings, &headers).may(Role::Read)
         };
+        let reads = |credentials: &str| may_read(&both, credentials);
         let basic = |text: &str| format!("Basic {}", STANDARD.encode(text));
         assert!(reads("Bearer reader") && reads("bearer  writer") && reads(&basic("ops:pä:ss")));
         for wrong in ["Bearer", "Bearer x", "reader", "Basic reader", "Basic "] {
             assert!(!reads(wrong), "{wrong}");
         }
         assert!(!reads(&basic("ops:")) && !reads(&basic("eve:pä:ss")));
-        assert!(!may_read(&readers, &settings, &HeaderMap::new()));
-        let token_alone = ReadCredentials {
-            basic: None,
-            ..readers.clone()
-        };
-        assert!(!may_read(&token_alone, &settings, &{
-            let mut headers = HeaderMap::new();
-            headers.insert(header::AUTHORIZATION, basic(":").parse().unwrap());
-            headers
-        }));
+        assert!(!Caller::of(&both, &HeaderMap::new()).may(Role::Read));
+        assert!(!may_read(&token_alone, &basic(":")));
     }
 
     #[test]

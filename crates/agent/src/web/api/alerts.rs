@@ -68,6 +68,9 @@ fn suppression_json(silence: &Silence) -> Value {
     let until = moment(silence.until, zone);
     let what = match kind {
         "acknowledgement" => format!("acknowledged by {}", silence.by),
+        "silence" if !silence.by.is_empty() => {
+            format!("in silence {} until {until} by {}", silence.id, silence.by)
+        }
         _ => format!("in {kind} {} until {until}", silence.id),
     };
     json!({
@@ -146,7 +149,7 @@ pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Value> {
 pub(crate) fn suppression_label(quiet: &Value) -> &'static str {
     match quiet["kind"].as_str() {
         Some("window") => "in maintenance",
-        Some("acknowledged") => "in hand",
+        Some("acknowledgement") => "acknowledged",
         Some("dependency") => "dependent",
         _ => "silenced",
     }
@@ -219,7 +222,7 @@ struct Acknowledgement {
 /// `POST /v1/targets/{name}/ack`.
 pub(super) async fn acknowledge(
     State(app): App,
-    _: Authorized,
+    token: Authorized,
     Name(name): Name,
     _: NoQuery,
     body: Body,
@@ -235,9 +238,18 @@ pub(super) async fn acknowledge(
             "the body must be a JSON object with optional \"by\" and \"why\": {why}"
         ))
     })?;
+    acknowledge_outage(handle, &name, &token.author(handle, &given.by), &given.why).await
+}
+
+pub(crate) async fn acknowledge_outage(
+    handle: &NodeHandle,
+    name: &str,
+    by: &str,
+    why: &str,
+) -> JsonResult {
     let now = handle.clock.wall();
-    let row = handle.view.load().get(&name).map(health::Row::open);
-    let row = row.ok_or_else(|| Problem::no_target(&name))?;
+    let row = handle.view.load().get(name).map(health::Row::open);
+    let row = row.ok_or_else(|| Problem::no_target(name))?;
     let subject = Subject::of_row(&row, now, probes::PROBE_KINDS);
     let Some(outage) = subject.trouble(Kind::Outage) else {
         let state = row.status.state.name();
@@ -247,11 +259,11 @@ pub(super) async fn acknowledge(
     let millis = i64::try_from(ACK_DURATION.as_millis()).expect("a week");
     let silence = Silence {
         id: fresh_id(),
-        of: [Matcher::equal("target", &name)].into(),
+        of: [Matcher::equal("target", name)].into(),
         from: now,
         until: Wall(now.0 + millis),
-        by: given.by.into(),
-        why: given.why.into(),
+        by: by.into(),
+        why: why.into(),
         kind: Quieting::Acknowledgement(outage.began),
         updated: now,
     };

@@ -1,6 +1,6 @@
 //! `GET /v1/backup`: streams a consistent backup of the store and the history.
 //!
-//! It requires the write token, because the store contains target definitions with their passwords.
+//! It requires the admin role, because the store contains target definitions with their passwords.
 
 use std::convert::Infallible;
 use std::io::{self, BufWriter, Write};

@@ -7,17 +7,26 @@ use axum::extract::{FromRequestParts, Path, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use base::Duration;
+use config::Token;
 
-use super::access::authorize;
+use super::access::{Caller, author};
 use super::{AppState, Problem, Query};
+use crate::handle::NodeHandle;
 
 const BODY_MAX: usize = 64 << 10;
 const BODY_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) type App = State<Arc<AppState>>;
 
-/// Requires the write token.
-pub(super) struct Authorized;
+/// The token of a request. The middleware has already checked its role.
+pub(super) struct Authorized(Token);
+
+impl Authorized {
+    /// The author to record for a write. `given` is the name in the request, and may be empty.
+    pub(super) fn author(&self, handle: &NodeHandle, given: &str) -> String {
+        author(&handle.settings.load(), &self.0, given)
+    }
+}
 
 /// The decoded path parameter, which must be UTF-8.
 pub(crate) struct Name(pub(crate) String);
@@ -27,8 +36,11 @@ pub(super) struct NoQuery;
 impl FromRequestParts<Arc<AppState>> for Authorized {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Problem> {
-        authorize(&app.handle, &parts.headers).map(|()| Self)
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Problem> {
+        let caller = parts.extensions.get::<Caller>();
+        let token = caller.and_then(|caller| caller.token.clone());
+        let missing = || Problem::new(StatusCode::FORBIDDEN, "this request requires a token");
+        token.map(Self).ok_or_else(missing)
     }
 }
 
@@ -52,13 +64,17 @@ impl<S: Sync> FromRequestParts<S> for NoQuery {
 }
 
 pub(super) async fn read_body(body: Body) -> Result<String, Problem> {
+    read_limited(body, BODY_MAX).await
+}
+
+pub(crate) async fn read_limited(body: Body, limit: usize) -> Result<String, Problem> {
     let too_slow = |_| {
         Problem::new(
             StatusCode::REQUEST_TIMEOUT,
             "timed out after 10 s while reading the body",
         )
     };
-    let bytes = tokio::time::timeout(BODY_WAIT, to_bytes(body, BODY_MAX))
+    let bytes = tokio::time::timeout(BODY_WAIT, to_bytes(body, limit))
         .await
         .map_err(too_slow)?
         .map_err(|why| {
@@ -68,7 +84,7 @@ pub(super) async fn read_body(body: Body) -> Result<String, Problem> {
             if is_length {
                 Problem::new(
                     StatusCode::PAYLOAD_TOO_LARGE,
-                    "the body is too large (limit: 64 KiB)",
+                    format!("the body is too large (limit: {} KiB)", limit >> 10),
                 )
             } else {
                 Problem::bad_request("the body ended early")

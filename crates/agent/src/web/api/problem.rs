@@ -121,6 +121,14 @@ impl Problem {
         }
     }
 
+    pub(crate) const fn status(&self) -> StatusCode {
+        self.status
+    }
+
+    pub(crate) const fn header(&self) -> Option<(&'static str, &'static str)> {
+        self.header
+    }
+
     pub(crate) fn detail(&self) -> &str {
         &self.detail
     }

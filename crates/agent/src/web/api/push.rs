@@ -12,6 +12,7 @@ use axum::body::{Body, BodyDataStream};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use base::Duration;
+use config::Role;
 use config_reader::expand::expand;
 use config_reader::secret;
 use health::{Answer, SecretSource, Source};
@@ -19,7 +20,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 
-use super::access::{bearer_token, constant_time_eq, has_writers_token, may_read};
+use super::access::{Caller, bearer_token, constant_time_eq, is_cross_site};
 use super::{App, JsonResult, Name, Problem, Query};
 use crate::handle::{NodeHandle, RequestError};
 use report::Report;
@@ -111,9 +112,10 @@ fn expected(
     headers: &HeaderMap,
 ) -> Result<(Option<SecretSource>, Source), Problem> {
     let settings = handle.settings.load();
-    let is_reader = || match &settings.readers {
-        Some(readers) => may_read(readers, &settings, headers),
-        None => true,
+    let is_reader = || {
+        // A browser adds cached Basic credentials to the requests of other sites too.
+        let is_forged = settings.readers.is_some() && is_cross_site(&settings, headers);
+        !is_forged && Caller::of(&settings, headers).may(Role::Read)
     };
     let view = handle.view.load();
     let row = view.get(name);
@@ -138,7 +140,7 @@ fn expected(
     let source = row.map_or(Source::Api, |row| row.source);
     match &push.token {
         Some(token) => Ok((Some(token.clone()), source)),
-        None if is_reader() || has_writers_token(&settings, headers) => Ok((None, source)),
+        None if is_reader() => Ok((None, source)),
         None => Err(unauthorized()),
     }
 }
@@ -149,7 +151,7 @@ fn authorize(
     given: Option<&str>,
     headers: &HeaderMap,
 ) -> Result<(), Problem> {
-    if has_writers_token(&handle.settings.load(), headers) {
+    if Caller::of(&handle.settings.load(), headers).may(Role::Admin) {
         return Ok(());
     }
     let expected = match (source, token) {

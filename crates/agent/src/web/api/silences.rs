@@ -6,7 +6,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
-use base::Duration;
+use base::{Duration, Wall};
 use config_reader::text::{parse_rfc3339, rfc3339};
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence, Subject};
 use notify::patterns::{self, PATTERNS_MAX};
@@ -164,10 +164,11 @@ fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
 }
 
 /// `POST /api/v2/silences`.
-pub(super) async fn put(State(app): App, _: Authorized, _: NoQuery, body: Body) -> JsonResult {
+pub(super) async fn put(State(app): App, token: Authorized, _: NoQuery, body: Body) -> JsonResult {
     let body = read_body(body).await?;
-    let posted: Posted = serde_json::from_str(&body)
+    let mut posted: Posted = serde_json::from_str(&body)
         .map_err(|why| Problem::bad_request(format!("invalid silence: {why}")))?;
+    posted.created_by = token.author(&app.handle, &posted.created_by);
     // Compiling patterns and matching every target takes too long for a request thread.
     let handle = Arc::clone(&app.handle);
     let prepare =
@@ -178,6 +179,30 @@ pub(super) async fn put(State(app): App, _: Authorized, _: NoQuery, body: Body) 
     let Json(mut answer) = store(&app.handle, silence).await?;
     answer["targets"] = count.into();
     Ok(Json(answer))
+}
+
+/// Silences one target from now on.
+pub(crate) async fn silence_target(
+    handle: &NodeHandle,
+    name: &str,
+    until: Wall,
+    by: &str,
+    why: &str,
+) -> Result<(), Problem> {
+    let posted = Posted {
+        id: None,
+        matchers: vec![PostedMatcher {
+            name: "target".to_owned(),
+            value: name.to_owned(),
+            is_regex: false,
+            is_equal: true,
+        }],
+        starts_at: rfc3339(handle.clock.wall()),
+        ends_at: rfc3339(until),
+        created_by: by.to_owned(),
+        comment: why.to_owned(),
+    };
+    store(handle, silence(handle, posted)?).await.map(drop)
 }
 
 /// The number of targets that the silence currently matches.
@@ -337,19 +362,24 @@ pub(super) async fn one(State(app): App, Name(id): Name, _: NoQuery) -> JsonResu
 /// `DELETE /api/v2/silence/{id}`: expires the silence, which stays readable for a few days.
 pub(super) async fn end(
     State(app): App,
-    _: Authorized,
+    token: Authorized,
     Name(id): Name,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    let (silence, now) = (find(&app.handle, &id)?, app.handle.clock.wall());
+    expire(&app.handle, &id, &token.author(&app.handle, "")).await?;
+    Ok(StatusCode::OK)
+}
+
+pub(crate) async fn expire(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Problem> {
+    let (silence, now) = (find(handle, id)?, handle.clock.wall());
     let ended = Silence {
         until: silence.until.min(now),
         updated: now,
         ..Silence::clone(&silence)
     };
-    save(&app.handle, ended).await?;
-    tracing::info!(event = "silence_ended", id, "silence ended");
-    Ok(StatusCode::OK)
+    save(handle, ended).await?;
+    tracing::info!(event = "silence_ended", id, by, "silence ended");
+    Ok(())
 }
 
 #[cfg(test)]

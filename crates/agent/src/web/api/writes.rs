@@ -1,6 +1,6 @@
 //! Routes that change the node: targets, membership and config reloads.
 //!
-//! Every write requires the token. A target write is confirmed only once it is on disk.
+//! Every write requires the admin role. A target write is confirmed only once it is on disk.
 
 use std::sync::Arc;
 

@@ -33,7 +33,6 @@ function morph(from, to) {
     from.nodeValue = to.nodeValue;
     return;
   }
-  if (from.nodeName === "OUTPUT") return; // Keep a form's result.
   for (const { name } of [...from.attributes]) if (!to.hasAttribute(name)) from.removeAttribute(name);
   for (const { name, value } of [...to.attributes]) {
     if (from.getAttribute(name) !== value) from.setAttribute(name, value);
@@ -103,8 +102,8 @@ async function refresh() {
   try {
     const limit = AbortSignal.any([mine.signal, AbortSignal.timeout(10000)]);
     const answer = await fetch(url, { signal: limit, cache: "no-store" });
-    // A deleted target returns 404, so show the whole error page.
-    if (answer.status === 404) return location.reload();
+    // The target was deleted or the session has ended, so show the whole error page.
+    if (answer.status === 404 || answer.status === 401) return location.reload();
     if (!answer.ok) return;
     apply(await answer.text());
     fetched = Date.now();
@@ -234,6 +233,7 @@ document.addEventListener("keydown", (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing) return;
   const field = event.target.closest("input, select, textarea");
   const isBox = box && field === box;
+  if (field && !field.closest("#search")) return;
   if (event.key === "Escape") {
     if (isBox && box.value) {
       box.value = "";
@@ -257,7 +257,7 @@ document.addEventListener("keydown", (event) => {
 // Return to the list with its previous filters.
 document.addEventListener("click", (event) => {
   if (!event.target.closest("[data-back]") || history.length < 2) return;
-  if (document.referrer.startsWith(location.origin + "/") && !document.referrer.includes("/targets/")) {
+  if (document.referrer.split("?")[0] === location.origin + root) {
     event.preventDefault();
     history.back();
   }

@@ -2,12 +2,11 @@
 
 use std::sync::LazyLock;
 
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 
-use super::not_found;
-use crate::web::api::App;
+use super::{Viewer, not_found};
 
 /// A file under `/static/` whose name contains its hash, so that it can be cached indefinitely.
 #[derive(Debug)]
@@ -21,12 +20,11 @@ pub(super) static STYLE: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("css", "text/css; charset=utf-8", include_str!("app.css")));
 pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| script(include_str!("app.js")));
 pub(super) static CLOCK: LazyLock<Asset> = LazyLock::new(|| script(include_str!("clock.js")));
-pub(super) static QUIET: LazyLock<Asset> = LazyLock::new(|| script(include_str!("quiet.js")));
 pub(super) static PUBLIC: LazyLock<Asset> = LazyLock::new(|| script(include_str!("public.js")));
 pub(super) static ICON: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("icon.svg")));
 
-static ALL: [&LazyLock<Asset>; 6] = [&STYLE, &SCRIPT, &CLOCK, &QUIET, &PUBLIC, &ICON];
+static ALL: [&LazyLock<Asset>; 5] = [&STYLE, &SCRIPT, &CLOCK, &PUBLIC, &ICON];
 
 fn script(text: &'static str) -> Asset {
     Asset::new("js", "text/javascript; charset=utf-8", text)
@@ -53,9 +51,9 @@ pub(crate) fn is_asset(path: &str) -> bool {
 }
 
 /// `GET /static/{file}`.
-pub(super) async fn serve(State(app): App, Path(file): Path<String>) -> Response {
+pub(super) async fn serve(viewer: Viewer, Path(file): Path<String>) -> Response {
     let Some(asset) = ALL.iter().find(|asset| asset.file == file) else {
-        return not_found(&app, "There is no such file in this version.");
+        return not_found(&viewer, "There is no such file in this version.");
     };
     let forever = "public, max-age=31536000, immutable";
     let headers = [

@@ -6,7 +6,6 @@ mod outages;
 mod quiet;
 mod zones;
 
-use axum::extract::State;
 use axum::response::Response;
 use base::{Duration, Time, Wall};
 use config_reader::text::encode_segment;
@@ -14,25 +13,25 @@ use health::{Explanation, Finding, Missing, OpenRow, Row, Source, State as Condi
 use maud::{Markup, html};
 use probes::target::target_to_json;
 
-use super::{bad_request, format, live_page, not_found, parts};
+use super::{Viewer, actions, bad_request, format, not_found, parts};
 use crate::handle::{NodeHandle, found_by, latency};
 use crate::storage::history::{Uptime, slice};
 use crate::web::api::zones::{locations_text, recall, selected};
-use crate::web::api::{App, Change, Name, Problem, Query, TargetDetails, failure, missing, order};
+use crate::web::api::{Change, Name, Problem, Query, TargetDetails, failure, missing, order};
 
 /// The timeout for the owner's details. The driver waits half a second for the owner.
 const DETAILS_TIMEOUT: Duration = Duration::from_millis(750);
 
 /// `GET /targets/{name}`.
-pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Query) -> Response {
+pub(super) async fn show(viewer: Viewer, name: Result<Name, Problem>, query: Query) -> Response {
     let name = match name {
         Ok(Name(name)) => name,
-        Err(why) => return bad_request(&app, "Invalid target name", &why),
+        Err(why) => return bad_request(&viewer, "Invalid target name", &why),
     };
-    let handle = &*app.handle;
+    let handle = &*viewer.app.handle;
     let view = handle.view.load_full();
     let Some(row) = view.get(&name) else {
-        return not_found(&app, &format!("There is no target “{name}”."));
+        return not_found(&viewer, &format!("There is no target “{name}”."));
     };
     let shown = match selected(&view, &name, &query) {
         // A zone without a name is the only one, and no link can select it.
@@ -40,7 +39,7 @@ pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Qu
             .zone_rows(shown)
             .find(|it| it.0.is_empty())
             .map_or(shown, |it| it.1),
-        Err(why) => return bad_request(&app, "Invalid zone", &why),
+        Err(why) => return bad_request(&viewer, "Invalid zone", &why),
     };
     let zone_details = async {
         shown.zone()?;
@@ -56,7 +55,7 @@ pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Qu
         latency::refresh(handle, &view, &probed, latency::TIMEOUT),
     );
     let Some(details) = details else {
-        return not_found(&app, &format!("There is no target “{name}”."));
+        return not_found(&viewer, &format!("There is no target “{name}”."));
     };
     let history = histories.into_iter().next().unwrap_or_default();
     let (checks, over) = (zone_details.as_ref().unwrap_or(&details), query.get("over"));
@@ -64,15 +63,18 @@ pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Qu
     let of_zone = history.zones.iter().find(|it| Some(it.0) == zone);
     let past = of_zone.map_or(&history.past, |it| &it.2);
     let content = html! {
-        div.one data-live="target" {
+        div data-live="head" {
             p.back { a href="/" data-back { "← All targets" } }
             (head(handle, &details))
+            (quiet::notes(&viewer, &details))
+        }
+        (actions::show(&viewer, &details.row))
+        div data-live="target" {
             @if row.is_overall() {
                 (zones::card(handle, &history.zones, zone, Uptime::WINDOWS[months::window(over)], details.wall))
             }
             div.cards .overall[!is_probed] {
                 @if is_probed { (last(checks)) (counters(checks)) }
-                (quiet::card(handle, &details))
                 (months::card(past, over, zone, details.wall))
                 (outages::card(checks))
                 @if is_probed { (recent(checks)) }
@@ -81,7 +83,7 @@ pub(super) async fn show(State(app): App, name: Result<Name, Problem>, query: Qu
             }
         }
     };
-    live_page(&app, &name, &content, query.get("fragment").is_some())
+    viewer.live_page(&name, &content, query.get("fragment").is_some())
 }
 
 /// After a timeout, the page is shown without the owner's details.

@@ -29,6 +29,14 @@ pub(super) fn exact(span: Duration) -> String {
     text
 }
 
+/// Capitalizes an error message and ends it with a period.
+pub(super) fn sentence(message: &str) -> String {
+    let mut rest = message.chars();
+    let first = rest.next().map(|first| first.to_ascii_uppercase());
+    let end = (!message.ends_with(['.', '?'])).then_some('.');
+    first.into_iter().chain(rest).chain(end).collect()
+}
+
 /// "2026-01-31 02:14:03".
 pub(super) fn moment(at: Wall) -> String {
     rfc3339(at)[..19].replace('T', " ")

@@ -1,14 +1,15 @@
 //! The layout shared by all pages: the head, the top bar and the elements that the script updates.
 
+use config::Role;
 use config_reader::text::rfc3339;
 use maud::{DOCTYPE, Markup, html};
 
-use super::{assets, format, parts};
-use crate::web::api::{AppState, Freshness};
+use super::{Viewer, assets, format, parts};
+use crate::web::api::Freshness;
 
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
-    pub(super) app: &'a AppState,
+    pub(super) viewer: &'a Viewer,
     pub(super) title: &'a str,
     /// Whether the script keeps it up to date.
     pub(super) is_live: bool,
@@ -17,7 +18,10 @@ pub(super) struct Frame<'a> {
 impl Frame<'_> {
     /// The whole document, or only the fragment that the script's updates need.
     pub(super) fn render(&self, content: &Markup, is_fragment: bool) -> Markup {
-        let down = self.app.overview(Freshness::ThisView).outages();
+        let down = match self.viewer.may(Role::Read) {
+            true => self.viewer.app.overview(Freshness::ThisView).outages(),
+            false => 0,
+        };
         if is_fragment {
             return html! { (title(down, self.title)) (self.pulse()) (content) };
         }
@@ -34,7 +38,6 @@ impl Frame<'_> {
                     script defer src=(assets::CLOCK.path()) {}
                     @if self.is_live {
                         script defer src=(assets::SCRIPT.path()) {}
-                        script defer src=(assets::QUIET.path()) {}
                     }
                 }
                 body {
@@ -48,18 +51,26 @@ impl Frame<'_> {
     }
 
     fn bar(&self) -> Markup {
-        let node = &*self.app.handle.identity.name;
+        let viewer = self.viewer;
         html! {
             header.bar {
                 a.brand href="/" { img src=(assets::ICON.path()) alt="" width="22" height="22"; "roundsman" }
-                span.node { "node " b { (node) } }
-                (self.pulse())
+                @if viewer.may(Role::Read) { span.node { "node " b { (viewer.app.handle.identity.name) } } }
+                @if self.is_live { (self.pulse()) }
+                nav aria-label="Main" {
+                    @if let Some(session) = &viewer.caller.session {
+                        span.user { b { (session.token.name) } " " span.badge title="Role" { (session.token.role.name()) } }
+                        (viewer.form("/sign-out", &html! { button.link { "Sign out" } }))
+                    } @else {
+                        a href="/sign-in" { "Sign in" }
+                    }
+                }
             }
         }
     }
 
     fn pulse(&self) -> Markup {
-        let now = self.app.handle.clock.wall();
+        let now = self.viewer.app.handle.clock.wall();
         html! {
             span #pulse data-now=(rfc3339(now)) {
                 "as of " (&format::moment(now)[11..]) " UTC"

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
 use axum::response::Response;
 use base::Time;
 use health::{Row, View};
@@ -10,21 +9,21 @@ use maud::{Markup, html};
 
 use super::list::Buckets;
 use super::options::ListOptions;
-use super::{bad_request, groups, list, live_page, nodes, parts, sinks, wall};
+use super::{Viewer, bad_request, groups, list, nodes, parts, sinks, wall};
 use crate::handle::NodeHandle;
 use crate::handle::latency;
 use crate::storage::history::slice;
 use crate::web::api::zones::zone_checks_by_node;
-use crate::web::api::{App, Filter, Freshness, Overview, Query};
+use crate::web::api::{Filter, Freshness, Overview, Query};
 
 /// `GET /`.
-pub(super) async fn show(State(app): App, query: Query) -> Response {
+pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     let options = match ListOptions::read(query) {
         Ok(options) => options,
-        Err(why) => return bad_request(&app, "Invalid query", &why),
+        Err(why) => return bad_request(&viewer, "Invalid query", &why),
     };
-    let handle = &*app.handle;
-    let overview = app.overview(Freshness::ThisView);
+    let handle = &*viewer.app.handle;
+    let overview = viewer.app.overview(Freshness::ThisView);
     let view = Arc::clone(&overview.view);
     let now = handle.clock.now();
     let buckets = bucket(handle, &view, &options.filter, now);
@@ -47,7 +46,7 @@ pub(super) async fn show(State(app): App, query: Query) -> Response {
             }
         }
     };
-    live_page(&app, "", &content, options.is_fragment)
+    viewer.live_page("", &content, options.is_fragment)
 }
 
 fn bucket<'a>(handle: &NodeHandle, view: &'a View, filter: &Filter, now: Time) -> Buckets<'a> {

@@ -1,53 +1,56 @@
-//! Shows why a target's alerts are suppressed, with a form to silence or acknowledge them.
-//!
-//! `quiet.js` submits the form with the node's token.
+//! Shows a target's warnings, and the silences that suppress its alerts, with their authors.
 
+use config::Role;
+use health::alerting::{Kind, Patterns, Quieting, Silence, Subject};
 use maud::{Markup, html};
 
-use crate::handle::NodeHandle;
+use super::parts;
 use crate::web::api::{TargetDetails, suppression, warnings};
+use crate::web::ui::{Viewer, actions};
 
-/// The silence durations that the form offers.
-const SPANS: [(&str, &str); 5] = [
-    ("3600", "1 hour"),
-    ("7200", "2 hours"),
-    ("28800", "8 hours"),
-    ("86400", "a day"),
-    ("604800", "a week"),
-];
+/// The most silences to show. `roundsman silence list` shows all.
+const SHOWN: usize = 20;
 
-pub(super) fn card(handle: &NodeHandle, details: &TargetDetails) -> Markup {
-    let held = suppression(handle, &details.row);
-    let text = |key: &str| held.as_ref().and_then(|held| held[key].as_str());
-    let is_open = handle.settings.load().token.is_some();
+pub(super) fn notes(viewer: &Viewer, details: &TargetDetails) -> Markup {
+    let (handle, row, now) = (&*viewer.app.handle, &details.row, details.wall);
+    let board = handle.board.load();
+    let subject = Subject::of_row(row, now, probes::PROBE_KINDS);
+    let patterns = Patterns(notify::pattern_matches);
+    let silences = board.quiet.silences.values();
+    let silences = silences.filter(|it| it.covers(&subject, Kind::Outage, now, patterns));
+    let other = suppression(handle, row)
+        .filter(|it| matches!(it["kind"].as_str(), Some("window" | "dependency")));
     html! {
-        section.card.wide aria-label="Alerts" {
-            h2 { "Alerts" }
-            @for warning in warnings(handle, &details.row) {
-                p.unknown { "Warning: " (warning["text"].as_str().unwrap_or_default()) }
+        ul.notes aria-label="Alerts" {
+            @for warning in warnings(handle, row) {
+                li.unknown { "Warning: " (warning["text"].as_str().unwrap_or_default()) }
             }
-            @match text("text") {
-                Some(what) => p {
-                    "Suppressed: " (what)
-                    @if let Some(why) = text("why").filter(|why| !why.is_empty()) { ", " (why) }
-                }
-                None => p.quiet { "Alerts are not suppressed." }
+            @for silence in silences.take(SHOWN) { (one(viewer, row.name(), silence)) }
+            @if let Some(other) = other {
+                li { "Alerts are suppressed: " (other["text"].as_str().unwrap_or_default()) }
             }
-            @if is_open {
-                form.hush data-target=(details.row.name()) {
-                    select name="span" aria-label="Duration" {
-                        @for (seconds, label) in SPANS { option value=(seconds) { (label) } }
-                    }
-                    input name="why" placeholder="Reason" aria-label="Reason" autocomplete="off";
-                    input name="by" placeholder="Your name" aria-label="Your name" autocomplete="nickname";
-                    input name="token" type="password" placeholder="API token" aria-label="API token" autocomplete="current-password";
-                    button value="silence" { "Silence" }
-                    @if details.row.is_outage() { button value="ack" { "Acknowledge" } }
-                    @if let Some(id) = text("id").filter(|_| matches!(text("kind"), Some("silence" | "acknowledgement"))) {
-                        button value="end" data-id=(id) { "Expire" }
-                    }
-                    output role="status" data-key="answer" {}
-                }
+        }
+    }
+}
+
+fn one(viewer: &Viewer, target: &str, silence: &Silence) -> Markup {
+    let is_silence = silence.kind == Quieting::Silence;
+    let is_own =
+        matches!(&*silence.of, [only] if *only.name == *"target" && *only.value == *target);
+    let end = html! {
+        input type="hidden" name="id" value=(silence.id);
+        button { @if is_own { "End" } @else { "End for all targets" } }
+    };
+    html! {
+        li data-key=(silence.id) {
+            span {
+                @if is_silence { "Silenced" } @else { "Acknowledged" }
+                @if !silence.by.is_empty() { " by " b { (silence.by) } }
+                @if is_silence { " until " (parts::moment(silence.until)) " " span data-zone { "UTC" } }
+                @if !silence.why.is_empty() { ": " (silence.why) }
+            }
+            @if viewer.may(Role::Operate) {
+                (viewer.form(&format!("{}/end-silence", actions::path(target)), &end))
             }
         }
     }

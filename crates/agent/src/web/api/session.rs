@@ -1,0 +1,187 @@
+//! Browser sessions.
+//!
+//! A session is a cookie `EXPIRY.ID.TAG`, where the tag is an HMAC under the token that signed in.
+//! Any node that has the token can verify it, also after a restart, and it ends when the token
+//! changes. Cookies do not distinguish ports, so the cookie's name is derived from the token too:
+//! otherwise two nodes on one host would overwrite each other's session.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use axum::http::{HeaderMap, header};
+use base::Wall;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use config::{Role, Token};
+use ring::hmac;
+
+use super::access::{constant_time_eq, tokens};
+use super::silences::fresh_id;
+use crate::handle::{NodeHandle, Settings};
+
+const LIFETIME_MS: i64 = 24 * 3_600_000;
+const COOKIE_PREFIX: &str = "roundsman-";
+/// The number of sign-outs that a node remembers. Beyond it, the oldest is forgotten.
+const ENDED_MAX: usize = 4_096;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Session {
+    pub(crate) token: Token,
+    /// `EXPIRY.ID`.
+    claim: String,
+}
+
+/// The sessions that were signed out on this node, so that a copy of their cookie is rejected.
+#[derive(Debug, Default)]
+pub(crate) struct Sessions(Mutex<VecDeque<String>>);
+
+/// An HMAC of `text` under `token`. Tags for different purposes are unrelated.
+pub(crate) fn sign(token: &Token, purpose: &str, text: &str) -> String {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, token.secret.expose().as_bytes());
+    let message = format!("roundsman {purpose}\0{}\0{text}", token.name);
+    URL_SAFE_NO_PAD.encode(hmac::sign(&key, message.as_bytes()))
+}
+
+fn cookie_name(token: &Token) -> String {
+    format!("{COOKIE_PREFIX}{}", &sign(token, "cookie", "")[..8])
+}
+
+/// The tokens that can sign in, including that of `api.read`.
+fn signers(settings: &Settings) -> impl Iterator<Item = Token> {
+    let secret = settings.readers.as_ref().and_then(|it| it.token.clone());
+    tokens(settings).chain(secret.map(|secret| Token {
+        name: "reader".into(),
+        role: Role::Read,
+        secret,
+    }))
+}
+
+impl Session {
+    /// Returns `None` if `given` is not one of the node's tokens.
+    pub(crate) fn start(settings: &Settings, given: &str, now: Wall) -> Option<Self> {
+        let token = signers(settings)
+            .find(|token| constant_time_eq(given.as_bytes(), token.secret.expose().as_bytes()))?;
+        let claim = format!("{}.{}", now.0 + LIFETIME_MS, fresh_id());
+        Some(Self { token, claim })
+    }
+
+    fn verify(token: &Token, value: &str, now: Wall) -> Option<Self> {
+        let (claim, tag) = value.rsplit_once('.')?;
+        let expiry: i64 = claim.split_once('.')?.0.parse().ok()?;
+        // The upper bound limits the sessions from a node whose clock was far ahead.
+        let is_current = (1..=2 * LIFETIME_MS).contains(&expiry.saturating_sub(now.0));
+        let is_signed = constant_time_eq(tag.as_bytes(), sign(token, "session", claim).as_bytes());
+        (is_current && is_signed).then(|| Self {
+            token: token.clone(),
+            claim: claim.to_owned(),
+        })
+    }
+
+    /// The value that this session's forms must carry.
+    pub(crate) fn form_token(&self) -> String {
+        sign(&self.token, "form", &self.claim)
+    }
+
+    pub(crate) fn is_form_token(&self, given: &str) -> bool {
+        constant_time_eq(given.as_bytes(), self.form_token().as_bytes())
+    }
+
+    /// The `Set-Cookie` value that stores the session in the browser that sent `headers`.
+    pub(crate) fn cookie(&self, handle: &NodeHandle, headers: &HeaderMap) -> String {
+        let (name, claim) = (cookie_name(&self.token), &self.claim);
+        let (tag, seconds) = (sign(&self.token, "session", claim), LIFETIME_MS / 1_000);
+        let attributes = attributes(handle, headers);
+        format!("{name}={claim}.{tag}; Max-Age={seconds}; {attributes}")
+    }
+}
+
+fn attributes(handle: &NodeHandle, headers: &HeaderMap) -> String {
+    // A proxy may terminate TLS, so the browser's own view of the scheme comes first.
+    let is_https = match headers.get(header::ORIGIN) {
+        Some(origin) => origin.as_bytes().starts_with(b"https://"),
+        None => handle.settings.load().secured.is_some() || handle.page().starts_with("https://"),
+    };
+    let prefix = handle.prefix();
+    let path = if prefix.is_empty() { "/" } else { &prefix };
+    let secure = if is_https { "; Secure" } else { "" };
+    // With `Strict`, a link in a notification would open the page signed out.
+    format!("Path={path}; HttpOnly; SameSite=Lax{secure}")
+}
+
+impl Sessions {
+    /// The request's session. Of several, the one with the highest role.
+    pub(crate) fn find(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<Session> {
+        let all = self.all(handle, headers);
+        all.into_iter().max_by_key(|session| session.token.role)
+    }
+
+    /// Ends the request's sessions, and returns the `Set-Cookie` values that remove them.
+    pub(crate) fn end(&self, handle: &NodeHandle, headers: &HeaderMap) -> Vec<String> {
+        let mut cookies = Vec::new();
+        for session in self.all(handle, headers) {
+            let (name, attributes) = (cookie_name(&session.token), attributes(handle, headers));
+            cookies.push(format!("{name}=; Max-Age=0; {attributes}"));
+            let mut ended = self.ended();
+            ended.truncate(ENDED_MAX - 1);
+            ended.push_front(session.claim);
+        }
+        cookies
+    }
+
+    fn all(&self, handle: &NodeHandle, headers: &HeaderMap) -> Vec<Session> {
+        // Other applications on the host may have cookies that are not ASCII.
+        let lines = headers.get_all(header::COOKIE).iter();
+        let cookies: Vec<(&str, &str)> = lines
+            .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
+            .filter_map(|cookie| std::str::from_utf8(cookie).ok()?.trim().split_once('='))
+            .filter(|(name, _)| name.starts_with(COOKIE_PREFIX))
+            .collect();
+        if cookies.is_empty() {
+            return Vec::new();
+        }
+        let (settings, now) = (handle.settings.load(), handle.clock.wall());
+        let session = |token: Token| {
+            let name = cookie_name(&token);
+            let values = cookies.iter().filter(|cookie| cookie.0 == name);
+            values
+                .filter_map(|cookie| Session::verify(&token, cookie.1, now))
+                .find(|session| !self.ended().contains(&session.claim))
+        };
+        signers(&settings).filter_map(session).collect()
+    }
+
+    fn ended(&self) -> MutexGuard<'_, VecDeque<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use config_reader::Secret;
+
+    #[test]
+    fn a_session_expires_and_cannot_be_extended() {
+        let settings = Settings {
+            token: Some(Secret::new("t0ken")),
+            ..Settings::default()
+        };
+        let start = 1_800_000_000_000;
+        let session = Session::start(&settings, "t0ken", Wall(start)).unwrap();
+        let Session { token, claim } = &session;
+        let value = format!("{claim}.{}", sign(token, "session", claim));
+        let is_valid = |value: &str, now| Session::verify(token, value, Wall(now)).is_some();
+        assert!(is_valid(&value, start + LIFETIME_MS - 1));
+        assert!(!is_valid(&value, start + LIFETIME_MS));
+        assert!(!is_valid(&value, start - 2 * LIFETIME_MS));
+        assert!(!is_valid(
+            &value.replacen("18000", "18001", 1),
+            start + LIFETIME_MS
+        ));
+        // Pages contain the form token, so it must not work as a cookie.
+        assert!(!is_valid(
+            &format!("{claim}.{}", session.form_token()),
+            start
+        ));
+    }
+}

@@ -1,0 +1,94 @@
+//! The user of a request, and the pages and redirects that are built for that user.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Redirect, Response};
+use config::Role;
+use maud::{Markup, html};
+
+use super::layout::Frame;
+use super::{Form, format, respond};
+use crate::web::api::access::Caller;
+use crate::web::api::{AppState, Problem};
+
+/// An extractor. The middleware has already checked the route's role and the form token.
+#[derive(Debug)]
+pub(crate) struct Viewer {
+    pub(crate) app: Arc<AppState>,
+    pub(crate) caller: Caller,
+}
+
+impl FromRequestParts<Arc<AppState>> for Viewer {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        app: &Arc<AppState>,
+    ) -> Result<Self, Self::Rejection> {
+        let caller = parts.extensions.get().cloned().unwrap_or_default();
+        let app = Arc::clone(app);
+        Ok(Self { app, caller })
+    }
+}
+
+impl Viewer {
+    pub(crate) fn may(&self, role: Role) -> bool {
+        self.caller.may(role)
+    }
+
+    /// The name of the user's token, as the author of a write.
+    pub(super) fn author(&self) -> &str {
+        self.caller.token.as_ref().map_or("", |token| &token.name)
+    }
+
+    /// A form that posts to the path `action`, with the session's form token.
+    pub(super) fn form(&self, action: &str, content: &Markup) -> Markup {
+        html! {
+            form method="post" action=(action) {
+                @if let Some(session) = &self.caller.session {
+                    input type="hidden" name=(Form::TOKEN) value=(session.form_token());
+                }
+                (content)
+            }
+        }
+    }
+
+    /// A page that the script keeps up to date.
+    pub(super) fn live_page(&self, title: &str, content: &Markup, is_fragment: bool) -> Response {
+        let frame = Frame {
+            viewer: self,
+            title,
+            is_live: true,
+        };
+        respond(&self.app.handle, frame.render(content, is_fragment))
+    }
+
+    /// A page that is never refreshed, such as a form. `title` is also its heading.
+    pub(super) fn page(&self, status: StatusCode, title: &str, content: &Markup) -> Response {
+        let frame = Frame {
+            viewer: self,
+            title,
+            is_live: false,
+        };
+        let markup = frame.render(&html! { section.sheet { h1 { (title) } (content) } }, false);
+        (status, respond(&self.app.handle, markup)).into_response()
+    }
+
+    pub(crate) fn error(&self, problem: &Problem) -> Response {
+        let title = problem.status().canonical_reason().unwrap_or("Error");
+        self.message(problem.status(), title, &format::sentence(problem.detail()))
+    }
+
+    pub(super) fn message(&self, status: StatusCode, title: &str, text: &str) -> Response {
+        let content = html! { p { (text) } p { a href="/" { "All targets" } } };
+        self.page(status, title, &content)
+    }
+
+    /// Redirects to `path` after a write, so that reloading the page does not repeat the write.
+    pub(super) fn redirect(&self, path: &str) -> Response {
+        Redirect::to(&format!("{}{path}", self.app.handle.prefix())).into_response()
+    }
+}

@@ -1,0 +1,101 @@
+//! A node with a token for each role, and a browser without JavaScript that uses it.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Request, StatusCode};
+use config::{Role, Token};
+use config_reader::Secret;
+use roundsman_agent::handle::{NodeHandle, Settings};
+
+use crate::fake::TOKEN;
+use crate::schema::{Answer, ask};
+
+/// Configures `api.token`, and the tokens `rita`, `otto` and `ada`, whose values are `NAME-token`.
+pub(crate) fn configure(handle: &NodeHandle, change: impl FnOnce(&mut Settings)) {
+    let named = [
+        ("rita", Role::Read),
+        ("otto", Role::Operate),
+        ("ada", Role::Admin),
+    ];
+    let tokens = named.map(|(name, role)| Token {
+        name: name.into(),
+        role,
+        secret: Secret::new(&format!("{name}-token")),
+    });
+    let mut settings = Settings {
+        token: Some(Secret::new(TOKEN)),
+        tokens: tokens.into(),
+        ..Settings::default()
+    };
+    change(&mut settings);
+    handle.settings.store(Arc::new(settings));
+}
+
+#[derive(Clone)]
+pub(crate) struct User {
+    pub(crate) router: Router,
+    pub(crate) cookie: String,
+    pub(crate) form_token: String,
+}
+
+impl User {
+    pub(crate) fn anonymous(router: &Router) -> Self {
+        Self {
+            router: router.clone(),
+            cookie: String::new(),
+            form_token: String::new(),
+        }
+    }
+
+    pub(crate) async fn sign_in(router: &Router, token: &str) -> Self {
+        let mut user = Self::anonymous(router);
+        let answer = user.post("/sign-in", &[("token", token)]).await;
+        assert_eq!(answer.status, StatusCode::SEE_OTHER, "{}", answer.text);
+        user.cookie = between(answer.header("set-cookie"), "", ";").to_owned();
+        let page = user.get("/").await.text;
+        user.form_token = between(&page, "name=\"form_token\" value=\"", "\"").to_owned();
+        user
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Answer {
+        self.send("GET", path, &[], &[]).await
+    }
+
+    pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> Answer {
+        self.send("POST", path, &[], fields).await
+    }
+
+    pub(crate) async fn send(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        fields: &[(&str, &str)],
+    ) -> Answer {
+        let mut body = url::form_urlencoded::Serializer::new(String::new());
+        body.append_pair("form_token", &self.form_token);
+        let body = body.extend_pairs(fields).finish();
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("host", "node:7717")
+            .header("accept", "text/html")
+            .header("cookie", &self.cookie);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        ask(
+            &self.router,
+            request.body(Body::from(body)).expect("a request"),
+        )
+        .await
+    }
+}
+
+/// The text from the first `start` to the next `end`.
+pub(crate) fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let found = text.split_once(start).and_then(|it| it.1.split_once(end));
+    found.unwrap_or_else(|| panic!("no {start} in {text}")).0
+}
