@@ -76,8 +76,9 @@ pub(crate) enum Command {
     },
     /// Convert the configuration of another monitoring tool
     ///
-    /// The converted config is written to standard output. Settings that cannot be converted are
-    /// listed on standard error.
+    /// The converted config is written to standard output. Settings that cannot be converted
+    /// exactly are listed on standard error. The exit status is 2 if the result is not a valid
+    /// config.
     Import {
         /// Tool to import from
         #[arg(value_enum, value_name = "TOOL")]

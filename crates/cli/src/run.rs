@@ -67,9 +67,17 @@ pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<(), Failure> {
         Origin::Prometheus => Source::Prometheus,
     };
     let imported = import::import(source, files).map_err(Failure::Config)?;
-    for what in &imported.left_out {
-        out::eprint_line(format!("left out: {what}"));
-    }
     out::bytes(imported.config.as_bytes());
-    Ok(())
+    for warning in &imported.left_out {
+        // The text comes from the input files, and may contain terminal escape sequences.
+        let warning = warning.replace(char::is_control, " ");
+        out::eprint_line(format!("warning: {warning}"));
+    }
+    if source != Source::Blackbox {
+        out::eprint_line(format!("checks: {}", imported.counts));
+    }
+    match imported.errors.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::Config(imported.errors)),
+    }
 }

@@ -1,11 +1,13 @@
 //! Collects the sections, entries and warnings of a generated config, and writes them as YAML.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
-use config_reader::expand::escape;
+use config_reader::ConfigError;
+use config_reader::expand::{Piece, Pieces, escape};
 
 use crate::input::Input;
-use crate::{Imported, variables};
+use crate::render::{comment, pair};
+use crate::{Counts, Imported};
 
 /// Ends a warning about a check that is weaker than the original.
 const WEAKER: &str = "; THE CHECK MAY PASS WHERE THE ORIGINAL FAILS";
@@ -47,20 +49,28 @@ impl Node {
         Self::Map(pairs.map(|(k, v)| (k, Self::Text(v))).collect())
     }
 
-    /// Applies `convert` to each string and its nearest key. `key` is the key of `self`.
-    fn map_text(&self, key: &str, convert: fn(&str, &str) -> String) -> Self {
-        let entry = |(k, v): &(String, Self)| (k.clone(), v.map_text(k, convert));
+    /// The same value with its dollar signs escaped.
+    fn escaped(&self) -> Self {
+        let entry = |(key, value): &(String, Self)| (key.clone(), value.escaped());
         match self {
-            Self::Text(text) => Self::Text(convert(text, key)),
+            Self::Text(text) => Self::text(escape(text)),
             Self::Plain(_) => self.clone(),
-            Self::List(all) => Self::List(all.iter().map(|v| v.map_text(key, convert)).collect()),
+            Self::List(all) => Self::List(all.iter().map(Self::escaped).collect()),
             Self::Map(pairs) => Self::Map(pairs.iter().map(entry).collect()),
+        }
+    }
+
+    fn contains(&self, key: &str) -> bool {
+        match self {
+            Self::Text(_) | Self::Plain(_) => false,
+            Self::List(all) => all.iter().any(|item| item.contains(key)),
+            Self::Map(pairs) => pairs.iter().any(|(k, v)| k == key || v.contains(key)),
         }
     }
 }
 
 /// An ordered mapping that omits empty lists and mappings.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Keys(Vec<(String, Node)>);
 
 impl Keys {
@@ -95,6 +105,15 @@ impl Keys {
         self.0.iter().any(|(name, _)| name == key)
     }
 
+    /// Whether `key` occurs at any depth.
+    pub(crate) fn contains(&self, key: &str) -> bool {
+        self.has(key) || self.0.iter().any(|(_, value)| value.contains(key))
+    }
+
+    pub(crate) fn put_first(&mut self, key: &str, value: Node) {
+        self.0.insert(0, (key.to_owned(), value));
+    }
+
     pub(crate) fn map(self) -> Node {
         Node::Map(self.0)
     }
@@ -118,6 +137,8 @@ pub(crate) struct Entry {
     pub(crate) warnings: Vec<String>,
     /// The names of the sinks that are notified about this target.
     pub(crate) sinks: Vec<String>,
+    /// Whether the import paused the target, which then counts as left out.
+    pub(crate) is_unusable: bool,
 }
 
 impl Entry {
@@ -133,13 +154,30 @@ impl Entry {
     }
 
     /// Warns about a difference that can let the check pass where the original fails.
-    #[expect(dead_code, reason = "the importers are being converted")]
     pub(crate) fn warn_weaker(&mut self, warning: impl Into<String>) {
         self.warn(format!("{}{WEAKER}", warning.into()));
     }
 
+    /// Pauses a target that would check something other than the original does.
+    pub(crate) fn pause(&mut self, reason: &str) {
+        self.warn(format!("PAUSED because {reason}"));
+        if !self.keys.has("paused") {
+            self.keys.put("paused", Node::plain(true));
+        }
+        self.is_unusable = true;
+    }
+
+    /// Adds a label, unless the target already has one with that name.
+    pub(crate) fn label(&mut self, name: &str, value: String) {
+        let label = (name.to_owned(), Node::Text(value));
+        match self.keys.0.iter_mut().find(|(key, _)| key == "labels") {
+            Some((_, Node::Map(labels))) if labels.iter().any(|(key, _)| key == name) => {}
+            Some((_, Node::Map(labels))) => labels.push(label),
+            _ => self.keys.put("labels", Node::Map(vec![label])),
+        }
+    }
+
     /// Warns about each value below `input` that was not read. Call it after the conversion.
-    #[expect(dead_code, reason = "the importers are being converted")]
     pub(crate) fn report_unread(&mut self, input: Input<'_>) {
         for path in input.unread() {
             self.warn(format!("'{path}' is not imported"));
@@ -161,6 +199,7 @@ pub(crate) struct Builder {
     pub(crate) discover: Vec<Entry>,
     pub(crate) targets: Vec<Entry>,
     left_out: Vec<String>,
+    counts: Counts,
 }
 
 impl Builder {
@@ -191,9 +230,12 @@ impl Builder {
         for line in &self.header {
             comment(&mut config, 0, line);
         }
-        if !self.left_out.is_empty() {
-            let all = self.left_out.join(", ");
-            comment(&mut config, 0, &format!("Not imported: {all}"));
+        for line in &mut self.left_out {
+            // A line that begins with a quote names a key.
+            if line.starts_with('\'') {
+                line.insert_str(0, "not imported: ");
+            }
+            comment(&mut config, 0, line);
         }
         if !config.is_empty() {
             config.push('\n');
@@ -237,9 +279,14 @@ impl Builder {
             config.push_str("targets: []\n");
         }
         config.push_str(&targets);
+        if self.has_variables {
+            config.insert_str(0, &required_variables(&config));
+        }
         Imported {
+            errors: validate("output", &config).err().unwrap_or_default(),
             config,
             left_out: self.left_out,
+            counts: self.counts,
         }
     }
 
@@ -272,6 +319,9 @@ impl Builder {
             item.name = unique_name(&mut names, &item);
             let (text, is_valid) = self.write(section, &item);
             yaml.push_str(&text);
+            if matches!(section, "targets" | "discover") {
+                self.count(&item, is_valid);
+            }
             if is_valid {
                 valid.push((item.name, item.sinks));
             }
@@ -279,36 +329,50 @@ impl Builder {
         (yaml, valid)
     }
 
+    fn count(&mut self, entry: &Entry, is_valid: bool) {
+        let counts = &mut self.counts;
+        if !is_valid || entry.is_unusable {
+            counts.left_out += 1;
+        } else if entry.warnings.is_empty() {
+            counts.exact += 1;
+        } else {
+            counts.with_warnings += 1;
+            counts.weaker += usize::from(entry.warnings.iter().any(|it| it.ends_with(WEAKER)));
+        }
+    }
+
     /// Returns the YAML of an entry, and whether it is valid rather than only comments.
     fn write(&mut self, section: &str, target: &Entry) -> (String, bool) {
         let mut text = String::new();
         let name = &target.name;
-        let convert: fn(&str, &str) -> String = match self.has_variables {
-            true => |text, key| variables::add_defaults("", text, key),
-            false => |text, _| escape(text).into_owned(),
+        let has_variables = self.has_variables;
+        let prepare = |value: &Node| match has_variables {
+            true => value.clone(),
+            false => value.escaped(),
         };
-        let prepare = |value: &Node, key: &str| value.map_text(key, convert);
         for warning in &target.warnings {
-            comment(&mut text, 2, warning);
-            self.left_out.push(if warning.starts_with(name) {
-                warning.clone()
-            } else {
-                format!("{name}: {warning}")
-            });
+            let named = match warning.starts_with(&format!("{name} ")) {
+                true => warning.clone(),
+                false => format!("{name}: {warning}"),
+            };
+            // Without keys, no entry follows that the comment could refer to.
+            let is_alone = has_variables && target.keys.is_empty();
+            comment(&mut text, 2, if is_alone { &named } else { warning });
+            self.left_out.push(named);
         }
         if target.keys.is_empty() {
             return (text, false);
         }
         let mut item = String::new();
-        pair(&mut item, 4, "name", &prepare(&Node::text(&**name), ""));
+        pair(&mut item, 4, "name", &prepare(&Node::text(&**name)));
         if let Some(group) = &target.group {
-            pair(&mut item, 4, "group", &prepare(&Node::text(&**group), ""));
+            pair(&mut item, 4, "group", &prepare(&Node::text(&**group)));
         }
         for (key, value) in &target.keys.0 {
             // In a relabeling rule, `${1}` is a capture group and not a variable.
             let value = match &**key {
                 "relabel_configs" => value.clone(),
-                key => prepare(value, key),
+                _ => prepare(value),
             };
             pair(&mut item, 4, key, &value);
         }
@@ -319,7 +383,7 @@ impl Builder {
             pair(&mut document, 0, name, value);
         }
         document.push_str(&format!("{section}:\n{item}"));
-        let Err(errors) = config::parse("", &document, &variables::from_env) else {
+        let Err(errors) = validate("", &document) else {
             return (text + &item, true);
         };
         let reasons: Vec<&str> = errors.iter().map(|error| &*error.message).collect();
@@ -336,8 +400,44 @@ impl Builder {
     }
 }
 
+/// Validates a config without the environment and the files of the service.
+fn validate(file: &str, text: &str) -> Result<(), Vec<ConfigError>> {
+    let mut errors = config::parse(file, text, &|_| None)
+        .err()
+        .unwrap_or_default();
+    errors.retain(|it| {
+        !["is not set; set it", "cannot read file", "needs a 'url'"]
+            .iter()
+            .any(|part| it.message.contains(part))
+    });
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(errors)
+    }
+}
+
+/// A comment that lists the variables without a default, if there are any.
+fn required_variables(config: &str) -> String {
+    let lines = config
+        .lines()
+        .filter(|line| !line.trim_start().starts_with('#'));
+    let names = lines.flat_map(Pieces).filter_map(|piece| match piece {
+        Ok(Piece::Variable {
+            name,
+            default: None,
+        }) => Some(name),
+        _ => None,
+    });
+    let names = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
+    match names.is_empty() {
+        true => names,
+        false => format!("# A node starts only if these environment variables are set: {names}\n"),
+    }
+}
+
 /// Derives a name that is not yet in `names`, and adds it.
-fn unique_name(names: &mut HashSet<String>, target: &Entry) -> String {
+pub(crate) fn unique_name(names: &mut HashSet<String>, target: &Entry) -> String {
     let clean = |text: &str| -> String {
         let text = text.trim().chars().take(150);
         text.map(|c| if c.is_control() { ' ' } else { c }).collect()
@@ -356,89 +456,4 @@ fn unique_name(names: &mut HashSet<String>, target: &Entry) -> String {
     let free = free.unwrap_or(name);
     names.insert(free.clone());
     free
-}
-
-fn comment(out: &mut String, indent: usize, line: &str) {
-    let line = line.replace(|c: char| c.is_control(), " ");
-    out.push_str(&format!("{:indent$}# {}\n", "", line.trim_end()));
-}
-
-/// Writes `key: value`, in block style unless the value fits on one line.
-fn pair(out: &mut String, indent: usize, key: &str, value: &Node) {
-    let key = scalar(key);
-    match value {
-        Node::Map(pairs) if !value_fits(value) => {
-            out.push_str(&format!("{:indent$}{key}:\n", ""));
-            for (key, value) in pairs {
-                pair(out, indent + 2, key, value);
-            }
-        }
-        Node::List(items) if !value_fits(value) => {
-            out.push_str(&format!("{:indent$}{key}:\n", ""));
-            for item in items {
-                let start = out.len() + indent + 2;
-                match item {
-                    Node::Map(pairs) => {
-                        for (key, value) in pairs {
-                            pair(out, indent + 4, key, value);
-                        }
-                        out.replace_range(start..=start, "-");
-                    }
-                    other => out.push_str(&format!("{:indent$}  - {}\n", "", inline(other))),
-                }
-            }
-        }
-        other => out.push_str(&format!("{:indent$}{key}: {}\n", "", inline(other))),
-    }
-}
-
-/// Whether a value is short and flat enough for flow style.
-fn value_fits(value: &Node) -> bool {
-    match value {
-        Node::Plain(_) => true,
-        Node::Text(text) => text.len() < 40 && !text.contains(['{', '}', '[', ']', ',']),
-        Node::List(items) => {
-            items.len() < 8 && items.iter().all(|i| !is_nested(i) && value_fits(i))
-        }
-        Node::Map(pairs) => {
-            pairs.len() < 5 && pairs.iter().all(|(_, v)| !is_nested(v) && value_fits(v))
-        }
-    }
-}
-
-const fn is_nested(value: &Node) -> bool {
-    matches!(value, Node::List(_) | Node::Map(_))
-}
-
-fn inline(value: &Node) -> String {
-    match value {
-        Node::Plain(text) => text.clone(),
-        Node::Text(text) => scalar(text),
-        Node::List(items) => {
-            let items: Vec<String> = items.iter().map(inline).collect();
-            format!("[{}]", items.join(", "))
-        }
-        Node::Map(pairs) => {
-            let pairs = pairs
-                .iter()
-                .map(|(k, v)| format!("{}: {}", scalar(k), inline(v)));
-            format!("{{ {} }}", pairs.collect::<Vec<_>>().join(", "))
-        }
-    }
-}
-
-/// Quotes `text` unless YAML would read it back as the same string.
-fn scalar(text: &str) -> String {
-    const KEYWORDS: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"];
-    let is_plain = text.starts_with(char::is_alphabetic)
-        && text
-            .chars()
-            .all(|c| c.is_alphanumeric() || " _-./:@%+=?&()".contains(c))
-        && !text.contains(": ")
-        && !text.ends_with([' ', ':'])
-        && !KEYWORDS.contains(&&*text.to_lowercase());
-    if is_plain {
-        return text.to_owned();
-    }
-    serde_json::Value::from(text).to_string()
 }

@@ -1,7 +1,8 @@
 //! Converts the configs of other monitoring tools to a roundsman config.
 //!
-//! Unsupported settings become comments in the output and are also returned as warnings. Each
-//! generated entry is validated; an invalid one is commented out. [`import`] is the entry point.
+//! Each value of the input is converted, declared irrelevant or reported (`input.rs`). Warnings
+//! become comments in the output and are also returned. Each generated entry is validated, and an
+//! invalid one is commented out. [`import`] is the entry point.
 
 mod builder;
 mod conditions;
@@ -12,15 +13,17 @@ mod input;
 mod kuma;
 mod modules;
 mod prometheus;
+mod render;
 mod sinks;
 #[cfg(test)]
 mod tests;
-mod variables;
 
 use std::path::{Path, PathBuf};
 
 use config_reader::error::ConfigError;
+use config_reader::error::Errors;
 use config_reader::source;
+use config_reader::yaml::{self, Reader, SyntaxError};
 use serde_json::Value;
 
 use builder::{Builder, Node};
@@ -46,15 +49,54 @@ pub struct Imported {
     pub config: String,
     /// One line for each setting that was not imported or needs attention.
     pub left_out: Vec<String>,
+    /// The outcome for the checks of the input.
+    pub counts: Counts,
+    /// The errors of the generated config as a whole. It is usable only if there are none.
+    pub errors: Vec<ConfigError>,
+}
+
+/// The numbers of targets and discovery sources, by outcome.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Converted without a warning.
+    pub exact: usize,
+    /// Converted with a warning.
+    pub with_warnings: usize,
+    /// Those with a warning that can pass where the original fails.
+    pub weaker: usize,
+    /// Not converted, or paused by the import.
+    pub left_out: usize,
+}
+
+impl std::fmt::Display for Counts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self {
+            exact,
+            with_warnings,
+            weaker,
+            left_out,
+        } = self;
+        write!(
+            f,
+            "{exact} carried over exactly, {with_warnings} with warnings"
+        )?;
+        if *weaker > 0 {
+            write!(f, " ({weaker} may pass where the original fails)")?;
+        }
+        write!(f, ", {left_out} left out")
+    }
 }
 
 /// Converts `files`, which may include directories, from the format `source`.
 pub fn import(source: Source, files: &[PathBuf]) -> Result<Imported, Vec<ConfigError>> {
+    if source == Source::Gatus {
+        return Ok(gatus::import(files)?.finish());
+    }
     let files = &expand_directories(files)?;
     let trees = files.iter().map(|path| Ok((&**path, source::tree(path)?)));
     let trees: Vec<(&Path, Value)> = trees.collect::<Result<_, Vec<ConfigError>>>()?;
     let builder = match source {
-        Source::Gatus => gatus::convert(&trees),
+        Source::Gatus => gatus::import(files),
         Source::Kuma => kuma::convert(&trees),
         Source::Prometheus => prometheus::convert(&trees),
         Source::Blackbox => blackbox(files),
@@ -69,8 +111,27 @@ fn documents(files: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigError>> {
     files.iter().map(read).collect()
 }
 
+/// Parses one YAML document. A duplicate key or a second document is an error, because its values
+/// would otherwise be lost before an importer could account for them.
+fn yaml<'t>(file: &str, text: &'t str) -> Result<Option<yaml::Node<'t>>, Vec<ConfigError>> {
+    let mut errors = Errors::default();
+    let mut read = || {
+        let Some(mut reader) = Reader::open(text)? else {
+            return Ok(None);
+        };
+        reader.allow_all();
+        let node = reader.node(&mut errors)?;
+        reader.close().map(|()| Some(node))
+    };
+    let node =
+        read().map_err(|SyntaxError { at, message }| vec![ConfigError::new(file, at, message)])?;
+    match errors.count() {
+        0 => Ok(node),
+        _ => Err(errors.into_sorted(file)),
+    }
+}
+
 /// Runs `importer`, and reports every value that it did not account for.
-#[expect(dead_code, reason = "the importers are being converted")]
 fn convert(
     documents: &[Document],
     importer: fn(&[Document]) -> Result<Builder, Vec<ConfigError>>,

@@ -1,4 +1,4 @@
-//! Converts the notification settings of Gatus and Uptime Kuma to sinks.
+//! Converts the notification settings of Uptime Kuma to sinks.
 
 use serde_json::Value;
 
@@ -12,48 +12,6 @@ type Service = (
     &'static str,
     &'static [(&'static str, &'static str)],
 );
-
-const GATUS_SERVICES: [Service; 12] = [
-    ("slack", "slack", &[("url", "webhook-url")]),
-    ("mattermost", "slack", &[("url", "webhook-url")]),
-    ("discord", "discord", &[("url", "webhook-url")]),
-    ("teams", "teams", &[("url", "webhook-url")]),
-    ("teams-workflows", "teams", &[("url", "webhook-url")]),
-    (
-        "telegram",
-        "telegram",
-        &[("url", "api-url"), ("token", "token"), ("chat", "id")],
-    ),
-    ("pagerduty", "pagerduty", &[("key", "integration-key")]),
-    (
-        "pushover",
-        "pushover",
-        &[("token", "application-token"), ("user", "user-key")],
-    ),
-    (
-        "ntfy",
-        "ntfy",
-        &[("url", "url"), ("topic", "topic"), ("token", "token")],
-    ),
-    (
-        "gotify",
-        "gotify",
-        &[("url", "server-url"), ("token", "token")],
-    ),
-    (
-        "email",
-        "mail",
-        &[
-            ("server", "host"),
-            ("port", "port"),
-            ("from", "from"),
-            ("to", "to"),
-            ("user", "username"),
-            ("password", "password"),
-        ],
-    ),
-    ("custom", "webhook", &[("url", "url")]),
-];
 
 const KUMA_SERVICES: [Service; 11] = [
     ("slack", "slack", &[("url", "slackwebhookURL")]),
@@ -109,31 +67,6 @@ const KUMA_SERVICES: [Service; 11] = [
     ),
     ("webhook", "webhook", &[("url", "webhookURL")]),
 ];
-
-/// Converts a Gatus provider. Its default alert controls recoveries and reminders.
-pub(crate) fn from_gatus(kind: &str, settings: &Value) -> Entry {
-    let mut sink = sink(&GATUS_SERVICES, kind, kind, settings);
-    let default = &settings["default-alert"];
-    if text(default, "send-on-resolved").as_deref() == Some("false") {
-        let states = ["down", "unknown", "warning"].map(Node::plain);
-        sink.keys.put("states", Node::List(states.into()));
-    }
-    sink.keys
-        .put_plain("remind", text(default, "minimum-reminder-interval"));
-    let client = &settings["client"];
-    if is_set(client, "insecure") {
-        skip_verification(&mut sink);
-    }
-    for key in ["overrides", "body"] {
-        let is_present = settings.get(key).is_some_and(|value| {
-            value.as_array().is_some_and(|all| !all.is_empty()) || value.is_string()
-        });
-        if is_present {
-            sink.warn(format!("'{key}' of '{kind}' is ignored"));
-        }
-    }
-    sink
-}
 
 pub(crate) fn from_kuma(name: &str, settings: &Value) -> Entry {
     let kind = text(settings, "type").unwrap_or_default();

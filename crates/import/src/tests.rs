@@ -20,101 +20,6 @@ fn imported(source: Source, files: &[(&str, &str)]) -> Imported {
 }
 
 #[test]
-fn gatus_endpoints_keep_their_conditions() {
-    let text = r#"
-alerting: { ntfy: { topic: a, default-alert: { failure-threshold: 5 } } }
-common: &common { interval: 30s, group: web }
-endpoints:
-  - name: shop
-    <<: *common
-    url: https://shop.example/
-    client: { insecure: true, timeout: 5s }
-    conditions:
-      - "[STATUS] == any(200, 204)"
-      - "[BODY].state == up"
-      - "[BODY].disks[0].used < 90"
-      - "[BODY] == pat(*ready*)"
-      - "[RESPONSE_TIME] < 300"
-      - "[CERTIFICATE_EXPIRATION] > 48h"
-      - "[IP] == 127.0.0.1"
-  - name: shop
-    url: http://${NO_SHOP}/
-    conditions: ["[STATUS] < 300"]
-  - { name: db, url: "tcp://db.example:5432", conditions: ["[CONNECTED] == true"] }
-  - { name: router, url: "icmp://192.0.2.1", conditions: ["[CONNECTED] == true"] }
-  - name: mail
-    url: 192.0.2.53
-    dns: { query-name: shop.example, query-type: MX }
-    conditions: ["[DNS_RCODE] == NOERROR", "[BODY] == pat(*mail*)"]
-  - { name: inner, url: "192.0.2.53", dns: { query-name: a.example, query-type: A }, conditions: ["len([BODY]) == 0"] }
-  - { name: console, url: "ssh://a.example:22", conditions: ["[CONNECTED] == true"] }
-  - { name: smtp, url: "starttls://mail.example:587", conditions: ["[CERTIFICATE_EXPIRATION] > 48h"] }
-external-endpoints:
-  - { name: backup, token: "${NO_TOKEN}", heartbeat: { interval: 1d } }
-"#;
-    let expected = r#"# Not imported: 'common'
-
-defaults: { interval: 60s, timeout: 10s, fall: 5 }
-
-  # 'ntfy' is skipped because no imported target uses it
-
-targets:
-  # the condition [IP] == 127.0.0.1 is not supported and is ignored
-  - name: shop
-    group: web
-    http:
-      url: https://shop.example/
-      tls: { verify: false }
-      expect:
-        status: [200, 204]
-        body:
-          matches: ready
-          json:
-            - path: "$.state"
-              equals: up
-            - path: "$.disks[0].used"
-              less: 90
-        cert_valid_for: 48h
-    interval: 30s
-    timeout: 300ms
-  - name: shop 2
-    http:
-      url: "http://${NO_SHOP:-no-shop.invalid}/"
-      expect: { status: "100-299" }
-  - name: db
-    tcp: db.example:5432
-  - name: router
-    icmp: "192.0.2.1"
-  - name: mail
-    dns:
-      name: shop.example
-      type: MX
-      server: "192.0.2.53"
-      expect: { code: NOERROR, matches: mail }
-  - name: inner
-    dns:
-      name: a.example
-      server: "192.0.2.53"
-      expect: { absent: true }
-  - name: console
-    tcp:
-      address: a.example:22
-      dialogue:
-        - expect: "^SSH-"
-  - name: smtp
-    tls: { address: mail.example:587, starttls: smtp, cert_valid_for: 48h }
-  # backup is a push target: send its heartbeats to /v1/push/backup, with ?status=down for a failure
-  - name: backup
-    push:
-      every: 1d
-      token: "${NO_TOKEN:-no-token}"
-"#;
-    let found = imported(Source::Gatus, &[("config.yaml", text)]);
-    assert_eq!(found.config, expected, "{}", found.config);
-    assert_eq!(found.left_out.len(), 4, "{:?}", found.left_out);
-}
-
-#[test]
 fn kuma_monitors_are_read_from_a_backup_and_from_the_database() {
     let backup = r#"{"version": "1.23", "notificationList": [{"id": 1}], "monitorList": [
         {"id": 1, "name": "Home", "type": "group"},
@@ -189,7 +94,7 @@ modules:
     tcp: { query_response: [ { expect: "^220", send: QUIT } ] }
   ping: { prober: icmp }
 "#;
-    let expected = r#"# Not imported: 'rule_files'
+    let expected = r#"# not imported: 'rule_files'
 
 defaults: { interval: 15s, timeout: 10s }
 
@@ -271,74 +176,6 @@ fn target_of(source: Source, text: &str) -> String {
     let config = imported(source, &[("a.yaml", &text)]).config;
     let (_, targets) = config.split_once("targets:\n").expect("targets");
     targets.to_owned()
-}
-
-#[test]
-fn gatus_conditions_keep_their_meaning() {
-    let one = |rest: &str| target_of(Source::Gatus, &format!("{{name: a, {rest}}}"));
-    for (rest, part) in [
-        // Gatus ignores whitespace around the body.
-        (
-            r#"url: "http://a/", conditions: ["[BODY] == healthy"]"#,
-            r#""^\\s*healthy\\s*$""#,
-        ),
-        (
-            r#"url: "http://a/", conditions: ["[BODY] == pat(*v?.[0-9]*)"]"#,
-            r#""(?s)v.\\.[0-9]""#,
-        ),
-        (
-            r#"url: "http://a/", conditions: ["[STATUS] == pat(2*)"]"#,
-            "http: http://a/\n",
-        ),
-        (
-            r#"url: "http://a/", conditions: ["[BODY].n == [BODY].s"]"#,
-            "# the condition [BODY].n == [BODY].s is not supported",
-        ),
-        (
-            r#"url: "http://a/", conditions: ["[RESPONSE_TIME] > 5"], alerts: [{ failure-threshold: 7 }]"#,
-            "is ignored\n  - name: a\n    http:\n      url: http://a/\n      expect: { status: \"100-599\" }\n    fall: 7",
-        ),
-        (
-            r#"url: "http://a/", conditions: ["[CONNECTED] == false"]"#,
-            "paused: true",
-        ),
-        (
-            r#"url: "http://a/", client: { tunnel: jump }"#,
-            "paused: true",
-        ),
-        (
-            r#"url: "http://a/", graphql: true, body: "{ a }""#,
-            "Content-Type: application/json",
-        ),
-        (
-            r#"url: "http://a/", method: POST, body: "[ENDPOINT_NAME]!""#,
-            r#"body: "a!""#,
-        ),
-        (
-            r#"url: "http://a/", maintenance-windows: [{ start: "01:00" }]"#,
-            "# 'maintenance-windows' is ignored",
-        ),
-        (
-            r#"url: "http://a/", extra-labels: { team: web }"#,
-            "labels: { team: web }",
-        ),
-        (
-            r#"url: "tcp://a:1", body: "PING", conditions: ["[BODY] == pat(*PONG*)"]"#,
-            "- send: PING\n        - expect: PONG",
-        ),
-        (
-            r#"url: "tcp://a:1", conditions: ["[BODY] == x"]"#,
-            "# the condition [BODY] == x is not supported",
-        ),
-        (r#"url: "icmp://a", client: { network: ip4 }"#, "ip: ipv4"),
-        (
-            r#"url: "192.0.2.53", dns: { query-name: b.example, query-type: MX }, conditions: ["[BODY] == m.b.example."]"#,
-            r#"matches: "^\\d+ m\\.b\\.example\\.\\s*$""#,
-        ),
-    ] {
-        let yaml = one(rest);
-        assert!(yaml.contains(part), "{rest}\n{yaml}");
-    }
 }
 
 #[test]
@@ -447,20 +284,6 @@ modules:
 }
 
 #[test]
-fn a_directory_imports_its_config_files() {
-    let folder = tempfile::tempdir().unwrap();
-    for name in ["b.yaml", "a.yml"] {
-        let endpoint = format!("endpoints: [{{ name: {name}, url: \"tcp://a:1\" }}]");
-        fs::write(folder.path().join(name), endpoint).unwrap();
-    }
-    fs::write(folder.path().join("notes.txt"), "not a config").unwrap();
-    let found = import(Source::Gatus, &[folder.path().to_owned()]).unwrap();
-    let config = config::parse("", &found.config, &|_| None).unwrap();
-    let names: Vec<&str> = config.targets.iter().map(|target| &*target.name).collect();
-    assert_eq!(names, ["a.yml", "b.yaml"]);
-}
-
-#[test]
 fn a_job_for_another_exporter_still_scrapes_that_exporter() {
     let scrapes = r#"
 global: { scrape_timeout: 30s }
@@ -512,59 +335,7 @@ scrape_configs:
 }
 
 #[test]
-fn gatus_ssh_checks_the_greeting_and_one_bad_condition_does_not_drop_the_others() {
-    let ssh = r#"{"name": "a", "url": "ssh://a.example:22", "ssh": {"username": "", "password": ""}, "conditions": ["[CONNECTED] == true"]}"#;
-    assert!(target_of(Source::Gatus, ssh).contains("expect: \"^SSH-\""));
-    let days = r#"{"name": "a", "url": "https://a.example", "conditions": ["[STATUS] == 200", "[CERTIFICATE_EXPIRATION] > 14"]}"#;
-    let yaml = target_of(Source::Gatus, days);
-    assert!(
-        yaml.contains("status: 200") && yaml.contains("EXPIRATION"),
-        "{yaml}"
-    );
-    let whole = r#"{"name": "a", "url": "${NO_API}/login", "conditions": ["[STATUS] == 200"]}"#;
-    assert!(target_of(Source::Gatus, whole).contains("http://no-api.invalid}/login"));
-}
-
-#[test]
 fn notification_routing_is_preserved() {
-    let gatus = r#"
-alerting:
-  slack: { webhook-url: "https://hooks.slack.example/x", default-alert: { minimum-reminder-interval: 1h } }
-  email: { from: a@b.example, username: a, password: secret, host: mail.example, port: 465, to: "x@b.example,y@b.example" }
-  discord: { webhook-url: "https://discord.example/x" }
-  matrix: { server-url: "https://matrix.example" }
-maintenance: { start: "23:00", duration: 1h, timezone: Europe/Amsterdam, every: [Monday, Thursday] }
-endpoints:
-  - { name: a, url: "https://a.example", conditions: ["[STATUS] == 200"], alerts: [{ type: slack }, { type: email }] }
-  - { name: b, url: "https://b.example", conditions: ["[STATUS] == 200"], alerts: [{ type: slack }] }
-"#;
-    let found = imported(Source::Gatus, &[("config.yaml", gatus)]);
-    let expected = r#"alerts:
-  # 'discord' is skipped because no imported target uses it
-  - name: email
-    mail:
-      server: mail.example:465
-      from: a@b.example
-      to: "x@b.example,y@b.example"
-      user: a
-      password: secret
-    match: { target: a }
-  # 'matrix' (matrix) is not supported; consider a 'webhook' sink instead
-  - name: slack
-    slack: { url: https://hooks.slack.example/x }
-    remind: 1h
-
-maintenance:
-  - name: maintenance
-    cron: "0 23 * * 1,4"
-    for: 1h
-    zone: Europe/Amsterdam
-
-targets:
-"#;
-    assert!(found.config.contains(expected), "{}", found.config);
-    assert_eq!(found.left_out.len(), 2, "{:?}", found.left_out);
-
     let kuma = r#"{"notificationList": [{"id": 1, "name": "My phone",
           "config": "{\"type\":\"telegram\",\"telegramBotToken\":\"t\",\"telegramChatID\":-17}"}],
         "monitorList": [{"name": "a", "type": "http", "url": "http://a/", "notificationIDList": {"1": true}}]}"#;

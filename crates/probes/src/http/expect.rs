@@ -122,7 +122,11 @@ impl Conditions {
             .await?
     }
 
-    fn evaluate(&self, response: &Response, deadline: Instant) -> Result<(), ProbeError> {
+    pub(crate) fn evaluate(
+        &self,
+        response: &Response,
+        deadline: Instant,
+    ) -> Result<(), ProbeError> {
         for check in &self.headers {
             let values = response.header(&check.name);
             let values: Vec<_> = values.into_iter().map(unfolded).collect();

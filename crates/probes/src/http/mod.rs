@@ -6,7 +6,7 @@ pub mod config;
 pub(crate) mod content;
 mod cookie;
 pub(crate) mod exchange;
-mod expect;
+pub(crate) mod expect;
 mod export;
 mod follow;
 pub(crate) mod http2;
