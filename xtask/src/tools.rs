@@ -19,7 +19,7 @@ pub(crate) struct Tool {
 }
 
 /// The tools that tests need.
-pub(crate) const TOOLS: [Tool; 14] = [
+pub(crate) const TOOLS: [Tool; 15] = [
     Tool {
         name: "chromium",
         programs: &["chromium"],
@@ -104,6 +104,12 @@ pub(crate) const TOOLS: [Tool; 14] = [
         package: "prometheus-alertmanager",
         variable: "ROUNDSMAN_TEST_AMTOOL",
     },
+    Tool {
+        name: "initdb",
+        programs: &["initdb"],
+        package: "postgresql",
+        variable: "ROUNDSMAN_TEST_INITDB",
+    },
 ];
 
 /// Optional tools that only benchmarks use.
@@ -127,8 +133,13 @@ impl Tool {
     pub(crate) fn path(&self) -> Option<PathBuf> {
         let path = env::var_os("PATH").unwrap_or_default();
         let sbin = ["/usr/sbin", "/usr/local/sbin"].map(PathBuf::from);
+        // Debian installs each version of PostgreSQL in a folder of its own.
+        let versions = std::fs::read_dir("/usr/lib/postgresql")
+            .into_iter()
+            .flatten();
         env::split_paths(&path)
             .chain(sbin)
+            .chain(versions.flatten().map(|version| version.path().join("bin")))
             .flat_map(|folder| self.programs.iter().map(move |name| folder.join(name)))
             .find(|candidate| candidate.is_file())
     }

@@ -202,6 +202,10 @@ pub enum Reason {
     NotServing,
     /// No node of the target's zones is alive. Each node derives this; it is never stored.
     NoLiveNode,
+    /// The server rejected the user, the password or the database.
+    LoginFailed,
+    /// The server returned an error for a query.
+    QueryFailed,
 }
 
 impl Reason {
@@ -242,6 +246,8 @@ impl Reason {
             | Self::Missed
             | Self::Reported
             | Self::NoLiveNode
+            | Self::LoginFailed
+            | Self::QueryFailed
             | Self::NotServing => self.words().replace(' ', "_"),
         }
     }
@@ -293,6 +299,8 @@ impl Reason {
             Self::Exit(_) => "exit status",
             Self::NotServing => "not serving",
             Self::NoLiveNode => "no live node",
+            Self::LoginFailed => "login failed",
+            Self::QueryFailed => "query failed",
         }
     }
 
@@ -350,6 +358,8 @@ impl Reason {
             Self::Exit(status) => (30, u32::from(status)),
             Self::NotServing => (31, 0),
             Self::NoLiveNode => (32, 0),
+            Self::LoginFailed => (33, 0),
+            Self::QueryFailed => (34, 0),
             Self::Deleted => (200, 0),
         };
         kind | (argument << 8)
@@ -396,6 +406,8 @@ impl Reason {
             30 => Self::Exit(u8::try_from(argument).unwrap_or(u8::MAX)),
             31 => Self::NotServing,
             32 => Self::NoLiveNode,
+            33 => Self::LoginFailed,
+            34 => Self::QueryFailed,
             200 => Self::Deleted,
             _ => Self::None,
         }
@@ -476,7 +488,7 @@ mod tests {
     use super::*;
 
     fn every_reason() -> Vec<Reason> {
-        let mut all: Vec<Reason> = (0..=31).map(Reason::from_stored).collect();
+        let mut all: Vec<Reason> = (0..=34).map(Reason::from_stored).collect();
         all.extend(Phase::ALL.map(Reason::Timeout));
         all.extend([Reason::Status(200), Reason::Status(503), Reason::Exit(2)]);
         all

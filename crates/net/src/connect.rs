@@ -147,6 +147,30 @@ pub async fn connect_and_upgrade(
     tls::connect(connector, secure, open().await?, open).await
 }
 
+/// Like [`connect_and_upgrade`], but continues in plain text if the first `negotiate` returns false.
+pub async fn connect_and_offer_upgrade(
+    connector: &Connector<'_>,
+    endpoint: &Endpoint,
+    secure: &TlsTarget,
+    negotiate: impl AsyncFn(&mut Socket) -> Result<bool, ProbeError>,
+) -> Result<Socket, ProbeError> {
+    let open = async || {
+        let mut socket = connect_directly(connector, endpoint, None, true).await?;
+        Ok::<_, ProbeError>((negotiate(&mut socket).await?, socket))
+    };
+    let reopen = async || match open().await? {
+        (true, Socket::Plain(stream, _)) => Ok(stream),
+        _ => Err(ProbeError::new(
+            Reason::TlsHandshake,
+            "the server no longer offers TLS",
+        )),
+    };
+    match open().await? {
+        (true, Socket::Plain(stream, _)) => tls::connect(connector, secure, stream, reopen).await,
+        (_, socket) => Ok(socket),
+    }
+}
+
 /// Connects to `endpoint` without a proxy.
 pub(crate) async fn connect_directly(
     connector: &Connector<'_>,
@@ -329,6 +353,11 @@ impl Socket {
     /// The local address.
     pub fn local(&self) -> Option<IpAddr> {
         self.tcp().local_addr().ok().map(|local| local.ip())
+    }
+
+    /// The peer's address.
+    pub fn peer(&self) -> Option<IpAddr> {
+        self.tcp().peer_addr().ok().map(|peer| peer.ip())
     }
 
     /// Sends an ACK now. A server that writes in pieces may wait for it, which would inflate the

@@ -25,6 +25,7 @@ pub mod exec;
 pub mod grpc;
 pub mod http;
 pub mod icmp;
+pub mod postgres;
 mod push;
 pub mod tcp;
 pub mod tls;
@@ -53,4 +54,5 @@ kind::probe_kinds! {
     Exec(exec::Exec),
     Push(health::Push),
     WebSocket(websocket::WebSocket),
+    Postgres(postgres::Postgres),
 }

@@ -1,0 +1,111 @@
+//! The config keys of the `postgres` probe.
+
+use config_reader::expand::expand;
+use config_reader::values::secret_source;
+use config_reader::{
+    Check, Decoder, Kind, Node, Object, choice_name, put, put_if, put_object, put_some,
+};
+use health::SecretSource;
+use health::redact::{self, hide};
+use net::{FAMILIES, Tls, options, parse_tls};
+
+use super::expect::Expect;
+use super::login::{Login, SSL_MODES, parse_url};
+use super::{DEFAULT_QUERY, Postgres};
+use crate::tcp::put_optional_tls;
+
+const URL: Check = Check::Text(|url| parse_url(url).map(drop));
+
+const QUERY: Check = Check::Text(|query| {
+    if query.trim().is_empty() || query.contains('\0') {
+        return Err("'query' must not be empty or contain a NUL character".to_owned());
+    }
+    Ok(())
+});
+
+/// A URL, or a mapping.
+pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Postgres> {
+    let at = node.at;
+    let probe = match node.kind {
+        Kind::Scalar { .. } => Postgres::with_url(&decoder.text("postgres", &node, URL)?),
+        _ => mapping(decoder, node)?,
+    };
+    let env = decoder.env();
+    let expanded = |text: &str| expand(text, env).map_err(|error| error.to_string());
+    // Each key has reported its own missing variables.
+    let keys = [
+        Some(&probe.server),
+        probe.user.as_ref(),
+        probe.database.as_ref(),
+    ];
+    if keys.into_iter().flatten().all(|key| expanded(key).is_ok()) {
+        decoder.value(at, Login::of(&probe, &expanded))?;
+    }
+    Some(probe)
+}
+
+fn mapping(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Postgres> {
+    let mut fields = decoder.fields("'postgres'", node)?;
+    let is_url = fields.has("url");
+    if is_url == fields.has("address") {
+        let message = "'postgres' requires exactly one of 'url' and 'address'";
+        decoder.error(fields.at, message);
+    }
+    let url = fields.text(decoder, "url", URL);
+    let address = fields.text(decoder, "address", Check::ANY_PORT);
+    let user = fields.text(decoder, "user", Check::ANY);
+    let password = secret_source(decoder, &mut fields, "password", "password_file");
+    let database = fields.text(decoder, "database", Check::ANY);
+    let sslmode = fields.read(decoder, "sslmode", |d, k, n| d.choice(k, n, &SSL_MODES));
+    let tls = fields.take("tls").and_then(|node| tls(decoder, node));
+    let cert_valid_for = fields.read(decoder, "cert_valid_for", Decoder::duration);
+    let query = fields.text(decoder, "query", QUERY);
+    let expect = fields
+        .take("expect")
+        .and_then(|n| Expect::parse(decoder, n));
+    let family = options::family(decoder, &mut fields);
+    fields.finish(decoder, &[]);
+    Some(Postgres {
+        server: url.or(address)?,
+        is_url,
+        user,
+        password: password.map(|(source, _)| source),
+        database,
+        sslmode,
+        tls,
+        cert_valid_for,
+        query: query.unwrap_or_else(|| DEFAULT_QUERY.into()),
+        expect: expect.unwrap_or_default(),
+        family,
+    })
+}
+
+fn tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
+    match node.kind {
+        Kind::Scalar { .. } => match decoder.boolean("tls", &node)? {
+            true => Some(Tls::default()),
+            false => decoder.fail(node.at, "to connect without TLS, use 'sslmode: disable'"),
+        },
+        _ => parse_tls(decoder, node),
+    }
+}
+
+pub(super) fn to_json(probe: &Postgres) -> Object {
+    let mut out = Object::new();
+    let key = if probe.is_url { "url" } else { "address" };
+    put(&mut out, key, &*redact::url(&probe.server));
+    put_some(&mut out, "user", probe.user.as_deref());
+    match &probe.password {
+        Some(SecretSource::Text(text)) => put(&mut out, "password", hide(text)),
+        Some(SecretSource::File(path)) => put(&mut out, "password_file", &**path),
+        None => {}
+    }
+    put_some(&mut out, "database", probe.database.as_deref());
+    let sslmode = probe.sslmode.map(|mode| choice_name(&SSL_MODES, mode));
+    put_some(&mut out, "sslmode", sslmode);
+    put_optional_tls(&mut out, probe.tls.as_ref(), probe.cert_valid_for);
+    put_if(&mut out, "query", &*probe.query, DEFAULT_QUERY);
+    put_object(&mut out, "expect", probe.expect.to_json());
+    put_if(&mut out, "ip", choice_name(&FAMILIES, probe.family), "any");
+    out
+}

@@ -1,0 +1,125 @@
+//! Conditions on the result of a query.
+
+use config_reader::{Check, Decoder, Node, Object, put, put_some};
+use health::Reason;
+use net::{ProbeError, lock};
+use tokio_postgres::SimpleQueryMessage;
+
+use crate::tcp::run::escaped;
+use crate::{Pattern, Preparer, Run};
+
+/// More rows than this do not fit in a response.
+const ROWS_MAX: u64 = 20_000;
+
+/// The `expect` key. `P` is the type of the pattern: text, or [`Pattern`] once it is prepared.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Expect<P = Box<str>> {
+    pub(super) value: Option<Box<str>>,
+    pub(super) matches: Option<P>,
+    pub(super) rows: Option<u64>,
+    pub(super) min_rows: Option<u64>,
+}
+
+impl Expect {
+    pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
+        let mut fields = decoder.fields("'expect'", node)?;
+        let expect = Self {
+            value: fields.text(decoder, "value", Check::ANY),
+            matches: fields.text(decoder, "matches", Check::PATTERN),
+            rows: fields.read(decoder, "rows", |d, k, n| d.integer(k, n, 0..=ROWS_MAX)),
+            min_rows: fields.read(decoder, "min_rows", |d, k, n| d.integer(k, n, 1..=ROWS_MAX)),
+        };
+        if expect.rows.is_some() && expect.min_rows.is_some() {
+            let message = "'rows' and 'min_rows' are mutually exclusive; remove one";
+            decoder.error(fields.at, message);
+        }
+        if expect.rows == Some(0) && (expect.value.is_some() || expect.matches.is_some()) {
+            let message = "'value' and 'matches' require a row; remove 'rows: 0'";
+            decoder.error(fields.at, message);
+        }
+        fields.finish(decoder, &[]);
+        Some(expect)
+    }
+
+    pub(super) fn to_json(&self) -> Object {
+        let mut out = Object::new();
+        put_some(&mut out, "value", self.value.as_deref());
+        put_some(&mut out, "matches", self.matches.as_deref());
+        for (key, count) in [("rows", self.rows), ("min_rows", self.min_rows)] {
+            if let Some(count) = count {
+                put(&mut out, key, count);
+            }
+        }
+        out
+    }
+
+    pub(super) fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<Expect<Pattern>> {
+        let mut prepared = Expect {
+            value: None,
+            matches: None,
+            rows: self.rows,
+            min_rows: self.min_rows,
+        };
+        if let Some(written) = &self.value {
+            preparer.hide_variables(written);
+            prepared.value = Some(preparer.expanded(written)?.into());
+        }
+        if let Some(written) = &self.matches {
+            let pattern = lock(&preparer.shared.patterns).whole(written, &preparer.expander());
+            prepared.matches = Some(pattern.map_err(|error| preparer.error(error)).ok()?);
+        }
+        Some(prepared)
+    }
+}
+
+impl Expect<Pattern> {
+    /// Checks the result of the last statement that has one.
+    pub(super) async fn check(
+        &self,
+        run: &Run<'_>,
+        response: &[SimpleQueryMessage],
+    ) -> Result<(), ProbeError> {
+        let (mut count, mut first) = (0_u64, None);
+        for message in response {
+            match message {
+                SimpleQueryMessage::RowDescription(_) => (count, first) = (0, None),
+                SimpleQueryMessage::Row(row) => (count, first) = (count + 1, first.or(Some(row))),
+                _ => {}
+            }
+        }
+        let mismatch = |found: &str, expected: String| {
+            let detail = format!("the query returned {found}, expected {expected}");
+            Err(ProbeError::new(Reason::Unexpected, detail))
+        };
+        let rows = format!("{count} row{}", if count == 1 { "" } else { "s" });
+        if let Some(expected) = self.rows.filter(|&expected| count != expected) {
+            return mismatch(&rows, expected.to_string());
+        }
+        if let Some(least) = self.min_rows.filter(|&least| count < least) {
+            return mismatch(&rows, format!("at least {least}"));
+        }
+        let value = first.and_then(|row| row.try_get(0).ok().flatten());
+        let found = match (first, value) {
+            (None, _) => rows,
+            (_, None) => "NULL".to_owned(),
+            (_, Some(value)) => format!("\"{}\"", escaped(value, 80)),
+        };
+        if let Some(expected) = &self.value
+            && !value.is_some_and(|value| equals(value, expected))
+        {
+            return mismatch(&found, format!("\"{}\"", escaped(expected, 80)));
+        }
+        let Some(pattern) = &self.matches else {
+            return Ok(());
+        };
+        match value {
+            Some(value) if pattern.find(run, value.as_bytes()).await?.is_some() => Ok(()),
+            _ => mismatch(&found, format!("a match of {pattern}")),
+        }
+    }
+}
+
+/// PostgreSQL abbreviates booleans.
+fn equals(value: &str, expected: &str) -> bool {
+    value == expected || matches!((value, expected), ("t", "true") | ("f", "false"))
+}

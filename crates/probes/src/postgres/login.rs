@@ -1,0 +1,231 @@
+//! Combines a connection URL and the keys next to it into the parameters of a session.
+
+use config_reader::check::PLACEHOLDER_ERROR;
+use config_reader::{choice_name, one_of};
+use health::redact::HIDDEN;
+use net::{Endpoint, Host, Tls, parse_address};
+use percent_encoding::percent_decode_str;
+use tokio_postgres::Config;
+use tokio_postgres::config::{self, ChannelBinding, SslNegotiation};
+use url::Url;
+
+use super::Postgres;
+use crate::pattern::Expand;
+
+const DEFAULT_PORT: u16 = 5432;
+
+/// The values of `sslmode`, in the order of their stored numbers.
+pub(super) const SSL_MODES: [(&str, SslMode); 5] = [
+    ("disable", SslMode::Disable),
+    ("prefer", SslMode::Prefer),
+    ("require", SslMode::Require),
+    ("verify-ca", SslMode::VerifyCa),
+    ("verify-full", SslMode::VerifyFull),
+];
+
+const CHANNEL_BINDINGS: [(&str, ChannelBinding); 3] = [
+    ("disable", ChannelBinding::Disable),
+    ("prefer", ChannelBinding::Prefer),
+    ("require", ChannelBinding::Require),
+];
+
+const PARAMETERS: [&str; 7] = [
+    "user",
+    "password",
+    "dbname",
+    "sslmode",
+    "channel_binding",
+    "application_name",
+    "options",
+];
+
+/// libpq's `sslmode`, except that `VerifyCa` also verifies the name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SslMode {
+    Disable,
+    Prefer,
+    Require,
+    VerifyCa,
+    VerifyFull,
+}
+
+/// Where and how to log in.
+pub(super) struct Login {
+    pub(super) endpoint: Endpoint,
+    pub(super) sslmode: SslMode,
+    pub(super) tls: Option<Tls>,
+    /// It has a password only if the URL has one.
+    pub(super) session: Config,
+}
+
+impl Login {
+    /// Errors never quote a value, because a misplaced password may be part of any of them.
+    pub(super) fn of(probe: &Postgres, expand: Expand<'_>) -> Result<Self, String> {
+        let server = expand(&probe.server)?;
+        let (endpoint, mut given) = match probe.is_url {
+            true => parse_url(&server)?,
+            false => (endpoint(&server)?, Parameters::default()),
+        };
+        for (name, written) in [("user", &probe.user), ("dbname", &probe.database)] {
+            if let Some(written) = written {
+                given.add(name, expand(written)?)?;
+            }
+        }
+        if let Some(mode) = probe.sslmode {
+            given.add("sslmode", choice_name(&SSL_MODES, mode).to_owned())?;
+        }
+        if probe.password.is_some() && given.get("password").is_some() {
+            return Err(duplicate("password"));
+        }
+        let (sslmode, tls) = encryption(probe, given.choice("sslmode", &SSL_MODES)?)?;
+        Ok(Self {
+            endpoint,
+            sslmode,
+            tls,
+            session: given.session()?,
+        })
+    }
+}
+
+fn encryption(probe: &Postgres, mode: Option<SslMode>) -> Result<(SslMode, Option<Tls>), String> {
+    let needs_tls = probe.tls.is_some() || probe.cert_valid_for.is_some();
+    let mode = mode.unwrap_or(match needs_tls {
+        true => SslMode::Require,
+        false => SslMode::Prefer,
+    });
+    let name = choice_name(&SSL_MODES, mode);
+    if needs_tls && mode < SslMode::Require {
+        return Err(format!(
+            "'tls' and 'cert_valid_for' require TLS; remove sslmode '{name}'"
+        ));
+    }
+    let verify = mode > SslMode::Require;
+    let tls = probe.tls.clone().unwrap_or(Tls {
+        verify,
+        ..Tls::default()
+    });
+    if verify && !tls.verify {
+        return Err(format!(
+            "'verify: false' contradicts sslmode '{name}'; remove one of them"
+        ));
+    }
+    Ok((mode, (mode != SslMode::Disable).then_some(tls)))
+}
+
+fn endpoint(address: &str) -> Result<Endpoint, String> {
+    let bare = address.parse().ok().map(|ip| Endpoint {
+        host: Host::Ip(ip),
+        port: DEFAULT_PORT,
+    });
+    bare.or_else(|| parse_address(address))
+        .or_else(|| parse_address(&format!("{address}:{DEFAULT_PORT}")))
+        .filter(|_| !address.contains(','))
+        .ok_or_else(|| {
+            "expected one host with an optional port; host lists and Unix sockets are not supported"
+                .to_owned()
+        })
+}
+
+/// Parses a connection URL. Unlike a form, it does not use `+` for a space.
+pub(super) fn parse_url(text: &str) -> Result<(Endpoint, Parameters), String> {
+    let Some(("postgres" | "postgresql", rest)) = text.split_once("://") else {
+        return Err("the URL must start with postgres:// or postgresql://".to_owned());
+    };
+    let tail = rest.find(['/', '?']).map_or("", |at| &rest[at..]);
+    if tail.contains('@') || rest.contains(|c: char| c == '#' || c.is_control()) {
+        let remedy = "percent-encode '/', '?', '#' and '@' in the URL's password and parameters";
+        return Err(remedy.to_owned());
+    }
+    let url = Url::parse(text).map_err(|error| format!("invalid URL: {error}"))?;
+    let host = url.host_str().ok_or("the URL has no host")?;
+    let endpoint = endpoint(&format!("{host}:{}", url.port().unwrap_or(DEFAULT_PORT)))?;
+    let parts = [
+        ("user", url.username()),
+        ("password", url.password().unwrap_or_default()),
+        ("dbname", url.path().trim_start_matches('/')),
+    ];
+    let query = url.query().into_iter().flat_map(|query| query.split('&'));
+    let query = query.map(|pair| pair.split_once('=').unwrap_or((HIDDEN, pair)));
+    let mut given = Parameters::default();
+    for (name, value) in parts.into_iter().chain(query) {
+        if value == HIDDEN {
+            return Err(PLACEHOLDER_ERROR.to_owned());
+        }
+        let value = percent_decode_str(value).decode_utf8();
+        let value = value.map_err(|_| "the URL is not percent-encoded UTF-8")?;
+        given.add(name, value.into_owned())?;
+    }
+    Ok((endpoint, given))
+}
+
+fn duplicate(name: &str) -> String {
+    let name = if name == "dbname" { "database" } else { name };
+    format!("'{name}' is specified twice; remove it from the URL")
+}
+
+/// Connection parameters under libpq's names.
+#[derive(Default)]
+pub(super) struct Parameters(Vec<(&'static str, String)>);
+
+impl Parameters {
+    fn add(&mut self, name: &str, value: String) -> Result<(), String> {
+        if value.is_empty() {
+            return Ok(());
+        }
+        let Some(name) = PARAMETERS.into_iter().find(|known| *known == name) else {
+            let is_name = name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
+            let name = if is_name { name } else { HIDDEN };
+            return Err(format!(
+                "unsupported URL parameter '{name}'; use {}, or the keys 'tls' and 'timeout'",
+                one_of(&PARAMETERS)
+            ));
+        };
+        if value.contains('\0') {
+            return Err(format!("'{name}' must not contain a NUL character"));
+        }
+        if self.get(name).is_some() {
+            return Err(duplicate(name));
+        }
+        self.0.push((name, value));
+        Ok(())
+    }
+
+    fn get(&self, name: &str) -> Option<&str> {
+        let found = self.0.iter().find(|(key, _)| *key == name);
+        found.map(|(_, value)| value.as_str())
+    }
+
+    fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
+        let Some(text) = self.get(name) else {
+            return Ok(None);
+        };
+        let found = choices.iter().find(|(known, _)| *known == text);
+        let names: Vec<&str> = choices.iter().map(|&(known, _)| known).collect();
+        let error = || format!("'{name}' must be {}", one_of(&names));
+        Ok(Some(found.ok_or_else(error)?.1))
+    }
+
+    fn session(&self) -> Result<Config, String> {
+        let user = self.get("user");
+        let user = user.ok_or("a user is required; use postgres://USER@HOST or the key 'user'")?;
+        let binding = self.choice("channel_binding", &CHANNEL_BINDINGS)?;
+        let mut session = Config::new();
+        session
+            .user(user)
+            .application_name(self.get("application_name").unwrap_or("roundsman"))
+            .channel_binding(binding.unwrap_or(ChannelBinding::Prefer))
+            // The library then sends no TLS request and takes the stream as it is.
+            .ssl_mode(config::SslMode::Require)
+            .ssl_negotiation(SslNegotiation::Direct);
+        if let Some(password) = self.get("password") {
+            session.password(password);
+        }
+        if let Some(database) = self.get("dbname") {
+            session.dbname(database);
+        }
+        if let Some(options) = self.get("options") {
+            session.options(options);
+        }
+        Ok(session)
+    }
+}

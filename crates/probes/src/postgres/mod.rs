@@ -1,0 +1,137 @@
+//! The `postgres` probe: a login, one query and optional conditions on its result.
+
+mod codec;
+mod config;
+mod expect;
+mod login;
+mod run;
+mod stream;
+#[cfg(test)]
+mod tests;
+
+use base::Duration;
+use base::wire::{DecodeError, Reader, Writer};
+use config_reader::{Decoder, Node, Object, escape};
+use health::SecretSource;
+use net::{Alpn, Close, ConnectOptions, Family, ProbeError, Tls};
+
+use crate::{Discovered, Preparer, ProbeKind, Run};
+use expect::Expect;
+use login::{Login, SslMode};
+
+const DEFAULT_QUERY: &str = "SELECT 1";
+
+/// A session with a PostgreSQL server. All text may contain `${…}`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Postgres {
+    /// A connection URL, or a host with an optional port.
+    server: Box<str>,
+    /// Whether `server` is a URL. Its text cannot show that, because it may be a variable.
+    is_url: bool,
+    user: Option<Box<str>>,
+    password: Option<SecretSource>,
+    database: Option<Box<str>>,
+    sslmode: Option<SslMode>,
+    tls: Option<Tls>,
+    cert_valid_for: Option<Duration>,
+    query: Box<str>,
+    expect: Expect,
+    family: Family,
+}
+
+impl Postgres {
+    fn with_url(url: &str) -> Self {
+        Self {
+            server: url.into(),
+            is_url: true,
+            user: None,
+            password: None,
+            database: None,
+            sslmode: None,
+            tls: None,
+            cert_valid_for: None,
+            query: DEFAULT_QUERY.into(),
+            expect: Expect::default(),
+            family: Family::Any,
+        }
+    }
+}
+
+impl ProbeKind for Postgres {
+    const NAME: &'static str = "postgres";
+    const TAGS: &'static [u64] = &[430];
+    const SCHEMES: &'static [&'static str] = &["postgres", "postgresql"];
+
+    type Prepared = Box<run::PreparedPostgres>;
+
+    fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
+        config::parse(decoder, node)
+    }
+
+    fn to_json(&self) -> Object {
+        config::to_json(self)
+    }
+
+    fn from_url(scheme: &str, rest: &str) -> Result<Self, &'static str> {
+        let probe = Self::with_url(&escape(&format!("{scheme}://{rest}")));
+        let login = Login::of(&probe, &|_| Ok(format!("{scheme}://{rest}")));
+        login.map_err(|_| "USER[:PASSWORD]@HOST[:PORT][/DATABASE][?sslmode=MODE]")?;
+        Ok(probe)
+    }
+
+    fn from_discovered(target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
+        match target.scheme {
+            Some(_) => target.url("postgres", "postgres"),
+            None => Ok(("address", target.authority())),
+        }
+    }
+
+    fn encode(&self, w: &mut Writer) {
+        codec::encode(w, self);
+    }
+
+    fn decode(r: Reader<'_>) -> Result<Self, DecodeError> {
+        codec::decode(r)
+    }
+
+    fn address(&self) -> &str {
+        &self.server
+    }
+
+    fn reads_files(&self) -> bool {
+        matches!(self.password, Some(SecretSource::File(_)))
+            || self.tls.as_ref().is_some_and(Tls::reads_files)
+    }
+
+    fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
+        let expect = self.expect.prepare(preparer);
+        preparer.hide_variables(&self.query);
+        let query = preparer.expanded(&self.query);
+        let login = Login::of(self, &preparer.expander());
+        let mut login = login.map_err(|error| preparer.error(error)).ok()?;
+        if let Some(source) = &self.password {
+            login.session.password(preparer.secret(source)?);
+        }
+        if let Some(password) = login.session.get_password() {
+            preparer.secrets.add(&String::from_utf8_lossy(password));
+        }
+        let tls = login.tls.as_ref();
+        let tls = tls.map(|tls| (tls, self.cert_valid_for, Alpn::None));
+        let options = ConnectOptions {
+            // The server logs a reset as an error.
+            close: Close::Fin,
+            ..preparer.options(login.endpoint, self.family, tls)?
+        };
+        let prepared = run::PreparedPostgres {
+            session: login.session,
+            requires_tls: login.sslmode != SslMode::Prefer,
+            query: query?.into(),
+            expect: expect?,
+        };
+        Some((options, Box::new(prepared)))
+    }
+
+    async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
+        run::run(run, prepared).await
+    }
+}
