@@ -6,6 +6,7 @@ use std::sync::Arc;
 use health::Definition;
 use health::alerting::{Graph, Kind, Matcher, Patterns};
 use notify::{Alerting, SinkConfig, pattern_matches};
+use probes::Probe;
 
 /// The maximum number of items that a warning lists.
 const LISTED_MAX: usize = 10;
@@ -18,6 +19,7 @@ pub(crate) fn warnings(
     now: base::Wall,
 ) -> Vec<String> {
     let mut warnings = cycles(targets);
+    warnings.extend(unused_keep_alive(targets));
     let sinks = alerting.sinks.iter().filter(|route| route.sink.hears.down);
     let sinks: Vec<&SinkConfig> = sinks.collect();
     if !alerting.sinks.is_empty() {
@@ -55,6 +57,17 @@ pub(crate) fn warnings(
         });
     }
     warnings
+}
+
+/// Released versions accept this combination, so it cannot be an error.
+fn unused_keep_alive(targets: &[Arc<Definition>]) -> Option<String> {
+    let is_unused = |target: &&Arc<Definition>| matches!(Probe::of(target), Probe::Http(http) if http.ignores_keep_alive());
+    let names = targets.iter().filter(is_unused).map(|target| &*target.name);
+    let names: Vec<&str> = names.collect();
+    (!names.is_empty()).then(|| {
+        let names = abbreviate(&names);
+        format!("'keep_alive' has no effect with 'http2' or 'proxy'; remove it from: {names}")
+    })
 }
 
 /// Warnings about settings that have no effect, which are probably typos.

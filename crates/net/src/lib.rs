@@ -12,6 +12,7 @@ pub mod options;
 pub mod proxy;
 mod reach;
 pub mod recycle;
+pub mod remarks;
 pub mod resolver;
 mod socks;
 pub mod tls;

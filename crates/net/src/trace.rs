@@ -1,7 +1,7 @@
 //! The progress of a check. It is readable while the check waits, so that a timeout can name its
 //! phase.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, Ref, RefCell, RefMut};
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use base::Wall;
 use health::{Doubt, Finding, Outcome, Phase, Phases, Reason, TlsFallback};
 use rustix::io::Errno;
+
+use crate::remarks::Remarks;
 
 /// Why a check did not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,6 +168,8 @@ pub struct Trace {
     pub reservation: Cell<Option<tokio::sync::OwnedSemaphorePermit>>,
     /// How far a good response exceeded `expect.latency`.
     pub excess: Cell<Option<Duration>>,
+    /// Allocated on first use, because most checks have none.
+    remarks: OnceCell<Box<RefCell<Remarks>>>,
 }
 
 impl Trace {
@@ -187,7 +191,25 @@ impl Trace {
             untimed: Cell::default(),
             reservation: Cell::new(None),
             excess: Cell::new(None),
+            remarks: OnceCell::new(),
         }
+    }
+
+    /// The context for the outcome. The borrow must end before the next `await`.
+    pub fn remarks(&self) -> RefMut<'_, Remarks> {
+        self.remarks.get_or_init(Box::default).borrow_mut()
+    }
+
+    /// The context for the outcome, if the check has recorded any.
+    pub fn recorded_remarks(&self) -> Option<Ref<'_, Remarks>> {
+        self.remarks.get().map(|remarks| remarks.borrow())
+    }
+
+    /// Forgets the status of the previous step, and returns the time that the check has taken.
+    pub fn begin_step(&self) -> Phases {
+        self.status.set(None);
+        self.settle();
+        self.phases.get()
     }
 
     /// Runs this node's own `work`, which counts towards neither timeout nor latency.
@@ -370,11 +392,19 @@ impl Trace {
     /// Fails if the check took more than `most` milliseconds, and names the slowest phase. 0 means
     /// no limit.
     pub fn check_latency(&self, most: u32) -> Result<(), ProbeError> {
+        self.check_latency_since(Phases::default(), most)
+    }
+
+    /// Like [`Self::check_latency`], without the time in `earlier`.
+    pub fn check_latency_since(&self, earlier: Phases, most: u32) -> Result<(), ProbeError> {
         if most == 0 {
             return Ok(());
         }
         self.settle();
-        let (phases, most) = (self.phases.get(), Duration::from_millis(most.into()));
+        let (mut phases, most) = (self.phases.get(), Duration::from_millis(most.into()));
+        for (total, earlier) in phases.0.iter_mut().zip(earlier.0) {
+            *total = total.saturating_sub(earlier);
+        }
         let took = phases.total();
         let slowest = Phase::ALL
             .into_iter()

@@ -18,12 +18,14 @@ mod run;
 pub mod target;
 #[cfg(test)]
 mod tests;
+mod weak_map;
 mod worker;
 
 pub mod dns;
 pub mod exec;
 pub mod grpc;
 pub mod http;
+pub mod http_steps;
 pub mod icmp;
 pub mod postgres;
 mod push;
@@ -51,6 +53,7 @@ kind::probe_kinds! {
     Dns(dns::Dns),
     Icmp(icmp::Icmp),
     Grpc(grpc::Grpc),
+    HttpSteps(http_steps::HttpSteps),
     Exec(exec::Exec),
     Push(health::Push),
     WebSocket(websocket::WebSocket),

@@ -36,6 +36,13 @@ impl Pattern {
         self.regex.is_match(bytes)
     }
 
+    /// The first group that takes part in the first match, or the whole match if there are no groups.
+    pub(crate) fn first_group<'b>(&self, bytes: &'b [u8]) -> Option<&'b [u8]> {
+        let groups = self.regex.captures(bytes)?;
+        let found = groups.iter().skip(usize::from(groups.len() > 1));
+        found.flatten().next().map(|group| group.as_bytes())
+    }
+
     /// The worst-case work per input byte: about the number of states that can be active at once.
     pub(crate) fn cost(&self) -> usize {
         let text = self.regex.as_str();

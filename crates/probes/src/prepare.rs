@@ -54,23 +54,27 @@ pub fn prepare(
     let mut preparer = Preparer {
         target: health::split_zone(&definition.name).0,
         is_trusted: matches!(trust, Trust::File),
+        guard: match (definition.networks.as_deref(), trust) {
+            (Some(networks), _) => Some(Arc::new(Guard::only(networks))),
+            (None, Trust::Api(guard)) => Some(guard),
+            (None, Trust::File) => None,
+        },
         shared,
         secrets: Redactor::default(),
         errors: Vec::new(),
     };
     let prepared = probe.prepare(&mut preparer);
     let Preparer {
-        secrets, errors, ..
+        secrets,
+        errors,
+        guard,
+        ..
     } = preparer;
     let Some((mut options, kind)) = prepared.filter(|_| errors.is_empty()) else {
         return Err(PrepareError(errors));
     };
     // The guard is set here so that no kind can forget it.
-    options.guard = match (definition.networks.as_deref(), trust) {
-        (Some(networks), _) => Some(Arc::new(Guard::only(networks))),
-        (None, Trust::Api(guard)) => Some(guard),
-        (None, Trust::File) => None,
-    };
+    options.guard = guard;
     let secrets = (!secrets.is_empty()).then(|| Box::new(secrets));
     Ok(Prepared {
         options,
@@ -102,6 +106,8 @@ pub(crate) struct Preparer<'a> {
     /// Whether the definition may read this node's environment and files. Definitions from the API
     /// may not, because their probes could send the contents anywhere.
     pub(crate) is_trusted: bool,
+    /// The address rules of every connection that the probe opens.
+    guard: Option<Arc<Guard>>,
     pub(crate) shared: &'a Shared,
     /// The secrets to redact from outcomes.
     pub(crate) secrets: Redactor,
@@ -129,6 +135,7 @@ impl Preparer<'_> {
             family,
             starts_secure: secure.is_some(),
             secure,
+            guard: self.guard.clone(),
             ..ConnectOptions::new(endpoint)
         })
     }

@@ -14,7 +14,10 @@ use crate::capacity::Capacity;
 use crate::exec::run::Programs;
 use crate::http::Http;
 use crate::http::idle::Idle;
+use crate::http::oauth2::cache::Client;
+use crate::http::secret_file::SecretFile;
 use crate::pattern::Patterns;
+use crate::weak_map::WeakMap;
 use crate::{Prepared, PreparedKind, ProbeKind};
 
 /// State shared by all probes of a process: name cache, trusted roots, TLS sessions, patterns.
@@ -26,6 +29,8 @@ pub struct Shared {
     pub(crate) patterns: Mutex<Patterns>,
     pub(crate) programs: Programs,
     pub(crate) capacity: Capacity,
+    pub(crate) oauth2_clients: WeakMap<Client>,
+    pub(crate) secret_files: WeakMap<SecretFile>,
 }
 
 impl Shared {
@@ -100,6 +105,15 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// The same check with other connection options.
+    pub(crate) const fn with_options(&self, options: &'a ConnectOptions) -> Self {
+        let connector = Connector {
+            options,
+            ..self.connector
+        };
+        Self { connector, ..*self }
+    }
+
     /// The same check with a later deadline.
     pub(crate) fn extended(&self, by: Duration) -> Self {
         let connector = Connector {
@@ -131,6 +145,10 @@ impl Prepared {
     /// Every outcome passes through here, so this is where echoed secrets are removed.
     pub(crate) fn outcome(&self, trace: &Trace, found: Result<(), ProbeError>) -> Outcome {
         let mut outcome = trace.outcome(found);
+        if let Some(remarks) = trace.recorded_remarks() {
+            remarks.apply(&mut outcome, self.secrets.as_deref());
+            return outcome;
+        }
         let inherited = self.kind.is_local().then(|| &*ENVIRONMENT);
         let own = self.secrets.as_deref();
         for secrets in own.into_iter().chain(inherited) {

@@ -16,7 +16,7 @@ use crate::support::{Node, TOKEN, free_address};
 #[derive(Clone, Default)]
 pub(crate) struct Judge {
     pub(crate) heard: Arc<Mutex<BTreeMap<String, (u32, u32)>>>,
-    messages: Arc<Mutex<Vec<Value>>>,
+    pub(crate) messages: Arc<Mutex<Vec<Value>>>,
 }
 
 impl Judge {

@@ -28,6 +28,7 @@ mod sections;
 mod server;
 mod signals;
 mod sinks;
+mod steps;
 mod strangers;
 mod supervised;
 mod support;

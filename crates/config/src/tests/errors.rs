@@ -519,7 +519,7 @@ fn the_request_of_a_probe_is_checked() {
         ("tls: true", "2:6: 'tls' must be a mapping"),
         (
             "auth: {}",
-            "2:7: 'auth' requires exactly one of 'basic' and 'bearer'",
+            "2:7: 'auth' requires exactly one of 'basic', 'bearer' and 'oauth2'",
         ),
         (
             "auth: { basic: {} }",

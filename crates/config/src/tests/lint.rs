@@ -65,3 +65,18 @@ targets:
     let opens = "maintenance window 'backups' next starts at Sun 2026-09-27 03:00 Europe/Berlin, ";
     assert!(warnings[1].starts_with(opens), "{warnings:?}");
 }
+
+#[test]
+fn keep_alive_without_effect_is_reported() {
+    let yaml = "
+targets:
+  - { name: a, http: { url: 'https://a', keep_alive: true, http2: true } }
+  - { name: b, http: { url: 'https://a', keep_alive: true, proxy: 'http://p:1' } }
+  - { name: c, http: { url: 'https://a', keep_alive: true } }
+  - { name: d, http: { url: 'https://a', http2: true } }
+";
+    assert_eq!(
+        parse("c", yaml, &|_| None).unwrap().warnings(Wall(0)),
+        ["'keep_alive' has no effect with 'http2' or 'proxy'; remove it from: a, b"]
+    );
+}

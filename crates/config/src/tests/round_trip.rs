@@ -190,6 +190,8 @@ fn http() -> impl Strategy<Value = Http> {
             proxy,
             http2: keep_alive,
             resolver: keep_alive.then(|| "tcp://10.0.0.53:5353".into()),
+            oauth2: None,
+            traceparent: keep_alive,
         }
     })
 }

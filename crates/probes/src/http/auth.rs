@@ -6,6 +6,8 @@ use health::redact::hide;
 use health::{SecretSource, get_source, put_source};
 use serde_json::{Value, json};
 
+use super::oauth2::OAuth2;
+
 /// HTTP credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Auth {
@@ -26,6 +28,26 @@ pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
         (None, Some(node)) => bearer(decoder, node),
         (Some(_), Some(_)) | (None, None) => {
             decoder.fail(at, "'auth' requires exactly one of 'basic' and 'bearer'")
+        }
+    }
+}
+
+/// Reads the value of `auth` for a request that also supports OAuth2.
+pub(super) fn auth_or_oauth2(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+) -> Option<(Option<Auth>, Option<Box<OAuth2>>)> {
+    let mut fields = decoder.fields("'auth'", node)?;
+    let nodes = ["basic", "bearer", "oauth2"].map(|key| fields.take(key));
+    let at = fields.at;
+    fields.finish(decoder, &[]);
+    match nodes {
+        [Some(node), None, None] => Some((basic(decoder, node), None)),
+        [None, Some(node), None] => Some((bearer(decoder, node), None)),
+        [None, None, Some(node)] => Some((None, OAuth2::parse(decoder, node).map(Box::new))),
+        _ => {
+            let message = "'auth' requires exactly one of 'basic', 'bearer' and 'oauth2'";
+            decoder.fail(at, message)
         }
     }
 }

@@ -6,6 +6,7 @@ use net::{Close, FAMILIES, choice_number, get_choice, get_family, get_tls, put_t
 
 use super::auth::{get_auth, put_auth};
 use super::config::expect::COMPARES;
+use super::oauth2::OAuth2;
 use super::{BodyRule, Expect, HeaderCondition, HeaderRule, Http, JsonRule};
 
 pub(super) fn encode(w: &mut Writer, http: &Http) {
@@ -37,6 +38,10 @@ pub(super) fn encode(w: &mut Writer, http: &Http) {
     if let Some(resolver) = &http.resolver {
         w.field_bytes(16, resolver.as_bytes());
     }
+    if let Some(oauth2) = &http.oauth2 {
+        w.field(17, |w| oauth2.encode(w));
+    }
+    put_flag(w, 18, http.traceparent);
 }
 
 pub(super) fn decode(mut r: Reader<'_>) -> Result<Http, DecodeError> {
@@ -60,6 +65,8 @@ pub(super) fn decode(mut r: Reader<'_>) -> Result<Http, DecodeError> {
             14 => http.proxy = Some(field.rest_text()?.into()),
             15 => http.http2 = true,
             16 => http.resolver = Some(field.rest_text()?.into()),
+            17 => http.oauth2 = Some(Box::new(OAuth2::decode(field)?)),
+            18 => http.traceparent = true,
             _ => {}
         }
     }

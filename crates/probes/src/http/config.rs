@@ -13,7 +13,7 @@ use health::redact::HIDDEN;
 use net::{options, parse_tls};
 
 use super::Http;
-use super::auth::auth;
+use super::auth::auth_or_oauth2;
 use super::export::is_placeholder;
 use expect::expect;
 
@@ -32,7 +32,17 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
         let url = decoder.text("http", &node, Check::URL)?;
         return Some(Http::get(&url));
     }
-    let mut fields = decoder.fields("'http'", node)?;
+    let fields = decoder.fields("'http'", node)?;
+    request(decoder, fields, false)
+}
+
+/// Reads the remaining keys of `fields` as a request. A step lacks the keys that apply to a whole
+/// check.
+pub(crate) fn request(
+    decoder: &mut Decoder<'_>,
+    mut fields: Fields<'_>,
+    is_step: bool,
+) -> Option<Http> {
     let url = fields.required_text(decoder, "url", Check::URL);
     let method = fields.text(decoder, "method", Check::Text(check_method));
     let headers = fields.take("headers").and_then(|n| headers(decoder, n));
@@ -41,8 +51,14 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
     let expect = fields.take("expect").and_then(|n| expect(decoder, n));
     let max_body = fields.read(decoder, "max_body", max_body);
     let tls = fields.take("tls").map(|n| (n.at, parse_tls(decoder, n)));
-    let auth = fields.take("auth").map(|n| (n.at, auth(decoder, n)));
-    let keep_alive = fields.read(decoder, "keep_alive", Decoder::boolean);
+    let auth = fields
+        .take("auth")
+        .map(|n| (n.at, auth_or_oauth2(decoder, n)));
+    let (mut keep_alive, mut traceparent) = (None, None);
+    if !is_step {
+        keep_alive = fields.read(decoder, "keep_alive", Decoder::boolean);
+        traceparent = fields.read_at(decoder, "traceparent", Decoder::boolean);
+    }
     let http2 = fields.read(decoder, "http2", Decoder::boolean);
     let proxy = fields.text(decoder, "proxy", Check::Text(check_proxy));
     let resolver = Check::Text(|text| options::resolver(text).map(drop));
@@ -61,7 +77,8 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
         needs_https(decoder, tls.as_ref().map(|&(at, _)| at), "tls");
         needs_https(decoder, cert_at, "cert_valid_for");
     }
-    Some(Http {
+    let (auth, oauth2) = auth.and_then(|(_, auth)| auth).unwrap_or_default();
+    let http = Http {
         method: method.unwrap_or_else(|| "GET".into()),
         headers,
         body,
@@ -69,7 +86,7 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
         expect,
         max_body: max_body.unwrap_or(Http::MAX_BODY),
         tls: tls.and_then(|(_, tls)| tls).unwrap_or_default(),
-        auth: auth.and_then(|(_, auth)| auth),
+        auth,
         keep_alive: keep_alive.unwrap_or(false),
         family,
         close,
@@ -77,8 +94,24 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Http> {
         proxy,
         http2: http2.unwrap_or(false),
         resolver,
+        oauth2,
+        traceparent: traceparent.is_some_and(|(is_set, _)| is_set),
         url,
-    })
+    };
+    if let Some((true, at)) = traceparent {
+        one_traceparent(decoder, at, &http);
+    }
+    Some(http)
+}
+
+/// Rejects a configured `traceparent` header in a request that gets a generated one.
+pub(crate) fn one_traceparent(decoder: &mut Decoder<'_>, at: Position, http: &Http) {
+    let mut headers = http.headers.iter().chain(&http.header_files);
+    if headers.any(|(name, _)| name.eq_ignore_ascii_case("traceparent")) {
+        let message =
+            "'traceparent: true' and the 'traceparent' header are mutually exclusive; remove one";
+        decoder.error(at, message);
+    }
 }
 
 fn https(decoder: &Decoder<'_>, url: &str) -> bool {

@@ -8,6 +8,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use cookie_store::{Cookie, CookieStore};
 use url::Url;
 
+use super::response::Response;
+
 /// More than browsers keep for a site. The size of each is limited by that of a response head.
 const COOKIES_MAX: usize = 200;
 /// Non-ASCII bytes are stored as private-use characters, at this offset.
@@ -39,6 +41,13 @@ impl Jar {
         }
     }
 
+    /// Applies all `Set-Cookie` headers of a response from `url`.
+    pub(crate) fn store_all(&mut self, url: &Url, response: &Response) {
+        for line in response.header("set-cookie") {
+            self.store(url, line);
+        }
+    }
+
     /// The `Cookie` header for `url`: the `configured` cookies, overridden by the stored ones.
     pub(crate) fn header(&self, url: &Url, configured: &[u8]) -> Option<Vec<u8>> {
         let mut stored = self.0.matches(url);
@@ -58,6 +67,11 @@ impl Jar {
             (name, value) => format!("{name}={value}"),
         }));
         (!pairs.is_empty()).then(|| to_bytes(&pairs.join("; ")))
+    }
+
+    /// The values of all cookies.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &str> {
+        self.0.iter_any().map(|cookie| cookie.value())
     }
 
     /// A hash of the contents, for detecting redirect loops. Expiry times are excluded.

@@ -39,6 +39,10 @@ pub(crate) fn to_json(http: &Http) -> Object {
     if let Some(scheme) = &http.auth {
         put(&mut out, "auth", auth_json(scheme));
     }
+    if let Some(oauth2) = &http.oauth2 {
+        put(&mut out, "auth", json!({ "oauth2": oauth2.to_json() }));
+    }
+    put_if(&mut out, "traceparent", http.traceparent, false);
     put_if(&mut out, "keep_alive", http.keep_alive, false);
     put_connection(&mut out, http.family, http.close);
     out

@@ -7,6 +7,7 @@ use net::connect::connect;
 use net::{Alpn, Endpoint, Host, ProbeError, TlsOptions, TlsTarget, name_of};
 use url::Url;
 
+use super::cookie::Jar;
 use super::exchange;
 use super::expect::check_status;
 use super::prepare::PreparedHttp;
@@ -21,24 +22,77 @@ pub(crate) async fn check(
     http: &PreparedHttp,
     response: Response,
 ) -> Result<(), ProbeError> {
-    let mut check = Check { run, http };
+    let mut check = Check::new(run, http, http.read_options());
     let response = Arc::new(response);
     if check.is_final(&response).await? {
         return Ok(());
     }
-    let (request, url) = origin(run, http).ok_or_else(|| {
-        ProbeError::new(
-            Reason::BadRedirect,
-            "cannot rebuild the request for the redirect",
-        )
-    })?;
+    let (request, url) = origin(run, http).ok_or_else(unparsable)?;
     let last = redirect::follow(&mut check, request, url, response, http.redirects);
     last.await.map(drop)
+}
+
+fn unparsable() -> ProbeError {
+    let detail = "cannot rebuild the request for the redirect";
+    ProbeError::new(Reason::BadRedirect, detail)
+}
+
+/// Consecutive requests that share cookies.
+#[derive(Default)]
+pub(crate) struct Session {
+    pub(crate) jar: Jar,
+    /// The response that decided the result of the last request.
+    pub(crate) last: Option<Arc<Response>>,
+}
+
+impl Session {
+    /// Sends a request, follows redirects if configured, and evaluates the final response.
+    pub(crate) async fn send(
+        &mut self,
+        run: &Run<'_>,
+        http: &PreparedHttp,
+        read: ReadOptions,
+    ) -> Result<(), ProbeError> {
+        self.last = None;
+        let run = &run.extended(run.trace.untimed_total());
+        let mut check = Check::new(run, http, ReadOptions { head: true, ..read });
+        let (request, url) = origin(run, http).ok_or_else(unparsable)?;
+        let mut first = request.clone();
+        if let Some(cookies) = self.jar.header(&url, request.header("Cookie")) {
+            first.set("Cookie", cookies);
+        }
+        let response = Arc::new(check.send(&first, &url, &run.options.endpoint).await?);
+        self.jar.store_all(&url, &response);
+        let result = match check.is_final(&response).await {
+            Ok(false) => {
+                let (jar, limit) = (&mut self.jar, http.redirects);
+                let last = redirect::follow_with(&mut check, jar, request, url, response, limit);
+                last.await.map(drop)
+            }
+            result => result.map(drop),
+        };
+        self.last = check.last;
+        result
+    }
 }
 
 struct Check<'a> {
     run: &'a Run<'a>,
     http: &'a PreparedHttp,
+    read: ReadOptions,
+    /// The response with which the check passed or failed.
+    last: Option<Arc<Response>>,
+}
+
+impl<'a> Check<'a> {
+    const fn new(run: &'a Run<'a>, http: &'a PreparedHttp, read: ReadOptions) -> Self {
+        Self {
+            run,
+            http,
+            read,
+            last: None,
+        }
+    }
 }
 
 impl Client for Check<'_> {
@@ -57,7 +111,7 @@ impl Client for Check<'_> {
         let socket = connect(self.run, endpoint, secure.as_ref(), false).await?;
         let mut response = Response::new(ReadOptions {
             bodiless: request.method == "HEAD",
-            ..self.http.read_options()
+            ..self.read
         });
         exchange::once(self.run, socket, endpoint, &request.bytes(), &mut response).await?;
         Ok(response)
@@ -68,8 +122,9 @@ impl Client for Check<'_> {
         let (expected, status) = (&self.http.status, response.status());
         self.run.trace.record_status(status);
         let contains = |&(from, to): &(u16, u16)| (from..=to).contains(&status);
-        let is_last =
-            !is_redirect(status) || expected.iter().any(contains) && location(response).is_none();
+        let is_last = self.http.redirects == 0
+            || !is_redirect(status)
+            || expected.iter().any(contains) && location(response).is_none();
         // `302` expects the redirect itself, whereas `200-399` applies to the final response.
         let only_redirects = |&(from, to): &(u16, u16)| from >= 300 && to <= 399;
         if !is_last && !expected.iter().any(|it| only_redirects(it) && contains(it)) {
@@ -83,7 +138,10 @@ impl Client for Check<'_> {
         let may_continue = !is_last && !expected.iter().all(only_redirects);
         match result {
             Err(error) if may_continue && error.reason().is_some() => Ok(false),
-            result => result.map(|()| true),
+            result => {
+                self.last = Some(Arc::clone(response));
+                result.map(|()| true)
+            }
         }
     }
 }

@@ -51,7 +51,16 @@ pub(crate) fn parse<'c>(
     budget: usize,
 ) -> Result<Document, ProbeError> {
     let prefixes: Vec<&[String]> = checks.map(|check| &check.path.prefix[..]).collect();
-    let parse = |text: &[u8]| Document::parse(text, &prefixes, budget);
+    parse_under(text, &prefixes, budget)
+}
+
+/// Parses the parts of a body under `prefixes`, using at most `budget` bytes.
+pub(crate) fn parse_under(
+    text: &[u8],
+    prefixes: &[&[String]],
+    budget: usize,
+) -> Result<Document, ProbeError> {
+    let parse = |text: &[u8]| Document::parse(text, prefixes, budget);
     let parsed = parse(text).or_else(|error| match std::str::from_utf8(text) {
         Ok(text) if !error.is_data() => parse(repair(text).as_bytes())
             .map_err(|again| if again.is_data() { again } else { error }),

@@ -5,19 +5,22 @@ mod codec;
 pub mod config;
 pub(crate) mod content;
 mod cookie;
+pub(crate) mod dynamic;
 pub(crate) mod exchange;
 pub(crate) mod expect;
 mod export;
-mod follow;
+pub(crate) mod follow;
 pub(crate) mod http2;
 pub(crate) mod idle;
 pub(crate) mod json;
 mod keep;
+pub mod oauth2;
 pub(crate) mod prepare;
 pub(crate) mod redirect;
 pub(crate) mod request;
 pub(crate) mod response;
 pub(crate) mod run;
+pub(crate) mod secret_file;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -28,6 +31,8 @@ use health::{Reason, SecretSource, redact};
 use net::{Close, ConnectOptions, Family, ProbeError, Tls};
 
 use auth::Auth;
+use oauth2::OAuth2;
+use prepare::{HttpCheck, PreparedHttp};
 
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
@@ -67,6 +72,10 @@ pub struct Http {
     pub http2: bool,
     /// The name server to use instead of the system's. May contain `${…}`.
     pub resolver: Option<Box<str>>,
+    /// The source of a token for the `Authorization` header, in place of `auth`.
+    pub oauth2: Option<Box<OAuth2>>,
+    /// Whether to send a W3C `traceparent` header.
+    pub traceparent: bool,
 }
 
 impl Http {
@@ -82,6 +91,21 @@ impl Http {
             || self.resolver.is_some()
             || !self.header_files.is_empty()
             || self.tls.is_newer()
+    }
+
+    /// Whether `keep_alive` is set together with a setting that prevents connection reuse.
+    #[must_use]
+    pub const fn ignores_keep_alive(&self) -> bool {
+        self.keep_alive && (self.http2 || self.proxy.is_some())
+    }
+
+    /// Whether a header or `auth` takes its value from a file.
+    fn has_secret_files(&self) -> bool {
+        let secret = self
+            .auth
+            .as_ref()
+            .map(|(Auth::Basic(_, it) | Auth::Bearer(it))| it);
+        matches!(secret, Some(SecretSource::File(_))) || !self.header_files.is_empty()
     }
 
     /// A GET request for `url` with default settings.
@@ -104,6 +128,8 @@ impl Http {
             proxy: None,
             http2: false,
             resolver: None,
+            oauth2: None,
+            traceparent: false,
         }
     }
 }
@@ -204,10 +230,10 @@ impl std::fmt::Debug for Http {
 
 impl ProbeKind for Http {
     const NAME: &'static str = "http";
-    const TAGS: &'static [u64] = &[2, 30, 402];
+    const TAGS: &'static [u64] = &[2, 30, 402, 450];
     const SCHEMES: &'static [&'static str] = &["http", "https"];
 
-    type Prepared = prepare::PreparedHttp;
+    type Prepared = HttpCheck;
 
     fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
         config::parse(decoder, node)
@@ -226,6 +252,9 @@ impl ProbeKind for Http {
     }
 
     fn tag(&self) -> u64 {
+        if self.oauth2.is_some() || self.traceparent {
+            return Self::TAGS[3];
+        }
         if self.tls.allows_legacy_versions() {
             return Self::TAGS[2];
         }
@@ -245,27 +274,38 @@ impl ProbeKind for Http {
     }
 
     fn reads_files(&self) -> bool {
-        let secret = self
-            .auth
-            .as_ref()
-            .map(|(Auth::Basic(_, it) | Auth::Bearer(it))| it);
-        matches!(secret, Some(SecretSource::File(_)))
-            || !self.header_files.is_empty()
+        self.has_secret_files()
             || self.tls.reads_files()
+            || self.oauth2.as_deref().is_some_and(OAuth2::reads_files)
     }
 
     fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
-        preparer.http(self)
+        let (options, http) = preparer.http(self)?;
+        let check = match self.is_dynamic() {
+            true => HttpCheck::Dynamic(Box::new(preparer.dynamic(self, http)?)),
+            false => HttpCheck::Fixed(http),
+        };
+        Some((options, check))
     }
 
     async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
-        run::run(run, prepared).await?;
+        let slowest = match prepared {
+            HttpCheck::Fixed(http) => {
+                run::run(run, http).await?;
+                http.slowest
+            }
+            HttpCheck::Dynamic(http) => {
+                let send = async |http: &PreparedHttp| run::run(run, http).await;
+                Box::pin(http.run(run, http.request.clone(), send)).await?;
+                http.base.slowest
+            }
+        };
         let secure = run.options.secure.as_deref();
         if secure.is_some_and(|it| it.valid_for.is_some()) && !run.trace.is_certified() {
             let detail =
                 "'cert_valid_for' requires a certificate, but http:// has none; use https://";
             return Err(ProbeError::new(Reason::CertInvalid, detail));
         }
-        run.trace.check_latency(prepared.slowest)
+        run.trace.check_latency(slowest)
     }
 }

@@ -9,13 +9,21 @@ use net::{Alpn, ConnectOptions, Resolver, Tls, endpoint_of, lock, options};
 use url::Url;
 
 use super::auth::Auth;
+use super::dynamic::Dynamic;
 use super::expect::Conditions;
 use super::keep::is_repeatable;
 use super::request::Request;
 use super::{BodyRule, Http};
 use crate::Preparer;
 
+/// The prepared form of an `http` probe.
+pub(crate) enum HttpCheck {
+    Fixed(PreparedHttp),
+    Dynamic(Box<Dynamic>),
+}
+
 /// A serialized request and the conditions on its response.
+#[derive(Clone)]
 pub(crate) struct PreparedHttp {
     pub(crate) request: Box<[u8]>,
     pub(crate) status: Box<[(u16, u16)]>,
@@ -29,22 +37,13 @@ pub(crate) struct PreparedHttp {
 }
 
 impl Preparer<'_> {
-    pub(super) fn http(&mut self, http: &Http) -> Option<(ConnectOptions, PreparedHttp)> {
+    pub(crate) fn http(&mut self, http: &Http) -> Option<(ConnectOptions, PreparedHttp)> {
         let url = self.url(&http.url);
         let method = self.expanded(&http.method);
         // A reused connection may be dead, and only idempotent requests can be retried.
         let keep_alive = http.keep_alive
-            && !http.http2
-            && http.proxy.is_none()
+            && !http.ignores_keep_alive()
             && method.as_deref().is_some_and(is_repeatable);
-        let proxy = match &http.proxy {
-            Some(proxy) => Some(Box::new(self.proxy(proxy)?)),
-            None => None,
-        };
-        let names = match &http.resolver {
-            Some(resolver) => Some(self.resolver(resolver)?),
-            None => None,
-        };
         let request = self.request(http, method.as_deref(), url.as_ref(), keep_alive);
         let conditions = self.conditions(http);
         let url = url?;
@@ -61,10 +60,9 @@ impl Preparer<'_> {
         let options = ConnectOptions {
             close: http.close,
             starts_secure,
-            proxy,
-            names,
             ..self.options(endpoint, http.family, tls)?
         };
+        let options = self.routed(http, options)?;
         let request = request?;
         self.hide_secrets(http, &request);
         let prepared = PreparedHttp {
@@ -80,6 +78,21 @@ impl Preparer<'_> {
             }),
         };
         Some((options, prepared))
+    }
+
+    /// Adds the proxy and the resolver of `http` to `options`.
+    pub(super) fn routed(
+        &mut self,
+        http: &Http,
+        mut options: ConnectOptions,
+    ) -> Option<ConnectOptions> {
+        if let Some(proxy) = &http.proxy {
+            options.proxy = Some(Box::new(self.proxy(proxy)?));
+        }
+        if let Some(resolver) = &http.resolver {
+            options.names = Some(self.resolver(resolver)?);
+        }
+        Some(options)
     }
 
     fn hide_secrets(&mut self, http: &Http, request: &[u8]) {
@@ -116,7 +129,7 @@ impl Preparer<'_> {
         }
     }
 
-    fn url(&mut self, text: &str) -> Option<Url> {
+    pub(super) fn url(&mut self, text: &str) -> Option<Url> {
         let expanded = self.expanded(text)?;
         // Errors quote the unexpanded text, because the expanded text may contain a secret.
         let text = health::redact::url(text);

@@ -14,7 +14,7 @@ use super::request::{Request, authority, path_of};
 use super::response::Response;
 
 /// The headers that are also sent to other origins.
-const SAFE_HEADERS: [&str; 8] = [
+const SAFE_HEADERS: [&str; 9] = [
     "Host",
     "User-Agent",
     "Accept",
@@ -23,6 +23,7 @@ const SAFE_HEADERS: [&str; 8] = [
     "Connection",
     "Content-Length",
     "Content-Type",
+    "traceparent",
 ];
 
 /// The behavior in which native checks and `/probe` differ.
@@ -51,17 +52,28 @@ pub(crate) const fn is_redirect(status: u16) -> bool {
 /// Returns the final response.
 pub(crate) async fn follow<C: Client>(
     client: &mut C,
+    request: Request,
+    origin: Url,
+    response: Arc<Response>,
+    limit: u8,
+) -> Result<Arc<Response>, C::Error> {
+    let jar = &mut Jar::default();
+    follow_with(client, jar, request, origin, response, limit).await
+}
+
+/// Like [`follow`], with the cookies of earlier requests. The cookies of all responses go to `jar`.
+pub(super) async fn follow_with<C: Client>(
+    client: &mut C,
+    jar: &mut Jar,
     mut request: Request,
     origin: Url,
     mut response: Arc<Response>,
     limit: u8,
 ) -> Result<Arc<Response>, C::Error> {
-    let (mut url, mut jar) = (origin.clone(), Jar::default());
+    let mut url = origin.clone();
     let mut visited = vec![(url.clone(), jar.snapshot())];
+    jar.store_all(&url, &response);
     for _ in 0..limit {
-        for line in response.header("set-cookie") {
-            jar.store(&url, line);
-        }
         url = target(&url, &response)?;
         change_method(&mut request, response.status());
         // This releases its memory reservation before the next response may wait for one.
@@ -76,8 +88,9 @@ pub(crate) async fn follow<C: Client>(
             visited.push(state);
         }
         let endpoint = endpoint_of(&url).ok_or_else(|| unusable(&url))?;
-        let next = redirected(&request, &origin, &url, &jar);
+        let next = redirected(&request, &origin, &url, jar);
         response = Arc::new(client.send(&next, &url, &endpoint).await?);
+        jar.store_all(&url, &response);
         if client.is_final(&response).await? {
             return Ok(response);
         }

@@ -99,6 +99,15 @@ impl Request {
         self.headers.insert(0, (name.to_owned(), value.into()));
     }
 
+    /// Sets the value of a header without changing the order of the headers.
+    pub(crate) fn replace(&mut self, name: &str, value: String) {
+        let mut headers = self.headers.iter_mut();
+        match headers.find(|(n, _)| n.eq_ignore_ascii_case(name)) {
+            Some((_, old)) => *old = value.into(),
+            None => self.headers.push((name.to_owned(), value.into())),
+        }
+    }
+
     /// The first value of the header `name`; empty if it is missing.
     pub(crate) fn header(&self, name: &str) -> &[u8] {
         let mut headers = self.headers.iter();

@@ -1,7 +1,9 @@
 //! HTTP checks against local servers.
 
+mod dynamic;
 mod fallback;
 mod keep;
+mod oauth2;
 mod old;
 mod proxy;
 mod reach;

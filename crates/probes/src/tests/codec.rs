@@ -16,6 +16,7 @@ use crate::dns::{Dns, Transport};
 use crate::exec::Exec;
 use crate::grpc::Grpc;
 use crate::http::auth::Auth;
+use crate::http::oauth2::OAuth2;
 use crate::http::{BodyRule, Compare, Expect, HeaderCondition, HeaderRule, Http, JsonRule};
 use crate::icmp::Icmp;
 use crate::tcp::StartTls;
@@ -128,6 +129,17 @@ fn http(rng: &mut Rng) -> Http {
         proxy: some(rng, text),
         http2: rng.chance(50),
         resolver: rng.chance(20).then(|| "10.0.0.53".into()),
+        oauth2: some(rng, |rng| {
+            Box::new(OAuth2 {
+                token_url: text(rng),
+                client_id: text(rng),
+                client_secret: some(rng, source),
+                scopes: list(rng, text),
+                endpoint_params: list(rng, |rng| (text(rng), text(rng))),
+                tls: tls(rng),
+            })
+        }),
+        traceparent: rng.chance(50),
     }
 }
 

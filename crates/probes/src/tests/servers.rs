@@ -2,14 +2,18 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use config_reader::Decoder;
+use config_reader::yaml::Reader;
 use health::{Definition, Finding, Outcome, Reason, Rule};
 use net::guard::Trust;
+use net::lock;
 
 use crate::http::Http;
+use crate::target::{self, defaults::Defaults};
 use crate::tcp::Tcp;
 use crate::{PrepareError, Prepared, Probe, Shared, prepare, probe_once};
 
@@ -86,6 +90,87 @@ pub(crate) fn define(probe: Probe) -> Definition {
         networks: None,
         from: None,
     }
+}
+
+/// Parses a target with the keys in `yaml`, as in a config file.
+pub(crate) fn parse(yaml: &str) -> Result<Definition, String> {
+    let text = format!("name: shop\n{yaml}");
+    let mut decoder = Decoder::new(&config_reader::process_env);
+    let mut reader = Reader::open(&text).ok().flatten().expect("it is YAML");
+    let node = reader.node(&mut decoder.errors).expect("it is YAML");
+    let definition = target::item(&mut decoder, node, &Defaults::built_in()).1;
+    definition.ok_or_else(|| format!("{:?}", decoder.errors.into_sorted("test")))
+}
+
+/// A target from a config file that can be checked repeatedly.
+pub(crate) struct Target {
+    pub(crate) prepared: Arc<Prepared>,
+    shared: Arc<Shared>,
+}
+
+impl Target {
+    pub(crate) fn new(yaml: &str) -> Self {
+        Self::on(&Arc::default(), Trust::File, yaml)
+    }
+
+    pub(crate) fn on(shared: &Arc<Shared>, trust: Trust, yaml: &str) -> Self {
+        let definition = parse(yaml).expect("the target is valid");
+        let prepared = prepare(&definition, trust, shared).expect("the target can be prepared");
+        Self {
+            prepared: Arc::new(prepared),
+            shared: Arc::clone(shared),
+        }
+    }
+
+    pub(crate) fn check(&self) -> Outcome {
+        self.check_within(Duration::from_secs(20))
+    }
+
+    pub(crate) fn check_within(&self, timeout: Duration) -> Outcome {
+        run_prepared(&self.prepared, &self.shared, timeout)
+    }
+}
+
+/// A server that records its requests.
+pub(crate) struct Recorder {
+    pub(crate) address: SocketAddr,
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl Recorder {
+    /// `handler` receives each request and its number, from 1. If it returns an empty response,
+    /// the server stays silent until the client disconnects.
+    pub(crate) fn start(handler: impl Fn(&str, usize) -> String + Send + Sync + 'static) -> Self {
+        let requests = Arc::<Mutex<Vec<String>>>::default();
+        let log = Arc::clone(&requests);
+        let address = serve(move |mut stream| {
+            let request = read_request(&mut stream);
+            let number = {
+                let mut log = lock(&log);
+                log.push(request.clone());
+                log.len()
+            };
+            let _ = stream.write_all(handler(&request, number).as_bytes());
+            let _ = stream.read(&mut [0]);
+        });
+        Self { address, requests }
+    }
+
+    pub(crate) fn requests(&self) -> Vec<String> {
+        lock(&self.requests).clone()
+    }
+}
+
+/// A response with `status`, header lines that each end in CRLF, and a body.
+pub(crate) fn response(status: u16, headers: &str, body: &str) -> String {
+    let length = body.len();
+    format!("HTTP/1.1 {status} X\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
+}
+
+/// The value of a request header; empty if it is missing.
+pub(crate) fn header<'r>(request: &'r str, name: &str) -> &'r str {
+    let mut headers = request.lines().filter_map(|line| line.split_once(": "));
+    headers.find(|(n, _)| *n == name).unwrap_or_default().1
 }
 
 pub(crate) fn prepared(probe: Probe, shared: &Shared) -> Result<Prepared, PrepareError> {

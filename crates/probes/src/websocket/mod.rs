@@ -103,7 +103,7 @@ impl ProbeKind for WebSocket {
             close: Close::Fin,
             ..self.handshake.clone()
         };
-        let (options, http) = http.prepare(preparer)?;
+        let (options, http) = preparer.http(&http)?;
         let Some(request) = Request::parse(&http.request) else {
             preparer.error("the handshake has too many headers".to_owned());
             return None;

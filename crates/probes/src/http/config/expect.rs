@@ -266,6 +266,6 @@ fn conditions(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Vec<Head
     all
 }
 
-const JSON_PATH: Check = Check::Compiled("JSON path", |text| {
+pub(crate) const JSON_PATH: Check = Check::Compiled("JSON path", |text| {
     Path::parse(text).map(|path| path.cost << 11)
 });

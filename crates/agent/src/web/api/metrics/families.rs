@@ -108,7 +108,8 @@ fn duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 
 fn http_duration(row: &Row, handle: &NodeHandle, out: &mut Writer) {
     let reading = handle.reading(row);
-    if reading.last.is_none() || probes::kind_of(row.probe_tag()) != "http" {
+    let is_http = matches!(probes::kind_of(row.probe_tag()), "http" | "http_steps");
+    if reading.last.is_none() || !is_http {
         return;
     }
     for phase in Phase::ALL {

@@ -1,0 +1,56 @@
+//! Context that a check collects while it runs. It is kept outside the check's future, so that it
+//! also applies to a timeout.
+
+use std::sync::Arc;
+
+use config_reader::secret::Redactor;
+use health::{Finding, Outcome};
+
+/// The size limit of the error text. With a step name and a trace id, a detail stays within the
+/// 1 KiB that nodes send to each other.
+const ERROR_MAX: usize = 640;
+
+/// Additions to the detail of an outcome, and values to remove from it.
+#[derive(Default)]
+pub struct Remarks {
+    /// The name of the current step.
+    pub step: Option<Arc<str>>,
+    /// The auxiliary request in progress, whose errors are not the target's own.
+    pub activity: Option<&'static str>,
+    /// The W3C trace id that the check sends.
+    pub trace_id: Option<u128>,
+    /// Secrets that were obtained during the check.
+    pub secrets: Vec<Arc<str>>,
+}
+
+impl Remarks {
+    /// Redacts the detail of `outcome`, then adds the context of a failure to it.
+    pub fn apply(&self, outcome: &mut Outcome, configured: Option<&Redactor>) {
+        let error = outcome.detail.as_deref().map(|detail| {
+            // Two passes could leave the rest of a secret that contains another one.
+            let mut secrets = configured.cloned().unwrap_or_default();
+            self.secrets.iter().for_each(|secret| secrets.add(secret));
+            shortened(&secrets.redact(&shortened(detail))).replace(char::is_control, " ")
+        });
+        if outcome.finding == Finding::Passed {
+            outcome.detail = error.map(Arc::from);
+            return;
+        }
+        let step = self.step.as_ref().map(|name| format!("step '{name}'"));
+        let parts = [step, self.activity.map(str::to_owned), error];
+        let mut detail = Vec::from_iter(parts.into_iter().flatten()).join(": ");
+        // Notifications shorten a long detail in the middle, so the id goes last.
+        if let Some(id) = self.trace_id {
+            let separator = if detail.is_empty() { "" } else { "; " };
+            detail = format!("{detail}{separator}trace id {id:032x}");
+        }
+        outcome.detail = (!detail.is_empty()).then(|| detail.into());
+    }
+}
+
+fn shortened(text: &str) -> String {
+    match text.len() > ERROR_MAX {
+        true => format!("{}…", &text[..text.floor_char_boundary(ERROR_MAX)]),
+        false => text.to_owned(),
+    }
+}

@@ -1,0 +1,197 @@
+//! The `auth.oauth2` settings: their config keys, JSON form and stored form.
+
+pub(crate) mod cache;
+pub(crate) mod grant;
+
+use base::wire::{DecodeError, Reader, Writer};
+use config_reader::check::is_https;
+use config_reader::expand::expand;
+use config_reader::export::pair;
+use config_reader::{
+    Check, Decoder, Node, Object, escape, put, put_object, quote, sent_text, values,
+};
+use health::codec::put_pair;
+use health::redact::{self, hide};
+use health::{SecretSource, get_source, put_source};
+use net::{Tls, get_tls, parse_tls, put_tls, tls_json};
+use serde_json::json;
+
+use super::config::Pairs;
+
+/// The maximum number of scopes, and of parameters.
+const ITEMS_MAX: usize = 100;
+
+/// The settings of the OAuth 2.0 client credentials grant (RFC 6749, section 4.4).
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct OAuth2 {
+    /// The URL of the token endpoint.
+    pub token_url: Box<str>,
+    /// The client identifier.
+    pub client_id: Box<str>,
+    /// The client secret. A client with a TLS certificate may have none.
+    pub client_secret: Option<SecretSource>,
+    /// The scopes to request.
+    pub scopes: Box<[Box<str>]>,
+    /// Further form parameters of the token request, sorted by name.
+    pub endpoint_params: Pairs,
+    /// The options for an `https://` token endpoint.
+    pub tls: Tls,
+}
+
+impl std::fmt::Debug for OAuth2 {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("OAuth2")
+            .field("token_url", &redact::url(&self.token_url))
+            .finish_non_exhaustive()
+    }
+}
+
+/// Whether a form parameter is known never to contain a secret.
+fn is_public_parameter(name: &str) -> bool {
+    matches!(name, "audience" | "resource" | "grant_type" | "scope")
+}
+
+impl OAuth2 {
+    pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
+        let mut fields = decoder.fields("'oauth2'", node)?;
+        let at = fields.at;
+        let token_url = fields.required_text(decoder, "token_url", Check::Text(check_url));
+        let client_id = fields.required_text(decoder, "client_id", Check::Text(check_id));
+        let has_secret = fields.has("client_secret") || fields.has("client_secret_file");
+        let secret =
+            values::secret_source(decoder, &mut fields, "client_secret", "client_secret_file");
+        let scopes = fields.take("scopes").and_then(|n| scopes(decoder, n));
+        let scopes = scopes.unwrap_or_default();
+        let params = fields.take("endpoint_params");
+        let params = params.and_then(|n| parameters(decoder, n, !scopes.is_empty()));
+        let tls = fields.take("tls").map(|n| (n.at, parse_tls(decoder, n)));
+        fields.finish(decoder, &[]);
+
+        let token_url = token_url?;
+        if let Some((at, _)) = tls
+            && expand(&token_url, decoder.env()).is_ok_and(|url| !is_https(&url))
+        {
+            let message =
+                "'tls' has no effect on an http:// 'token_url'; remove it or use https://";
+            decoder.error(at, message);
+        }
+        let tls = tls.and_then(|(_, tls)| tls).unwrap_or_default();
+        if !has_secret && tls.client.is_none() {
+            let message = "'oauth2' requires 'client_secret', 'client_secret_file' or a client \
+                 certificate in 'tls'";
+            decoder.error(at, message);
+        }
+        Some(Self {
+            token_url,
+            client_id: client_id?,
+            client_secret: secret.map(|(source, _)| source),
+            scopes,
+            endpoint_params: params.unwrap_or_default(),
+            tls,
+        })
+    }
+
+    pub(super) fn to_json(&self) -> Object {
+        let mut out = Object::new();
+        put(&mut out, "token_url", &*redact::url(&self.token_url));
+        put(&mut out, "client_id", &*self.client_id);
+        match &self.client_secret {
+            Some(SecretSource::Text(text)) => put(&mut out, "client_secret", hide(text)),
+            Some(SecretSource::File(path)) => put(&mut out, "client_secret_file", &**path),
+            None => {}
+        }
+        if !self.scopes.is_empty() {
+            put(&mut out, "scopes", json!(self.scopes));
+        }
+        let shown = |(name, value): &(Box<str>, Box<str>)| match is_public_parameter(name) {
+            true => pair(name, value),
+            false => pair(name, hide(value)),
+        };
+        let params = self.endpoint_params.iter().map(shown).collect();
+        put_object(&mut out, "endpoint_params", params);
+        put_object(&mut out, "tls", tls_json(&self.tls));
+        out
+    }
+
+    pub(super) fn encode(&self, w: &mut Writer) {
+        w.field_bytes(1, self.token_url.as_bytes());
+        w.field_bytes(2, self.client_id.as_bytes());
+        if let Some(secret) = &self.client_secret {
+            w.field(3, |w| put_source(w, secret));
+        }
+        for scope in &self.scopes {
+            w.field_bytes(4, scope.as_bytes());
+        }
+        for (name, value) in &self.endpoint_params {
+            put_pair(w, 5, name, value);
+        }
+        w.field(6, |w| put_tls(w, &self.tls));
+    }
+
+    pub(super) fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let mut this = Self::default();
+        let (mut scopes, mut params) = (Vec::new(), Vec::new());
+        while let Some((tag, mut field)) = r.field()? {
+            match tag {
+                1 => this.token_url = field.rest_text()?.into(),
+                2 => this.client_id = field.rest_text()?.into(),
+                3 => this.client_secret = Some(get_source(&mut field)?),
+                4 => scopes.push(field.rest_text()?.into()),
+                5 => params.push((field.text()?.into(), field.text()?.into())),
+                6 => this.tls = get_tls(field)?,
+                _ => {}
+            }
+        }
+        (this.scopes, this.endpoint_params) = (scopes.into(), params.into());
+        Ok(this)
+    }
+
+    pub(super) const fn reads_files(&self) -> bool {
+        matches!(self.client_secret, Some(SecretSource::File(_))) || self.tls.reads_files()
+    }
+}
+
+fn check_url(url: &str) -> Result<(), String> {
+    Check::URL.run(&escape(url), &|_| None)?;
+    match redact::split_userinfo(url) {
+        Some(_) => Err(
+            "'token_url' must not contain credentials; use 'client_id' and 'client_secret'"
+                .to_owned(),
+        ),
+        None => Ok(()),
+    }
+}
+
+fn check_id(id: &str) -> Result<(), String> {
+    match id.is_empty() || id.contains(char::is_control) {
+        true => Err("'client_id' must not be empty or contain control characters".to_owned()),
+        false => Ok(()),
+    }
+}
+
+fn scopes(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Box<str>]>> {
+    let at = node.at;
+    let items = decoder.one_or_more("scopes", node)?;
+    decoder.at_most(at, "scopes", items.len(), "items", ITEMS_MAX)?;
+    let scope = |node| decoder.text("scopes", node, Check::ANY);
+    Some(items.iter().filter_map(scope).collect())
+}
+
+fn parameters(decoder: &mut Decoder<'_>, node: Node<'_>, has_scopes: bool) -> Option<Pairs> {
+    let at = node.at;
+    let pairs = decoder.pairs("'endpoint_params'", node)?;
+    decoder.at_most(at, "endpoint_params", pairs.len(), "entries", ITEMS_MAX)?;
+    let mut parameters: Vec<(Box<str>, Box<str>)> = Vec::new();
+    for (key, value) in pairs {
+        if matches!(&*key.text, "client_id" | "client_secret") || has_scopes && key.text == "scope"
+        {
+            let name = quote(&key.text);
+            let message = format!("the parameter {name} is already set by 'oauth2'; remove it");
+            decoder.error(key.at, message);
+        }
+        let value = sent_text(decoder, &key.text, &value);
+        parameters.extend(value.map(|value| (key.text.into(), value)));
+    }
+    parameters.sort();
+    Some(parameters.into())
+}
