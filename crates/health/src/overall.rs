@@ -21,7 +21,15 @@ pub(crate) struct ZoneState<'a> {
     pub(crate) zone: &'a str,
     pub(crate) state: State,
     pub(crate) reason: Reason,
+    /// The trace id of the check that caused the state.
+    pub(crate) trace_id: Option<u128>,
     pub(crate) data: Data,
+}
+
+/// The trace id with which a probe ends the detail of a failure.
+pub(crate) fn trace_id(detail: &str) -> Option<u128> {
+    let (_, id) = detail.rsplit_once("trace id ")?;
+    u128::from_str_radix(id, 16).ok().filter(|_| id.len() == 32)
 }
 
 impl ZoneState<'_> {
@@ -89,8 +97,9 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
             } else {
                 it.zone
             };
-            match title {
-                "down" => format!("{zone} ({})", it.reason.words()),
+            match (title, it.trace_id) {
+                ("down", Some(id)) => format!("{zone} ({}; trace id {id:032x})", it.reason.words()),
+                ("down", None) => format!("{zone} ({})", it.reason.words()),
                 _ => zone.to_owned(),
             }
         });
@@ -117,6 +126,7 @@ mod tests {
                 _ => State::Down,
             },
             reason: Reason::Refused,
+            trace_id: None,
             data: match letter {
                 '-' => Data::Missing,
                 'U' | 'D' => Data::Awaited,
@@ -146,6 +156,15 @@ mod tests {
             let states = DownIf::ALL.map(|rule| decide(rule, &zones(letters)));
             assert_eq!(states, any_majority_all, "{letters}");
         }
+    }
+
+    #[test]
+    fn the_description_has_the_trace_id_of_a_failing_zone() {
+        let (mut zones, id) = (zones("du"), "0bf92f3577b34da6a3ce929d0e0e4736");
+        zones[0].trace_id = trace_id(&format!("10.0.0.9:80; trace id {id}"));
+        let expected = format!("down from ap (refused; trace id {id}), up from eu");
+        assert_eq!(describe(&zones).as_deref(), Some(&*expected));
+        assert_eq!(trace_id("no trace id 17"), None);
     }
 
     #[test]

@@ -39,7 +39,8 @@ impl Remarks {
         let step = self.step.as_ref().map(|name| format!("step '{name}'"));
         let parts = [step, self.activity.map(str::to_owned), error];
         let mut detail = Vec::from_iter(parts.into_iter().flatten()).join(": ");
-        // Notifications shorten a long detail in the middle, so the id goes last.
+        // Notifications shorten a long detail in the middle, so the id goes last. The overall
+        // status of a target with several zones also takes it from there.
         if let Some(id) = self.trace_id {
             let separator = if detail.is_empty() { "" } else { "; " };
             detail = format!("{detail}{separator}trace id {id:032x}");

@@ -41,7 +41,9 @@ targets:
 "
     ));
     let notifications = || json!(*judge.messages.lock().unwrap()).to_string();
-    node.wait("a notification", || notifications().contains("step 'order'"));
+    node.wait("a notification", || {
+        notifications().contains("step 'order'")
+    });
     let explain = String::from_utf8(node.ask(&["explain", "shop"]).stdout).unwrap();
     for output in [notifications(), explain] {
         assert!(output.contains("step 'order': expected"), "{output}");

@@ -187,6 +187,8 @@ impl Node {
         let (state, is_masked) = (real.state(), masked.is_some());
         let status = (state != State::Up).then(|| real.status());
         let reason = status.as_ref().map_or(Reason::None, |it| it.reason);
+        let detail = status.as_ref().and_then(|it| it.detail.as_deref());
+        let trace_id = detail.and_then(crate::overall::trace_id);
         let (interval, timeout) = check.pace();
         // A site that was cut off timed out on every public target, and needs time to recover.
         let is_from_partition = self.zoning.merged.is_some_and(|(at, merged)| {
@@ -211,6 +213,7 @@ impl Node {
             zone: check.zone().unwrap_or_default(),
             state,
             reason,
+            trace_id,
             data,
         }
     }
@@ -405,6 +408,7 @@ impl Node {
             zone: "",
             state: self.row(*check).state(),
             reason: self.row(*check).status().reason,
+            trace_id: None,
             data: if is_masked(check) {
                 Data::Missing
             } else {

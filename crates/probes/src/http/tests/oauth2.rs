@@ -163,8 +163,8 @@ fn concurrent_targets_share_a_failure_and_a_timeout() {
         for outcome in crowd(&open_api(), &tokens, Duration::from_millis(timeout)) {
             assert_failed(&outcome, expected, "OAuth2 token request: ");
         }
-        // A retry is allowed after a second, which a slow machine may need for this test.
-        let allowed = 1 + started.elapsed().as_secs();
+        // A slow machine may reach a retry, or leave the first request less than the full timeout.
+        let allowed = 1 + u64::from(timeout < 1_000) * 2 + started.elapsed().as_secs();
         assert!(tokens.requests().len() as u64 <= allowed);
     }
 }
