@@ -35,6 +35,7 @@ use probes::{Finished, Job, Shared, Workers};
 use tokio::sync::oneshot;
 use transport::{Arrival, Transport};
 
+use crate::handle::running::RestartSettings;
 use crate::handle::{NodeHandle, NodeRequest};
 use crate::storage::disk::Disk;
 use history::HistoryBuffer;
@@ -45,7 +46,6 @@ use shortage::Shortage;
 
 pub(crate) use auto_reload::AutoReload;
 pub(crate) use dispatcher::Dispatcher;
-pub(crate) use reload::RestartSettings;
 pub(crate) use requests::Queue;
 pub(crate) use sections::LocalFile;
 pub(crate) use shortage::Capacity;
@@ -238,7 +238,7 @@ impl Driver {
                 "skipping records in the store file that this version cannot read"
             );
         }
-        driver.sections.load(parts.local);
+        driver.load_sections(parts.local);
         driver.feed(Input::Load(file));
         driver.loaded = driver.last_batch;
         driver.apply_sections();

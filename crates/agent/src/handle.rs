@@ -8,6 +8,7 @@ pub mod events;
 mod inbox;
 pub(crate) mod joining;
 pub(crate) mod latency;
+pub(crate) mod running;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

@@ -73,7 +73,17 @@ pub(crate) enum Command {
     Validate {
         /// Path of the config file
         config: PathBuf,
+        /// Do not read environment variables or secret, key and certificate files, and list them
+        /// as not checked. Use this where they are unavailable, such as in CI
+        #[arg(long)]
+        no_secrets: bool,
     },
+    /// Show what a config file would change in the running cluster (requires the API token)
+    ///
+    /// Nothing is changed. The exit status is 0 if there are no differences, 1 if the request
+    /// failed, 2 if the node would refuse the file, 3 if there are differences, and 4 if --probe
+    /// found a failing check whose target is not already down.
+    Diff(Diff),
     /// Convert the configuration of another monitoring tool
     ///
     /// The converted config is written to standard output. Settings that cannot be converted
@@ -217,6 +227,22 @@ impl Command {
             Self::Reload { .. } | Self::Drain | Self::Leave | Self::Backup(_)
         )
     }
+}
+
+/// Arguments of `diff`.
+#[derive(Debug, Args)]
+pub(crate) struct Diff {
+    /// Path of the new config file or directory
+    pub(crate) config: PathBuf,
+
+    /// Run the new and changed checks once from this machine, without alerts, and compare the
+    /// results with the current states
+    #[arg(long)]
+    pub(crate) probe: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 /// Arguments of `silence`.

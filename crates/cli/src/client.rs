@@ -168,6 +168,15 @@ impl Client {
         self.document(self.with_token(request).send_json(body))
     }
 
+    /// Like [`Self::post_json`], for a large body that takes long to process.
+    pub(crate) fn upload(&self, path: &str, body: &Value) -> Result<Value, RequestError> {
+        // Without `Expect`, a node that rejects the token resets the connection during the upload.
+        let request = self.http.post(format!("{}{path}", self.base));
+        let request = request.header("Expect", "100-continue").config();
+        let request = request.timeout_recv_response(Some(LONG_TIMEOUT)).build();
+        self.document(self.with_token(request).send_json(body))
+    }
+
     pub(crate) fn delete(&self, path: &str) -> Result<Value, RequestError> {
         let request = self.http.delete(format!("{}{path}", self.base));
         self.document(self.with_token(request).call())
@@ -321,7 +330,7 @@ fn read_problem(status: u16, problem: &Value) -> RequestError {
 }
 
 /// Formats an error as `file:line:column: message`, omitting unknown parts.
-fn error_line(error: &Value) -> String {
+pub(crate) fn error_line(error: &Value) -> String {
     let message = error.as_str().or(error["message"].as_str());
     let message = message.map_or_else(|| error.to_string(), str::to_owned);
     let location: String = [

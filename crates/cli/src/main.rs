@@ -7,6 +7,7 @@ mod arguments;
 mod backup;
 mod check;
 mod client;
+mod diff;
 mod events;
 mod explain;
 mod failure;
@@ -68,7 +69,8 @@ fn execute(
     let node = || Client::new(&arguments.node, arguments.command.is_for_one_node());
     let done = match &arguments.command {
         Command::Run(run) => run::run(run, signals, log),
-        Command::Validate { config } => run::validate(config),
+        Command::Validate { config, no_secrets } => run::validate(config, *no_secrets),
+        Command::Diff(diff) => return diff::diff(&node()?, diff),
         Command::Import { from, files } => run::import(*from, files),
         Command::Check(check) => return check::check(check),
         Command::Status(status) => return status::status(&node()?, status),

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use agent::telemetry::log::Log;
 use agent::{EarlySignals, RunError, RunOptions};
+use config::PartialConfig;
 use import::Source;
 
 use crate::arguments::{Origin, Run};
@@ -40,9 +41,17 @@ fn failure(error: RunError) -> Failure {
 }
 
 /// Validates a config file and prints its errors and warnings.
-pub(crate) fn validate(path: &Path) -> Result<(), Failure> {
-    let config = config::load_nonempty(path).map_err(Failure::Config)?;
-    agent::check(&config).map_err(failure)?;
+pub(crate) fn validate(path: &Path, no_secrets: bool) -> Result<(), Failure> {
+    let loaded = match no_secrets {
+        true => config::load_without_secrets(path),
+        false => config::load_nonempty(path).map(|config| PartialConfig {
+            config,
+            unchecked: Vec::new(),
+        }),
+    };
+    let loaded = loaded.map_err(Failure::Config)?;
+    let config = &loaded.config;
+    agent::check(config).map_err(failure)?;
     let targets = match config.targets.len() {
         1 => "1 target".to_owned(),
         many => format!("{many} targets"),
@@ -53,8 +62,14 @@ pub(crate) fn validate(path: &Path) -> Result<(), Failure> {
         }
     }
     out::print_line(format!("{}: valid, {targets}", path.display()));
-    for remark in config.warnings(net::clock::Clock::start().wall()) {
-        out::print_line(remark);
+    match loaded.warnings(net::clock::Clock::start().wall()) {
+        Some(warnings) => warnings.iter().for_each(out::print_line),
+        None => out::print_line(
+            "not checked: routing, dependencies and maintenance times, which depend on variables",
+        ),
+    }
+    for unchecked in &loaded.unchecked {
+        out::print_line(unchecked.to_string());
     }
     Ok(())
 }

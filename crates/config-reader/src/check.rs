@@ -53,10 +53,13 @@ impl Check {
 
     /// Expands and validates `written`; returns its compiled size in bytes.
     pub fn run(self, written: &str, env: Env<'_>) -> Result<usize, String> {
-        let text = expand(written, env).map_err(|error| error.to_string())?;
+        self.validate(&expand(written, env).map_err(|error| error.to_string())?)
+    }
+
+    pub(crate) fn validate(self, text: &str) -> Result<usize, String> {
         match self {
-            Self::Text(check) | Self::File(_, check) => check(&text).map(|()| 0),
-            Self::Compiled(_, compile) => compile(&text),
+            Self::Text(check) | Self::File(_, check) => check(text).map(|()| 0),
+            Self::Compiled(_, compile) => compile(text),
         }
     }
 }
@@ -98,12 +101,6 @@ fn url(text: &str) -> Result<(), String> {
         return Err("the URL's port must be from 1 to 65535".to_owned());
     }
     Ok(())
-}
-
-/// Whether expanded text is a `https://` URL.
-pub fn is_https(text: &str) -> bool {
-    text.get(..8)
-        .is_some_and(|head| head.eq_ignore_ascii_case("https://"))
 }
 
 fn host(text: &str) -> Result<(), String> {

@@ -3,20 +3,20 @@
 //! A conversion returns `None` after recording an error, so that one run reports every error.
 //! [`Fields::finish`] reports the keys of a mapping that were never read.
 
+mod inputs;
+
 use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use base::Duration;
-use health::SecretSource;
 
 use crate::error::Errors;
-use crate::expand::expand;
 use crate::regexes::TARGET_SIZE_MAX;
-use crate::secret::resolve;
-use crate::{Check, Key, Kind, Node, Position, Secret, quantity, quote, quote_key};
+use crate::stand_in::StandIns;
+use crate::{Check, Key, Kind, Node, Position, quantity, quote, quote_key};
 
 /// Looks up an environment variable.
 pub type Env<'e> = &'e dyn Fn(&str) -> Option<String>;
@@ -32,6 +32,9 @@ pub struct Decoder<'e> {
     pub errors: Errors,
     env: Env<'e>,
     reads_files: bool,
+    stand_ins: Option<&'e StandIns>,
+    /// The keys and names of the variables in typed values.
+    substituted: BTreeSet<(String, String)>,
     checked: HashMap<(&'static str, Box<str>), Result<usize, String>>,
     /// The estimated size of the patterns of the target that is being read.
     pub compiled: Option<usize>,
@@ -45,6 +48,8 @@ impl<'e> Decoder<'e> {
             errors: Errors::default(),
             env,
             reads_files: true,
+            stand_ins: None,
+            substituted: BTreeSet::new(),
             checked: HashMap::new(),
             compiled: None,
             interned: HashSet::new(),
@@ -66,7 +71,10 @@ impl<'e> Decoder<'e> {
 
     /// Records an error.
     pub fn error(&mut self, at: Position, message: impl Into<String>) {
-        self.errors.push(at, message.into());
+        match self.stand_ins.is_some_and(|it| it.reject(at)) {
+            true => self.errors.unreported += 1,
+            false => self.errors.push(at, message.into()),
+        }
     }
 
     /// Records an error and returns `None`.
@@ -91,14 +99,6 @@ impl<'e> Decoder<'e> {
     /// Returns the value of `result`, or records its error.
     pub fn value<T>(&mut self, at: Position, result: Result<T, String>) -> Option<T> {
         result.map_err(|message| self.error(at, message)).ok()
-    }
-
-    /// Reads the secret that `source` refers to.
-    pub fn resolved(&mut self, at: Position, source: &SecretSource) -> Option<Secret> {
-        self.value(
-            at,
-            resolve(source, self.env).map_err(|error| error.to_string()),
-        )
     }
 
     /// Returns a shared copy of `text`, because many targets have the same labels.
@@ -128,9 +128,7 @@ impl<'e> Decoder<'e> {
 
     /// A scalar's text with its variables replaced.
     pub fn expanded(&mut self, key: &str, node: &Node<'_>) -> Option<String> {
-        let written = self.written(key, node)?;
-        let result = expand(written, self.env).map_err(|error| error.to_string());
-        self.value(node.at, result)
+        self.expanded_among(key, node, &[])
     }
 
     /// Validates the expanded text and returns it unexpanded, so that secrets stay on this node.
@@ -145,8 +143,12 @@ impl<'e> Decoder<'e> {
         if matches!(check, Check::File(..)) && !self.reads_files {
             return self.value(at, Err(NO_FILES.to_owned()));
         }
+        let before = self.errors.count();
+        if matches!(check, Check::File(..)) && self.skips_file(at, written) {
+            return (self.errors.count() == before).then_some(());
+        }
         let (Check::File(name, _) | Check::Compiled(name, _)) = check else {
-            return self.value(at, check.run(written, self.env)).map(drop);
+            return self.value(at, self.run(at, written, check)).map(drop);
         };
         if self.compiled > Some(TARGET_SIZE_MAX) {
             return None;
@@ -158,7 +160,7 @@ impl<'e> Decoder<'e> {
                 if self.checked.len() >= CACHE_MAX {
                     self.checked.clear();
                 }
-                let result = check.run(written, self.env);
+                let result = self.run(at, written, check);
                 self.checked.insert(key, result.clone());
                 result
             }
@@ -192,7 +194,7 @@ impl<'e> Decoder<'e> {
 
     /// `true` or `false`, or YAML 1.1's `yes`, `no`, `on` and `off`.
     pub fn boolean(&mut self, key: &str, node: &Node<'_>) -> Option<bool> {
-        let text = self.expanded(key, node)?;
+        let text = self.expanded_among(key, node, &["true", "false"])?;
         let is_one_of = |names: &[&str]| names.iter().any(|w| w.eq_ignore_ascii_case(&text));
         if is_one_of(&["true", "yes", "on"]) {
             return Some(true);
@@ -221,12 +223,12 @@ impl<'e> Decoder<'e> {
         node: &Node<'_>,
         choices: &[(&str, T)],
     ) -> Option<T> {
-        let text = self.expanded(key, node)?;
+        let names: Vec<&str> = choices.iter().map(|&(name, _)| name).collect();
+        let text = self.expanded_among(key, node, &names)?;
         let found = choices
             .iter()
             .find(|&&(name, _)| name.eq_ignore_ascii_case(&text));
         let message = || {
-            let names: Vec<&str> = choices.iter().map(|&(name, _)| name).collect();
             let text = quote(&text);
             format!("'{key}' must be {}, not {text}", one_of(&names))
         };

@@ -87,6 +87,8 @@ impl fmt::Display for Position {
 pub struct Errors {
     kept: Vec<(Position, String)>,
     more: usize,
+    /// Errors that a stand-in caused. They are counted to suppress follow-up errors.
+    pub(crate) unreported: usize,
 }
 
 impl Errors {
@@ -101,7 +103,7 @@ impl Errors {
 
     /// The number of errors, including those that were only counted.
     pub fn count(&self) -> usize {
-        self.kept.len() + self.more
+        self.kept.len() + self.more + self.unreported
     }
 
     /// The errors in file order, followed by the number of omitted ones.

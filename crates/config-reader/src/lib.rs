@@ -18,6 +18,7 @@ pub mod quantity;
 pub mod regexes;
 pub mod secret;
 pub mod source;
+pub mod stand_in;
 pub mod text;
 pub mod values;
 pub mod watch;

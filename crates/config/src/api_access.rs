@@ -75,15 +75,15 @@ pub(crate) fn tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<ServerTls
         }
         return None;
     };
+    if decoder.stand_ins().is_some() {
+        return None;
+    }
     let tls = ServerTls::new(certificate.expose(), key.expose());
     decoder.value(at, tls)
 }
 
 fn file(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, key: &'static str) -> Option<Secret> {
     let node = fields.take(key)?;
-    let path = decoder.expanded(key, &node)?;
-    decoder.resolved(
-        node.at,
-        &SecretSource::File(config_reader::expand::escape(&path).into()),
-    )
+    let path = decoder.written(key, &node)?;
+    decoder.resolved(node.at, &SecretSource::File(path.into()))
 }

@@ -21,9 +21,20 @@ pub(crate) fn parse_all(
     env: &dyn Fn(&str) -> Option<String>,
     count: &dyn Fn(),
 ) -> Result<Config, Vec<ConfigError>> {
+    parse_with(files, Decoder::new(env), count, &|_| true)
+}
+
+/// Like [`parse_all`]. With stand-ins, the module file is read only if `reads_modules` allows it.
+pub(crate) fn parse_with<'a>(
+    files: &'a [(&'a str, &'a str)],
+    decoder: Decoder<'a>,
+    count: &'a dyn Fn(),
+    reads_modules: &'a dyn Fn(&str) -> bool,
+) -> Result<Config, Vec<ConfigError>> {
     let mut builder = Builder {
         count,
-        decoder: Decoder::new(env),
+        reads_modules,
+        decoder,
         files,
         text: "",
         file: 0,
@@ -55,6 +66,7 @@ pub(crate) fn parse_all(
 struct Builder<'a> {
     /// Called for every target.
     count: &'a dyn Fn(),
+    reads_modules: &'a dyn Fn(&str) -> bool,
     decoder: Decoder<'a>,
     /// The names and texts of all files, followed by the index and text of the current one.
     files: &'a [(&'a str, &'a str)],
@@ -103,6 +115,9 @@ const LATER_SECTIONS: [&str; 2] = ["state", "revision"];
 impl<'a> Builder<'a> {
     /// Parses the current file and attributes its errors to the name `file`.
     fn parse_file(&mut self, file: &str) {
+        if let Some(stand_ins) = self.decoder.stand_ins() {
+            stand_ins.enter(file);
+        }
         if let Err(SyntaxError { at, message }) = self.document() {
             self.decoder.error(at, message);
         }
@@ -146,7 +161,13 @@ impl<'a> Builder<'a> {
             let known = self.config.discover.take().unwrap_or_default();
             let new = discovery::config::read(&mut self.decoder, node, &defaults, &known);
             self.config.discover = Some(known.iter().cloned().chain(new).collect());
+            self.note_variables(shared::DISCOVER);
         }
+    }
+
+    fn note_variables(&mut self, section: &'static str) {
+        let substituted = self.decoder.take_substituted();
+        self.config.outline.add_variables(section, substituted);
     }
 
     fn document(&mut self) -> Result<(), SyntaxError> {
@@ -206,7 +227,9 @@ impl<'a> Builder<'a> {
         }
         self.seen.push((name, self.file, key.at));
         if name == "targets" {
-            return self.targets(reader);
+            let result = self.targets(reader);
+            self.note_variables(name);
+            return result;
         }
         let node = reader.node(errors)?;
         if matches!(name, "defaults" | "discover") {
@@ -216,7 +239,11 @@ impl<'a> Builder<'a> {
             self.discover = Some(node);
             return Ok(());
         }
+        if !LISTS.contains(&name) {
+            self.config.outline.add_section(name, &node);
+        }
         self.read_section(name, node);
+        self.note_variables(name);
         if name == "defaults"
             && self
                 .inherited
@@ -263,7 +290,10 @@ impl<'a> Builder<'a> {
                 .windows
                 .extend(notify::config::windows(decoder, node)),
             "probe_modules" => {
-                let path = decoder.expanded(name, &node);
+                let path = decoder.expanded(name, &node).filter(|path| {
+                    let written = decoder.written(name, &node).unwrap_or_default();
+                    (self.reads_modules)(path) || !decoder.skips_file(node.at, written)
+                });
                 match path.map(|path| modules::read(&path)) {
                     Some(Ok(modules)) => config.probe_modules = Some(Arc::new(modules)),
                     Some(Err(mut errors)) => self.modules.append(&mut errors),
@@ -277,7 +307,7 @@ impl<'a> Builder<'a> {
     fn targets(&mut self, reader: &mut Reader<'a>) -> Result<(), SyntaxError> {
         let defaults = match &self.defaults {
             Some(defaults) => defaults.clone(),
-            None => sections::defaults_ahead(self.text, self.decoder.env()),
+            None => sections::defaults_ahead(self.text, &self.decoder),
         };
         self.inherited.get_or_insert_with(|| defaults.clone());
         let (container, at) = reader.enter(&mut self.decoder.errors)?;

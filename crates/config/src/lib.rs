@@ -7,10 +7,12 @@
 
 mod api_access;
 mod builder;
+pub mod diff;
 mod directory;
 #[doc(hidden)]
 pub mod fuzz;
 mod lint;
+mod outline;
 mod sections;
 pub mod shared;
 mod startup;
@@ -18,6 +20,7 @@ mod startup;
 mod tests;
 pub mod tls;
 mod tokens;
+mod without_secrets;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -36,10 +39,12 @@ use tls::ServerTls;
 
 pub use api_access::ReadCredentials;
 pub use config_reader::values::check_node_name;
+pub use outline::Outline;
 pub use sections::{check_cluster_node, host_name};
 pub use shared::SharedSections;
 pub use startup::{DeferredTargets, load_at_startup};
 pub use tokens::{Role, Token};
+pub use without_secrets::{PartialConfig, load_without_secrets, parse_without_secrets};
 
 /// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +65,8 @@ pub struct Config {
     pub discover: Option<Arc<[Discovery]>>,
     /// `alerts`, `maintenance` and `discover` in the form that is replicated.
     pub shared: SharedSections,
+    /// The other sections as written, for comparison with another version.
+    pub outline: Outline,
     /// The targets in file order. Their names are unique.
     pub targets: Vec<Arc<Definition>>,
     /// An order-independent hash of the unexpanded `defaults`, `discover` and `targets`, or `None`
@@ -169,6 +176,7 @@ impl Default for Config {
             alerting: Alerting::default(),
             discover: None,
             shared: SharedSections::default(),
+            outline: Outline::default(),
             targets: Vec::new(),
             targets_written: None,
             is_blank: true,
@@ -212,6 +220,11 @@ pub fn load(path: &Path) -> Result<Config, Vec<ConfigError>> {
 /// Like [`load`], but rejects an empty file. It is probably being written, and loading it would
 /// remove its targets.
 pub fn load_nonempty(path: &Path) -> Result<Config, Vec<ConfigError>> {
+    parse_all(&borrowed(&read_nonempty(path)?), &process_env, &|| {})
+}
+
+/// The names and texts of the files that [`load_nonempty`] parses.
+pub fn read_nonempty(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
     let files = directory::read(path)?;
     let blank = files.iter().filter(|(_, text)| text.trim().is_empty());
     let errors =
@@ -220,7 +233,7 @@ pub fn load_nonempty(path: &Path) -> Result<Config, Vec<ConfigError>> {
     if !errors.is_empty() {
         return Err(errors);
     }
-    parse_all(&borrowed(&files), &process_env, &|| {})
+    Ok(files)
 }
 
 /// The error for an empty file.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config_reader::values::check_node_name;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError};
-use config_reader::{Decoder, Env, narrow, network, quote};
+use config_reader::{Decoder, narrow, network, quote};
 use health::ClusterConfig;
 use probes::target::defaults::{Defaults, defaults};
 use transport::{Address, Keyring, KeyringError};
@@ -155,6 +155,10 @@ fn join(decoder: &mut Decoder<'_>, node: Tree<'_>) -> Vec<Address> {
 }
 
 fn keyring(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<Keyring> {
+    let written = decoder.written(key, node)?;
+    if decoder.skips_file(node.at, written) {
+        return Keyring::parse(transport::fresh_key().expose()).ok();
+    }
     let path = decoder.expanded(key, node)?;
     let ring = Keyring::load(&path).map_err(|error| match error {
         KeyringError::Unreadable(error) => error.to_string(),
@@ -188,8 +192,8 @@ pub(crate) fn metrics(decoder: &mut Decoder<'_>, tree: Tree<'_>, metrics: &mut M
 
 /// Looks ahead for `defaults` in a file that lists its targets first. Errors are ignored here,
 /// because the main pass reports them.
-pub(crate) fn defaults_ahead(text: &str, env: Env<'_>) -> Defaults {
-    let mut decoder = Decoder::new(env);
+pub(crate) fn defaults_ahead(text: &str, main: &Decoder<'_>) -> Defaults {
+    let mut decoder = Decoder::with_stand_ins(main.env(), main.stand_ins());
     match find_defaults(text, &mut decoder) {
         Ok(Some(node)) => defaults(&mut decoder, node),
         Ok(None) | Err(_) => Defaults::built_in(),

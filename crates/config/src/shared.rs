@@ -172,6 +172,11 @@ impl SharedSections {
         })
     }
 
+    /// Whether this file has a section, which may be empty.
+    pub fn has(&self, section: &str) -> bool {
+        self.sections.contains_key(section)
+    }
+
     /// This file's items of a section.
     pub fn items(&self, section: &str) -> &[Item] {
         self.sections.get(section).map_or(&[], Vec::as_slice)

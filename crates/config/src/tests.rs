@@ -1,6 +1,7 @@
 //! Tests of config parsing, from text to a config or its errors.
 
 mod cluster;
+mod diff;
 mod discover;
 mod errors;
 mod golden;
@@ -10,6 +11,7 @@ mod locations;
 mod round_trip;
 mod tokens;
 mod valid;
+mod without_secrets;
 
 use crate::*;
 

@@ -3,50 +3,15 @@
 //! A separate thread reads the file and returns it in [`Message::Reloaded`]. An invalid or empty
 //! file changes nothing.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use config::Config;
 use config_reader::error::ConfigError;
 use health::{Cause, Diff, Input, Source};
-use transport::{Address, Keyring};
+use transport::Keyring;
 
 use super::{Driver, LocalFile, Message, guard};
 use crate::handle::Settings;
-
-/// Settings that change only with a restart. `None` means that a flag overrides the file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RestartSettings {
-    pub(crate) listen: Option<Option<Address>>,
-    pub(crate) advertise: Option<Option<Address>>,
-    pub(crate) join: Option<Vec<Address>>,
-    pub(crate) forget_unlisted_after: Option<base::Duration>,
-    pub(crate) label: Box<str>,
-    pub(crate) name: Option<Arc<str>>,
-    pub(crate) api: Option<SocketAddr>,
-}
-
-impl RestartSettings {
-    /// The `cluster` keys whose values in `file` differ from those in effect.
-    fn changed(&self, file: &config::Cluster) -> Vec<&'static str> {
-        let listen = self.listen.as_ref().is_some_and(|it| *it != file.listen);
-        let advertise = self
-            .advertise
-            .as_ref()
-            .is_some_and(|it| *it != file.advertise);
-        let join = self.join.as_ref().is_some_and(|join| *join != file.join);
-        let forgets = self.forget_unlisted_after != file.forget_unlisted_after;
-        let label = self.label != file.label;
-        let keys = [
-            listen.then_some("cluster.listen"),
-            advertise.then_some("cluster.advertise"),
-            join.then_some("cluster.join"),
-            forgets.then_some("cluster.forget_unlisted_after"),
-            label.then_some("cluster.label"),
-        ];
-        keys.into_iter().flatten().collect()
-    }
-}
 
 impl Driver {
     /// Reads the config file on a separate thread, so that a large file delays no check.
@@ -133,7 +98,7 @@ impl Driver {
                 let file = config.take_file(cause);
                 let settings = Settings::of(&config);
                 let runs_programs = settings.runs_programs;
-                self.sections.load(LocalFile::of(&config));
+                self.load_sections(LocalFile::of(&config));
                 self.rekey(config.cluster.keyring);
                 if self.config_path.is_some() {
                     self.handle.settings.store(Arc::new(settings));
@@ -186,17 +151,7 @@ impl Driver {
         if self.config_path.is_none() {
             return;
         }
-        let (identity, node, fixed) = (&self.handle.identity, &config.node, &self.fixed);
-        let is_renamed = fixed.name.as_ref().is_some_and(|name| *name != node.name);
-        let is_moved = fixed.api.is_some_and(|api| api != config.api.listen);
-        let keys = [
-            is_renamed.then_some("node.name"),
-            (node.zone != identity.zone).then_some("node.zone"),
-            (node.weight != identity.weight).then_some("node.weight"),
-            is_moved.then_some("api.listen"),
-        ];
-        let keys = keys.into_iter().flatten();
-        let keys = Vec::from_iter(keys.chain(fixed.changed(&config.cluster))).join(", ");
+        let keys = self.fixed.pending(&self.handle.identity, config).join(", ");
         let meter = &self.handle.meters.restart_required;
         meter.set(u64::from(!keys.is_empty()));
         if !keys.is_empty() {
@@ -283,46 +238,5 @@ fn file_error(path: &std::path::Path, message: &str) -> ConfigError {
         line: 1,
         column: 1,
         message: message.to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn changed_cluster_keys_are_listed_unless_a_flag_overrides_them() {
-        let address = |text: &str| text.parse::<Address>().unwrap();
-        let file = config::Cluster {
-            listen: Some(address("127.0.0.1:7718")),
-            label: "prod".into(),
-            ..config::Cluster::default()
-        };
-        let mut fixed = RestartSettings {
-            listen: Some(file.listen.clone()),
-            advertise: Some(None),
-            join: Some(file.join.clone()),
-            label: file.label.clone(),
-            forget_unlisted_after: None,
-            name: None,
-            api: None,
-        };
-        assert!(fixed.changed(&file).is_empty());
-        let other = config::Cluster {
-            listen: None,
-            advertise: Some(address("a:1")),
-            join: vec!["127.0.0.1:9".parse().unwrap()],
-            label: "test".into(),
-            ..file
-        };
-        let all = [
-            "cluster.listen",
-            "cluster.advertise",
-            "cluster.join",
-            "cluster.label",
-        ];
-        assert_eq!(fixed.changed(&other), all);
-        (fixed.listen, fixed.advertise, fixed.join) = (None, None, None);
-        assert_eq!(fixed.changed(&other), ["cluster.label"]);
     }
 }

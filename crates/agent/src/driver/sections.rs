@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use base::{Duration, Time};
+use config::Config;
 use config::shared::{ALERTS, DISCOVER, Resolved};
-use config::{Config, SharedSections};
 use health::Input;
 use health::section::{Changes, Item, MAINTENANCE, Section};
 use notify::Alerting;
 
 use super::Driver;
 use crate::handle::applied::{Availability, Lists};
+use crate::handle::running::{LoadedFile, Running};
 
 /// How often other nodes' items are resolved again: a secret file may appear or change.
 const RESOLVE_EVERY: Duration = Duration::from_secs(10);
@@ -25,7 +26,7 @@ type Results = BTreeMap<u64, Result<Resolved, String>>;
 /// The items from this node's file.
 #[derive(Default)]
 pub(crate) struct LocalFile {
-    shared: SharedSections,
+    file: Arc<LoadedFile>,
     resolved: Results,
     exec: bool,
 }
@@ -42,7 +43,11 @@ impl LocalFile {
             .chain(ids(MAINTENANCE).zip(windows.map(Resolved::Window)))
             .chain(ids(DISCOVER).zip(lists.cloned().map(Box::new).map(Resolved::List)));
         Self {
-            shared: config.shared.clone(),
+            file: Arc::new(LoadedFile {
+                outline: config.outline.clone(),
+                shared: config.shared.clone(),
+                targets_written: config.targets_written,
+            }),
             resolved: resolved.map(|(id, item)| (id, Ok(item))).collect(),
             exec: config.node.exec,
         }
@@ -51,6 +56,7 @@ impl LocalFile {
     /// This file's version of the sink with this name.
     fn sink(&self, name: &str) -> Option<&Resolved> {
         let item = self
+            .file
             .shared
             .items(ALERTS)
             .iter()
@@ -80,7 +86,7 @@ fn items(section: Option<&Arc<Section>>) -> &[Item] {
 }
 
 impl Sections {
-    pub(super) fn load(&mut self, local: LocalFile) {
+    fn load(&mut self, local: LocalFile) {
         self.local = Arc::new(local);
         self.before_load.clone_from(&self.current);
         // A running resolver uses the previous file's secrets and permissions.
@@ -117,7 +123,7 @@ impl Sections {
             );
             (
                 name.into(),
-                Changes::between(before, after, self.local.shared.items(name)),
+                Changes::between(before, after, self.local.file.shared.items(name)),
             )
         });
         all.filter(|(_, changes)| *changes != Changes::default())
@@ -163,12 +169,13 @@ impl Sections {
         }
         let resolve = move |(section, item, is_unrelated): (Arc<str>, Item, bool)| {
             let env = |name: &str| std::env::var(name).ok();
-            if is_unrelated && let Err(error) = local.shared.check_references(&section, &item) {
+            if is_unrelated && let Err(error) = local.file.shared.check_references(&section, &item)
+            {
                 return (item.id(), Err(error));
             }
             (
                 item.id(),
-                local.shared.resolve(&section, &item, local.exec, &env),
+                local.file.shared.resolve(&section, &item, local.exec, &env),
             )
         };
         let thread = std::thread::Builder::new().name("sections".into());
@@ -248,8 +255,28 @@ struct Assignment {
 }
 
 impl Driver {
+    /// Replaces the items of this node's file.
+    pub(super) fn load_sections(&mut self, local: LocalFile) {
+        self.sections.load(local);
+        self.publish_running();
+    }
+
+    fn publish_running(&self) {
+        self.handle.applied.running.store(Arc::new(Running {
+            file: Arc::clone(&self.sections.local.file),
+            has_file: self.config_path.is_some(),
+            fixed: self.fixed.clone(),
+            sections: self.sections.current.clone(),
+            targets_written: self.node.targets_written(),
+        }));
+    }
+
     /// Passes changed sections on to alerting and discovery.
     pub(super) fn apply_sections(&mut self) {
+        let published = self.handle.applied.running.load().targets_written;
+        if self.sections.is_changed || published != self.node.targets_written() {
+            self.publish_running();
+        }
         let (sections, applied) = (&mut self.sections, &self.handle.applied);
         sections.resolve(self.handle.clock.now());
         if sections.unreadable != *applied.unreadable() {

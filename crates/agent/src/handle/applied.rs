@@ -9,6 +9,8 @@ use arc_swap::ArcSwap;
 use discovery::config::{Discovery, FOUND_BY};
 use health::Definition;
 
+use super::running::Running;
+
 /// A section, and the name of an item in it.
 type ItemKey = (Arc<str>, Arc<str>);
 
@@ -17,6 +19,7 @@ type ItemKey = (Arc<str>, Arc<str>);
 pub(crate) struct Applied {
     pub(crate) items: ArcSwap<BTreeMap<ItemKey, Availability>>,
     pub(crate) lists: ArcSwap<Lists>,
+    pub(crate) running: ArcSwap<Running>,
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
 }
 

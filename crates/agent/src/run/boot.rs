@@ -18,9 +18,9 @@ use super::limits::Limits;
 use super::{RunError, RunOptions, address, cannot_start, join, join_failures, recorded};
 use crate::driver::{
     AutoReload, Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts,
-    RestartSettings,
 };
 use crate::handle::NodeHandle;
+use crate::handle::running::RestartSettings;
 use crate::storage::disk::{self, Disk};
 
 /// The inputs of startup, once the API is listening.

@@ -8,6 +8,7 @@ pub(crate) mod alerts;
 mod backup;
 mod badge;
 mod detail;
+mod diff;
 mod events;
 mod extract;
 mod failure;
@@ -96,6 +97,7 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
         ("/v1/uptime", get(uptime::list)),
         ("/v1/summary", get(node::summary)),
         ("/v1/config", get(node::config)),
+        ("/v1/config/diff", post(diff::diff)),
         ("/v1/members", get(node::members)),
         ("/v1/members/{name}/forget", post(writes::forget)),
         ("/v1/drain", post(writes::drain)),

@@ -11,6 +11,7 @@ mod backup;
 mod calm;
 mod cluster;
 mod crash;
+mod diff;
 mod discover;
 mod exporter;
 mod flood;

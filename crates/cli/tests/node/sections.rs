@@ -9,7 +9,7 @@ use crate::alerts::Judge;
 use crate::support::{Node, free_address};
 
 /// Two nodes without targets, each with its own working directory.
-fn pair() -> [Node; 2] {
+pub(crate) fn pair() -> [Node; 2] {
     let addresses = [free_address(), free_address()].map(|address| address.to_string());
     let in_own_directory = ["sh", "-c", "cd \"${2%/*}\" && exec \"$0\" \"$@\""];
     let nodes = [("a", 0), ("b", 1)].map(|(name, at)| {

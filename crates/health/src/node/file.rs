@@ -64,6 +64,13 @@ impl Node {
         self.clock.wall(self.now).0.max(0).unsigned_abs()
     }
 
+    /// The hash of the text from which the cluster's targets were read; see [`Targets::written`].
+    #[must_use]
+    pub fn targets_written(&self) -> Option<u64> {
+        let manifest = self.cluster.revisions.manifest();
+        (!self.cluster.is_sole && manifest.revision > 0).then_some(manifest.written)
+    }
+
     /// The newest revision of a part that was heard of.
     fn manifest(&self, part: &str) -> Manifest {
         if part == TARGETS {

@@ -2,8 +2,7 @@
 
 pub(crate) mod expect;
 
-use config_reader::check::{PLACEHOLDER_ERROR, is_https};
-use config_reader::expand::expand;
+use config_reader::check::PLACEHOLDER_ERROR;
 use config_reader::host::check_address;
 use config_reader::{
     Check, Decoder, Fields, Kind, Node, Position, is_token, narrow, quantity, quote, quote_key,
@@ -73,7 +72,7 @@ pub(crate) fn request(
     }
     let (expect, cert_at) = expect.unwrap_or_default();
     let url = url?;
-    if redirects == 0 && !https(decoder, &url) {
+    if redirects == 0 && !decoder.may_start_with(&url, "https://") {
         needs_https(decoder, tls.as_ref().map(|&(at, _)| at), "tls");
         needs_https(decoder, cert_at, "cert_valid_for");
     }
@@ -112,10 +111,6 @@ pub(crate) fn one_traceparent(decoder: &mut Decoder<'_>, at: Position, http: &Ht
             "'traceparent: true' and the 'traceparent' header are mutually exclusive; remove one";
         decoder.error(at, message);
     }
-}
-
-fn https(decoder: &Decoder<'_>, url: &str) -> bool {
-    expand(url, decoder.env()).is_ok_and(|url| is_https(&url))
 }
 
 /// An `http://` URL can reach TLS only through a redirect.

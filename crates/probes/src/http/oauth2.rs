@@ -4,8 +4,6 @@ pub(crate) mod cache;
 pub(crate) mod grant;
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::check::is_https;
-use config_reader::expand::expand;
 use config_reader::export::pair;
 use config_reader::{
     Check, Decoder, Node, Object, escape, put, put_object, quote, sent_text, values,
@@ -69,7 +67,7 @@ impl OAuth2 {
 
         let token_url = token_url?;
         if let Some((at, _)) = tls
-            && expand(&token_url, decoder.env()).is_ok_and(|url| !is_https(&url))
+            && !decoder.may_start_with(&token_url, "https://")
         {
             let message =
                 "'tls' has no effect on an http:// 'token_url'; remove it or use https://";

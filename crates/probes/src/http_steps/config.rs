@@ -1,6 +1,5 @@
 //! The config keys and the JSON form of the `http_steps` probe.
 
-use config_reader::check::is_https;
 use config_reader::expand::expand;
 use config_reader::{
     Check, Decoder, Kind, Node, Object, escape, is_token, put, put_if, put_object, put_some, quote,
@@ -75,7 +74,7 @@ fn step(decoder: &mut Decoder<'_>, node: Node<'_>, captured: &mut Vec<String>) -
     // The certificate of an earlier step would satisfy the condition.
     if http.expect.cert_valid_for.is_some()
         && http.redirects > 0
-        && expand(&http.url, env).is_ok_and(|url| !is_https(&url))
+        && !decoder.may_start_with(&http.url, "https://")
     {
         decoder.error(at, "'cert_valid_for' in a step requires an https:// URL");
     }

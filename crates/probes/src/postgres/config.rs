@@ -31,14 +31,9 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Postgre
         _ => mapping(decoder, node)?,
     };
     let env = decoder.env();
-    let expanded = |text: &str| expand(text, env).map_err(|error| error.to_string());
-    // Each key has reported its own missing variables.
-    let keys = [
-        Some(&probe.server),
-        probe.user.as_ref(),
-        probe.database.as_ref(),
-    ];
-    if keys.into_iter().flatten().all(|key| expanded(key).is_ok()) {
+    // Each key has reported its own missing variables. Only a URL can supply several settings.
+    let expanded = |text: &str| Ok(expand(text, env).unwrap_or_else(|_| "unknown".to_owned()));
+    if !probe.is_url || expand(&probe.server, env).is_ok() {
         decoder.value(at, Login::of(&probe, &expanded))?;
     }
     Some(probe)

@@ -2,7 +2,7 @@
 
 use config_reader::check::Check;
 use config_reader::decode::Decoder;
-use config_reader::expand::{escape, expand};
+use config_reader::expand::escape;
 use config_reader::export::{Object, put_duration};
 use config_reader::values::sent_text;
 use config_reader::yaml::{Kind, Node};
@@ -64,8 +64,8 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<WebSock
             decoder.error(at, message);
         }
     }
-    let url = expand(&url?, decoder.env()).ok()?;
-    if uses_tls && !url.to_ascii_lowercase().starts_with("wss://") {
+    let url = url?;
+    if uses_tls && !decoder.may_start_with(&url, "wss://") {
         decoder.error(at, "'tls' and 'cert_valid_for' require a wss:// URL");
     }
     let steps = send.map(Step::Send).into_iter();

@@ -68,13 +68,25 @@ pub(super) async fn read_body(body: Body) -> Result<String, Problem> {
 }
 
 pub(crate) async fn read_limited(body: Body, limit: usize) -> Result<String, Problem> {
+    read_large_body(body, limit, BODY_WAIT).await
+}
+
+/// Reads a body of up to `limit` bytes.
+pub(super) async fn read_large_body(
+    body: Body,
+    limit: usize,
+    timeout: Duration,
+) -> Result<String, Problem> {
     let too_slow = |_| {
         Problem::new(
             StatusCode::REQUEST_TIMEOUT,
-            "timed out after 10 s while reading the body",
+            format!(
+                "timed out after {} s while reading the body",
+                timeout.as_secs()
+            ),
         )
     };
-    let bytes = tokio::time::timeout(BODY_WAIT, to_bytes(body, limit))
+    let bytes = tokio::time::timeout(timeout, to_bytes(body, limit))
         .await
         .map_err(too_slow)?
         .map_err(|why| {

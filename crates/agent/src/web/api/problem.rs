@@ -21,7 +21,7 @@ pub(crate) struct Problem {
 }
 
 #[derive(Debug, Serialize)]
-struct ValidationError {
+pub(super) struct ValidationError {
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<String>,
     line: Option<u32>,
@@ -135,7 +135,7 @@ impl Problem {
 }
 
 impl ValidationError {
-    fn of(error: &ConfigError) -> Self {
+    pub(super) fn of(error: &ConfigError) -> Self {
         Self {
             file: Some(error.file.to_string()),
             line: Some(error.line),

@@ -54,6 +54,7 @@ const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("POST", "/v1/drain", ADMIN),
     ("POST", "/v1/leave", ADMIN),
     ("GET", "/v1/backup", ADMIN),
+    ("POST", "/v1/config/diff", ADMIN),
     ("POST", "/-/reload", ADMIN),
 ];
 

@@ -1,0 +1,172 @@
+//! The running config, and the rules that decide whether a new one can replace it.
+//!
+//! Both a reload and its preview, `POST /v1/config/diff`, use these rules.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use config::{Config, Outline, SharedSections};
+use health::section::Section;
+use health::{Definition, Locations, Seat, View, WIRE, split_zone};
+use transport::Address;
+
+use super::Identity;
+
+/// Up to this version, it is enough not to assign a target to older nodes.
+pub(crate) const COMPATIBLE: u8 = 3;
+
+/// This node's config file as it was last loaded, and the cluster's sections.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Running {
+    pub(crate) file: Arc<LoadedFile>,
+    pub(crate) has_file: bool,
+    pub(crate) fixed: RestartSettings,
+    pub(crate) sections: BTreeMap<Arc<str>, Arc<Section>>,
+    /// The hash of the text of the cluster's targets. A standalone node has none.
+    pub(crate) targets_written: Option<u64>,
+}
+
+/// The parts of a [`Config`] that are kept for comparison.
+#[derive(Debug, Default)]
+pub(crate) struct LoadedFile {
+    pub(crate) outline: Outline,
+    pub(crate) shared: SharedSections,
+    pub(crate) targets_written: Option<u64>,
+}
+
+/// Settings that change only with a restart. `None` means that a flag overrides the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RestartSettings {
+    pub(crate) listen: Option<Option<Address>>,
+    pub(crate) advertise: Option<Option<Address>>,
+    pub(crate) join: Option<Vec<Address>>,
+    pub(crate) forget_unlisted_after: Option<base::Duration>,
+    pub(crate) label: Box<str>,
+    pub(crate) name: Option<Arc<str>>,
+    pub(crate) api: Option<SocketAddr>,
+}
+
+impl RestartSettings {
+    /// The keys of `config` that take effect only after a restart.
+    pub(crate) fn pending(&self, identity: &Identity, config: &Config) -> Vec<&'static str> {
+        let node = &config.node;
+        let is_renamed = self.name.as_ref().is_some_and(|name| *name != node.name);
+        let is_moved = self.api.is_some_and(|api| api != config.api.listen);
+        let keys = [
+            is_renamed.then_some("node.name"),
+            (node.zone != identity.zone).then_some("node.zone"),
+            (node.weight != identity.weight).then_some("node.weight"),
+            is_moved.then_some("api.listen"),
+        ];
+        let keys = keys.into_iter().flatten();
+        keys.chain(self.changed(&config.cluster)).collect()
+    }
+
+    /// The `cluster` keys whose values in `file` differ from those in effect.
+    fn changed(&self, file: &config::Cluster) -> Vec<&'static str> {
+        let listen = self.listen.as_ref().is_some_and(|it| *it != file.listen);
+        let advertise = self
+            .advertise
+            .as_ref()
+            .is_some_and(|it| *it != file.advertise);
+        let join = self.join.as_ref().is_some_and(|join| *join != file.join);
+        let forgets = self.forget_unlisted_after != file.forget_unlisted_after;
+        let label = self.label != file.label;
+        let keys = [
+            listen.then_some("cluster.listen"),
+            advertise.then_some("cluster.advertise"),
+            join.then_some("cluster.join"),
+            forgets.then_some("cluster.forget_unlisted_after"),
+            label.then_some("cluster.label"),
+        ];
+        keys.into_iter().flatten().collect()
+    }
+}
+
+/// The first of `definitions` that a member cannot decode, as an error message.
+pub(crate) fn too_new<'d>(
+    view: &View,
+    definitions: impl IntoIterator<Item = &'d Arc<Definition>>,
+) -> Option<String> {
+    let oldest = oldest_member(view)?;
+    let supported = oldest.wire.max(COMPATIBLE);
+    let mut definitions = definitions.into_iter();
+    let target = definitions.find(|it| it.wire_version() > supported)?;
+    let feature = match target.from.is_some() && supported < Locations::WIRE {
+        true => "'from'",
+        false => "the probe",
+    };
+    let target = split_zone(&target.name).0;
+    Some(unsupported(
+        &format!("{feature} of target '{target}'"),
+        oldest,
+    ))
+}
+
+pub(crate) fn unsupported(feature: &str, member: &Seat) -> String {
+    let (node, wire) = (&member.name, member.wire);
+    let remedy = match member.state {
+        "dead" => format!(", or run `roundsman forget {node}` if that node is gone for good"),
+        _ => String::new(),
+    };
+    format!(
+        "{feature} is not supported by node '{node}' (wire version {wire}); upgrade all nodes \
+         before you use it{remedy}"
+    )
+}
+
+/// A dead member counts, because it may be behind a partition. Version 0 means that this node
+/// has only remembered it since a restart.
+pub(crate) fn oldest_member(view: &View) -> Option<&Seat> {
+    let fleet = view.fleet()?;
+    let counts = |seat: &&Seat| match seat.state {
+        "dead" => seat.wire > 0 && !fleet.lives(&seat.name),
+        state => state != "left",
+    };
+    let older = fleet.members.iter().filter(|seat| seat.wire < WIRE);
+    older
+        .filter(counts)
+        .min_by_key(|seat| (seat.wire, seat.state == "dead"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_cluster_keys_are_listed_unless_a_flag_overrides_them() {
+        let address = |text: &str| text.parse::<Address>().unwrap();
+        let file = config::Cluster {
+            listen: Some(address("127.0.0.1:7718")),
+            label: "prod".into(),
+            ..config::Cluster::default()
+        };
+        let mut fixed = RestartSettings {
+            listen: Some(file.listen.clone()),
+            advertise: Some(None),
+            join: Some(file.join.clone()),
+            label: file.label.clone(),
+            forget_unlisted_after: None,
+            name: None,
+            api: None,
+        };
+        assert!(fixed.changed(&file).is_empty());
+        let other = config::Cluster {
+            listen: None,
+            advertise: Some(address("a:1")),
+            join: vec!["127.0.0.1:9".parse().unwrap()],
+            label: "test".into(),
+            ..file
+        };
+        let all = [
+            "cluster.listen",
+            "cluster.advertise",
+            "cluster.join",
+            "cluster.label",
+        ];
+        assert_eq!(fixed.changed(&other), all);
+        (fixed.listen, fixed.advertise, fixed.join) = (None, None, None);
+        assert_eq!(fixed.changed(&other), ["cluster.label"]);
+    }
+}

@@ -1,0 +1,345 @@
+//! `POST /v1/config/diff`: compares a config with the running one, without changing anything.
+//!
+//! API clients must not read the node's environment or files. The submitted config therefore gets
+//! the values of only those variables that the node's own config already reveals. Other variables
+//! and files are replaced with stand-ins, and the node reports only whether they exist.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use base::Duration;
+use config::diff::{self, KeyChange};
+use config::shared::{ALERTS, DISCOVER};
+use config::{Config, PartialConfig};
+use config_reader::secret::{SecretError, read_bounded};
+use config_reader::stand_in::{Input, Unchecked};
+use config_reader::{ConfigError, Position, expand_env, process_env};
+use health::section::{Item, MAINTENANCE};
+use health::{Definition, Row, Source, View};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+
+use super::extract::read_large_body;
+use super::problem::ValidationError;
+use super::{App, Authorized, NoQuery, Problem};
+use crate::handle::running::{Running, too_new};
+use crate::handle::{NodeHandle, found_by};
+
+const BODY_MAX: usize = 256 << 20;
+const BODY_TIMEOUT: Duration = Duration::from_mins(2);
+/// The sections whose variables become part of the definitions of targets.
+const TARGET_SECTIONS: [&str; 2] = ["targets", "defaults"];
+
+/// A comparison needs as much memory as a reload, so requests take turns.
+static TURN: Semaphore = Semaphore::const_new(1);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Request {
+    files: Vec<File>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    name: String,
+    text: String,
+}
+
+#[derive(Default, Serialize)]
+struct Report {
+    node: String,
+    errors: Vec<ValidationError>,
+    changes: Vec<Change>,
+    unchanged: usize,
+    restart: Vec<&'static str>,
+    notes: Vec<String>,
+    variables: BTreeMap<String, String>,
+    unknown_variables: BTreeSet<String>,
+}
+
+#[derive(Default, Serialize)]
+struct Change {
+    section: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    change: &'static str,
+    keys: Vec<KeyChange>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    affects_check: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    collision: Option<&'static str>,
+}
+
+impl Change {
+    fn new(section: &'static str, name: &str, change: &'static str) -> Self {
+        Self {
+            section,
+            name: Some(name.to_owned()),
+            change,
+            ..Self::default()
+        }
+    }
+}
+
+pub(super) async fn diff(
+    State(app): App,
+    _: Authorized,
+    _: NoQuery,
+    body: Body,
+) -> Result<Response, Problem> {
+    let turn = TURN.acquire().await.expect("the semaphore is never closed");
+    let body = read_large_body(body, BODY_MAX, BODY_TIMEOUT).await?;
+    let handle = Arc::clone(&app.handle);
+    let respond = move || {
+        // The work continues if the client disconnects.
+        let _turn = turn;
+        let Ok(Request { files }) = serde_json::from_str(&body) else {
+            let expected = r#"the body must be {"files": [{"name": NAME, "text": YAML}]}"#;
+            return Problem::bad_request(expected).into_response();
+        };
+        drop(body);
+        let files: Vec<_> = files.into_iter().map(|it| (it.name, it.text)).collect();
+        match files.is_empty() {
+            true => Problem::bad_request("'files' must not be empty").into_response(),
+            false => Json(compare(&handle, &files)).into_response(),
+        }
+    };
+    let failed = |_| {
+        let detail = "internal error while reading the config; please report this";
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
+    };
+    tokio::task::spawn_blocking(respond).await.map_err(failed)
+}
+
+fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
+    let (running, settings) = (
+        handle.applied.running.load_full(),
+        handle.settings.load_full(),
+    );
+    let mut report = Report {
+        node: handle.identity.name.to_string(),
+        ..Report::default()
+    };
+    let env = |name: &str| process_env(name).filter(|_| running.file.outline.is_public(name));
+    // Errors would quote the content of any other file.
+    let is_own = |path: &str| {
+        settings
+            .modules
+            .as_ref()
+            .is_some_and(|it| *it.file == *path)
+    };
+    let new = match PartialConfig::parse(files, &env, &is_own) {
+        Ok(new) => new,
+        Err(errors) => {
+            report.errors = errors.iter().map(ValidationError::of).collect();
+            return report;
+        }
+    };
+    let (config, view) = (&new.config, handle.view.load_full());
+    let mut errors = Vec::new();
+    if is_for_another_member(&running, &view, config) {
+        report.notes.push(format!(
+            "the file belongs to node '{}', so only the cluster-wide sections were compared",
+            config.node.name
+        ));
+    } else {
+        errors.extend(new.unchecked.iter().filter_map(unavailable));
+        report.local_sections(handle, &running, config);
+    }
+    let is_lost = config.is_blank && view.rows(None).any(|row| row.source == Source::File);
+    let blank = is_lost.then(|| config::EMPTY_FILE_ERROR.to_owned());
+    let refusal = blank.or_else(|| too_new(&view, &config.targets));
+    errors.extend(refusal.map(|why| ConfigError::new(&*files[0].0, Position::START, why)));
+    report.errors = errors.iter().map(ValidationError::of).collect();
+
+    for section in [ALERTS, MAINTENANCE, DISCOVER] {
+        report.items(section, &running, config);
+    }
+    report.targets(&running, &view, &new);
+    let variables = config.outline.variables(&TARGET_SECTIONS);
+    let variables = variables.filter_map(|name| Some((name.to_owned(), env(name)?)));
+    report.variables = variables.collect();
+    report
+}
+
+fn is_for_another_member(running: &Running, view: &View, config: &Config) -> bool {
+    let name = &config.node.name;
+    let mut members = view.fleet().into_iter().flat_map(|it| it.members.iter());
+    running.fixed.name.as_ref().is_some_and(|own| own != name)
+        && members.any(|member| member.name == *name)
+}
+
+/// The error for a variable or file that this node lacks. It contains no value or expanded path.
+fn unavailable(unchecked: &Unchecked) -> Option<ConfigError> {
+    let problem = match &unchecked.input {
+        Input::Variable(name) => process_env(name).is_none().then_some("is not set")?,
+        // A missing variable has its own error.
+        Input::File(path) => match read_bounded(&expand_env(path).ok()?, 0) {
+            Err(SecretError::TooLong(_)) => return None,
+            Ok(_) => "is empty",
+            Err(_) => "is missing or unreadable",
+        },
+    };
+    let message = format!("{} {problem} on the node", unchecked.input);
+    let file = Arc::clone(&unchecked.file);
+    Some(ConfigError::new(file, unchecked.at, message))
+}
+
+impl Report {
+    /// Compares the sections that are not lists with this node's file.
+    fn local_sections(&mut self, handle: &NodeHandle, running: &Running, config: &Config) {
+        let changes = running.file.outline.changes(&config.outline).into_iter();
+        // The cluster's targets may come from another node's file, and they show every effect.
+        let is_own = running
+            .targets_written
+            .is_none_or(|it| Some(it) == running.file.targets_written);
+        let changes = changes.filter(|(section, _)| is_own || *section != "defaults");
+        self.changes.extend(changes.map(|(section, keys)| Change {
+            section,
+            change: "changed",
+            keys,
+            ..Change::default()
+        }));
+        let settings = handle.settings.load();
+        if let (Some(old), Some(new)) = (&settings.modules, &config.probe_modules)
+            && old != new
+        {
+            let change = Change::new("probe_modules", &new.file, "changed");
+            self.changes.push(change);
+        }
+        self.restart = running.fixed.pending(&handle.identity, config);
+        let listen = running
+            .fixed
+            .listen
+            .as_ref()
+            .and(config.cluster.listen.as_ref());
+        if listen.is_some_and(|it| !it.is_loopback()) && config.cluster.keyring.is_plain() {
+            let note = "the node would not start with this file, because 'cluster.listen' is not \
+                 a loopback address and 'cluster.key_file' is not set";
+            self.notes.push(note.to_owned());
+        }
+        if !running.has_file {
+            let note = "the node runs without a config file; restart it with this file to apply it";
+            self.notes.push(note.to_owned());
+        }
+    }
+
+    /// Compares the sinks, maintenance windows or discovery sources with those of the cluster.
+    fn items(&mut self, section: &'static str, running: &Running, config: &Config) {
+        let (own, is_omitted) = (&running.file.shared, !config.shared.has(section));
+        if is_omitted && !own.has(section) {
+            return;
+        }
+        let current = running.sections.get(section).cloned().unwrap_or_default();
+        let [old, new]: [BTreeSet<&Item>; 2] =
+            [&current.items[..], config.shared.items(section)].map(BTreeSet::from_iter);
+        let mut removed: Vec<&Item> = old.difference(&new).copied().collect();
+        let before = self.changes.len();
+        for item in new.difference(&old) {
+            let at = removed.iter().position(|old| old.name == item.name);
+            self.changes.push(match at.map(|at| removed.remove(at)) {
+                None => Change::new(section, &item.name, "added"),
+                Some(old) => Change {
+                    keys: diff::item(old, item),
+                    ..Change::new(section, &item.name, "changed")
+                },
+            });
+        }
+        // An edit does not remove the items of unrelated files.
+        removed.retain(|item| !current.unrelated.contains(&item.name));
+        let removed = removed
+            .iter()
+            .map(|it| Change::new(section, &it.name, "removed"));
+        self.changes.extend(removed);
+        if self.changes.len() == before {
+            return;
+        }
+        if is_omitted && current.nodes.len() > 1 {
+            self.notes.push(format!(
+                "'{section}' stays in effect until no node's file has it; to remove its items \
+                 immediately, write `{section}: []`"
+            ));
+        } else if !is_omitted && own.has(section) && BTreeSet::from_iter(own.items(section)) == new
+        {
+            self.needs_force(section);
+        }
+    }
+
+    fn targets(&mut self, running: &Running, view: &View, new: &PartialConfig) {
+        let in_file = || view.rows(None).filter(|row| row.source == Source::File);
+        let written = new.config.targets_written;
+        // As in a reload, equal text is the same config even if its variables differ between nodes.
+        if written.is_none() || written == running.targets_written {
+            self.unchanged = in_file().count();
+            if written.is_none() && running.file.targets_written.is_some() && self.unchanged > 0 {
+                let note = "the file has no 'targets', so the current targets stay; to remove \
+                     them, write `targets: []`";
+                self.notes.push(note.to_owned());
+            }
+            return;
+        }
+        let unknown = new.stand_ins_in(&TARGET_SECTIONS);
+        self.unknown_variables = unknown.map(str::to_owned).collect();
+        let before = self.changes.len();
+        for target in &new.config.targets {
+            match target_change(view.get(&target.name), target) {
+                Some(change) => self.changes.push(change),
+                None => self.unchanged += 1,
+            }
+        }
+        let names: HashSet<&str> = new.config.targets.iter().map(|it| &*it.name).collect();
+        let removed = in_file().filter(|row| !names.contains(row.name()));
+        self.changes.extend(removed.map(|row| Change {
+            state: Some(row.state().name()),
+            collision: row.shadowed().then_some("restores_api"),
+            ..Change::new("targets", row.name(), "removed")
+        }));
+        let is_read = running.targets_written.is_some() && written == running.file.targets_written;
+        if self.changes.len() > before && is_read {
+            self.needs_force("targets");
+        }
+    }
+
+    fn needs_force(&mut self, section: &str) {
+        self.notes.push(format!(
+            "the node has already read this version of '{section}', but another version is in \
+             effect; use `roundsman reload --force` to apply it"
+        ));
+    }
+}
+
+/// The change that `new` makes to the target with its name, if there is any.
+fn target_change(row: Option<&Row>, new: &Definition) -> Option<Change> {
+    let added = || Change {
+        affects_check: Some(true),
+        ..Change::new("targets", &new.name, "added")
+    };
+    let Some(row) = row else {
+        return Some(added());
+    };
+    let old = row.definition();
+    let collision = match (row.source, found_by(&old)) {
+        (Source::File, _) if *old == *new => return None,
+        (Source::File, _) => None,
+        (Source::Api, None) => Some("overrides_api"),
+        (Source::Api, Some(_)) => Some("overrides_discovered"),
+    };
+    let is_same_check = (&old.probe, old.timeout, &old.from, old.paused)
+        == (&new.probe, new.timeout, &new.from, new.paused);
+    Some(Change {
+        change: collision.map_or("changed", |_| "added"),
+        keys: diff::target(&old, new),
+        state: Some(row.state().name()),
+        affects_check: Some(collision.is_some() || !is_same_check),
+        collision,
+        ..added()
+    })
+}

@@ -1,0 +1,173 @@
+//! Lists the keys in which two versions of a target, item or section differ, with secrets hidden.
+
+mod secrets;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use health::Definition;
+use health::redact::{self, HIDDEN};
+use health::section::Item;
+use probes::target::target_to_json;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::Outline;
+use crate::shared::Tree;
+
+/// A key with a different value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct KeyChange {
+    /// The path of the key, such as `http.expect.status`.
+    pub key: String,
+    /// The current value; null if the key is not set.
+    pub old: Value,
+    /// The new value. It equals `old` if only a hidden part differs.
+    pub new: Value,
+}
+
+/// Values by the paths of their keys.
+type Leaves = BTreeMap<String, Value>;
+
+/// Flattens `value`. A list of scalars remains one value.
+fn leaves(value: &Value) -> Leaves {
+    fn add(path: String, value: &Value, all: &mut Leaves) {
+        match value {
+            Value::Object(fields) if !fields.is_empty() => {
+                let dot = if path.is_empty() { "" } else { "." };
+                for (key, value) in fields {
+                    add(format!("{path}{dot}{key}"), value, all);
+                }
+            }
+            Value::Array(items) if items.iter().any(Value::is_object) => {
+                for (index, item) in items.iter().enumerate() {
+                    add(format!("{path}[{index}]"), item, all);
+                }
+            }
+            _ => drop(all.insert(path, value.clone())),
+        }
+    }
+    let mut all = Leaves::new();
+    add(String::new(), value, &mut all);
+    all
+}
+
+fn differing<'a>(old: &'a Leaves, new: &'a Leaves) -> impl Iterator<Item = &'a String> {
+    let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    keys.into_iter()
+        .filter(|key| old.get(*key) != new.get(*key))
+}
+
+fn change(key: &str, old: &Leaves, new: &Leaves) -> KeyChange {
+    KeyChange {
+        key: key.to_owned(),
+        old: old.get(key).cloned().unwrap_or_default(),
+        new: new.get(key).cloned().unwrap_or_default(),
+    }
+}
+
+/// The changes of a target, including those that it inherits from `defaults`.
+#[must_use]
+pub fn target(old: &Definition, new: &Definition) -> Vec<KeyChange> {
+    let [before, after] = [old, new].map(|it| leaves(&target_to_json(it)));
+    let changes = differing(&before, &after).map(|key| change(key, &before, &after));
+    let mut changes: Vec<KeyChange> = changes.collect();
+    for key in secrets::changed(old, new, &before) {
+        if !changes.iter().any(|it| it.key == key) {
+            let old = before.get(&key).cloned().unwrap_or(HIDDEN.into());
+            let new = old.clone();
+            changes.push(KeyChange { key, old, new });
+        }
+    }
+    changes
+}
+
+/// The changes of a sink, maintenance window or discovery source.
+#[must_use]
+pub fn item(old: &Item, new: &Item) -> Vec<KeyChange> {
+    let tree = |item: &Item| Tree::Map(serde_json::from_slice(&item.content).unwrap_or_default());
+    // Replication has withheld the literal secrets of everything except a source's targets.
+    let is_visible = |path: &[&str]| match path {
+        ["probe" | "probes" | "relabel_configs", .., key] => {
+            let is_sent = |key: &&str| matches!(*key, "headers" | "auth" | "metadata");
+            !path.iter().any(is_sent) && PROBE_KEYS.split(' ').any(|known| known == *key)
+        }
+        _ => true,
+    };
+    trees(&tree(old), &tree(new), &is_visible)
+}
+
+/// The keys of a discovery source's probes and relabeling rules whose values are shown.
+const PROBE_KEYS: &str = "port scheme path method status latency cert_valid_for follow_redirects \
+    max_redirects max_body keep_alive http2 ip close verify server_name min_version starttls tls \
+    service type transport packets max_loss matches not_matches action source_labels target_label \
+    regex separator modulus";
+
+impl Outline {
+    /// The changes of the sections that are not lists, by section.
+    #[must_use]
+    pub fn changes(&self, new: &Self) -> Vec<(&'static str, Vec<KeyChange>)> {
+        let names = self.sections.keys().chain(new.sections.keys());
+        let names: BTreeSet<&'static str> = names.copied().collect();
+        let is_visible = |path: &[&str]| !path.last().is_some_and(|key| redact::is_sensitive(key));
+        let changes = names.into_iter().map(|name| {
+            let [old, new] = [self, new].map(|it| match it.sections.get(name) {
+                Some(tree @ Tree::Map(_)) => tree.clone(),
+                other => Tree::Map(
+                    other
+                        .map(|it| (name.into(), it.clone()))
+                        .into_iter()
+                        .collect(),
+                ),
+            });
+            (name, trees(&old, &new, &is_visible))
+        });
+        changes.filter(|(_, keys)| !keys.is_empty()).collect()
+    }
+}
+
+/// Compares the actual values, but reports them as `is_visible` allows for their paths.
+fn trees(old: &Tree, new: &Tree, is_visible: &dyn Fn(&[&str]) -> bool) -> Vec<KeyChange> {
+    let actual = |_: &[&str], tree: &Tree| match tree {
+        Tree::Text(text) | Tree::Plain(text) => Value::from(&**text),
+        Tree::Withheld(fingerprint) => Value::from(*fingerprint),
+        Tree::List(_) | Tree::Map(_) => Value::Null,
+    };
+    let shown = |path: &[&str], tree: &Tree| {
+        let (Tree::Text(text) | Tree::Plain(text)) = tree else {
+            return HIDDEN.into();
+        };
+        let key = path.last().copied().unwrap_or_default();
+        match () {
+            () if key.ends_with("file") => Value::from(&**text),
+            () if !is_visible(path) => redact::hide(text).into(),
+            () if key == "path" || text.contains("://") => redact::url(text).as_ref().into(),
+            () => Value::from(&**text),
+        }
+    };
+    let flatten = |scalar: &dyn Fn(&[&str], &Tree) -> Value| {
+        [old, new].map(|tree| leaves(&value(tree, &mut Vec::new(), scalar)))
+    };
+    let ([before, after], [old, new]) = (flatten(&actual), flatten(&shown));
+    let keys = differing(&before, &after).filter(|key| !key.is_empty());
+    keys.map(|key| change(key, &old, &new)).collect()
+}
+
+fn value<'t>(
+    tree: &'t Tree,
+    path: &mut Vec<&'t str>,
+    scalar: &dyn Fn(&[&str], &Tree) -> Value,
+) -> Value {
+    match tree {
+        Tree::List(items) => items.iter().map(|it| value(it, path, scalar)).collect(),
+        Tree::Map(fields) => {
+            let field = |(key, tree): (&'t String, &'t Tree)| {
+                path.push(key);
+                let value = value(tree, path, scalar);
+                path.pop();
+                (key.clone(), value)
+            };
+            Value::Object(fields.iter().map(field).collect())
+        }
+        Tree::Text(_) | Tree::Plain(_) | Tree::Withheld(_) => scalar(path, tree),
+    }
+}
