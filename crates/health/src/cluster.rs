@@ -40,7 +40,7 @@ pub use config::{ClusterConfig, ClusterError};
 pub(crate) use freshness::OwnWatermark;
 pub(crate) use keys::{
     Kind, NodeOrigins, chunk_key, definition_key, gone_key, kind_of, manifest_key, origins_key,
-    reading_key, status_key, unable_key,
+    reading_key, status_key, unable_key, update_key,
 };
 pub(crate) use notice::Effect;
 pub use notice::{Dropped, Notice};

@@ -73,6 +73,8 @@ pub enum Input {
     Tell(Inquiry, Box<Findings>),
     /// Send a history message to the node with this name.
     Post(Arc<str>, Vec<u8>),
+    /// Post or delete an incident notice.
+    Announce(Request, crate::announcement::Change),
     /// What the config says of alerts; given after the first load, and when it changes.
     Alerting(Arc<Plan>),
     /// What became of the message with this number.
@@ -191,7 +193,7 @@ pub enum Answer {
     NotFound,
     /// The target comes from the config file, which wins: the API can neither change it nor take it away.
     FromFile,
-    /// The node holds as many targets as it may.
+    /// A limit on targets or announcements is reached.
     Full,
     /// It will be done.
     Accepted,

@@ -7,6 +7,7 @@
 
 mod account;
 mod alerts;
+pub mod announcement;
 mod catalogue;
 mod clock;
 mod cluster;

@@ -10,6 +10,7 @@
 
 mod active_checks;
 mod alerting;
+mod announcements;
 mod checks;
 mod confirm;
 mod confirmation_probes;
@@ -48,6 +49,7 @@ use thiserror::Error;
 
 use crate::account::Explanation;
 use crate::alerts::Patterns;
+use crate::announcement::Ledger;
 use crate::catalogue::Catalogue;
 use crate::clock::{NodeClock, NodeTime};
 use crate::cluster::{Cluster, ClusterConfig, ClusterError, Dropped, Known};
@@ -223,6 +225,7 @@ pub struct Node {
     /// Pending requests to other owners for a target's recent outcomes.
     inquiries: Inquiries,
     alerting: Box<Alerting>,
+    announcements: Ledger,
     heartbeats: Heartbeats,
     thresholds: Thresholds,
     leftovers: Leftovers,
@@ -303,6 +306,7 @@ impl Node {
             origins: Origins::default(),
             inquiries: Inquiries::default(),
             alerting: Box::new(alerting),
+            announcements: Ledger::default(),
             heartbeats: Heartbeats::default(),
             thresholds: Thresholds::default(),
             leftovers: Leftovers::default(),
@@ -334,6 +338,7 @@ impl Node {
             | Input::Drain(..)
             | Input::Forget(..)
             | Input::Inquire(..)
+            | Input::Announce(..)
             | Input::Silence(..)
             | Input::Heartbeat(..)
                 if self.is_stopping => {}
@@ -357,6 +362,7 @@ impl Node {
             Input::Inquire(request, name) => self.inquire(request, &name),
             Input::Tell(inquiry, findings) => self.tell(inquiry, *findings),
             Input::Post(to, bytes) => self.post(&to, bytes),
+            Input::Announce(request, change) => self.announce(request, change),
             Input::Alerting(plan) => self.plan_alerts(plan),
             Input::Alerted(id, answer) => self.alerted(id, answer),
             Input::Silence(request, silence) => self.silence(request, &silence),

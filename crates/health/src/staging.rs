@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use base::{Slot, Version};
 
+use crate::announcement::Announcement;
 use crate::fleet::{Fleet, Owned};
 use crate::input::{Answer, Batch, Diff, Event, Output, Request, Write};
 use crate::pause::Pauses;
@@ -29,6 +30,7 @@ pub(crate) struct Stage {
     pub(crate) owners: Vec<(Slot, Owned)>,
     pub(crate) pauses: Option<Arc<Pauses>>,
     pub(crate) fleet: Option<Arc<Fleet>>,
+    pub(crate) announcements: Option<Arc<[Announcement]>>,
     pub(crate) writes: Vec<Write>,
 }
 
@@ -42,6 +44,7 @@ impl Stage {
             owners,
             pauses,
             fleet,
+            announcements,
             writes,
         } = self;
         changes.is_empty()
@@ -51,6 +54,7 @@ impl Stage {
             && owners.is_empty()
             && pauses.is_none()
             && fleet.is_none()
+            && announcements.is_none()
             && writes.is_empty()
     }
 
@@ -67,6 +71,7 @@ impl Stage {
         self.owners.extend(later.owners);
         self.pauses = later.pauses.or(self.pauses.take());
         self.fleet = later.fleet.or(self.fleet.take());
+        self.announcements = later.announcements.or(self.announcements.take());
     }
 }
 
@@ -196,6 +201,7 @@ impl Staging {
             || !ready.owners.is_empty()
             || ready.pauses.is_some()
             || ready.fleet.is_some()
+            || ready.announcements.is_some()
             || self.view.version != self.ready_version;
         if is_other {
             let whole = self.seen_whole(&ready.changes);
@@ -209,7 +215,10 @@ impl Staging {
                     self.ahead.remove(slot);
                 }
             }
-            let view = view.with_owners(ready.owners).with_pauses(ready.pauses);
+            let mut view = view.with_owners(ready.owners).with_pauses(ready.pauses);
+            if let Some(announcements) = ready.announcements {
+                view.announcements = announcements;
+            }
             self.view = Arc::new(match ready.fleet {
                 Some(fleet) => view.with_fleet(fleet),
                 None => view,

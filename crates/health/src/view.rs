@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Version, Wall};
 
+use crate::announcement::Announcement;
 use crate::definition::{is_zone_check, split_zone};
 use crate::fleet::{self, Fleet, Freshness, Owned};
 use crate::pause::Pauses;
@@ -77,6 +78,8 @@ const CHUNK: usize = 64;
 pub struct View {
     /// The last write that this view reflects.
     pub version: Version,
+    /// The incident notices: the open ones first, and each kind most recently updated first.
+    pub announcements: Arc<[Announcement]>,
     rows: Rows,
     by_name: Arc<[Slot]>,
     /// The per-zone checks by name. Lists and counts leave them out.
@@ -95,6 +98,7 @@ impl View {
     pub fn empty() -> Self {
         Self {
             version: Version::default(),
+            announcements: Arc::new([]),
             rows: Rows::default(),
             by_name: Arc::new([]),
             zone_checks: Arc::new([]),

@@ -8,6 +8,7 @@
 //! | `mfile` | the manifest of the config file's targets |
 //! | `m`, section | the manifest of another section of the config file |
 //! | `d`, hash, index | a chunk of a section's content |
+//! | `i`, update id, announcement id | an update of an incident notice |
 //! | `c`, node id | what this node's config file says, in sums, as it was read last |
 //! | `u`, node, 0, name | nothing: this node can't probe this target |
 //! | `o`, node id | the origins that this node writes and wrote under, as far as they are open; and the last statuses that it found in former lives |
@@ -36,6 +37,8 @@ pub(crate) enum Kind {
     Manifest(Arc<str>),
     /// Of the section content with this hash.
     Chunk(u64, u16),
+    /// Of the announcement with this ID.
+    Update(Arc<str>, u64),
     Reading(NodeId),
     Pause(Selector),
     Unable(Arc<str>, Arc<str>),
@@ -66,6 +69,10 @@ pub(crate) fn manifest_key(part: &str) -> Vec<u8> {
 
 pub(crate) fn chunk_key(sum: u64, index: u16) -> Vec<u8> {
     [&b"d"[..], &sum.to_be_bytes(), &index.to_be_bytes()].concat()
+}
+
+pub(crate) fn update_key(announcement: &str, update: u64) -> Vec<u8> {
+    [&b"i"[..], &update.to_be_bytes(), announcement.as_bytes()].concat()
 }
 
 pub(crate) fn reading_key(node: NodeId) -> Vec<u8> {
@@ -153,6 +160,11 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
         b'o' => Some(Kind::Origins(node_of(rest)?)),
         b'x' => Some(Kind::Gone(node_of(rest)?)),
         b'c' => Some(Kind::Reading(node_of(rest)?)),
+        b'i' => {
+            let (update, id) = rest.split_first_chunk()?;
+            let id = std::str::from_utf8(id).ok()?;
+            Some(Kind::Update(id.into(), u64::from_be_bytes(*update)))
+        }
         b'd' => {
             let (sum, index) = rest.split_first_chunk()?;
             let index = u16::from_be_bytes(index.try_into().ok()?);

@@ -183,6 +183,7 @@ impl Node {
             Some(Kind::Status(name)) => self.adopt_status(&name),
             Some(Kind::Manifest(part)) => self.manifest_stored(&part, key),
             Some(Kind::Chunk(sum, index)) => self.chunk_stored(sum, index),
+            Some(Kind::Update(id, update)) => self.update_stored(&id, update, key),
             Some(Kind::Reading(node)) => self.reading_stored(node, key),
             Some(Kind::Unable(node, target)) => self.unable_stored(&node, &target, key),
             Some(Kind::Pause(selector)) => self.pause_stored(selector),
@@ -222,6 +223,7 @@ impl Node {
             self.staging.open.writes.push(write);
             self.written = self.version;
         }
+        self.staging.open.announcements = self.announcements.take_changed();
         self.show_the_cluster();
         let version = self.cluster.store.version().unwrap_or_default();
         if let Some(persist) = self.staging.seal(version) {
@@ -244,6 +246,7 @@ impl Node {
         self.leave_the_hanging_behind();
         self.retire_earlier_origins();
         self.forget_old_streaks();
+        self.expire_announcements();
         self.sweep_statuses();
         self.sweep_leftovers();
         self.stamp_jobs();

@@ -170,6 +170,7 @@ impl Node {
                 }
                 Some(Kind::Manifest(part)) => self.manifest_stored(&part, &key),
                 Some(Kind::Chunk(sum, index)) => self.chunk_stored(sum, index),
+                Some(Kind::Update(id, update)) => self.update_stored(&id, update, &key),
                 Some(Kind::Reading(node)) => self.reading_stored(node, &key),
                 Some(Kind::Unable(node, target)) => {
                     self.unable_stored(&node, &target, &key);

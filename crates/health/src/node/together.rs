@@ -6,6 +6,7 @@
 //! Delays are a millisecond and nothing is lost unless a test cuts it; the simulator does the rest.
 
 mod alerted;
+mod announcements;
 mod asked;
 mod courses;
 mod forgotten;

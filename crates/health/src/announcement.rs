@@ -1,0 +1,182 @@
+//! Incident notices of the public page, as sets of immutable updates.
+//!
+//! docs/internals/notices.md specifies them. Start reading at [`Ledger::apply`].
+
+mod ledger;
+
+use std::sync::Arc;
+
+use base::Wall;
+use base::wire::{DecodeError, Reader, Writer};
+
+pub use ledger::{Change, Ledger, OPEN_MAX, UPDATES_MAX};
+
+/// The state of an incident. The discriminants are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Progress {
+    /// The cause is unknown.
+    #[default]
+    Investigating = 0,
+    /// The cause is known.
+    Identified = 1,
+    /// A fix is in place.
+    Monitoring = 2,
+    /// The incident is over.
+    Resolved = 3,
+}
+
+impl Progress {
+    /// All states, in their usual sequence.
+    pub const ALL: [Self; 4] = [
+        Self::Investigating,
+        Self::Identified,
+        Self::Monitoring,
+        Self::Resolved,
+    ];
+
+    /// The name in the API.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Investigating => "investigating",
+            Self::Identified => "identified",
+            Self::Monitoring => "monitoring",
+            Self::Resolved => "resolved",
+        }
+    }
+}
+
+/// One post about an incident.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Update {
+    /// [`Self::FIRST`], or a random number.
+    pub id: u64,
+    /// Sorts it after every update that its node held. Set by the node.
+    pub order: Wall,
+    /// The time on its node's wall clock. Set by the node.
+    pub at: Wall,
+    /// The state of the incident.
+    pub progress: Progress,
+    /// Plain text.
+    pub text: Arc<str>,
+    /// The author, who is not shown to the public.
+    pub by: Arc<str>,
+    /// The title from now on; `None` keeps it.
+    pub title: Option<Arc<str>>,
+    /// The public names of the affected services from now on; `None` keeps them.
+    pub services: Option<Vec<Arc<str>>>,
+}
+
+impl Update {
+    /// The ID of the update that creates an announcement.
+    pub const FIRST: u64 = 0;
+
+    fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        w.field(1, |w| w.signed(self.order.0));
+        w.field(2, |w| w.signed(self.at.0));
+        w.field_number(3, self.progress as u64);
+        w.field_bytes(4, self.text.as_bytes());
+        w.field_bytes(5, self.by.as_bytes());
+        if let Some(title) = &self.title {
+            w.field_bytes(6, title.as_bytes());
+        }
+        if let Some(services) = &self.services {
+            w.field(7, |w| services.iter().for_each(|s| w.bytes(s.as_bytes())));
+        }
+        w.finish()
+    }
+
+    pub(crate) fn decode(id: u64, bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut r = Reader::new(bytes);
+        let mut update = Self {
+            id,
+            ..Self::default()
+        };
+        while let Some((tag, mut field)) = r.field()? {
+            match tag {
+                1 => update.order = Wall(field.signed()?),
+                2 => update.at = Wall(field.signed()?),
+                3 => {
+                    let stored = field.number()?;
+                    let known = Progress::ALL.into_iter().find(|p| *p as u64 == stored);
+                    update.progress = known.unwrap_or_default();
+                }
+                4 => update.text = field.rest_text()?.into(),
+                5 => update.by = field.rest_text()?.into(),
+                6 => update.title = Some(field.rest_text()?.into()),
+                7 => {
+                    let services = update.services.insert(Vec::new());
+                    while !field.is_empty() {
+                        services.push(field.text()?.into());
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(update)
+    }
+}
+
+/// An incident with its updates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Announcement {
+    /// A random UUID.
+    pub id: Arc<str>,
+    /// Sorted, and never empty.
+    updates: Vec<Arc<Update>>,
+}
+
+impl Announcement {
+    /// The updates, oldest first.
+    #[must_use]
+    pub fn updates(&self) -> &[Arc<Update>] {
+        &self.updates
+    }
+
+    /// The update that determines the state.
+    #[must_use]
+    pub fn latest(&self) -> &Update {
+        self.updates.last().expect("there is at least one update")
+    }
+
+    /// Whether the incident is unresolved.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.latest().progress != Progress::Resolved
+    }
+
+    /// The current title.
+    #[must_use]
+    pub fn title(&self) -> &str {
+        let mut updates = self.updates.iter().rev();
+        updates.find_map(|u| u.title.as_deref()).unwrap_or_default()
+    }
+
+    /// The currently affected services.
+    #[must_use]
+    pub fn services(&self) -> &[Arc<str>] {
+        let mut updates = self.updates.iter().rev();
+        updates
+            .find_map(|u| u.services.as_deref())
+            .unwrap_or_default()
+    }
+
+    /// When the first update was posted.
+    #[must_use]
+    pub fn created(&self) -> Wall {
+        self.updates[0].at
+    }
+
+    /// The time of the last change. It increases with every update, even with one that arrives late
+    /// and is sorted before the latest.
+    #[must_use]
+    pub fn updated(&self) -> Wall {
+        let later = i64::try_from(self.updates.len() - 1).unwrap_or(0);
+        Wall(self.latest().order.0.saturating_add(later))
+    }
+
+    fn has_first(&self) -> bool {
+        self.updates.iter().any(|u| u.id == Update::FIRST)
+    }
+}

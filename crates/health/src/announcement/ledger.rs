@@ -1,0 +1,220 @@
+//! Holds all announcements of a node, and turns changes and expiry into writes to the store.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+
+use super::{Announcement, Progress, Update};
+use crate::alerts::after;
+use crate::cluster::update_key;
+use crate::input::Answer;
+
+/// The limit on unresolved announcements.
+pub const OPEN_MAX: usize = 50;
+/// The limit on the updates of an announcement. An open one can always be resolved.
+pub const UPDATES_MAX: usize = 50;
+/// Beyond this many announcements, a new one replaces the oldest resolved one.
+const TOTAL_MAX: usize = 100;
+/// How long a resolved announcement is kept.
+const KEPT: Duration = Duration::from_hours(30 * 24);
+/// The least time for which a process holds anything unchanged before it deletes it as expired.
+const HELD_MIN: Duration = Duration::from_hours(24);
+
+/// A key of the store with its new value, or `None` to delete it.
+type Write = (Vec<u8>, Option<Vec<u8>>);
+
+/// A requested change to the announcement with the given ID.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Adds an update. [`Update::FIRST`] creates the announcement.
+    Post(Arc<str>, Box<Update>),
+    /// Deletes the announcement with all its updates.
+    Delete(Arc<str>),
+}
+
+/// The updates in the store, and this node's writes that are not on disk yet.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// Includes orphans. The time is that of the last change in this process.
+    entries: BTreeMap<Arc<str>, (Announcement, Time)>,
+    is_changed: bool,
+}
+
+impl Ledger {
+    /// Applies a change and returns its writes. The change is durable once the first write is.
+    ///
+    /// # Errors
+    /// [`Answer::NotFound`], or [`Answer::Full`] at a limit. Nothing was changed.
+    pub fn apply(&mut self, now: Time, wall: Wall, change: Change) -> Result<Vec<Write>, Answer> {
+        match change {
+            Change::Post(id, update) => self.post(now, wall, &id, *update),
+            Change::Delete(id) if self.get(&id).is_some() => Ok(self.delete(&id)),
+            Change::Delete(_) => Err(Answer::NotFound),
+        }
+    }
+
+    fn post(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        id: &Arc<str>,
+        mut update: Update,
+    ) -> Result<Vec<Write>, Answer> {
+        let known = self.get(id);
+        if known.is_none() && update.id != Update::FIRST {
+            return Err(Answer::NotFound);
+        }
+        let was_open = known.is_some_and(Announcement::is_open);
+        let is_open = update.progress != Progress::Resolved;
+        let is_long = known.is_some_and(|known| known.updates.len() >= UPDATES_MAX);
+        let open = self.visible().filter(|one| one.is_open()).count();
+        let is_full = match (was_open, is_open) {
+            (true, false) => false,
+            (false, true) => is_long || open >= OPEN_MAX,
+            _ => is_long,
+        };
+        if is_full {
+            return Err(Answer::Full);
+        }
+        let next = known.map(|known| Wall(known.latest().order.0.saturating_add(1)));
+        (update.at, update.order) = (wall, next.map_or(wall, |next| next.max(wall)));
+        let mut writes = vec![(update_key(id, update.id), Some(update.encode()))];
+        self.set(now, id, update.id, Some(update));
+        let excess = self.visible().count().saturating_sub(TOTAL_MAX);
+        let all = self.list();
+        let oldest = all.iter().rev().filter(|a| !a.is_open() && a.id != *id);
+        writes.extend(oldest.take(excess).flat_map(|old| self.delete(&old.id)));
+        Ok(writes)
+    }
+
+    fn delete(&mut self, id: &str) -> Vec<Write> {
+        let removed = self.entries.remove(id).into_iter();
+        let mut updates: Vec<u64> = removed.flat_map(|(a, _)| a.updates).map(|u| u.id).collect();
+        // The removal of the first update hides the rest, so it leads.
+        updates.sort_unstable();
+        self.is_changed = true;
+        let write = |update| (update_key(id, update), None);
+        updates.into_iter().map(write).collect()
+    }
+
+    /// Records the stored value of one update.
+    pub(crate) fn set(&mut self, now: Time, id: &Arc<str>, update: u64, value: Option<Update>) {
+        let held = self.entries.get(id).map_or(&[][..], |(a, _)| &a.updates);
+        if held.iter().find(|u| u.id == update).map(|u| &**u) == value.as_ref() {
+            return;
+        }
+        let others = held.iter().filter(|u| u.id != update).cloned();
+        let mut updates: Vec<Arc<Update>> = others.chain(value.map(Arc::new)).collect();
+        updates.sort_by_key(|u| (u.order, u.id));
+        self.is_changed = true;
+        self.entries.remove(id);
+        if !updates.is_empty() {
+            let id = Arc::clone(id);
+            self.entries
+                .insert(Arc::clone(&id), (Announcement { id, updates }, now));
+        }
+    }
+
+    /// Deletes orphans and old resolved announcements.
+    pub(crate) fn expire(&mut self, now: Time, wall: Wall) -> Vec<Write> {
+        let expired = self.entries.values().filter(|(one, changed)| {
+            let held = now.since(*changed);
+            let is_old = held >= KEPT || after(one.latest().order, KEPT) <= wall;
+            held >= HELD_MIN && (!one.has_first() || !one.is_open() && is_old)
+        });
+        let ids: Vec<Arc<str>> = expired.map(|(one, _)| Arc::clone(&one.id)).collect();
+        ids.iter().flat_map(|id| self.delete(id)).collect()
+    }
+
+    fn get(&self, id: &str) -> Option<&Announcement> {
+        self.visible().find(|one| *one.id == *id)
+    }
+
+    fn visible(&self) -> impl Iterator<Item = &Announcement> {
+        let all = self.entries.values().map(|(one, _)| one);
+        all.filter(|one| one.has_first())
+    }
+
+    /// The open announcements and then the resolved ones, each most recently updated first.
+    #[must_use]
+    pub fn list(&self) -> Arc<[Announcement]> {
+        let mut all: Vec<Announcement> = self.visible().cloned().collect();
+        all.sort_by_key(|one| Reverse((one.is_open(), one.latest().order)));
+        all.into()
+    }
+
+    /// [`Self::list`], if it may have changed since the last call.
+    pub(crate) fn take_changed(&mut self) -> Option<Arc<[Announcement]>> {
+        std::mem::take(&mut self.is_changed).then(|| self.list())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Progress::{Investigating, Resolved};
+
+    const DAY: i64 = 86_400_000;
+
+    /// Returns the number of writes.
+    fn post(ledger: &mut Ledger, id: usize, update: u64, progress: Progress) -> Option<usize> {
+        let update = Box::new(Update {
+            id: update,
+            progress,
+            ..Update::default()
+        });
+        let (wall, id) = (Wall(id.try_into().ok()?), id.to_string().into());
+        let writes = ledger.apply(Time::ZERO, wall, Change::Post(id, update));
+        writes.ok().map(|writes| writes.len())
+    }
+
+    #[test]
+    fn limits_refuse_new_posts_but_never_a_resolution() {
+        let ledger = &mut Ledger::default();
+        assert!((0..OPEN_MAX).all(|id| post(ledger, id, 0, Investigating).is_some()));
+        assert_eq!(post(ledger, OPEN_MAX, 0, Investigating), None);
+        let last = UPDATES_MAX as u64;
+        assert!((1..last).all(|update| post(ledger, 0, update, Investigating).is_some()));
+        assert_eq!(post(ledger, 0, last, Investigating), None);
+        assert_eq!(post(ledger, 0, last, Resolved), Some(1));
+        assert_eq!(post(ledger, 0, last + 1, Resolved), None);
+        assert_eq!(post(ledger, OPEN_MAX, 0, Investigating), Some(1));
+    }
+
+    #[test]
+    fn the_oldest_resolved_announcement_is_replaced_at_the_limit() {
+        let ledger = &mut Ledger::default();
+        post(ledger, 0, 0, Investigating);
+        assert!((1..TOTAL_MAX).all(|id| post(ledger, id, 0, Resolved) == Some(1)));
+        assert_eq!(post(ledger, TOTAL_MAX, 0, Investigating), Some(2));
+        assert!(ledger.get("0").is_some() && ledger.get("1").is_none());
+    }
+
+    #[test]
+    fn expiry_needs_monotonic_time_and_spares_open_announcements() {
+        let remaining = |held_days: u64, wall_days: i64| {
+            let mut ledger = Ledger::default();
+            post(&mut ledger, 0, 0, Investigating);
+            post(&mut ledger, 1, 0, Resolved);
+            let orphan = Update {
+                id: 7,
+                ..Update::default()
+            };
+            ledger.set(Time::ZERO, &"2".into(), 7, Some(orphan));
+            let now = Time::ZERO + Duration::from_hours(24 * held_days);
+            let writes = ledger.expire(now, Wall(wall_days * DAY));
+            assert_eq!(writes.len() + ledger.entries.len(), 3);
+            Vec::from_iter(ledger.entries.into_keys()).join("")
+        };
+        assert_eq!(remaining(0, 1_000), "012");
+        assert_eq!(remaining(29, 29), "01");
+        assert_eq!(remaining(1, 31), "0");
+        assert_eq!(remaining(30, -1_000), "0");
+    }
+}
