@@ -18,11 +18,13 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
+use config::status_page::StatusPage;
 use config::tls::ServerTls;
 use config::{Config, Metrics, ReadCredentials, Token};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::alerting::{self, Board, Kind, Patterns, Silence, Subject, Warning};
+use health::announcement::Change;
 use health::history::Slice;
 use health::{
     Account, Answer, Cause, Definition, Diff, Heartbeat, Locations, Missing, Row, State, View,
@@ -84,6 +86,8 @@ pub struct NodeHandle {
     warnings: RwLock<HashMap<Arc<str>, Arc<[Warning]>>>,
     /// Silences, maintenance windows and the status of each sink.
     pub board: ArcSwap<Board>,
+    /// The cluster's `status_page` section.
+    pub status_page: ArcSwap<StatusPage>,
     /// The uptime history.
     pub history: HistoryHandle,
     pub(crate) heartbeats: Arc<Inbox>,
@@ -180,6 +184,8 @@ pub enum NodeRequest {
     Silence(Box<Silence>, oneshot::Sender<Answer>),
     /// Heartbeats wait in this inbox.
     Heartbeats(Arc<Inbox>),
+    /// Post or delete an incident notice. Completes once another node has stored the change too.
+    Announce(Change, oneshot::Sender<Answer>),
     /// Send a test notification. The result is `None` if the sink does not exist.
     Test(Arc<str>, oneshot::Sender<Option<alerting::Answer>>),
     /// Take a snapshot of the store that includes all earlier writes.
@@ -274,6 +280,7 @@ impl NodeHandle {
             stopping: tokio::sync::watch::channel(false).0,
             warnings: RwLock::default(),
             board: ArcSwap::default(),
+            status_page: ArcSwap::default(),
             history: HistoryHandle::default(),
             heartbeats: Arc::default(),
             latencies: Latencies::default(),

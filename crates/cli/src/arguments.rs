@@ -188,6 +188,13 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: AlertCommand,
     },
+    /// Publish incident notices on the status page (changes require a token)
+    ///
+    /// Example: roundsman notice post "Checkout fails" --text "We are investigating."
+    Notice {
+        #[command(subcommand)]
+        command: crate::notice::NoticeCommand,
+    },
     /// Simulate a cluster and report detection times, false alarms and traffic
     ///
     /// The simulation runs the real node logic with a virtual clock and network, and sends no

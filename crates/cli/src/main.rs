@@ -15,6 +15,7 @@ mod leave;
 mod logs;
 mod manual;
 mod members;
+mod notice;
 mod out;
 mod owners;
 mod pause;
@@ -89,6 +90,7 @@ fn execute(
         Command::Silence(silence) => silence::silence(&node()?, silence),
         Command::Ack(ack) => silence::ack(&node()?, ack),
         Command::Alert { command } => silence::alert(&node()?, command),
+        Command::Notice { command } => notice::notice(&node()?, command),
         Command::Simulate(simulate) => return simulate::simulate(simulate),
         Command::Backup(options) => match &options.data_dir {
             Some(directory) => backup::offline(directory, &options.file),

@@ -13,7 +13,7 @@ use probes::target;
 use probes::target::defaults::{self, Defaults};
 
 use crate::sections::{self, check_cluster_node};
-use crate::{Config, shared};
+use crate::{Config, shared, status_page};
 
 /// Parses `files`, given as names and texts, into one config. Calls `count` for every target.
 pub(crate) fn parse_all(
@@ -96,7 +96,7 @@ struct Builder<'a> {
 /// Sections that may appear in several files of a directory. Their items are concatenated.
 const LISTS: [&str; 4] = ["targets", "discover", "alerts", "maintenance"];
 
-const SECTIONS: [&str; 10] = [
+const SECTIONS: [&str; 11] = [
     "node",
     "api",
     "cluster",
@@ -104,6 +104,7 @@ const SECTIONS: [&str; 10] = [
     "probe_modules",
     "alerts",
     "maintenance",
+    "status_page",
     "defaults",
     "discover",
     "targets",
@@ -289,6 +290,11 @@ impl<'a> Builder<'a> {
                 .alerting
                 .windows
                 .extend(notify::config::windows(decoder, node)),
+            shared::STATUS_PAGE => {
+                config.status_page = status_page::read(decoder, node).map(Arc::new);
+                let items = config.status_page.iter().map(|page| page.item());
+                config.shared.sections.insert(name.into(), items.collect());
+            }
             "probe_modules" => {
                 let path = decoder.expanded(name, &node).filter(|path| {
                     let written = decoder.written(name, &node).unwrap_or_default();

@@ -16,6 +16,7 @@ mod outline;
 mod sections;
 pub mod shared;
 mod startup;
+pub mod status_page;
 #[cfg(test)]
 mod tests;
 pub mod tls;
@@ -63,7 +64,9 @@ pub struct Config {
     pub alerting: Alerting,
     /// The discovery sources, or `None` if the file has no `discover` section.
     pub discover: Option<Arc<[Discovery]>>,
-    /// `alerts`, `maintenance` and `discover` in the form that is replicated.
+    /// The `status_page` section, if the file has one.
+    pub status_page: Option<Arc<status_page::StatusPage>>,
+    /// `alerts`, `maintenance`, `discover` and `status_page` in the form that is replicated.
     pub shared: SharedSections,
     /// The other sections as written, for comparison with another version.
     pub outline: Outline,
@@ -175,6 +178,7 @@ impl Default for Config {
             probe_modules: None,
             alerting: Alerting::default(),
             discover: None,
+            status_page: None,
             shared: SharedSections::default(),
             outline: Outline::default(),
             targets: Vec::new(),

@@ -33,7 +33,7 @@ impl Outline {
     pub(crate) fn add_variables(&mut self, section: &'static str, all: BTreeSet<(String, String)>) {
         let is_public = |key: &str| match section {
             "targets" | "defaults" | "maintenance" => true,
-            "node" | "cluster" | "metrics" | "probe_modules" => true,
+            "node" | "cluster" | "metrics" | "probe_modules" | "status_page" => true,
             "api" => key == "listen",
             ALERTS | DISCOVER => key == "name",
             _ => false,

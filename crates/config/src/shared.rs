@@ -21,10 +21,14 @@ use probes::target::defaults::{self, Defaults};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::status_page::StatusPage;
+
 /// The name of the `alerts` section.
 pub const ALERTS: &str = "alerts";
 /// The name of the `discover` section.
 pub const DISCOVER: &str = "discover";
+/// The name of the `status_page` section.
+pub const STATUS_PAGE: &str = "status_page";
 
 /// The cluster-wide sections of this node's file.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -51,6 +55,8 @@ pub enum Resolved {
     Window(Box<MaintenanceWindow>),
     /// An item of `discover`.
     List(Box<Discovery>),
+    /// The item of `status_page`.
+    Page(Arc<StatusPage>),
 }
 
 /// A YAML value without positions. Its JSON form is stored, so the variant names are fixed.
@@ -210,6 +216,10 @@ impl SharedSections {
         env: Env<'_>,
     ) -> Result<Resolved, String> {
         const TOO_NEW: &str = "the item was written by a newer version; upgrade this node";
+        if section == STATUS_PAGE {
+            let page = StatusPage::decode(&item.content).map_err(|_| TOO_NEW)?;
+            return Ok(Resolved::Page(Arc::new(page)));
+        }
         let mut fields: BTreeMap<String, Tree> =
             serde_json::from_slice(&item.content).map_err(|_| TOO_NEW)?;
         if !exec

@@ -33,6 +33,7 @@ impl Driver {
             request,
             NodeRequest::Pause(..)
                 | NodeRequest::Resume(..)
+                | NodeRequest::Announce(..)
                 | NodeRequest::Put(..)
                 | NodeRequest::Delete(..)
                 | NodeRequest::Silence(..)
@@ -73,6 +74,9 @@ impl Driver {
                 self.submit(reply, |id| Input::Silence(id, silence))
             }
             NodeRequest::Heartbeats(_) => self.take_heartbeats(),
+            NodeRequest::Announce(change, reply) => {
+                self.submit(reply, |id| Input::Announce(id, change))
+            }
             NodeRequest::Test(sink, reply) => self.test_sink(&sink, reply),
             NodeRequest::Backup(reply) => self.disk.snapshot(reply),
             NodeRequest::Post(to, bytes) => self.feed(Input::Post(to, bytes)),

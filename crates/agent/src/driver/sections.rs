@@ -1,4 +1,4 @@
-//! Applies the cluster's `alerts`, `maintenance` and `discover` with this node's secrets.
+//! Applies the cluster-wide sections other than `targets` with this node's secrets.
 //!
 //! Items of this node's file were resolved when it was read. Those of other nodes are resolved on a
 //! separate thread, because they may refer to files.
@@ -9,7 +9,8 @@ use std::thread::JoinHandle;
 
 use base::{Duration, Time};
 use config::Config;
-use config::shared::{ALERTS, DISCOVER, Resolved};
+use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE};
+use config::status_page::StatusPage;
 use health::Input;
 use health::section::{Changes, Item, MAINTENANCE, Section};
 use notify::Alerting;
@@ -41,7 +42,8 @@ impl LocalFile {
         let resolved = ids(ALERTS)
             .zip(sinks.map(Resolved::Sink))
             .chain(ids(MAINTENANCE).zip(windows.map(Resolved::Window)))
-            .chain(ids(DISCOVER).zip(lists.cloned().map(Box::new).map(Resolved::List)));
+            .chain(ids(DISCOVER).zip(lists.cloned().map(Box::new).map(Resolved::List)))
+            .chain(ids(STATUS_PAGE).zip(config.status_page.clone().map(Resolved::Page)));
         Self {
             file: Arc::new(LoadedFile {
                 outline: config.outline.clone(),
@@ -116,16 +118,18 @@ impl Sections {
 
     /// The changes of the last load, for the sections that have any.
     pub(super) fn changes(&self) -> BTreeMap<Arc<str>, Changes> {
-        let all = [ALERTS, MAINTENANCE, DISCOVER].into_iter().map(|name| {
-            let (before, after) = (
-                items(self.before_load.get(name)),
-                items(self.current.get(name)),
-            );
-            (
-                name.into(),
-                Changes::between(before, after, self.local.file.shared.items(name)),
-            )
-        });
+        let all = [ALERTS, MAINTENANCE, DISCOVER, STATUS_PAGE]
+            .into_iter()
+            .map(|name| {
+                let (before, after) = (
+                    items(self.before_load.get(name)),
+                    items(self.current.get(name)),
+                );
+                (
+                    name.into(),
+                    Changes::between(before, after, self.local.file.shared.items(name)),
+                )
+            });
         all.filter(|(_, changes)| *changes != Changes::default())
             .collect()
     }
@@ -207,6 +211,7 @@ impl Sections {
             match result.as_ref().ok().or_else(fallback).cloned() {
                 Some(Resolved::Sink(sink)) => all.alerting.sinks.push(*sink),
                 Some(Resolved::Window(window)) => all.alerting.windows.push(*window),
+                Some(Resolved::Page(page)) => all.page = page,
                 Some(Resolved::List(ref list))
                     if let Some(zones) = list.zones().filter(|it| !it.contains(zone)) =>
                 {
@@ -250,6 +255,7 @@ struct Assignment {
     alerting: Alerting,
     elsewhere: Vec<Arc<str>>,
     lists: Lists,
+    page: Arc<StatusPage>,
     unusable: BTreeSet<u64>,
     items: BTreeMap<(Arc<str>, Arc<str>), Availability>,
 }
@@ -297,6 +303,7 @@ impl Driver {
         if **applied.lists.load() != assignment.lists {
             applied.lists.store(Arc::new(assignment.lists));
         }
+        self.handle.status_page.store(assignment.page);
         self.take_alerting(assignment.alerting, assignment.elsewhere);
         self.feed(Input::Unusable(assignment.unusable));
     }

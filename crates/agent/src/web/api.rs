@@ -16,6 +16,7 @@ mod filter;
 pub(crate) mod liveness;
 mod metrics;
 mod node;
+pub(crate) mod notices;
 mod overview;
 pub(crate) mod pauses;
 mod probe;
@@ -107,6 +108,12 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
         ("/v1/alerts", get(alerts::board)),
         ("/v1/alerts/{name}/test", post(alerts::test)),
         ("/v1/targets/{name}/ack", post(alerts::acknowledge)),
+        ("/v1/notices", get(notices::list).post(notices::create)),
+        (
+            "/v1/notices/{name}",
+            get(notices::one).delete(notices::delete),
+        ),
+        ("/v1/notices/{name}/updates", post(notices::update)),
         ("/api/v2/silences", get(silences::list).post(silences::put)),
         (
             "/api/v2/silence/{name}",

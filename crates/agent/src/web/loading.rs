@@ -19,7 +19,7 @@ pub(super) async fn gate(viewer: &Viewer, request: Request, next: Next) -> Respo
     }
     let mut response = match super::accepts_html(&request) {
         // Public pages must not reveal the number of targets.
-        _ if path == "/status" || !viewer.may(config::Role::Read) => {
+        _ if path.starts_with("/status") || !viewer.may(config::Role::Read) => {
             unavailable("loading".to_owned()).into_response()
         }
         true => ui::loading(viewer, &loading(liveness)),

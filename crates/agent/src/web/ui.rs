@@ -13,6 +13,7 @@ mod groups;
 mod layout;
 mod list;
 mod nodes;
+mod notices;
 mod options;
 mod overview;
 mod parts;
@@ -52,12 +53,20 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
         ("/targets/{name}/silence", post(actions::silence)),
         ("/targets/{name}/acknowledge", post(actions::acknowledge)),
         ("/targets/{name}/end-silence", post(actions::end_silence)),
+        ("/notices", get(notices::index).post(notices::create)),
+        ("/notices/{name}", get(notices::show).post(notices::update)),
+        ("/notices/{name}/delete", post(notices::delete)),
         ("/sign-in", get(sign_in::show).post(sign_in::submit)),
         ("/sign-out", post(sign_in::sign_out)),
         (
             "/status",
             get(public::show).layer(Extension(public::PublicPage::default())),
         ),
+        (
+            public::FEED,
+            get(public::atom).layer(Extension(public::PublicFeed::default())),
+        ),
+        (public::LOGO, get(public::logo)),
         ("/static/{file}", get(assets::serve)),
     ]
 }

@@ -11,7 +11,7 @@ use crate::devtools::{Browser, artifacts};
 use crate::{fake, uptime, user};
 
 /// Serves `handle` on a separate thread until the process exits.
-fn serve(handle: Arc<NodeHandle>, port: u16) -> SocketAddr {
+pub(crate) fn serve(handle: Arc<NodeHandle>, port: u16) -> SocketAddr {
     let listener = std::net::TcpListener::bind(("127.0.0.1", port)).expect("a port");
     let address = listener.local_addr().expect("an address");
     listener.set_nonblocking(true).expect("a socket option");
@@ -27,7 +27,7 @@ fn serve(handle: Arc<NodeHandle>, port: u16) -> SocketAddr {
     address
 }
 
-fn browser() -> Option<Browser> {
+pub(crate) fn browser() -> Option<Browser> {
     testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium").map(|file| Browser::start(&file))
 }
 

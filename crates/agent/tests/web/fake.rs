@@ -8,6 +8,7 @@ use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::ProbeSpec;
 use health::alerting::{Board, Silence};
+use health::announcement::{Change, Ledger};
 use health::{
     Account, Answer, Definition, Diff, Doubt, Event, Explanation, Finding, Missing, OpenRow,
     Outcome, Phases, Reason, Row, Rule, Source, State, Status, View,
@@ -40,6 +41,7 @@ pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     let driver = Driver {
         me: Arc::clone(&me),
         seq: Mutex::new(1_000_000),
+        ledger: Mutex::default(),
     };
     let identity = Identity {
         name: "alice".into(),
@@ -285,6 +287,7 @@ fn replace(handle: &NodeHandle, seq: u64, row: OpenRow) {
 struct Driver {
     me: Arc<OnceLock<Weak<NodeHandle>>>,
     seq: Mutex<u64>,
+    ledger: Mutex<Ledger>,
 }
 
 impl Driver {
@@ -299,6 +302,15 @@ impl Driver {
         let silences = &mut Arc::make_mut(&mut board.quiet).silences;
         silences.insert(Arc::clone(&silence.id), Arc::new(silence));
         handle.board.store(Arc::new(board));
+    }
+
+    fn announce(&self, change: Change) -> Answer {
+        let (handle, mut ledger) = (self.handle(), self.ledger.lock().expect("no panic"));
+        let result = ledger.apply(Time::ZERO, now(), change);
+        let mut view = View::clone(&handle.view.load());
+        view.announcements = ledger.list();
+        handle.view.store(Arc::new(view));
+        result.err().unwrap_or(Answer::Accepted)
     }
 
     fn version(&self) -> Version {
@@ -399,6 +411,7 @@ impl RequestQueue for Driver {
                     let _ = reply.send(Answer::Accepted);
                 }
             }
+            NodeRequest::Announce(change, reply) => drop(reply.send(self.announce(change))),
             NodeRequest::Test(_, reply) => drop(reply.send(None)),
             // There is no disk here.
             NodeRequest::Backup(reply) => drop(reply),

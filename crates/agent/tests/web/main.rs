@@ -8,6 +8,7 @@ mod devtools;
 mod fake;
 mod layers;
 mod metrics;
+mod notices;
 mod openapi;
 mod page;
 mod probe;

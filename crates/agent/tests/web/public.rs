@@ -12,7 +12,7 @@ use crate::fake;
 use crate::schema::get;
 
 /// Targets `t0`, `t1`, … with these values of `status_page` and these states.
-fn handle<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) -> Arc<NodeHandle> {
+pub(crate) fn handle<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) -> Arc<NodeHandle> {
     let rows = (0..).zip(targets).map(|(n, (label, state))| {
         let mut row = fake::row(0, &format!("t{n}"));
         row.status.state = state;
@@ -32,7 +32,7 @@ fn handle<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) -> Arc<NodeHa
 }
 
 /// The words of the page, without markup.
-async fn text(handle: &Arc<NodeHandle>) -> String {
+pub(crate) async fn text(handle: &Arc<NodeHandle>) -> String {
     let page = get(&web::router(Arc::clone(handle)), "/status").await.text;
     let texts = page.split('<').filter_map(|part| part.split_once('>'));
     let words = texts.flat_map(|(_, text)| text.split_whitespace());

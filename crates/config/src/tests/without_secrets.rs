@@ -8,6 +8,7 @@ node: { name: "${POD}", zone: "${ZONE}", weight: "${WEIGHT}", exec: "${EXEC}" }
 api: { listen: "${IP}:${PORT}", url: "${URL}", token: "${TOKEN}", allow_targets: ["${NET}", "${IP}/${BITS}"] }
 api: { listen: "${LISTEN}", token_file: /no/token, tls: { cert_file: /no/crt, key_file: "${DIR}/key" } }
 api: { read: { token_file: /no/read, basic: { username: "${U}", password: "${P}" } } }
+status_page: { title: "${TITLE}", logo_file: /no/logo, groups: [{ name: "${A}" }, { name: "${B}" }] }
 cluster: { listen: "0.0.0.0:${PORT}", advertise: "${IP}", join: ["${SEED}", "${H}:7718"], key_file: /no/key, forget_unlisted_after: "${N}s" }
 probe_modules: /no/modules.yml
 probe_modules: "${DIR}/modules.yml"

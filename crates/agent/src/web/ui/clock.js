@@ -5,6 +5,7 @@ const WAYS = {
   second: { year: "numeric", month: "2-digit", day: "2-digit", hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" },
   minute: { hour: "2-digit", minute: "2-digit", hourCycle: "h23" },
   day: { day: "numeric", month: "short" },
+  zoned: { year: "numeric", month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", hourCycle: "h23", timeZoneName: "short" },
 };
 const formats = Object.fromEntries(Object.entries(WAYS).map(([as, way]) => [as, new Intl.DateTimeFormat(undefined, way)]));
 

@@ -154,6 +154,25 @@ impl Form {
         self.labelled(field, &control)
     }
 
+    /// One checkbox per option, whose name is `prefix` followed by the option.
+    pub(super) fn checkboxes(&self, field: Field, prefix: &str, options: &[&str]) -> Markup {
+        let control = html! {
+            div.choices id=(field.name) role="group" aria-label=(field.label) {
+                @for option in options {
+                    @let name = format!("{prefix}{option}");
+                    label { input type="checkbox" name=(name) checked[self.values.contains_key(&name)]; (option) }
+                }
+            }
+        };
+        self.labelled(field, &control)
+    }
+
+    /// The selected options of [`Self::checkboxes`].
+    pub(super) fn checked(&self, prefix: &str) -> impl Iterator<Item = &str> {
+        let names = self.values.keys();
+        names.filter_map(move |name| name.strip_prefix(prefix))
+    }
+
     fn labelled(&self, field: Field, control: &Markup) -> Markup {
         html! {
             div.field {

@@ -58,6 +58,7 @@ impl Frame<'_> {
                 @if viewer.may(Role::Read) { span.node { "node " b { (viewer.app.handle.identity.name) } } }
                 @if self.is_live { (self.pulse()) }
                 nav aria-label="Main" {
+                    @if viewer.may(Role::Operate) { a href="/notices" { "Notices" } }
                     @if let Some(session) = &viewer.caller.session {
                         span.user { b { (session.token.name) } " " span.badge title="Role" { (session.token.role.name()) } }
                         (viewer.form("/sign-out", &html! { button.link { "Sign out" } }))

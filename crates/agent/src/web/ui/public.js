@@ -30,6 +30,10 @@ async function refresh() {
   const main = await load().catch(() => null);
   if (request !== latest) return;
   if (!main) return withdraw();
+  for (const { id } of document.querySelectorAll("details[open]")) {
+    main.ownerDocument.getElementById(id)?.setAttribute("open", "");
+  }
+  document.title = main.ownerDocument.title;
   document.querySelector("main").replaceWith(main);
   localize();
 }

@@ -1,42 +1,80 @@
-//! `/status`: the public page. It shows the targets with the label `status_page` under their public
-//! names, and reveals nothing about other targets.
+//! `/status`: the public page with its feed and logo. It shows the targets with the label
+//! `status_page` under their public names, and reveals nothing about other targets.
 //!
-//! The page needs no token, so all visitors share one cached rendering.
+//! These routes need no token, so all visitors share one cached rendering.
 
+mod feed;
+mod maintenance;
 mod month;
+pub(super) mod notice;
+mod page;
 mod service;
 
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
-use axum::http::StatusCode;
+use axum::extract::{RawQuery, State};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use base::{Duration, Time, Wall};
-use config_reader::text::rfc3339;
-use maud::{DOCTYPE, Markup, html};
+use base::{Duration, Time};
+use config::status_page::StatusPage;
+use health::announcement::Announcement;
 use tokio::sync::Mutex;
 
-use super::{assets, html_response, parts, with_prefix};
-use crate::handle::NodeHandle;
-use crate::web::api::App;
+use super::{html_response, with_prefix};
+use crate::handle::{NodeHandle, Settings};
+use crate::web::api::{App, Problem};
 use month::Months;
-use service::{Condition, Service, Services, services};
+use page::Page;
 
 pub(crate) use service::public_name;
+
+pub(super) const FEED: &str = "/status/feed.atom";
+pub(super) const LOGO: &str = "/status/logo";
 
 /// How long a rendering is reused, per target on the node.
 const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(100);
 const MAX_AGE_LIMITS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
+/// An SVG in an `img` runs no scripts. This policy covers one that is opened by its URL.
+const SANDBOX: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; sandbox";
+
+/// The inputs whose changes are published at once, however recent the cached rendering is.
+#[derive(Debug, Default)]
+struct Sources {
+    notices: Arc<[Announcement]>,
+    config: Arc<StatusPage>,
+    settings: Arc<Settings>,
+}
+
+impl Sources {
+    fn of(handle: &NodeHandle) -> Self {
+        Self {
+            notices: Arc::clone(&handle.view.load().announcements),
+            config: handle.status_page.load_full(),
+            settings: handle.settings.load_full(),
+        }
+    }
+
+    fn is_current(&self, handle: &NodeHandle) -> bool {
+        let current = Self::of(handle);
+        Arc::ptr_eq(&self.notices, &current.notices)
+            && Arc::ptr_eq(&self.config, &current.config)
+            && Arc::ptr_eq(&self.settings, &current.settings)
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct PublicPage(Arc<Mutex<Cache>>);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct PublicFeed(Arc<Mutex<(Sources, Bytes)>>);
 
 #[derive(Debug, Default)]
 struct Cache {
     html: Bytes,
     expires: Time,
+    sources: Sources,
     months: Months,
 }
 
@@ -44,7 +82,7 @@ struct Cache {
 pub(super) async fn show(State(app): App, Extension(page): Extension<PublicPage>) -> Response {
     let arrived = app.handle.clock.now();
     let mut cache = page.0.lock_owned().await;
-    if arrived >= cache.expires {
+    if arrived >= cache.expires || !cache.sources.is_current(&app.handle) {
         // A task, so that a visitor who disconnects does not cancel the work that others wait for.
         let rendering = tokio::spawn(async move {
             cache.render(&app.handle).await;
@@ -61,80 +99,62 @@ pub(super) async fn show(State(app): App, Extension(page): Extension<PublicPage>
 impl Cache {
     async fn render(&mut self, handle: &NodeHandle) {
         let (view, now) = (handle.view.load_full(), handle.clock.wall());
-        let services = services(handle, &view, now);
+        let services = service::services(handle, &view, now);
         self.months.refresh(handle, &view, &services, now).await;
-        self.html = with_prefix(handle, page(&services, &self.months, now)).into();
+        self.sources = Sources::of(handle);
+        let page = Page {
+            config: &self.sources.config,
+            notices: &self.sources.notices,
+            services: &services,
+            periods: &maintenance::periods(handle, &services, now),
+            months: &self.months,
+            now,
+        };
+        self.html = with_prefix(handle, page.render()).into();
         let max_age = MAX_AGE_PER_TARGET * view.len() as u32;
         self.expires = handle.clock.now() + max_age.clamp(MAX_AGE_LIMITS.0, MAX_AGE_LIMITS.1);
     }
 }
 
-fn page(services: &Services<'_>, months: &Months, now: Wall) -> Markup {
-    let count = |condition| {
-        services
-            .values()
-            .filter(|service| service.condition == condition)
-            .count()
-    };
-    let unknown = count(Condition::Stale) + count(Condition::Unknown);
-    html! {
-        (DOCTYPE)
-        html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                meta name="color-scheme" content="light dark";
-                noscript { meta http-equiv="refresh" content="60"; }
-                title { "Status" }
-                link rel="icon" href=(assets::ICON.path());
-                link rel="stylesheet" href=(assets::STYLE.path());
-                script defer src=(assets::CLOCK.path()) {}
-                script defer src=(assets::PUBLIC.path()) {}
-            }
-            body.public {
-                (parts::shapes())
-                main {
-                    h1 { "Status" }
-                    @match count(Condition::Down) {
-                        _ if services.is_empty() => p.why.paused { "No services are listed on this page." },
-                        0 if unknown > 0 => {},
-                        0 => p.why.up { "No known outages." },
-                        1 => p.why.down { "One service is down." },
-                        many => p.why.down { (many) " services are down." },
-                    }
-                    @match unknown {
-                        0 => {},
-                        1 => p.why.unknown { "There is no recent result for one service." },
-                        many => p.why.unknown { "There is no recent result for " (many) " services." },
-                    }
-                    ul.services {
-                        @for (name, service) in services {
-                            li { span.name { (name) } (state(service, now)) (months.show(service, now)) }
-                        }
-                    }
-                    p.quiet { "As of " time datetime=(rfc3339(now)) data-as="second" { (&rfc3339(now)[..19]) "Z" }
-                        ". Each bar represents one of the last 30 days." }
-                }
-            }
-        }
+/// `GET /status/feed.atom`.
+pub(super) async fn atom(State(app): App, Extension(cached): Extension<PublicFeed>) -> Response {
+    let mut cache = cached.0.lock().await;
+    if !cache.0.is_current(&app.handle) {
+        let sources = Sources::of(&app.handle);
+        let xml = feed::render(&app.handle, &sources.config, &sources.notices);
+        *cache = (sources, xml.into_string().into());
     }
+    let headers = [
+        (header::CONTENT_TYPE, "application/atom+xml; charset=utf-8"),
+        (header::CONTENT_SECURITY_POLICY, SANDBOX),
+    ];
+    (headers, cache.1.clone()).into_response()
 }
 
-fn state(service: &Service<'_>, now: Wall) -> Markup {
-    let (look, word) = match service.condition {
-        Condition::Paused => ("paused", "not checked"),
-        Condition::Up => ("up", "up"),
-        Condition::Maintenance => ("paused", "in maintenance"),
-        Condition::Unknown => ("unknown", "unknown"),
-        Condition::Stale => ("stale", "no recent result"),
-        Condition::Down => ("down", "down"),
+/// `GET /status/logo`.
+pub(super) async fn logo(State(app): App, RawQuery(query): RawQuery) -> Response {
+    let Some(logo) = app.handle.status_page.load().logo.clone() else {
+        return Problem::not_found("the status page has no logo").into_response();
     };
-    html! {
-        span class={ "state " (look) } {
-            (parts::shape(look)) (word)
-            @if let Some(since) = service.down_since {
-                small { @if service.is_any_up { " in part," } " for " (parts::ago(since, now)) }
-            }
-        }
+    // Behind a load balancer, the page may come from a node that already has another logo.
+    let caching = match query == Some(format!("v={}", logo.hash)) {
+        true => "public, max-age=31536000, immutable",
+        false => "no-store",
+    };
+    let headers = [
+        (header::CONTENT_TYPE, logo.media_type),
+        (header::CONTENT_SECURITY_POLICY, SANDBOX),
+        (header::CACHE_CONTROL, caching),
+    ];
+    (headers, Bytes::from_owner(logo.bytes)).into_response()
+}
+
+/// "a, b and 3 more".
+fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>, limit: usize) -> String {
+    let more = names.len().saturating_sub(limit);
+    let shown = Vec::from_iter(names.take(limit)).join(", ");
+    match more {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
     }
 }

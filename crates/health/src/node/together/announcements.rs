@@ -62,7 +62,10 @@ fn isolate(scene: &mut Scene, at: usize) {
 #[test]
 fn a_confirmed_announcement_survives_its_node_and_a_restart_of_the_others() {
     let mut scene = cluster([0; 3]);
-    assert_eq!(post(&mut scene, 0, 0, Progress::Identified), Answer::Accepted);
+    assert_eq!(
+        post(&mut scene, 0, 0, Progress::Identified),
+        Answer::Accepted
+    );
     assert_eq!(shown(&scene, 0), "title a,b: 0 identified");
     (0..3).for_each(|at| scene.kill(at));
     (1..3).for_each(|at| scene.boot(at));

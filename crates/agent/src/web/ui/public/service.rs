@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use base::Wall;
+use config::status_page::StatusPage;
 use health::{Row, State, View};
 
 use crate::handle::NodeHandle;
 
 const LABEL: &str = "status_page";
+/// The target's own `group` is not used, because it was never meant to be public.
+const GROUP_LABEL: &str = "status_page_group";
 /// How people, YAML and template languages spell false or unset. Labels are text, so any other
 /// value is a public name.
 const FALSE: [&str; 23] = [
@@ -37,14 +40,17 @@ const FALSE: [&str; 23] = [
 ];
 const TRUE: [&str; 8] = ["true", "t", "yes", "y", "on", "1", "enable", "enabled"];
 
+fn is_among(values: &[&str], text: &str) -> bool {
+    values.iter().any(|value| value.eq_ignore_ascii_case(text))
+}
+
 /// The public name of a target; `None` if it is not public.
 pub(crate) fn public_name(row: &Row) -> Option<&str> {
     let (_, value) = row.labels().find(|(key, _)| *key == LABEL)?;
     let bare = value.trim_matches(|c: char| c.is_whitespace() || "\"',;".contains(c));
-    let is_among = |values: &[&str]| values.iter().any(|word| word.eq_ignore_ascii_case(bare));
-    if is_among(&FALSE) || bare.parse() == Ok(0.0_f64) {
+    if is_among(&FALSE, bare) || bare.parse() == Ok(0.0_f64) {
         None
-    } else if is_among(&TRUE) {
+    } else if is_among(&TRUE, bare) {
         Some(row.name())
     } else {
         Some(value.trim())
@@ -67,6 +73,8 @@ pub(super) enum Condition {
 #[derive(Debug, Default)]
 pub(super) struct Service<'a> {
     pub(super) rows: Vec<&'a Row>,
+    /// The group that the first of its targets with such a label specifies.
+    group: Option<&'a str>,
     pub(super) condition: Condition,
     pub(super) is_any_up: bool,
     /// The start of the oldest current outage.
@@ -93,6 +101,10 @@ pub(super) fn services<'a>(handle: &NodeHandle, view: &'a View, wall: Wall) -> S
         };
         let service = services.entry(name).or_default();
         service.rows.push(row);
+        service.group = service.group.or_else(|| {
+            let (_, group) = row.labels().find(|(key, _)| *key == GROUP_LABEL)?;
+            Some(group.trim()).filter(|group| !is_among(&FALSE, group))
+        });
         service.condition = service.condition.max(condition);
         service.is_any_up |= condition == Condition::Up;
         if condition == Condition::Down {
@@ -101,4 +113,36 @@ pub(super) fn services<'a>(handle: &NodeHandle, view: &'a View, wall: Wall) -> S
         }
     }
     services
+}
+
+/// A group's name, unless its services have no group, and its services with their names.
+pub(super) type Group<'a> = (Option<&'a str>, Vec<(&'a str, &'a Service<'a>)>);
+
+/// Sorts the services into groups. Outages come first; then the config's order applies, then names.
+pub(super) fn grouped<'a>(services: &'a Services<'a>, config: &'a StatusPage) -> Vec<Group<'a>> {
+    let (mut ranks, mut listed) = (BTreeMap::new(), BTreeMap::new());
+    for (group, names) in &config.groups {
+        ranks.insert(&**group, ranks.len());
+        for name in names {
+            listed.insert(&**name, (listed.len(), &**group));
+        }
+    }
+    let mut groups: BTreeMap<Option<&str>, Vec<(&str, &Service<'_>)>> = BTreeMap::new();
+    for (name, service) in services {
+        let group = listed.get(name).map(|(_, group)| *group).or(service.group);
+        groups.entry(group).or_default().push((*name, service));
+    }
+    let mut groups = Vec::from_iter(groups);
+    for (_, members) in &mut groups {
+        members.sort_by_key(|(name, service)| {
+            let rank = listed.get(name).map_or(usize::MAX, |(rank, _)| *rank);
+            (service.condition != Condition::Down, rank)
+        });
+    }
+    groups.sort_by_key(|(group, members)| {
+        let rank = group.and_then(|group| ranks.get(group).copied());
+        let has_outage = members[0].1.condition == Condition::Down;
+        (!has_outage, group.is_none(), rank.unwrap_or(usize::MAX))
+    });
+    groups
 }

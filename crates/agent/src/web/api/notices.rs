@@ -1,0 +1,269 @@
+//! `/v1/notices`: incident notices of the public page. The web UI's forms use [`post`] too.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use config_reader::text::rfc3339;
+use config_reader::{one_of, quote};
+use health::Answer;
+use health::announcement::{Announcement, Change, OPEN_MAX, Progress, UPDATES_MAX, Update};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::extract::read_body;
+use super::silences::fresh_id;
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem};
+use crate::handle::{NodeHandle, NodeRequest};
+use crate::web::ui::{Viewer, public_name};
+
+/// In characters.
+const TITLE_MAX: usize = 200;
+/// In bytes.
+const TEXT_MAX: usize = 4_096;
+const SERVICES_MAX: usize = 50;
+
+/// A new notice or an update, as submitted. In an update, an absent field keeps its value.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Draft {
+    pub(crate) title: Option<String>,
+    #[serde(default)]
+    pub(crate) text: String,
+    pub(crate) state: Option<String>,
+    pub(crate) services: Option<Vec<String>>,
+}
+
+/// The invalid fields of a [`Draft`], each with its error.
+pub(crate) type FieldErrors = Vec<(&'static str, String)>;
+
+impl Draft {
+    /// Returns the next update of `notice`, or the first update of a new one.
+    pub(crate) fn validate(
+        &self,
+        handle: &NodeHandle,
+        notice: Option<&Announcement>,
+        by: &str,
+    ) -> Result<Update, FieldErrors> {
+        let mut errors = FieldErrors::new();
+        let title = self.title.as_deref().map(str::trim);
+        let is_title = |title: &str| {
+            (1..=TITLE_MAX).contains(&title.chars().count()) && !title.contains(['\r', '\n'])
+        };
+        if !title.map_or(notice.is_some(), is_title) {
+            let error = format!("'title' must be one line of 1 to {TITLE_MAX} characters");
+            errors.push(("title", error));
+        }
+        let text = self.text.trim().replace("\r\n", "\n").replace('\r', "\n");
+        if text.is_empty() {
+            errors.push(("text", "'text' must not be empty".to_owned()));
+        } else if text.len() > TEXT_MAX {
+            let error = format!("'text' has {} bytes (limit: {TEXT_MAX})", text.len());
+            errors.push(("text", error));
+        }
+        let progress = match &self.state {
+            Some(state) => Progress::ALL.into_iter().find(|p| p.name() == state),
+            None => Some(notice.map(|n| n.latest().progress).unwrap_or_default()),
+        };
+        if progress.is_none() {
+            let states = one_of(&Progress::ALL.map(Progress::name));
+            errors.push(("state", format!("'state' must be {states}")));
+        }
+        let services = self.services.as_ref().map(|names| {
+            let names = BTreeSet::from_iter(names.iter().map(|name| name.trim()));
+            errors.extend(services_error(handle, notice, &names).map(|error| ("services", error)));
+            names.into_iter().map(Arc::from).collect::<Vec<Arc<str>>>()
+        });
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        let random = || getrandom::u64().expect("the kernel has randomness").max(1);
+        // An unchanged field is left out, so that it cannot undo a concurrent change.
+        Ok(Update {
+            id: notice.map_or(Update::FIRST, |_| random()),
+            progress: progress.unwrap_or_default(),
+            text: text.into(),
+            by: by.into(),
+            title: title
+                .filter(|title| notice.is_none_or(|n| n.title() != *title))
+                .map(Arc::from),
+            services: services.filter(|names| notice.is_none_or(|n| n.services() != names)),
+            ..Update::default()
+        })
+    }
+}
+
+/// Only public names are accepted, so that a typo or a private target's name is never published.
+fn services_error(
+    handle: &NodeHandle,
+    notice: Option<&Announcement>,
+    names: &BTreeSet<&str>,
+) -> Option<String> {
+    if names.len() > SERVICES_MAX {
+        let count = names.len();
+        return Some(format!(
+            "'services' has {count} names (limit: {SERVICES_MAX})"
+        ));
+    }
+    let (view, mut unknown) = (handle.view.load(), names.clone());
+    let listed = notice.into_iter().flat_map(Announcement::services);
+    for name in listed
+        .map(|name| &**name)
+        .chain(view.rows(None).filter_map(public_name))
+    {
+        if unknown.remove(name) && unknown.is_empty() {
+            break;
+        }
+    }
+    let name = quote(unknown.first()?);
+    Some(format!(
+        "there is no public service {name}; use a name that /status shows"
+    ))
+}
+
+pub(crate) fn find(handle: &NodeHandle, id: &str) -> Result<Announcement, Problem> {
+    let view = handle.view.load();
+    let notice = view.announcements.iter().find(|notice| *notice.id == *id);
+    notice.cloned().ok_or_else(|| not_found(id))
+}
+
+fn not_found(id: &str) -> Problem {
+    Problem::not_found(format!("there is no notice '{id}'"))
+}
+
+/// Stores an update of `notice`, or a new notice, on this node and one other. Returns its ID.
+pub(crate) async fn post(
+    handle: &NodeHandle,
+    notice: Option<&Announcement>,
+    update: Update,
+) -> Result<Arc<str>, Problem> {
+    let id = notice.map_or_else(fresh_id, |notice| Arc::clone(&notice.id));
+    let (state, by) = (update.progress.name(), Arc::clone(&update.by));
+    let change = Change::Post(Arc::clone(&id), Box::new(update));
+    let request = |reply| NodeRequest::Announce(change, reply);
+    match handle.call(request).await? {
+        Answer::NotFound => Err(not_found(&id)),
+        Answer::Full if find(handle, &id).is_ok_and(|n| n.updates().len() >= UPDATES_MAX) => {
+            Err(Problem::conflict(format!(
+                "the notice has too many updates (limit: {UPDATES_MAX}); resolve it and post a new one"
+            )))
+        }
+        Answer::Full => Err(Problem::conflict(format!(
+            "too many open notices (limit: {OPEN_MAX}); resolve or delete one first"
+        ))),
+        _ => {
+            tracing::info!(
+                event = "notice_posted",
+                id = &*id,
+                state,
+                by = &*by,
+                "notice posted"
+            );
+            Ok(id)
+        }
+    }
+}
+
+/// Deletes a notice on this node and one other.
+pub(crate) async fn remove(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Problem> {
+    let request = |reply| NodeRequest::Announce(Change::Delete(id.into()), reply);
+    if handle.call(request).await? == Answer::NotFound {
+        return Err(not_found(id));
+    }
+    tracing::info!(event = "notice_deleted", id, by, "notice deleted");
+    Ok(())
+}
+
+fn to_json(notice: &Announcement, shows_authors: bool) -> Value {
+    let updates = notice.updates().iter().map(|update| {
+        json!({
+            "at": rfc3339(update.at),
+            "state": update.progress.name(),
+            "text": &*update.text,
+            "by": shows_authors.then_some(&*update.by),
+        })
+    });
+    json!({
+        "id": &*notice.id,
+        "title": notice.title(),
+        "state": notice.latest().progress.name(),
+        "services": Value::from_iter(notice.services().iter().map(|name| &**name)),
+        "created_at": rfc3339(notice.created()),
+        "updated_at": rfc3339(notice.updated()),
+        "updates": updates.collect::<Value>(),
+    })
+}
+
+/// `GET /v1/notices`.
+pub(super) async fn list(viewer: Viewer, _: NoQuery) -> JsonResult {
+    let has_token = viewer.caller.token.is_some();
+    let view = viewer.app.handle.view.load();
+    let items = view.announcements.iter().map(|n| to_json(n, has_token));
+    Ok(Json(json!({ "items": items.collect::<Value>() })))
+}
+
+/// `GET /v1/notices/{id}`.
+pub(super) async fn one(viewer: Viewer, Name(id): Name, _: NoQuery) -> JsonResult {
+    let notice = find(&viewer.app.handle, &id)?;
+    Ok(Json(to_json(&notice, viewer.caller.token.is_some())))
+}
+
+/// `POST /v1/notices`.
+pub(super) async fn create(
+    State(app): App,
+    caller: Authorized,
+    _: NoQuery,
+    body: Body,
+) -> Result<Response, Problem> {
+    submit(&app.handle, None, &caller.author(&app.handle, ""), body).await
+}
+
+/// `POST /v1/notices/{id}/updates`.
+pub(super) async fn update(
+    State(app): App,
+    caller: Authorized,
+    Name(id): Name,
+    _: NoQuery,
+    body: Body,
+) -> Result<Response, Problem> {
+    submit(
+        &app.handle,
+        Some(&id),
+        &caller.author(&app.handle, ""),
+        body,
+    )
+    .await
+}
+
+async fn submit(
+    handle: &NodeHandle,
+    id: Option<&str>,
+    by: &str,
+    body: Body,
+) -> Result<Response, Problem> {
+    let draft: Draft = serde_json::from_str(&read_body(body).await?)
+        .map_err(|why| Problem::bad_request(format!("invalid notice: {why}")))?;
+    let notice = id.map(|id| find(handle, id)).transpose()?;
+    let update = draft
+        .validate(handle, notice.as_ref(), by)
+        .map_err(|errors| Problem::refused(errors.into_iter().map(|(_, e)| e).collect()))?;
+    let id = post(handle, notice.as_ref(), update).await?;
+    let location = [(header::LOCATION, format!("/v1/notices/{id}"))];
+    let body = Json(to_json(&find(handle, &id)?, true));
+    Ok((StatusCode::CREATED, location, body).into_response())
+}
+
+/// `DELETE /v1/notices/{id}`.
+pub(super) async fn delete(
+    State(app): App,
+    caller: Authorized,
+    Name(id): Name,
+    _: NoQuery,
+) -> Result<StatusCode, Problem> {
+    remove(&app.handle, &id, &caller.author(&app.handle, "")).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

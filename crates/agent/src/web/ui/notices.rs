@@ -1,0 +1,192 @@
+//! `/notices`: the pages for posting, updating, resolving and deleting incident notices.
+
+use std::collections::BTreeSet;
+
+use axum::response::Response;
+use health::announcement::{Announcement, Progress};
+use maud::{Markup, html};
+
+use super::form::Field;
+use super::public::notice::{article, label};
+use super::{Form, Viewer, public_name};
+use crate::web::api::Name;
+use crate::web::api::notices::{self, Draft};
+
+const PATH: &str = "/notices";
+/// The prefix of each service's checkbox.
+const SERVICE: &str = "service:";
+const TITLE: Field = Field {
+    name: "title",
+    label: "Title",
+    hint: "",
+    example: "Checkout is unavailable",
+};
+const STATE: Field = Field {
+    name: "state",
+    label: "State",
+    hint: "",
+    example: "",
+};
+const TEXT: Field = Field {
+    name: "text",
+    label: "Text",
+    hint: "Plain text, which is public. Your name is not published.",
+    example: "",
+};
+const SERVICES: Field = Field {
+    name: "services",
+    label: "Affected services",
+    hint: "",
+    example: "",
+};
+
+/// `GET /notices`.
+pub(super) async fn index(viewer: Viewer) -> Response {
+    index_page(&viewer, &Form::default())
+}
+
+fn index_page(viewer: &Viewer, form: &Form) -> Response {
+    let view = viewer.app.handle.view.load();
+    let all = &view.announcements;
+    let (open, resolved) = all.split_at(all.partition_point(Announcement::is_open));
+    let list = |heading: &str, notices: &[Announcement]| {
+        html! {
+            @if !notices.is_empty() {
+                h2 { (heading) }
+                ul.notices {
+                    @for notice in notices {
+                        li {
+                            a href={ (PATH) "/" (&*notice.id) } { (notice.title()) }
+                            span.quiet { (label(notice.latest().progress)) }
+                        }
+                    }
+                }
+            }
+        }
+    };
+    let content = html! {
+        p { "Notices appear on the " a href="/status" { "public status page" } " and in its feed." }
+        (list("Open: select a notice to update or resolve it", open))
+        h2 { "New notice" }
+        (editor(viewer, None, form))
+        (list("Resolved", resolved))
+    };
+    viewer.page(form.status(), "Notices", &content)
+}
+
+/// `GET /notices/{id}`.
+pub(super) async fn show(viewer: Viewer, Name(id): Name) -> Response {
+    let notice = match notices::find(&viewer.app.handle, &id) {
+        Ok(notice) => notice,
+        Err(problem) => return viewer.error(&problem),
+    };
+    let mut form = Form::default();
+    form.set(TITLE.name, notice.title());
+    form.set(STATE.name, notice.latest().progress.name());
+    for service in notice.services() {
+        form.set(&format!("{SERVICE}{service}"), "on");
+    }
+    notice_page(&viewer, &notice, &form)
+}
+
+fn notice_page(viewer: &Viewer, notice: &Announcement, form: &Form) -> Response {
+    let delete = html! {
+        p { "The notice and all its updates are removed permanently." }
+        p.buttons { button.danger { "Delete notice" } }
+    };
+    let content = html! {
+        (article(notice, true))
+        p {
+            a href={ "/status#notice-" (&*notice.id) } { "Public status page" } " · "
+            a href=(PATH) { "All notices" }
+        }
+        h2 { "New update" }
+        (editor(viewer, Some(notice), form))
+        details.delete {
+            summary { "Delete this notice" }
+            (viewer.form(&format!("{PATH}/{}/delete", notice.id), &delete))
+        }
+    };
+    viewer.page(form.status(), "Notice", &content)
+}
+
+fn editor(viewer: &Viewer, notice: Option<&Announcement>, form: &Form) -> Markup {
+    let path = notice.map_or(PATH.to_owned(), |notice| format!("{PATH}/{}", notice.id));
+    let view = viewer.app.handle.view.load();
+    let public = view.rows(None).filter_map(public_name);
+    let services = Vec::from_iter(BTreeSet::from_iter(public.chain(form.checked(SERVICE))));
+    let fields = html! {
+        (form.alert())
+        (form.input(TITLE))
+        (form.select(STATE, &Progress::ALL.map(|state| (state.name(), label(state)))))
+        (form.textarea(TEXT, 5))
+        @if !services.is_empty() { (form.checkboxes(SERVICES, SERVICE, &services)) }
+        p.buttons {
+            button.primary { "Publish " @if notice.is_some() { "update" } @else { "notice" } }
+            @if notice.is_some_and(Announcement::is_open) {
+                button name="resolve" value="true" { "Publish and resolve" }
+            }
+        }
+    };
+    viewer.form(&path, &fields)
+}
+
+/// Returns the redirect to the notice, or records the errors in `form`.
+async fn publish(
+    viewer: &Viewer,
+    notice: Option<&Announcement>,
+    form: &mut Form,
+) -> Option<Response> {
+    let state = match form.get("resolve") {
+        "" => form.get(STATE.name),
+        _ => Progress::Resolved.name(),
+    };
+    let draft = Draft {
+        title: Some(form.get(TITLE.name).to_owned()),
+        text: form.get(TEXT.name).to_owned(),
+        state: Some(state.to_owned()),
+        services: Some(form.checked(SERVICE).map(str::to_owned).collect()),
+    };
+    let handle = &*viewer.app.handle;
+    match draft.validate(handle, notice, viewer.author()) {
+        Ok(update) => match notices::post(handle, notice, update).await {
+            Ok(id) => return Some(viewer.redirect(&format!("{PATH}/{id}"))),
+            Err(problem) => form.reject("", &problem),
+        },
+        Err(errors) => {
+            for (field, error) in errors {
+                form.fail(field, error.replace(&format!("'{field}'"), "this field"));
+            }
+        }
+    }
+    None
+}
+
+/// `POST /notices`.
+pub(super) async fn create(viewer: Viewer, mut form: Form) -> Response {
+    let redirect = publish(&viewer, None, &mut form).await;
+    redirect.unwrap_or_else(|| index_page(&viewer, &form))
+}
+
+/// `POST /notices/{id}`.
+pub(super) async fn update(viewer: Viewer, Name(id): Name, mut form: Form) -> Response {
+    match notices::find(&viewer.app.handle, &id) {
+        Ok(notice) => {
+            let redirect = publish(&viewer, Some(&notice), &mut form).await;
+            redirect.unwrap_or_else(|| notice_page(&viewer, &notice, &form))
+        }
+        // The notice was deleted meanwhile. The text is kept, so that it can become a new notice.
+        Err(problem) => {
+            form.reject("", &problem);
+            index_page(&viewer, &form)
+        }
+    }
+}
+
+/// `POST /notices/{id}/delete`.
+pub(super) async fn delete(viewer: Viewer, Name(id): Name) -> Response {
+    match notices::remove(&viewer.app.handle, &id, viewer.author()).await {
+        Ok(()) => viewer.redirect(PATH),
+        Err(problem) => viewer.error(&problem),
+    }
+}

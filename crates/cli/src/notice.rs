@@ -1,0 +1,90 @@
+//! `notice`: post, update, list and delete the incident notices of the public page.
+
+use clap::builder::PossibleValuesParser;
+use clap::{Args, Subcommand};
+use health::announcement::Progress;
+use serde_json::json;
+
+use crate::client::{Client, segment};
+use crate::failure::Failure;
+use crate::out;
+use crate::table::{items, plain, text};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NoticeCommand {
+    /// Publish a new notice and print its ID
+    Post {
+        /// Title of the notice
+        title: String,
+        #[command(flatten)]
+        update: Content,
+    },
+    /// Add an update to a notice; `--state resolved` resolves it
+    Update {
+        /// ID of the notice, as shown by `notice list`
+        id: String,
+        /// New title of the notice
+        #[arg(long)]
+        title: Option<String>,
+        #[command(flatten)]
+        update: Content,
+    },
+    /// List notices, open ones first
+    List {
+        /// Print JSON, including all updates
+        #[arg(long)]
+        json: bool,
+    },
+    /// Delete a notice with all its updates
+    Delete {
+        /// ID of the notice, as shown by `notice list`
+        id: String,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Content {
+    /// Plain text to publish
+    #[arg(long)]
+    text: String,
+
+    /// State of the incident [default: the current state, or investigating]
+    #[arg(long, value_parser = PossibleValuesParser::new(Progress::ALL.map(Progress::name)))]
+    state: Option<String>,
+
+    /// Public name of an affected service (can be repeated) [default: unchanged]
+    #[arg(long, value_name = "NAME")]
+    service: Vec<String>,
+}
+
+pub(crate) fn notice(node: &Client, command: &NoticeCommand) -> Result<(), Failure> {
+    let post = |path: &str, title: Option<&String>, update: &Content| {
+        let services = (!update.service.is_empty()).then_some(&update.service);
+        let body = json!({
+            "title": title, "text": update.text, "state": update.state, "services": services,
+        });
+        node.post_json(path, &body)
+    };
+    match command {
+        NoticeCommand::Post { title, update } => {
+            out::print_line(text(&post("/v1/notices", Some(title), update)?, "id"));
+        }
+        NoticeCommand::Update { id, title, update } => {
+            let path = format!("/v1/notices/{}/updates", segment(id));
+            let state = text(&post(&path, title.as_ref(), update)?, "state");
+            out::print_line(format!("updated notice {} ({state})", plain(id)));
+        }
+        NoticeCommand::List { json: true } => out::json(&node.get("/v1/notices")?),
+        NoticeCommand::List { json: false } => {
+            for notice in items(&node.get("/v1/notices")?["items"]) {
+                let fields = ["id", "state", "updated_at", "title"].map(|key| text(notice, key));
+                out::print_line(fields.join("  "));
+            }
+        }
+        NoticeCommand::Delete { id } => {
+            node.delete(&format!("/v1/notices/{}", segment(id)))?;
+            out::print_line(format!("deleted notice {}", plain(id)));
+        }
+    }
+    Ok(())
+}
