@@ -57,7 +57,10 @@ const ARROWS: [(&str, &[&str]); 28] = [
             DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
         ],
     ),
-    (IMPORT, &[CONFIG, DISCOVERY, PROBES, READER]),
+    (
+        IMPORT,
+        &[CONFIG, DISCOVERY, PROBES, NET, READER, HEALTH, BASE],
+    ),
     (
         "roundsman-agent",
         &[

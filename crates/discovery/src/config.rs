@@ -8,9 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Duration;
+use config_reader::expand::expand;
 use config_reader::{Decoder, Key, Kind, Node, Position, network, quote};
 use probes::target::defaults::Defaults;
+use serde_json::Value;
 
+use crate::relabel::{Labels, Rule};
 use crate::source::{self, Fetcher, Source};
 
 /// The label that names the `discover` item which a target came from.
@@ -75,7 +78,9 @@ pub(crate) struct Template {
     /// The probes by the value of the `module` label.
     pub(crate) probes: BTreeMap<Box<str>, Probe>,
     /// Prometheus' `relabel_configs`.
-    pub(crate) rules: Vec<serde_json::Value>,
+    pub(crate) rules: Vec<Value>,
+    /// The labels that start with `__`. An entry has them before relabeling, unless it has its own.
+    pub(crate) initial: Labels,
     /// The label whose value replaces the address in target names.
     pub(crate) name_from: Option<Box<str>>,
     pub(crate) labels: Vec<(Key<'static>, Node<'static>)>,
@@ -137,15 +142,17 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
     let name_from = fields.read(decoder, "name_from", Decoder::expanded);
     defaults.read_from(decoder, &mut fields);
     let mut keys = Vec::new();
-    let mut labels = Vec::new();
+    let (mut labels, mut initial) = (Vec::new(), Labels::new());
     for key in SHARED {
         match fields.take(key) {
             Some(node) if key == "labels" => {
-                let pairs = decoder.pairs("'labels'", node).unwrap_or_default();
-                let pairs = pairs.into_iter();
-                labels = pairs
-                    .map(|(key, node)| (key.into_owned(), node.into_owned()))
-                    .collect();
+                for (key, node) in decoder.pairs("'labels'", node).unwrap_or_default() {
+                    if !key.text.starts_with("__") {
+                        labels.push((key.into_owned(), node.into_owned()));
+                    } else if let Some(value) = initial_label(decoder, &key.text, &node) {
+                        initial.insert(key.text.into_owned(), value);
+                    }
+                }
             }
             Some(node) => keys.push((key, node.into_owned())),
             None => {}
@@ -172,6 +179,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
         probe,
         probes,
         rules,
+        initial,
         name_from: name_from.map(Into::into),
         labels,
         keys,
@@ -219,17 +227,41 @@ fn allowed<'p>(
 }
 
 /// Reads and validates `relabel_configs`.
-fn rules(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<serde_json::Value> {
+fn rules(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<Value> {
     let mut rules = Vec::new();
     for node in decoder.list("relabel_configs", node).unwrap_or_default() {
         let at = node.at;
-        let rule = node.into_value();
-        if let Err(message) = crate::relabel::check(&rule) {
+        let rule = as_written(node);
+        if let Err(message) = Rule::parse(&rule) {
             decoder.error(at, message);
         }
         rules.push(rule);
     }
     rules
+}
+
+/// Keeps scalars as text, so that `1.10` does not become `1.1`.
+fn as_written(node: Node<'_>) -> Value {
+    if config_reader::is_empty(&node) {
+        return Value::Null;
+    }
+    match node.kind {
+        Kind::Scalar { text, .. } => Value::from(text),
+        Kind::List(items) => items.into_iter().map(as_written).collect(),
+        Kind::Map(pairs) => {
+            let pairs = pairs.into_iter();
+            pairs.map(|(k, v)| (k.text, as_written(v))).collect()
+        }
+        Kind::Refused => Value::Null,
+    }
+}
+
+/// Variables are rejected, because relabeling would copy their values into stored targets.
+fn initial_label(decoder: &mut Decoder<'_>, name: &str, node: &Node<'_>) -> Option<String> {
+    let value = expand(decoder.written(name, node)?, &|_| None);
+    let message = |_| format!("label {} cannot contain a variable", quote(name));
+    let value = decoder.value(node.at, value.map_err(message));
+    value.filter(|value| !value.is_empty())
 }
 
 fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str>> {

@@ -19,7 +19,7 @@ pub(crate) fn userinfo(address: &str) -> &str {
 }
 
 /// An address without user and password, and with `***` for sensitive query parameters.
-pub(crate) fn without_credentials(address: &str) -> String {
+pub fn without_credentials(address: &str) -> String {
     hide_query(&address.replacen(userinfo(address), "", 1))
 }
 

@@ -8,15 +8,19 @@ use config_reader::{Decoder, Env, Key, Kind, Node, Position, quote};
 use health::Definition;
 use probes::{Discovered, target};
 
+use crate::address::Address;
 use crate::config::{Discovery, FOUND_BY, MODULE, Probe, RESTRICTED, Template};
-use crate::credentials::{Credentials, userinfo, without_credentials};
-use crate::relabel::{self, Rule, is_for_blackbox};
+use crate::credentials::{Credentials, without_credentials};
 use crate::source::kubernetes::check_restricted;
 use crate::source::{ListedTarget, Listing, Source};
 
 mod annotated;
+mod names;
+mod relabeling;
 
 pub(crate) use annotated::Annotated;
+use names::Named;
+use relabeling::{Relabeling, SCHEDULE};
 
 /// The targets of a list.
 #[derive(Debug, Default)]
@@ -63,16 +67,22 @@ impl Discovery {
         env: Env<'_>,
     ) -> (BTreeMap<Arc<str>, Definition>, Vec<String>) {
         let mut decoder = Decoder::new(env);
-        let mut defined = BTreeMap::new();
+        let mut defined = Named::default();
         let mut errors = Vec::new();
         let mut variants: BTreeMap<String, BTreeMap<String, usize>> = BTreeMap::new();
-        let rules = self.template.compiled_rules();
-        let mut rewrites = rules.clone();
-        rewrites.retain(|rule| !relabel::is_filter(rule));
+        let rules = Relabeling::new(&self.template, &self.name);
+        let rewrites = rules.without_filters();
         for listed in found {
-            let Some(relabeled) = &relabeled(listed, &rules) else {
-                continue;
+            let relabeled = match rules.apply(listed) {
+                Ok(Some(relabeled)) => relabeled,
+                Ok(None) => continue,
+                Err(error) => {
+                    let address = without_credentials(&listed.address);
+                    errors.push(format!("{}: {error}", quote(&address)));
+                    continue;
+                }
             };
+            let relabeled = &relabeled;
             let credentials = Credentials::of([listed, relabeled]);
             // Only values that relabeling made, and URLs, can hold a copy of the credentials.
             let labels = relabeled.labels.iter().map(|(label, value)| {
@@ -95,7 +105,6 @@ impl Discovery {
             if let number @ 2.. = *known.entry(relabeled.address.clone()).or_insert(next) {
                 public.address = format!("{} ({number})", public.address);
             }
-            let name = self.template.target_name(&self.name, &public);
             let mut allowed = Ok(());
             if matches!(self.source, Source::Kubernetes(_))
                 && annotated::is_directed(listed, relabeled, &rewrites)
@@ -108,22 +117,13 @@ impl Discovery {
                     .target(&mut decoder, &self.name, &public, &address)
             });
             let networks = self.networks.clone();
-            match target.map(|target| Definition { networks, ..target }) {
-                Ok(definition) => match defined.get(&*name) {
-                    None => drop(defined.insert(name.into(), definition)),
-                    Some(first) if *first == definition => {}
-                    Some(_) => errors.push(format!(
-                        "duplicate target {} with different labels; only the first is used",
-                        quote(&name)
-                    )),
-                },
-                Err(error) => {
-                    let error = credentials.remove(&error);
-                    errors.push(format!("{}: {error}", quote(&public.address)));
-                }
+            let target = target.map(|target| Definition { networks, ..target });
+            if let Err(error) = target.and_then(|target| defined.insert(target)) {
+                let error = credentials.remove(&error);
+                errors.push(format!("{}: {error}", quote(&public.address)));
             }
         }
-        (defined, errors)
+        (defined.targets, errors)
     }
 }
 
@@ -153,10 +153,6 @@ impl Template {
                 Err(error) => decoder.error(self.at, error),
             }
         }
-    }
-
-    fn compiled_rules(&self) -> Vec<Rule<'_>> {
-        relabel::compile(&self.rules).expect("the rules were validated with the config")
     }
 
     /// Marks a target that an annotation directs. Fails if its probe would expose a secret.
@@ -200,10 +196,14 @@ impl Template {
         Err(messages.join("; "))
     }
 
-    /// The value of the `module` label, if the source has several probes.
+    /// The value of the `module` label, unless `probe` applies regardless of the label.
     fn module<'f>(&self, found: &'f ListedTarget) -> Option<&'f str> {
-        let module = found.labels.get(MODULE).filter(|_| !self.probes.is_empty());
-        module.map(String::as_str)
+        let module = found.labels.get(MODULE)?;
+        let selects = match self.default_module() {
+            Some(default) => module != default || self.probes.contains_key(&**module),
+            None => !self.probes.is_empty(),
+        };
+        selects.then_some(module)
     }
 
     /// The target's name. It includes the module, because one address may have several probes.
@@ -241,6 +241,12 @@ impl Template {
             .iter()
             .map(|(name, node)| (key(name), node.clone()));
         pairs.extend(keys);
+        for (label, name) in SCHEDULE {
+            if let Some(value) = found.labels.get(label) {
+                pairs.retain(|(key, _)| key.text != name);
+                pairs.push((key(name), literal(at, value)));
+            }
+        }
         if !self.keys.iter().any(|(name, _)| *name == "group") {
             pairs.push((key("group"), literal(at, name)));
         }
@@ -269,30 +275,6 @@ impl Template {
     }
 }
 
-/// Applies the relabeling rules; `None` if they drop the target. If they point to
-/// blackbox_exporter, the result is the target that the exporter would probe.
-fn relabeled(found: &ListedTarget, rules: &[Rule<'_>]) -> Option<ListedTarget> {
-    let is_plain = |label: &String| !label.starts_with("__");
-    if rules.is_empty() && found.labels.keys().all(is_plain) {
-        return Some(found.clone());
-    }
-    let mut labels = found.labels.clone();
-    labels.insert("__address__".to_owned(), found.address.clone());
-    let mut labels = relabel::apply(labels, rules)?;
-    let address = labels.get("__address__").cloned();
-    let target = labels.get("__param_target").cloned().or(address)?;
-    if is_for_blackbox(&labels) {
-        if let Some(module) = labels.remove("__param_module") {
-            labels.insert(MODULE.to_owned(), module);
-        }
-        labels.retain(|label, _| is_plain(label));
-    }
-    Some(ListedTarget {
-        address: target,
-        labels,
-    })
-}
-
 impl Probe {
     /// The probe's settings with the address filled in.
     fn with_address(&self, address: &Address<'_>) -> Result<Node<'_>, String> {
@@ -301,73 +283,12 @@ impl Probe {
             userinfo: escaped(address.userinfo),
             host: escaped(&address.host),
             port: address.port.map(escaped),
-            path: escaped(address.path),
+            path: escaped(&address.path),
             query: escaped(&address.query),
+            hostname: address.hostname.map(escaped),
             settings: self.settings.clone(),
         };
         target.into_node(&self.kind)
-    }
-}
-
-/// The parts of a target's address (a host, `HOST:PORT` or a URL), overridden by Prometheus'
-/// `__scheme__`, `__metrics_path__` and `__param_*` labels.
-#[derive(PartialEq)]
-struct Address<'a> {
-    scheme: Option<&'a str>,
-    /// With its `@`; only `http` probes use it.
-    userinfo: &'a str,
-    /// An IPv6 address is in brackets.
-    host: Cow<'a, str>,
-    port: Option<&'a str>,
-    path: &'a str,
-    /// With its question mark, if there is one.
-    query: String,
-}
-
-impl<'a> Address<'a> {
-    fn of(found: &'a ListedTarget) -> Self {
-        let label = |name: &str| found.labels.get(name).map(String::as_str);
-        let address = Self::at(label("__address__").unwrap_or(&found.address));
-        let parameters = found.labels.iter();
-        let parameters =
-            parameters.filter_map(|(k, value)| Some((k.strip_prefix("__param_")?, value)));
-        let query = url::form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(parameters)
-            .finish();
-        Self {
-            scheme: label("__scheme__").or(address.scheme),
-            path: label("__metrics_path__").unwrap_or(address.path),
-            query: if query.is_empty() {
-                query
-            } else {
-                format!("?{query}")
-            },
-            ..address
-        }
-    }
-
-    fn at(address: &'a str) -> Self {
-        let (scheme, rest) = match address.split_once("://") {
-            Some((scheme, rest)) => (Some(scheme), rest),
-            None => (None, address),
-        };
-        let (userinfo, rest) = rest.split_at(userinfo(address).len());
-        let end = rest.find(['/', '?']).unwrap_or(rest.len());
-        let (authority, path) = rest.split_at(end);
-        let is_bare = !authority.starts_with('[') && authority.matches(':').count() > 1;
-        let (host, port) = match authority.rsplit_once(':') {
-            _ if is_bare => (Cow::Owned(format!("[{authority}]")), None),
-            Some((host, port)) if !port.ends_with(']') => (Cow::Borrowed(host), Some(port)),
-            Some(_) | None => (Cow::Borrowed(authority), None),
-        };
-        Self {
-            scheme,
-            userinfo,
-            host,
-            port,
-            path,
-            query: String::new(),
-        }
     }
 }
 

@@ -23,17 +23,20 @@ const STRINGS_MAX: usize = 8_000_000;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Group {
+    // Go's parser ignores the case of keys, so Go programs may not bother to rename their fields.
+    #[serde(alias = "Targets")]
     targets: Option<Vec<String>>,
-    labels: Option<BTreeMap<String, String>>,
+    #[serde(alias = "Labels")]
+    labels: Option<BTreeMap<String, Option<String>>>,
 }
 
 /// The targets of a file, whose extension determines the format.
-pub(crate) fn in_file(path: &Path) -> Result<BTreeSet<ListedTarget>, String> {
+pub fn in_file(path: &Path) -> Result<BTreeSet<ListedTarget>, String> {
     let text =
         config_reader::source::read(path).map_err(|(at, message)| format!("{at}: {message}"))?;
     if path
         .extension()
-        .is_some_and(|extension| extension == "json")
+        .is_some_and(|extension| extension.eq_ignore_ascii_case("json"))
     {
         return in_json(&text);
     }
@@ -60,6 +63,10 @@ pub fn in_json(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
     let text = text.trim_start_matches('\u{feff}');
     if text.trim().is_empty() {
         return Err(BLANK.to_owned());
+    }
+    // Go programs encode an empty list like this.
+    if text.trim() == "null" {
+        return Ok(BTreeSet::new());
     }
     if text.bytes().filter(|&b| b == b'"').count() / 2 > STRINGS_MAX {
         return Err(format!(
@@ -203,7 +210,9 @@ impl<'de> Visitor<'de> for Groups {
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut groups: A) -> Result<Self::Value, A::Error> {
         while let Some(Group { targets, labels }) = groups.next_element()? {
-            self.add(targets.unwrap_or_default(), &labels.unwrap_or_default())
+            let labels = labels.into_iter().flatten();
+            let labels = labels.map(|(name, value)| (name, value.unwrap_or_default()));
+            self.add(targets.unwrap_or_default(), &labels.collect())
                 .map_err(A::Error::custom)?;
         }
         Ok(self.found)
@@ -234,6 +243,9 @@ mod tests {
         assert_eq!(read("a.json", &format!("\u{feff}{json}\r\n")), expected);
         assert_eq!(read("a.yml", yaml), expected);
         assert_eq!(read("a.yaml", json), expected);
+        assert_eq!(read("a.YML", yaml), expected);
+        assert_eq!(read("a.JSON", &json.replace("\"t", "\"T")), expected);
+        assert_eq!(read("a.json", "null\n"), Ok(vec![]));
         assert_eq!(read("a.json", "[]"), Ok(vec![]));
         assert_eq!(read("a.yml", "[]\n"), Ok(vec![]));
     }

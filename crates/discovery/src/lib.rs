@@ -1,6 +1,7 @@
 //! Service discovery: reads target lists that other programs maintain and converts them to
 //! definitions. Each source is one file that implements `SourceKind` (`source.rs`).
 
+pub mod address;
 pub mod config;
 mod credentials;
 mod define;
@@ -8,5 +9,6 @@ pub mod groups;
 pub mod relabel;
 mod source;
 
+pub use credentials::without_credentials;
 pub use define::Defined;
-pub use source::{Fetcher, ListedTarget, Listing, Update, may_contain_secrets};
+pub use source::{Fetcher, ListedTarget, Listing, Update, matching_files, may_contain_secrets};

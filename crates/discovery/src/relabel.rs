@@ -4,170 +4,255 @@ use std::collections::BTreeMap;
 
 use config_reader::decode::unknown_key;
 use config_reader::pattern;
-use regex::Regex;
+use openssl::hash::{MessageDigest, hash};
+use regex::{Captures, Regex};
 use serde_json::Value;
 
-/// Label values by name.
+/// Label values by name. As in Prometheus, an empty label is the same as a missing one.
 pub type Labels = BTreeMap<String, String>;
 
-/// Applies the rules. Returns `None` if they drop the target or contain an invalid regex.
-pub fn relabel(labels: Labels, rules: &[Value]) -> Option<Labels> {
-    apply(labels, &compile(rules)?)
+/// The keys of a rule.
+pub const KEYS: [&str; 7] = [
+    "source_labels",
+    "separator",
+    "regex",
+    "modulus",
+    "target_label",
+    "replacement",
+    "action",
+];
+
+/// A relabeling rule with its regex compiled, which takes much longer than applying it.
+#[derive(Clone, Debug)]
+pub struct Rule {
+    action: Action,
+    sources: Vec<String>,
+    separator: String,
+    regex: Regex,
+    target: String,
+    replacement: String,
 }
 
-/// A rule and its regex.
-pub(crate) type Rule<'a> = (&'a Value, Regex);
-
-/// Compiles the regexes, which takes much longer than applying them to a target.
-pub(crate) fn compile(rules: &[Value]) -> Option<Vec<Rule<'_>>> {
-    rules
-        .iter()
-        .map(|rule| Some((rule, regex(rule).ok()?)))
-        .collect()
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Replace,
+    Keep,
+    Drop,
+    KeepEqual,
+    DropEqual,
+    HashMod(u64),
+    Lowercase,
+    Uppercase,
+    LabelDrop,
+    LabelKeep,
+    LabelMap,
 }
 
-/// Whether the rule only keeps or drops targets.
-pub(crate) fn is_filter((rule, _): &Rule<'_>) -> bool {
-    let action = text(rule, "action").unwrap_or_default().to_lowercase();
-    matches!(&*action, "keep" | "drop" | "keepequal" | "dropequal")
-}
+impl Rule {
+    /// Validates and compiles a rule.
+    pub fn parse(rule: &Value) -> Result<Self, String> {
+        let keys = rule.as_object().ok_or(
+            "a relabeling rule must be a mapping, such as { source_labels: [a], target_label: b }",
+        )?;
+        if let Some(unknown) = keys.keys().find(|key| !KEYS.contains(&&***key)) {
+            return Err(unknown_key(unknown, "a relabeling rule", &KEYS, &[]));
+        }
+        let get = |key: &str, default: &str| match keys.get(key) {
+            None => Ok(default.to_owned()),
+            Some(value) => text(value).ok_or_else(|| format!("'{key}' must be a single value")),
+        };
+        let sources = match &rule["source_labels"] {
+            Value::Null => Some(Vec::new()),
+            Value::Array(names) => names.iter().map(text).collect(),
+            _ => None,
+        };
+        Ok(Self {
+            action: action(&get("action", "")?, &get("modulus", "")?)?,
+            sources: sources.ok_or("'source_labels' must be a list, such as [__address__]")?,
+            separator: get("separator", ";")?,
+            regex: regex(&get("regex", "(.*)")?)?,
+            target: get("target_label", "")?,
+            replacement: get("replacement", "$1")?,
+        })
+    }
 
-/// Returns `None` if the rules drop the target.
-pub(crate) fn apply(mut labels: Labels, rules: &[Rule<'_>]) -> Option<Labels> {
-    for (rule, regex) in rules {
-        let separator = text(rule, "separator").unwrap_or_else(|| ";".to_owned());
-        let sources = rule.get("source_labels").and_then(Value::as_array);
-        let sources = sources.into_iter().flatten().filter_map(Value::as_str);
-        let values = sources.map(|name| labels.get(name).cloned().unwrap_or_default());
-        let value = values.collect::<Vec<_>>().join(&separator);
-        let replacement = text(rule, "replacement").unwrap_or_else(|| "$1".to_owned());
-        let target = text(rule, "target_label").unwrap_or_default();
-        let is_match = regex.is_match(&value);
-        match text(rule, "action")
-            .unwrap_or_default()
-            .to_lowercase()
-            .as_str()
-        {
-            "" | "replace" => {
-                if let Some(groups) = regex.captures(&value) {
-                    let (mut name, mut filled) = (String::new(), String::new());
-                    groups.expand(&target, &mut name);
-                    groups.expand(&replacement, &mut filled);
-                    set(&mut labels, name, filled);
-                }
-            }
-            "keep" if !is_match => return None,
-            "drop" if is_match => return None,
-            "keepequal" if labels.get(&target) != Some(&value) => return None,
-            "dropequal" if labels.get(&target) == Some(&value) => return None,
-            "lowercase" => set(&mut labels, target, value.to_lowercase()),
-            "uppercase" => set(&mut labels, target, value.to_uppercase()),
-            "labeldrop" => labels.retain(|name, _| !regex.is_match(name)),
-            "labelkeep" => labels.retain(|name, _| regex.is_match(name)),
-            "labelmap" => {
-                let named = labels.iter().filter(|(name, _)| regex.is_match(name));
-                let new = named.map(|(name, value)| {
-                    let new = regex.replace(name, &*replacement).into_owned();
-                    (new, value.clone())
-                });
-                let new: Vec<_> = new.collect();
-                labels.extend(new);
-            }
-            _ => {}
+    /// Whether the rule only keeps or drops targets.
+    pub const fn is_filter(&self) -> bool {
+        matches!(
+            self.action,
+            Action::Keep | Action::Drop | Action::KeepEqual | Action::DropEqual
+        )
+    }
+
+    /// Whether `label` is among the rule's inputs.
+    pub fn reads(&self, label: &str) -> bool {
+        match self.action {
+            Action::LabelMap => self.regex.is_match(label),
+            Action::KeepEqual | Action::DropEqual if self.target == label => true,
+            _ => self.sources.iter().any(|name| name == label),
         }
     }
+
+    /// The `replacement`, if the rule can set `label`.
+    pub fn writes(&self, label: &str) -> Option<&str> {
+        let name = match self.action {
+            Action::LabelMap => &self.replacement,
+            _ if self.is_filter() => return None,
+            _ => &self.target,
+        };
+        let is_match = match name.split_once('$') {
+            Some((prefix, _)) => !prefix.is_empty() && label.starts_with(prefix),
+            None => name == label,
+        };
+        is_match.then_some(&self.replacement)
+    }
+
+    /// The labels that the rule sets, with an empty value for each that it removes. `None` if the
+    /// rule drops the target.
+    fn changes(&self, labels: &Labels) -> Option<Vec<(String, String)>> {
+        let get = |name: &String| labels.get(name).map_or("", String::as_str);
+        let values: Vec<&str> = self.sources.iter().map(get).collect();
+        let value = values.join(&self.separator);
+        let set = |value: String| Some(vec![(self.target.clone(), value)]);
+        match self.action {
+            Action::Keep => self.regex.is_match(&value).then(Vec::new),
+            Action::Drop => (!self.regex.is_match(&value)).then(Vec::new),
+            Action::KeepEqual => (get(&self.target) == value).then(Vec::new),
+            Action::DropEqual => (get(&self.target) != value).then(Vec::new),
+            Action::Lowercase => set(change_case(&value, char::to_lowercase)),
+            Action::Uppercase => set(change_case(&value, char::to_uppercase)),
+            Action::HashMod(modulus) => {
+                let hash = md5_tail(&value).expect("MD5 was available when the rule was parsed");
+                set((hash % modulus).to_string())
+            }
+            Action::Replace => {
+                let groups = self.regex.captures(&value);
+                let label = |it| (expand(&self.target, it), expand(&self.replacement, it));
+                Some(groups.iter().map(label).collect())
+            }
+            Action::LabelMap => {
+                let copies = labels.iter().filter_map(|(name, value)| {
+                    let groups = self.regex.captures(name)?;
+                    Some((expand(&self.replacement, &groups), value.clone()))
+                });
+                Some(copies.collect())
+            }
+            Action::LabelDrop | Action::LabelKeep => {
+                let drops_matches = self.action == Action::LabelDrop;
+                let names = labels.keys();
+                let names = names.filter(|name| self.regex.is_match(name) == drops_matches);
+                Some(names.map(|name| (name.clone(), String::new())).collect())
+            }
+        }
+    }
+}
+
+/// Applies the rules. Returns `None` if they drop the target.
+///
+/// The rules can read the `implicit` labels, but the result has only those that a rule has set.
+pub fn apply(mut labels: Labels, implicit: &Labels, rules: &[Rule]) -> Option<Labels> {
+    let mut unchanged = Vec::new();
+    for (name, value) in implicit.iter().filter(|_| !rules.is_empty()) {
+        if !labels.contains_key(name) {
+            labels.insert(name.clone(), value.clone());
+            unchanged.push(name);
+        }
+    }
+    for rule in rules {
+        for (name, value) in rule.changes(&labels)? {
+            unchanged.retain(|other| **other != name);
+            if value.is_empty() || name.is_empty() {
+                labels.remove(&name);
+            } else {
+                labels.insert(name, value);
+            }
+        }
+    }
+    labels.retain(|name, _| !unchanged.contains(&name));
     Some(labels)
 }
 
-/// Whether Prometheus would scrape blackbox_exporter to probe `__param_target`. Other exporters
-/// that use this label have their own paths and parameters.
-pub fn is_for_blackbox(labels: &Labels) -> bool {
-    const BLACKBOX_PARAMETERS: [&str; 4] = ["target", "module", "hostname", "debug"];
-    let path = labels.get("__metrics_path__");
-    let mut parameters = labels
-        .keys()
-        .filter_map(|name| name.strip_prefix("__param_"));
-    labels.contains_key("__param_target")
-        && path.is_none_or(|path| path.ends_with("/probe"))
-        && parameters.all(|name| BLACKBOX_PARAMETERS.contains(&name))
+fn action(name: &str, modulus: &str) -> Result<Action, String> {
+    Ok(match &*name.to_lowercase() {
+        "" | "replace" => Action::Replace,
+        "keep" => Action::Keep,
+        "drop" => Action::Drop,
+        "keepequal" => Action::KeepEqual,
+        "dropequal" => Action::DropEqual,
+        "lowercase" => Action::Lowercase,
+        "uppercase" => Action::Uppercase,
+        "labeldrop" => Action::LabelDrop,
+        "labelkeep" => Action::LabelKeep,
+        "labelmap" => Action::LabelMap,
+        "hashmod" => {
+            md5_tail("").ok_or("'hashmod' requires MD5, which OpenSSL's settings disable")?;
+            let modulus = modulus.parse().ok().filter(|modulus| *modulus > 0_u64);
+            Action::HashMod(modulus.ok_or("'hashmod' requires a positive integer as 'modulus'")?)
+        }
+        other => return Err(format!("unknown relabeling action '{other}'")),
+    })
 }
 
-/// Validates a rule.
-pub(crate) fn check(rule: &Value) -> Result<(), String> {
-    const KEYS: [&str; 7] = [
-        "source_labels",
-        "separator",
-        "regex",
-        "target_label",
-        "replacement",
-        "action",
-        "modulus",
-    ];
-    const ACTIONS: [&str; 11] = [
-        "replace",
-        "keep",
-        "drop",
-        "keepequal",
-        "dropequal",
-        "lowercase",
-        "uppercase",
-        "labeldrop",
-        "labelkeep",
-        "labelmap",
-        "",
-    ];
-    let keys = rule.as_object().ok_or(
-        "a relabeling rule must be a mapping, such as { source_labels: [a], target_label: b }",
-    )?;
-    if let Some(unknown) = keys.keys().find(|key| !KEYS.contains(&&***key)) {
-        return Err(unknown_key(unknown, "a relabeling rule", &KEYS, &[]));
+/// The last eight bytes of the MD5 digest, from which Prometheus computes `hashmod`.
+fn md5_tail(text: &str) -> Option<u64> {
+    let digest = hash(MessageDigest::md5(), text.as_bytes()).ok()?;
+    digest.last_chunk().copied().map(u64::from_be_bytes)
+}
+
+/// Go maps one character to one character, so `ß` does not become `SS`.
+fn change_case<I: ExactSizeIterator<Item = char>>(text: &str, map: fn(char) -> I) -> String {
+    let single = |c| Some(map(c)).filter(|all| all.len() == 1)?.next();
+    text.chars().map(|c| single(c).unwrap_or(c)).collect()
+}
+
+/// Replaces `$1`, `${1}`, `$name` and `$$` as Go does. A malformed reference stays as it is.
+fn expand(template: &str, groups: &Captures<'_>) -> String {
+    let (mut out, mut rest) = (String::new(), template);
+    while let Some((before, after)) = rest.split_once('$') {
+        out.push_str(before);
+        let Some((name, after)) = reference(after) else {
+            out.push('$');
+            rest = after.strip_prefix('$').unwrap_or(after);
+            continue;
+        };
+        let number = name.parse::<usize>().ok();
+        let group = match number.filter(|_| name == "0" || !name.starts_with('0')) {
+            Some(number) => groups.get(number),
+            None => groups.name(name),
+        };
+        out.push_str(group.map_or("", |group| group.as_str()));
+        rest = after;
     }
-    let action = text(rule, "action").unwrap_or_default().to_lowercase();
-    if !ACTIONS.contains(&&*action) {
-        return Err(format!(
-            "the relabeling action '{action}' is not in this version of roundsman"
-        ));
-    }
-    if rule
-        .get("source_labels")
-        .is_some_and(|labels| !labels.is_array())
-    {
-        return Err("'source_labels' must be a list, such as [__address__]".to_owned());
-    }
-    regex(rule).map(drop)
+    out + rest
+}
+
+/// Splits the text after a `$` into the name of a group and the remaining text.
+fn reference(text: &str) -> Option<(&str, &str)> {
+    let braced = text.strip_prefix('{');
+    let text = braced.unwrap_or(text);
+    let end = text.find(|c: char| !c.is_alphanumeric() && c != '_');
+    let (name, rest) = text.split_at(end.unwrap_or(text.len()));
+    let rest = match braced {
+        Some(_) => rest.strip_prefix('}')?,
+        None => rest,
+    };
+    (!name.is_empty()).then_some((name, rest))
 }
 
 /// As in Prometheus, the regex is anchored and a dot also matches line breaks.
-fn regex(rule: &Value) -> Result<Regex, String> {
-    let written = text(rule, "regex").unwrap_or_else(|| "(.*)".to_owned());
-    let invalid = |reason: String| format!("invalid regex '{written}': {reason}");
-    let ours = pattern::from_go(&written).map_err(|reason| invalid(reason.to_owned()))?;
-    let last = |error: regex::Error| {
-        error
-            .to_string()
-            .lines()
-            .last()
-            .unwrap_or_default()
-            .to_owned()
-    };
-    Regex::new(&format!("^(?s:{ours})$")).map_err(|error| invalid(last(error)))
+fn regex(written: &str) -> Result<Regex, String> {
+    let invalid = |reason: &str| format!("invalid regex '{written}': {reason}");
+    let ours = pattern::from_go(written).map_err(invalid)?;
+    Regex::new(&format!("^(?s:{ours})$"))
+        .map_err(|error| invalid(error.to_string().lines().last().unwrap_or_default()))
 }
 
-/// A scalar as text.
-fn text(rule: &Value, key: &str) -> Option<String> {
-    match rule.get(key)? {
+/// A scalar as text. In Prometheus, a key without a value is empty and does not get its default.
+fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => Some(String::new()),
         Value::String(text) => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(flag) => Some(flag.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
-    }
-}
-
-/// An empty value removes the label.
-fn set(labels: &mut Labels, name: String, value: String) {
-    if value.is_empty() {
-        labels.remove(&name);
-    } else {
-        labels.insert(name, value);
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Array(_) | Value::Object(_) => None,
     }
 }

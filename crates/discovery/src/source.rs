@@ -13,6 +13,8 @@ use std::sync::Arc;
 use base::{Duration, Time};
 use config_reader::{Decoder, Fields, Node, one_of};
 
+pub use file::matching as matching_files;
+
 /// A kind of discovery source, implemented by the type that holds its settings.
 pub(crate) trait SourceKind: Sized {
     /// The key in a `discover` item.
@@ -212,10 +214,9 @@ pub struct ListedTarget {
 }
 
 impl ListedTarget {
-    /// Adds one of Prometheus' `__meta_*` labels, unless the list sets it.
+    /// Adds one of Prometheus' `__meta_*` labels. It overrides a label of the list.
     fn with_label(mut self, label: &str, value: &dyn std::fmt::Display) -> Self {
-        let value = || value.to_string();
-        self.labels.entry(label.to_owned()).or_insert_with(value);
+        self.labels.insert(label.to_owned(), value.to_string());
         self
     }
 }

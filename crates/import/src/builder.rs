@@ -401,7 +401,7 @@ impl Builder {
 }
 
 /// Validates a config without the environment and the files of the service.
-fn validate(file: &str, text: &str) -> Result<(), Vec<ConfigError>> {
+pub(crate) fn validate(file: &str, text: &str) -> Result<(), Vec<ConfigError>> {
     let mut errors = config::parse(file, text, &|_| None)
         .err()
         .unwrap_or_default();

@@ -6,12 +6,10 @@
 
 mod builder;
 mod conditions;
-mod discover;
 mod gatus;
 #[expect(dead_code, reason = "the importers are being converted")]
 mod input;
 mod kuma;
-mod modules;
 mod prometheus;
 mod render;
 mod sinks;
@@ -98,14 +96,13 @@ pub fn import(source: Source, files: &[PathBuf]) -> Result<Imported, Vec<ConfigE
     let builder = match source {
         Source::Gatus => gatus::import(files),
         Source::Kuma => kuma::convert(&trees),
-        Source::Prometheus => prometheus::convert(&trees),
+        Source::Prometheus => convert(&documents(files)?, prometheus::convert),
         Source::Blackbox => blackbox(files),
     };
     Ok(builder?.finish())
 }
 
 /// Parses each file.
-#[expect(dead_code, reason = "the importers are being converted")]
 fn documents(files: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigError>> {
     let read = |path: &PathBuf| Ok(Document::new(path, source::tree(path)?));
     files.iter().map(read).collect()
@@ -220,21 +217,6 @@ fn text(value: &Value, key: &str) -> Option<String> {
 /// Whether `key` is `true`, or `1` as in a database dump.
 fn is_set(value: &Value, key: &str) -> bool {
     matches!(text(value, key).as_deref(), Some("true" | "1"))
-}
-
-/// The keys of `value` that are not `known` and have a non-empty value.
-fn unknown_keys(value: &Value, known: &[&str]) -> Vec<String> {
-    let is_set = |value: &Value| match value {
-        Value::Null | Value::Bool(false) => false,
-        Value::String(text) => !text.is_empty(),
-        Value::Number(number) => number.as_f64() != Some(0.0),
-        Value::Array(items) => !items.is_empty(),
-        Value::Object(pairs) => !pairs.is_empty(),
-        Value::Bool(true) => true,
-    };
-    let pairs = value.as_object().into_iter().flatten();
-    let rest = pairs.filter(|(key, value)| !known.contains(&&***key) && is_set(value));
-    rest.map(|(key, _)| key.clone()).collect()
 }
 
 /// Whether `headers` contains `name`, ignoring case.

@@ -1,230 +1,297 @@
-//! Imports Prometheus scrape configs, both blackbox_exporter jobs and direct scrapes.
+//! Imports a Prometheus config, with the blackbox_exporter modules that its jobs use.
 
-use std::path::Path;
+mod client;
+mod discover;
+mod job;
+mod module;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf, absolute};
+use std::time::Duration;
 
 use config_reader::error::ConfigError;
-use config_reader::quantity;
-use discovery::relabel::{Labels, is_for_blackbox, relabel};
-use serde_json::Value;
+use config_reader::{duration_text, quantity};
 
 use crate::builder::{Builder, Entry, Keys, Node};
-use crate::modules::{self, Modules};
-use crate::{discover, file_error, items, pairs, text};
+use crate::file_error;
+use crate::input::{Document, Input};
+use job::Job;
+use module::Modules;
 
-pub(crate) fn convert(files: &[(&Path, Value)]) -> Result<Builder, Vec<ConfigError>> {
-    let maps = files
+/// Keys of `global` and of a job that concern only the scraped metrics.
+const METRICS_KEYS: [&str; 11] = [
+    "always_scrape_classic_histograms",
+    "convert_classic_histograms_to_nhcb",
+    "extra_scrape_metrics",
+    "keep_dropped_targets",
+    "metric_name_escaping_scheme",
+    "metric_name_validation_scheme",
+    "scrape_classic_histograms",
+    "scrape_failure_log_file",
+    "scrape_native_histograms",
+    "scrape_protocols",
+    "fallback_scrape_protocol",
+];
+
+/// Limits at which a scrape fails. They have no equivalent, and 0 disables them.
+const LIMIT_KEYS: [&str; 6] = [
+    "body_size_limit",
+    "label_limit",
+    "label_name_length_limit",
+    "label_value_length_limit",
+    "sample_limit",
+    "target_limit",
+];
+
+/// Differences that no key of the input causes. Each is stated once, if it applies to any target.
+const SCRAPE_NOTE: &str = "A scrape job's check passes on status 200. Prometheus also fails if \
+    the response is not in a metrics format.";
+const EXPORTER_NOTE: &str = "Probes run on the roundsman nodes instead of blackbox_exporter's \
+    host. They try every address of a name, whereas the exporter fails if the first one fails.";
+const HTTP_NOTE: &str = "Unlike blackbox_exporter, an http probe has its own User-Agent, decodes \
+    the body before matching, does not wait for the end of a body that it does not match, and \
+    sends no custom headers to another origin.";
+const DIALOGUE_NOTE: &str = "In a tcp dialogue, 'expect' also matches an unfinished line or \
+    several lines. blackbox_exporter matches one complete line.";
+
+/// The state of one import.
+struct Importer<'a> {
+    builder: Builder,
+    modules: Modules<'a>,
+    /// The `defaults` of the output.
+    defaults: Schedule,
+    notes: BTreeSet<&'static str>,
+}
+
+pub(crate) fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
+    let has = |document: &Document, key| document.root().peek().get(key).is_some();
+    let (configs, others): (Vec<&Document>, Vec<&Document>) = documents
         .iter()
-        .filter_map(|(_, tree)| tree.get("modules")?.as_object());
-    let modules: Modules<'_> = maps
-        .flatten()
-        .map(|(name, module)| (&**name, module))
-        .collect();
-    let mut builder = Builder::default();
-    let scrapes = files
-        .iter()
-        .filter(|(_, tree)| tree.get("modules").is_none());
-    let mut interval = None;
-    for (path, tree) in scrapes {
-        let Some(jobs) = tree.get("scrape_configs").and_then(Value::as_array) else {
-            let message = "expected a Prometheus config with 'scrape_configs' or a module file with \
-                 'modules'";
-            return Err(vec![file_error(path, message)]);
-        };
-        let global = &tree["global"];
-        let default_interval = text(global, "scrape_interval").unwrap_or_else(|| "1m".to_owned());
-        let default_interval = interval.get_or_insert(default_interval).clone();
-        let timeout = text(global, "scrape_timeout");
-        for job in jobs {
-            let folder = path.parent().unwrap_or(Path::new(""));
-            let timeout = text(job, "scrape_timeout").or_else(|| timeout.clone());
-            let schedule = Schedule {
-                default_interval: &default_interval,
-                timeout: timeout.as_deref().unwrap_or(DEFAULT_TIMEOUT),
-            };
-            self::job(&mut builder, job, folder, &modules, &schedule);
-        }
-        let sections = tree.as_object().into_iter().flatten();
-        for (name, _) in
-            sections.filter(|(name, _)| !matches!(&***name, "global" | "scrape_configs"))
-        {
-            builder.skip(format!("'{name}'"));
-        }
-    }
-    let mut defaults = Keys::default();
-    defaults.put_plain("interval", interval);
-    defaults.put("timeout", Node::plain(DEFAULT_TIMEOUT));
-    builder.section("defaults", defaults.map());
-    Ok(builder)
-}
-
-/// Prometheus' default `scrape_timeout`.
-const DEFAULT_TIMEOUT: &str = "10s";
-
-/// The default interval, and a job's timeout.
-struct Schedule<'p> {
-    default_interval: &'p str,
-    timeout: &'p str,
-}
-
-impl Schedule<'_> {
-    fn set(&self, target: &mut Entry, job: &Value, labels: &Labels, modules: &Modules<'_>) {
-        let own = text(job, "scrape_interval").filter(|own| own != self.default_interval);
-        target.keys.put_plain("interval", own.as_deref());
-        let module = label(labels, "__param_module").or(label(labels, "module"));
-        let module = module.filter(|_| is_for_blackbox(labels));
-        let module = module.and_then(|name| text(modules.get(name)?, "timeout"));
-        let interval = own.as_deref().unwrap_or(self.default_interval);
-        let all = [Some(self.timeout), module.as_deref(), Some(interval)];
-        let durations = all.into_iter().flatten();
-        let durations = durations.filter_map(|duration| {
-            Some((quantity::millis(duration).filter(|ms| *ms > 0)?, duration))
-        });
-        if let Some((ms, shortest)) = durations.min_by_key(|(ms, _)| *ms)
-            && Some(ms) != quantity::millis(DEFAULT_TIMEOUT)
-        {
-            target.keys.put("timeout", Node::plain(shortest));
-        }
-    }
-}
-
-fn label<'l>(labels: &'l Labels, name: &str) -> Option<&'l str> {
-    labels.get(name).map(String::as_str)
-}
-
-fn job(
-    builder: &mut Builder,
-    job: &Value,
-    folder: &Path,
-    modules: &Modules<'_>,
-    schedule: &Schedule<'_>,
-) {
-    let name = text(job, "job_name").unwrap_or_default();
-    let keys = job.as_object().into_iter().flatten().map(|(key, _)| key);
-    let known = ["file_sd_configs", "http_sd_configs", "dns_sd_configs"];
-    let others = keys.filter(|key| key.ends_with("_sd_configs") && !known.contains(&&***key));
-    let warnings: Vec<String> = others
-        .map(|key| format!("job '{name}': '{key}' is not supported"))
-        .collect();
-    if !warnings.is_empty() {
-        builder.targets.push(Entry {
-            warnings,
-            ..Entry::named(&name)
-        });
-    }
-    let sample = sample(job);
-    for mut list in discover::discovered(job, folder, &sample, modules) {
-        schedule.set(&mut list, job, &sample, modules);
-        builder.discover.push(list);
-    }
-    for group in items(job, "static_configs") {
-        for address in items(group, "targets").iter().filter_map(Value::as_str) {
-            let Some(labels) = labelled(job, group, address) else {
-                continue;
-            };
-            let mut target = target(job, &labels, modules);
-            if !target.keys.is_empty() {
-                schedule.set(&mut target, job, &labels, modules);
-                let shown = labels.iter().filter(|(name, _)| {
-                    !name.starts_with("__") && !matches!(&***name, "job" | "instance" | "module")
-                });
-                let shown = shown.map(|(name, value)| (name.clone(), value.clone()));
-                target.keys.put("labels", Node::pairs(shown.collect()));
-            }
-            target.group = Some(name.clone());
-            builder.targets.push(target);
-        }
-    }
-}
-
-/// The labels of a sample target after relabeling, ignoring the rules that drop targets.
-fn sample(job: &Value) -> Labels {
-    let rules = items(job, "relabel_configs").iter().cloned();
-    let rules = rules.filter(|rule| text(rule, "action").is_none_or(|action| action == "replace"));
-    let rules: Vec<Value> = rules.collect();
-    // Rules may match only addresses with a port or a scheme.
-    let samples = [
-        "target.example",
-        "target.example:9100",
-        "http://target.example:80/",
-    ];
-    let samples = samples.map(|address| {
-        let labels = initial(job, &Value::Null, address);
-        relabel(labels.clone(), &rules).unwrap_or(labels)
-    });
-    let [first, ..] = samples.clone();
-    let mut samples = samples.into_iter();
-    samples
-        .find(|labels| labels.contains_key("__param_target"))
-        .unwrap_or(first)
-}
-
-/// The labels of a target after relabeling, or `None` if it is dropped.
-fn labelled(job: &Value, group: &Value, address: &str) -> Option<Labels> {
-    relabel(initial(job, group, address), items(job, "relabel_configs"))
-}
-
-fn initial(job: &Value, group: &Value, address: &str) -> Labels {
-    let mut labels: Labels = pairs(group.get("labels")).into_iter().collect();
-    let mut add = |name: &str, value: String| {
-        labels.entry(name.to_owned()).or_insert(value);
-    };
-    add("__address__", address.to_owned());
-    add("job", text(job, "job_name").unwrap_or_default());
-    add(
-        "__scheme__",
-        text(job, "scheme").unwrap_or_else(|| "http".to_owned()),
-    );
-    add(
-        "__metrics_path__",
-        text(job, "metrics_path").unwrap_or_else(|| "/metrics".to_owned()),
-    );
-    for (name, values) in job
-        .get("params")
-        .and_then(Value::as_object)
-        .into_iter()
-        .flatten()
+        .partition(|it| has(it, "scrape_configs") || has(it, "scrape_config_files"));
+    if let Some(first) = others.first()
+        && configs.is_empty()
+        && !others.iter().any(|it| has(it, "modules"))
     {
-        if let Some(first) = values.get(0).and_then(Value::as_str) {
-            add(&format!("__param_{name}"), first.to_owned());
-        }
+        let message =
+            "expected a Prometheus config with 'scrape_configs' or a module file with 'modules'";
+        return Err(vec![file_error(first.file(), message)]);
     }
-    labels
+    // The global settings also apply to the files that a config includes.
+    let main = configs.iter().find(|it| has(it, "scrape_config_files"));
+    let global = |document: &Document| {
+        let owner = main.filter(|_| !has(document, "global"));
+        let global = owner.map_or(document, |it| *it).root().get("global");
+        Schedule::PROMETHEUS.overridden(global)
+    };
+    let mut builder = Builder::default();
+    let modules = Modules::read(&others, &mut builder);
+    let first = configs.first().map(|it| global(it));
+    let mut importer = Importer {
+        builder,
+        modules,
+        defaults: first.unwrap_or(Schedule::PROMETHEUS).supported(),
+        notes: BTreeSet::new(),
+    };
+    for &document in &configs {
+        importer.settings(document.root());
+        importer.jobs(document, global(document));
+        importer.included(document, global(document), documents)?;
+    }
+    Ok(importer.finish())
 }
 
-fn target(job: &Value, labels: &Labels, modules: &Modules<'_>) -> Entry {
-    let label = |name: &str| label(labels, name);
-    let address = label("__address__").unwrap_or_default();
-    let probed = label("__param_target").unwrap_or(address);
-    let mut target = Entry::named(label("instance").unwrap_or(probed));
-    let converted = if is_for_blackbox(labels) {
-        let module = label("__param_module")
-            .or(label("module"))
-            .unwrap_or("http_2xx");
-        let hostname = label("__param_hostname").unwrap_or_default();
-        modules::probe(module, modules.get(module).copied(), probed, hostname)
-    } else {
-        // Prometheus considers a target up if it can be scraped.
-        let scheme = label("__scheme__").unwrap_or("http");
-        let path = label("__metrics_path__").unwrap_or_default();
-        let parameters = labels
-            .iter()
-            .filter_map(|(name, value)| Some((name.strip_prefix("__param_")?, value)));
-        let query = url::form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(parameters)
-            .finish();
-        let mark = if query.is_empty() { "" } else { "?" };
-        let url = format!("{scheme}://{address}{path}{mark}{query}");
-        let (kind, probe, ignored) = modules::scraped(&url, job);
-        let ignored = ignored.into_iter();
-        let warnings = ignored.map(|key| format!("'{key}' of the job is ignored"));
-        Ok((kind, probe, warnings.collect()))
-    };
-    match converted {
-        Ok((kind, probe, warnings)) => {
-            target.keys.put(kind, probe);
-            target.warnings = warnings;
+impl Importer<'_> {
+    /// Accounts for everything except the jobs.
+    fn settings(&mut self, root: Input<'_>) {
+        root.irrelevant(&["otlp", "remote_read", "remote_write"]);
+        root.irrelevant(&["runtime", "storage", "tracing"]);
+        let global = root.get("global");
+        global.irrelevant(&["evaluation_interval", "query_log_file", "rule_query_offset"]);
+        ignore_metrics(global);
+        if !root.get("rule_files").strings().is_empty() {
+            self.builder.skip(
+                "'rule_files' (set 'fall' for a rule's 'for', and 'expect' or 'warn' for rules on \
+                 latency or certificates)",
+            );
         }
-        Err(reason) => target.warnings = vec![format!("{}: {reason}", target.name)],
+        if root.get("alerting").exists() {
+            root.irrelevant(&["alerting"]);
+            let message = "'alerting' (add a sink to 'alerts', or no notification is sent)";
+            self.builder.skip(message);
+        }
     }
-    target
+
+    fn jobs(&mut self, document: &Document, global: Schedule) {
+        for input in document.root().get("scrape_configs").items() {
+            self.job(input, &folder(document), global);
+        }
+    }
+
+    /// Imports the jobs of `scrape_config_files`, unless their file is among `given`.
+    fn included(
+        &mut self,
+        document: &Document,
+        global: Schedule,
+        given: &[Document],
+    ) -> Result<(), Vec<ConfigError>> {
+        let mut seen: Vec<_> = given
+            .iter()
+            .map(|it| it.file().canonicalize().ok())
+            .collect();
+        for pattern in document.root().get("scrape_config_files").strings() {
+            let files = matching(&folder(document).join(&pattern));
+            if files.is_empty() {
+                self.builder.skip(format!(
+                    "'{pattern}' of 'scrape_config_files' (no file matches; add the files to the \
+                     command)"
+                ));
+            }
+            for path in files {
+                if seen.contains(&path.canonicalize().ok()) {
+                    continue;
+                }
+                seen.push(path.canonicalize().ok());
+                let included = crate::documents(std::slice::from_ref(&path))?.remove(0);
+                self.jobs(&included, global);
+                for key in included.remainder() {
+                    self.builder.skip(format!("'{key}' of {}", path.display()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn job(&mut self, input: Input<'_>, folder: &Path, global: Schedule) {
+        let name = input.get("job_name").text().unwrap_or_default();
+        let mut report = Entry::named(&name);
+        let job = match Job::read(input, name, folder, global, &mut report) {
+            Ok(job) => job,
+            Err(reason) => {
+                input.skip_all();
+                report.warn(format!("{} is skipped: {reason}", report.name));
+                return self.builder.targets.push(report);
+            }
+        };
+        let (mut targets, mut sources) = (self.static_targets(&job), self.sources(&job));
+        report.report_unread(input);
+        if targets.is_empty() && sources.is_empty() {
+            report.warn(format!("{} has no targets", report.name));
+            return self.builder.targets.push(report);
+        }
+        for entry in targets.iter_mut().chain(&mut sources) {
+            entry.warnings.extend_from_slice(&report.warnings);
+            // The entries of a list cause the same warnings.
+            let mut seen = BTreeSet::new();
+            entry.warnings.retain(|it| seen.insert(it.clone()));
+        }
+        self.builder.targets.append(&mut targets);
+        self.builder.discover.append(&mut sources);
+    }
+
+    fn finish(mut self) -> Builder {
+        self.modules.report_unused(&mut self.builder);
+        for note in self.notes {
+            self.builder.comment(note);
+        }
+        let mut defaults = Keys::default();
+        defaults.put("interval", duration(self.defaults.interval_ms));
+        defaults.put("timeout", duration(self.defaults.timeout_ms));
+        self.builder.section("defaults", defaults.map());
+        self.builder
+    }
+}
+
+/// Accounts for the keys of `global` or of a job that do not affect a verdict.
+fn ignore_metrics(input: Input<'_>) {
+    input.irrelevant(&METRICS_KEYS);
+    for key in LIMIT_KEYS {
+        input.get(key).accept(&["0"]);
+    }
+}
+
+/// The directory to which the paths in a Prometheus config are relative.
+fn folder(document: &Document) -> PathBuf {
+    let file = absolute(document.file()).unwrap_or_else(|_| document.file().to_owned());
+    file.parent().map(Path::to_owned).unwrap_or_default()
+}
+
+/// The files that match a pattern, sorted by name.
+fn matching(pattern: &Path) -> Vec<PathBuf> {
+    let mut files = discovery::matching_files(&pattern.to_string_lossy()).unwrap_or_default();
+    files.sort();
+    files
+}
+
+/// An interval, and a timeout that is no longer than the interval.
+#[derive(Clone, Copy, PartialEq)]
+struct Schedule {
+    interval_ms: u64,
+    timeout_ms: u64,
+}
+
+impl Schedule {
+    const PROMETHEUS: Self = Self {
+        interval_ms: 60_000,
+        timeout_ms: 10_000,
+    };
+    /// The default of the exporter's `--timeout-offset`.
+    const OFFSET_MS: u64 = 500;
+
+    /// Applies the keys of `global` or of a job.
+    fn overridden(self, input: Input<'_>) -> Self {
+        let (interval, timeout) = (input.get("scrape_interval"), input.get("scrape_timeout"));
+        self.with(millis(interval), millis(timeout))
+    }
+
+    fn with(self, interval_ms: Option<u64>, timeout_ms: Option<u64>) -> Self {
+        let interval_ms = interval_ms.unwrap_or(self.interval_ms);
+        Self {
+            interval_ms,
+            timeout_ms: timeout_ms.unwrap_or(self.timeout_ms).min(interval_ms),
+        }
+    }
+
+    /// The time that blackbox_exporter allows a module, so that it can respond to the scrape.
+    fn for_module(self, module_ms: Option<u64>) -> Self {
+        let left = self.timeout_ms.saturating_sub(Self::OFFSET_MS);
+        let left = if left == 0 { self.timeout_ms } else { left };
+        self.with(None, Some(left.min(module_ms.unwrap_or(left))))
+    }
+
+    /// Limits the interval to the range that a target may have.
+    fn supported(self) -> Self {
+        self.with(Some(self.interval_ms.clamp(100, 86_400_000)), None)
+    }
+
+    /// Adds the values that differ from `defaults`.
+    fn put(self, keys: &mut Keys, defaults: Self, report: &mut Entry) {
+        let supported = self.supported();
+        if supported != self {
+            let interval = duration_text(Duration::from_millis(supported.interval_ms));
+            report.warn(format!(
+                "the interval is out of range and becomes {interval}"
+            ));
+        }
+        if supported.interval_ms != defaults.interval_ms {
+            keys.put("interval", duration(supported.interval_ms));
+        }
+        if supported.timeout_ms != defaults.timeout_ms {
+            keys.put("timeout", duration(supported.timeout_ms));
+        }
+    }
+}
+
+/// Takes a duration. Zero selects the default.
+fn millis(input: Input<'_>) -> Option<u64> {
+    input.accept(&["0", "0s"]);
+    input.parse(quantity::millis).filter(|ms| *ms > 0)
+}
+
+fn duration(ms: u64) -> Node {
+    Node::plain(match ms % 1_000 {
+        0 => duration_text(Duration::from_millis(ms)),
+        _ => format!("{ms}ms"),
+    })
 }

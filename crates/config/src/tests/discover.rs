@@ -188,12 +188,50 @@ fn internal_labels_determine_the_url() {
             "d/a:1 https://a:1/healthz",
             "d/b:1 http://b:1/ok?full=1+2",
             "d/shop http://c:1/ok",
+            "d/shop (http://c:2/ok) http://c:2/ok",
         ]
     );
-    assert!(
-        problems.concat().contains("duplicate target"),
-        "{problems:?}"
+    assert!(problems.is_empty(), "{problems:?}");
+}
+
+#[test]
+fn entries_with_one_address_are_all_checked_and_identical_ones_once() {
+    let list = BTreeSet::from([
+        found("a:1", &[]),
+        found("a:1", &[("__meta_x", "1"), ("empty", "")]),
+        found("a:1", &[("__metrics_path__", "/")]),
+        found("a:1", &[("__metrics_path__", "/"), ("__meta_x", "1")]),
+        found("a:1", &[("__scrape_interval__", "1m")]),
+        found("a:1", &[("team", "pay")]),
+    ]);
+    let source = only_source("probe: { http: { path: /ok } }").unwrap();
+    let (defined, errors) = source.define(&list, &|_| None);
+    let names = Vec::from_iter(defined.keys().map(|name| &**name));
+    let expected = [
+        "d/a:1",
+        "d/a:1 (2)",
+        "d/a:1 (http://a:1/)",
+        "d/a:1 (team=pay)",
+    ];
+    assert_eq!((names, errors), (expected.into(), vec![]));
+    assert_eq!(defined["d/a:1 (2)"].interval, Duration::from_secs(60));
+}
+
+#[test]
+fn rules_can_read_the_labels_that_prometheus_takes_from_the_job() {
+    let source = only_source(
+        "probe: { http: { path: /ok } }, relabel_configs: [{ source_labels: [job, __scheme__, \
+         __metrics_path__], target_label: all, replacement: '$1 1.10' }, { target_label: n, \
+         replacement: 1.10 }]",
     );
+    let list = BTreeSet::from([found("a:443", &[])]);
+    let (defined, _) = source.unwrap().define(&list, &|_| None);
+    let target = &defined["d/a:443"];
+    assert_eq!(Probe::of(target).address(), "https://a:443/ok");
+    let labels = Vec::from_iter(target.labels.iter().map(|(k, v)| format!("{k}={v}")));
+    assert_eq!(labels, ["all=d;http;/ok 1.10", "discovered_by=d", "n=1.10"]);
+    let error = only_source("probe: http, labels: { __param_a: '${A}' }").unwrap_err();
+    assert!(error.contains("cannot contain a variable"), "{error}");
 }
 
 fn only_source(settings: &str) -> Result<Discovery, String> {

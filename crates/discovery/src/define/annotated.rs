@@ -3,9 +3,8 @@
 use config_reader::{Decoder, Env, Node};
 use health::Definition;
 
-use super::{Address, Defined, relabeled};
+use super::{Address, Defined, Relabeling};
 use crate::config::{Discovery, MODULE, Probe, RESTRICTED};
-use crate::relabel::Rule;
 use crate::source::{ListedTarget, Listing, Source};
 
 /// A target that an annotation specifies.
@@ -26,7 +25,7 @@ impl Discovery {
         };
         // Variables are for the source's own keys; annotations that contain one are rejected.
         let mut decoder = Decoder::without_files(env);
-        let rules = self.template.compiled_rules();
+        let rules = Relabeling::new(&self.template, &self.name);
         for object in &listing.annotated {
             let id = object.id();
             let define = |target| {
@@ -53,9 +52,9 @@ impl Discovery {
         decoder: &mut Decoder<'_>,
         id: &str,
         target: Annotated,
-        rules: &[Rule<'_>],
+        rules: &Relabeling<'_>,
     ) -> Result<Option<Definition>, String> {
-        let Some(found) = relabeled(&target.listed, rules) else {
+        let Some(found) = rules.apply(&target.listed)? else {
             return Ok(None);
         };
         let mut template = self.template.clone();
@@ -90,7 +89,7 @@ impl Discovery {
 pub(super) fn is_directed(
     listed: &ListedTarget,
     actual: &ListedTarget,
-    rewrites: &[Rule<'_>],
+    rewrites: &Relabeling<'_>,
 ) -> bool {
     let is_annotation = |label: &str| {
         let kind = label.strip_prefix("__meta_kubernetes_");
@@ -102,7 +101,7 @@ pub(super) fn is_directed(
     }
     let mut plain = listed.clone();
     plain.labels.retain(|label, _| !is_annotation(label));
-    relabeled(&plain, rewrites).is_none_or(|plain| {
+    rewrites.apply(&plain).ok().flatten().is_none_or(|plain| {
         Address::of(&plain) != Address::of(actual)
             || plain.labels.get(MODULE) != actual.labels.get(MODULE)
     })

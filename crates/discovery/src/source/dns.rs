@@ -94,9 +94,46 @@ impl DnsSd {
             true => format!("[{host}]:{port}"),
             false => format!("{host}:{port}"),
         };
-        Some(ListedTarget {
+        let target = ListedTarget {
             address,
             ..ListedTarget::default()
+        };
+        Some(match self.record_type {
+            "SRV" => target
+                .with_label("__meta_dns_srv_record_target", &record.host)
+                .with_label("__meta_dns_srv_record_port", &port),
+            "MX" => target.with_label("__meta_dns_mx_record_target", &record.host),
+            "NS" => target.with_label("__meta_dns_ns_record_target", &record.host),
+            _ => target,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_have_the_addresses_and_labels_of_prometheus() {
+        let srv = "a.example:9 srv_record_port=9 srv_record_target=a.example.";
+        let (mx, ns) = ("m:25 mx_record_target=m.", "n:25 ns_record_target=n.");
+        for (record_type, host, port, expected) in [
+            ("SRV", "a.example.", Some(9), srv),
+            ("MX", "m.", None, mx),
+            ("NS", "n.", None, ns),
+            ("A", "192.0.2.1", None, "192.0.2.1:25"),
+            ("AAAA", "fd00::1", None, "[fd00::1]:25"),
+        ] {
+            let source = DnsSd {
+                names: Vec::new(),
+                record_type,
+                port: Some(25),
+            };
+            let host = host.to_owned();
+            let target = source.target(&Record { host, port }).unwrap();
+            let labels = target.labels.iter().map(|(k, v)| format!(" {k}={v}"));
+            let labels = labels.collect::<String>().replace("__meta_dns_", "");
+            assert_eq!(format!("{}{labels}", target.address), expected);
+        }
     }
 }

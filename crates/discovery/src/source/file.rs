@@ -13,6 +13,7 @@ use std::time::SystemTime;
 use base::Duration;
 use config_reader::files::matches_glob;
 use config_reader::{Decoder, Fields, Node};
+use regex::Regex;
 
 use super::{ListedTarget, Listing, Poll, SourceKind, Update};
 use crate::groups;
@@ -63,7 +64,7 @@ fn pattern(decoder: &mut Decoder<'_>, node: &Node<'_>) -> Option<Box<str>> {
         "a path in 'files' may contain '*' only in the file name"
     } else if ![".json", ".yml", ".yaml"]
         .iter()
-        .any(|it| file.ends_with(it))
+        .any(|it| file.ends_with(it) || file.ends_with(&it.to_uppercase()))
     {
         "a path in 'files' must end with .json, .yml or .yaml"
     } else {
@@ -189,13 +190,14 @@ impl FileState {
 }
 
 /// The files that match a pattern.
-fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
+pub fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
     let path = Path::new(pattern);
-    if !pattern.contains('*') {
+    let like = path.file_name().unwrap_or_default().to_string_lossy();
+    if !like.contains(['*', '?', '[']) {
         let is_there = path.try_exists()?;
         return Ok(is_there.then(|| path.to_owned()).into_iter().collect());
     }
-    let like = path.file_name().unwrap_or_default().to_string_lossy();
+    let regex = glob_regex(&like);
     let folder = path
         .parent()
         .filter(|folder| !folder.as_os_str().is_empty());
@@ -203,11 +205,32 @@ fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
     for entry in std::fs::read_dir(folder.unwrap_or(Path::new(".")))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if matches_glob(&name, &like) {
+        let is_hidden = name.starts_with('.') && !like.starts_with('.');
+        let is_match = !is_hidden && regex.as_ref().is_some_and(|regex| regex.is_match(&name));
+        if is_match || matches_glob(&name, &like) {
             found.push(folder.map_or_else(|| PathBuf::from(&name), |folder| folder.join(&name)));
         }
     }
     Ok(found)
+}
+
+/// Translates a file name with `?` or a class such as `[0-9]`. Any other name needs no regex.
+fn glob_regex(glob: &str) -> Option<Regex> {
+    glob.find(['?', '['])?;
+    let (mut regex, mut in_class) = ("^".to_owned(), false);
+    for c in glob.chars() {
+        match (c, in_class) {
+            ('*', false) => regex.push_str(".*"),
+            ('?', false) => regex.push('.'),
+            ('[', false) | (']', true) => {
+                in_class = !in_class;
+                regex.push(c);
+            }
+            ('^' | '-', true) => regex.push(c),
+            _ => regex.push_str(&regex::escape(&c.to_string())),
+        }
+    }
+    Regex::new(&(regex + "$")).ok()
 }
 
 #[cfg(test)]

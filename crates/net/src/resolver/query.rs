@@ -29,7 +29,7 @@ impl RecordResolver {
     /// Returns the records of `name`, using the search list. A nonexistent name has none.
     ///
     /// # Errors
-    /// If no name server returns a usable response.
+    /// If no candidate of the search list exists and one of them got no usable response.
     pub async fn query(
         &self,
         name: &str,
@@ -37,14 +37,18 @@ impl RecordResolver {
         patience: Duration,
     ) -> Result<Vec<Record>, String> {
         let kind = RecordType::from_str(kind).map_err(|error| error.to_string())?;
+        let mut result = Ok(Vec::new());
         for name in self.names.full_names(name) {
             let mut name = Name::from_utf8(name).map_err(|error| error.to_string())?;
             name.set_fqdn(true);
-            if let Some(records) = self.look_up(Query::query(name, kind), patience).await? {
-                return Ok(records);
+            // As in Prometheus, a broken search domain does not hide the remaining candidates.
+            match self.look_up(Query::query(name, kind), patience).await {
+                Ok(Some(records)) => return Ok(records),
+                Ok(None) => {}
+                Err(error) => result = Err(error),
             }
         }
-        Ok(Vec::new())
+        result
     }
 
     /// The first usable response; `None` if the name does not exist.
@@ -87,9 +91,28 @@ fn read(data: &RData) -> Option<Record> {
     match data {
         RData::A(ip) => record(ip.0.to_string(), None),
         RData::AAAA(ip) => record(ip.0.to_string(), None),
-        RData::SRV(srv) => record(srv.target.to_string(), Some(srv.port)),
-        RData::MX(mx) => record(mx.exchange.to_string(), None),
-        RData::NS(ns) => record(ns.0.to_string(), None),
+        RData::SRV(srv) => record(srv.target.to_ascii(), Some(srv.port)),
+        RData::MX(mx) => record(mx.exchange.to_ascii(), None),
+        RData::NS(ns) => record(ns.0.to_ascii(), None),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::fake::{Behavior, FakeDns};
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failing_search_domain_is_an_error_only_if_no_candidate_exists() {
+        let dns = FakeDns::with_records(&[("web.", &["10.0.0.1"])]);
+        dns.write("resolv.conf", "search old.test\nnameserver 127.0.0.1\n");
+        dns.set(0, "web.old.test.", Behavior::Fail);
+        dns.set(0, "db.old.test.", Behavior::Fail);
+        let resolver = RecordResolver { names: dns.names() };
+        let query = |name| resolver.query(name, "A", Duration::from_secs(30));
+        assert_eq!(query("web").await.unwrap()[0].host, "10.0.0.1");
+        assert!(query("db").await.is_err());
+        assert_eq!(query("mail").await, Ok(Vec::new()));
     }
 }

@@ -1,0 +1,100 @@
+//! Splits a listed address into its parts, and escapes the parts of a URL as Prometheus does.
+
+use std::borrow::Cow;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::credentials::userinfo;
+use crate::source::ListedTarget;
+
+/// The internal label that holds blackbox_exporter's `hostname` parameter after relabeling.
+pub(crate) const HOSTNAME: &str = "__hostname__";
+
+const QUERY: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~');
+const PATH: &AsciiSet = &QUERY
+    .remove(b'$')
+    .remove(b'&')
+    .remove(b'+')
+    .remove(b',')
+    .remove(b'/')
+    .remove(b':')
+    .remove(b';')
+    .remove(b'=')
+    .remove(b'@');
+
+/// The path of the URL for a `__metrics_path__`, in which even `?` is part of the path.
+pub fn url_path(path: &str) -> String {
+    let slash = if path.starts_with('/') { "" } else { "/" };
+    format!("{slash}{}", utf8_percent_encode(path, PATH))
+}
+
+/// The query of a URL with its `?`, or an empty string if there are no parameters.
+pub fn url_query<'a>(parameters: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let escape = |text: &str| {
+        let escaped = utf8_percent_encode(text, QUERY).to_string();
+        escaped.replace("%20", "+")
+    };
+    let mut query = String::new();
+    for (name, value) in parameters {
+        query.push(if query.is_empty() { '?' } else { '&' });
+        query.push_str(&format!("{}={}", escape(name), escape(value)));
+    }
+    query
+}
+
+/// The parts of a target's address (a host, `HOST:PORT` or a URL), overridden by Prometheus'
+/// `__scheme__`, `__metrics_path__` and `__param_*` labels.
+#[derive(PartialEq)]
+pub(crate) struct Address<'a> {
+    pub(crate) scheme: Option<&'a str>,
+    /// With its `@`; only `http` probes use it.
+    pub(crate) userinfo: &'a str,
+    /// An IPv6 address is in brackets.
+    pub(crate) host: Cow<'a, str>,
+    pub(crate) port: Option<&'a str>,
+    /// Empty if the probe's `path` applies. It includes the query of a listed URL.
+    pub(crate) path: Cow<'a, str>,
+    /// The parameters from labels, to be appended to the path.
+    pub(crate) query: String,
+    /// The name to send instead of the host's.
+    pub(crate) hostname: Option<&'a str>,
+}
+
+impl<'a> Address<'a> {
+    pub(crate) fn of(found: &'a ListedTarget) -> Self {
+        let label = |name: &str| found.labels.get(name).map(String::as_str);
+        let address = label("__address__").unwrap_or(&found.address);
+        let (scheme, rest) = match address.split_once("://") {
+            Some((scheme, rest)) => (Some(scheme), rest),
+            None => (None, address),
+        };
+        let (userinfo, rest) = rest.split_at(userinfo(address).len());
+        let end = rest.find(['/', '?']).unwrap_or(rest.len());
+        let (authority, path) = rest.split_at(end);
+        let is_bare = !authority.starts_with('[') && authority.matches(':').count() > 1;
+        let (host, port) = match authority.rsplit_once(':') {
+            _ if is_bare => (Cow::Owned(format!("[{authority}]")), None),
+            Some((host, port)) if !port.ends_with(']') => (Cow::Borrowed(host), Some(port)),
+            Some(_) | None => (Cow::Borrowed(authority), None),
+        };
+        let parameters = found.labels.iter();
+        let parameters =
+            parameters.filter_map(|(k, v)| Some((k.strip_prefix("__param_")?, v.as_str())));
+        Self {
+            scheme: label("__scheme__").or(scheme),
+            userinfo,
+            host,
+            port,
+            path: match label("__metrics_path__") {
+                Some(path) => Cow::Owned(url_path(path)),
+                None => Cow::Borrowed(if path == "/" { "" } else { path }),
+            },
+            query: url_query(parameters),
+            hostname: label(HOSTNAME),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Gives each target of a list its own name, because one address may be listed with several URLs
+//! or sets of labels.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use config_reader::quote;
+use health::{Definition, encode_definition};
+
+/// The targets of a list by name.
+#[derive(Default)]
+pub(super) struct Named {
+    pub(super) targets: BTreeMap<Arc<str>, Definition>,
+    /// The renamed definitions with their original names, to recognize identical duplicates.
+    renamed: BTreeSet<Vec<u8>>,
+    /// The last number that was appended to each name.
+    numbers: BTreeMap<Arc<str>, usize>,
+}
+
+impl Named {
+    /// Adds a target unless an identical one exists. If its name is taken, the name gets a suffix
+    /// that depends on the rest of the list as little as possible.
+    pub(super) fn insert(&mut self, definition: Definition) -> Result<(), String> {
+        let base = Arc::clone(&definition.name);
+        let Some(first) = self.targets.get(&base) else {
+            self.targets.insert(base, definition);
+            return Ok(());
+        };
+        if *first == definition || !self.renamed.insert(encode_definition(&definition).to_vec()) {
+            return Ok(());
+        }
+        let address = probes::safe_address(&definition.probe);
+        let address = Some(address).filter(|own| *own != probes::safe_address(&first.probe));
+        let labels = definition.labels.iter();
+        let labels = labels.filter(|label| !first.labels.contains(label));
+        let labels: Vec<String> = labels.map(|(k, v)| format!("{k}={v}")).collect();
+        let labels = (!labels.is_empty()).then(|| labels.join(", "));
+        let number = self.numbers.entry(Arc::clone(&base)).or_insert(1);
+        let numbers = std::iter::repeat_with(|| {
+            *number += 1;
+            number.to_string()
+        });
+        let is_valid = |name: &String| health::check_name(name).is_ok();
+        let with_suffix = |suffix: String| format!("{base} ({suffix})");
+        let described = address.into_iter().chain(labels).map(with_suffix);
+        let numbered = numbers.map(with_suffix).take_while(is_valid);
+        let mut names = described.filter(is_valid).chain(numbered);
+        let name = names.find(|name| !self.targets.contains_key(&**name));
+        let name: Arc<str> = name
+            .ok_or_else(|| format!("duplicate target {} is too long for a suffix", quote(&base)))?
+            .into();
+        self.targets
+            .insert(Arc::clone(&name), Definition { name, ..definition });
+        Ok(())
+    }
+}
