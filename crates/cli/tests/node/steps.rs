@@ -29,7 +29,8 @@ fn a_failure_shows_its_step_and_trace_id_but_no_captured_value() {
         "alerts: [{{ name: hook, webhook: 'http://{webhook}/' }}]
 targets:
   - name: shop
-    interval: 2s
+    interval: 1m
+    timeout: 30s
     fall: 1
     http_steps:
       traceparent: true
