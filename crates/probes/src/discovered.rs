@@ -61,7 +61,7 @@ impl<'a> Discovered<'a> {
         {
             return Err("'__param_hostname' differs from the probe's 'Host' header".to_owned());
         }
-        if config_reader::check::is_https(url) {
+        if url.to_ascii_lowercase().starts_with("https://") {
             self.name_server(at);
         } else if self.setting("follow_redirects") == Some("false") {
             // A list may mix schemes, and these settings are for its other entries.

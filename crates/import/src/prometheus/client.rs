@@ -152,7 +152,7 @@ impl Client {
 
     /// Adds the settings of an `http` probe. `url` is `None` if discovery supplies it.
     pub(super) fn put_probe(mut self, keys: &mut Keys, url: Option<&str>) {
-        let may_use_tls = url.is_none_or(config_reader::check::is_https);
+        let may_use_tls = url.is_none_or(is_https);
         if !self.follows_redirects {
             keys.put("follow_redirects", Node::plain(false));
             if !may_use_tls {
@@ -189,6 +189,10 @@ pub(super) fn tls(input: Input<'_>, folder: &Path) -> Keys {
     keys.put_text("min_version", version.map(str::to_owned));
     input.get("max_version").accept(&["TLS13"]);
     keys
+}
+
+pub(super) fn is_https(url: &str) -> bool {
+    url.to_ascii_lowercase().starts_with("https://")
 }
 
 fn path(input: Input<'_>, folder: &Path) -> Option<String> {

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use config_reader::check::is_https;
 use config_reader::quantity;
 
 use super::{Request, regex};
 use crate::builder::{Entry, Keys, Node};
 use crate::input::Input;
-use crate::prometheus::client::Client;
+use crate::prometheus::client::{Client, is_https};
 
 const REDIRECTS: [u64; 5] = [301, 302, 303, 307, 308];
 
