@@ -126,3 +126,16 @@ fn a_deletion_also_hides_a_concurrent_update() {
     assert_eq!(post(&mut scene, 0, 2, Progress::Resolved), Answer::NotFound);
     assert_eq!(change(&mut scene, 2, delete()), Answer::NotFound);
 }
+
+#[test]
+fn an_announcement_expires_on_all_nodes_only_after_it_is_resolved() {
+    let mut scene = cluster([0; 3]);
+    let month = Duration::from_hours(31 * 24);
+    post(&mut scene, 1, 0, Progress::Identified);
+    scene.world.skip(month);
+    assert_all_show(&mut scene, "title a,b: 0 identified");
+    post(&mut scene, 2, 1, Progress::Resolved);
+    assert_all_show(&mut scene, "title a,b: 0 1 resolved");
+    scene.world.skip(month);
+    assert_all_show(&mut scene, "");
+}
