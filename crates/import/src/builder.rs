@@ -49,13 +49,13 @@ impl Node {
         Self::Map(pairs.map(|(k, v)| (k, Self::Text(v))).collect())
     }
 
-    /// The same value with its dollar signs escaped.
-    fn escaped(&self) -> Self {
-        let entry = |(key, value): &(String, Self)| (key.clone(), value.escaped());
+    /// Applies `convert` to each string.
+    fn map_text(&self, convert: &dyn Fn(&str) -> String) -> Self {
+        let entry = |(key, value): &(String, Self)| (key.clone(), value.map_text(convert));
         match self {
-            Self::Text(text) => Self::text(escape(text)),
+            Self::Text(text) => Self::Text(convert(text)),
             Self::Plain(_) => self.clone(),
-            Self::List(all) => Self::List(all.iter().map(Self::escaped).collect()),
+            Self::List(all) => Self::List(all.iter().map(|it| it.map_text(convert)).collect()),
             Self::Map(pairs) => Self::Map(pairs.iter().map(entry).collect()),
         }
     }
@@ -108,6 +108,13 @@ impl Keys {
     /// Whether `key` occurs at any depth.
     pub(crate) fn contains(&self, key: &str) -> bool {
         self.has(key) || self.0.iter().any(|(_, value)| value.contains(key))
+    }
+
+    /// Applies `convert` to each string in the value of `key`.
+    pub(crate) fn rewrite(&mut self, key: &str, convert: &dyn Fn(&str) -> String) {
+        for (_, value) in self.0.iter_mut().filter(|(name, _)| name == key) {
+            *value = value.map_text(convert);
+        }
     }
 
     pub(crate) fn put_first(&mut self, key: &str, value: Node) {
@@ -348,7 +355,7 @@ impl Builder {
         let has_variables = self.has_variables;
         let prepare = |value: &Node| match has_variables {
             true => value.clone(),
-            false => value.escaped(),
+            false => value.map_text(&|text| escape(text).into_owned()),
         };
         for warning in &target.warnings {
             let named = match warning.starts_with(&format!("{name} ")) {

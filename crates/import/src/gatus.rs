@@ -1,4 +1,4 @@
-//! Imports a Gatus config: endpoints, external endpoints, alerts and maintenance windows.
+//! Imports a Gatus config: endpoints, suites, alerts and maintenance windows.
 
 mod alerts;
 mod body;
@@ -8,6 +8,7 @@ mod endpoint;
 mod glob;
 mod http;
 mod load;
+mod suite;
 #[cfg(test)]
 mod tests;
 
@@ -200,7 +201,8 @@ impl<'a> Importer<'a> {
     }
 
     fn endpoint(&mut self, input: Input<'a>, target: &mut Entry) {
-        let Some(probe) = endpoint::probe(input, target) else {
+        let url = input.get("url").text().unwrap_or_default();
+        let Some(probe) = endpoint::probe(input, &url, false, target) else {
             return;
         };
         target
@@ -236,8 +238,17 @@ impl<'a> Importer<'a> {
     }
 
     fn suite(&mut self, input: Input<'a>, target: &mut Entry) {
-        target.warn("left out because suites are not supported");
-        input.skip_all();
+        let Some((steps, timeout)) = suite::steps(input, target) else {
+            target.keys = Keys::default();
+            return input.skip_all();
+        };
+        target.warn("its steps now share their cookies and their alerts");
+        target.keys.put_first("http_steps", steps);
+        let interval = Span::read(input.get("interval")).unwrap_or(Span::Millis(suite::INTERVAL));
+        endpoint::schedule(interval.clone(), timeout, None, target);
+        let steps = input.get("endpoints").items().into_iter();
+        let alerts = Vec::from_iter(steps.flat_map(|step| step.get("alerts").items()));
+        self.providers.route(&alerts, Some(&interval), target);
     }
 }
 

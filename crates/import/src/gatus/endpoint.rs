@@ -61,11 +61,16 @@ pub(super) struct Probe {
     pub(super) latency: Option<Span>,
 }
 
-/// Returns `None` if the type of the endpoint is not supported.
-pub(super) fn probe(endpoint: Input<'_>, entry: &mut Entry) -> Option<Probe> {
-    let url = endpoint.get("url").text().unwrap_or_default();
+/// Returns `None` if the type of the endpoint is not supported. A step of a suite has no timeout
+/// of its own, so its latency is limited instead.
+pub(super) fn probe(
+    endpoint: Input<'_>,
+    url: &str,
+    is_step: bool,
+    entry: &mut Entry,
+) -> Option<Probe> {
     let (scheme, address) = match url.split_once("://") {
-        _ if endpoint.get("dns").exists() => ("dns", &*url),
+        _ if endpoint.get("dns").exists() => ("dns", url),
         Some((scheme, address)) if !has_variable(scheme) => (scheme, address),
         _ if url.starts_with("${") => {
             entry.warn("the URL starts with a variable, which is assumed to be an HTTP URL");
@@ -89,7 +94,8 @@ pub(super) fn probe(endpoint: Input<'_>, entry: &mut Entry) -> Option<Probe> {
     keys.put("address", Node::text(address));
     let kind = match scheme {
         "http" | "https" => {
-            keys = http::probe(endpoint, &url, limit.as_ref().map(Span::text), it, entry);
+            let latency = limit.as_ref().or(is_step.then_some(&timeout));
+            keys = http::probe(endpoint, url, latency.map(Span::text), it, entry);
             "http"
         }
         "dns" => {
@@ -102,7 +108,7 @@ pub(super) fn probe(endpoint: Input<'_>, entry: &mut Entry) -> Option<Probe> {
         "tls" | "starttls" => tls(scheme, &mut keys, endpoint, it, entry),
         "grpc" | "grpcs" => grpc(scheme, &mut keys, client, it, entry),
         "ws" | "wss" => {
-            keys = websocket(&url, endpoint, it, entry);
+            keys = websocket(url, endpoint, it, entry);
             "websocket"
         }
         "ssh" => {

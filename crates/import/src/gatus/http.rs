@@ -38,14 +38,12 @@ pub(super) fn probe(
     probe.put_text("proxy", client.get("proxy-url").text());
     probe.put_text("resolver", client.get("dns-resolver").text());
     client.get("store-cookies").accept(&["false"]);
-    for (key, feature) in [
-        ("oauth2", "OAuth2"),
-        ("identity-aware-proxy", "an identity-aware proxy"),
-    ] {
-        if client.get(key).exists() {
-            client.get(key).skip_all();
-            entry.pause(&format!("{feature} is not supported"));
-        }
+    if client.get("oauth2").exists() {
+        probe.put("auth", Node::single("oauth2", oauth2(client)));
+    }
+    if client.get("identity-aware-proxy").exists() {
+        client.get("identity-aware-proxy").skip_all();
+        entry.pause("an identity-aware proxy is not supported");
     }
     let mut expect = Keys::default();
     expect.put(
@@ -58,6 +56,28 @@ pub(super) fn probe(
     expect.put_text("latency", latency);
     probe.put("expect", expect.map());
     probe
+}
+
+/// Gatus requests the token with the client settings of the endpoint.
+fn oauth2(client: Input<'_>) -> Node {
+    let (mut keys, own) = (Keys::default(), client.get("oauth2"));
+    for key in ["token-url", "client-id", "client-secret"] {
+        keys.put_text(&key.replace('-', "_"), own.get(key).text());
+    }
+    let scopes = own
+        .get("scopes")
+        .strings()
+        .into_iter()
+        .filter(|scope| !scope.is_empty());
+    keys.put("scopes", Node::List(scopes.map(Node::Text).collect()));
+    if !own
+        .get("token-url")
+        .text()
+        .is_some_and(|url| url.starts_with("http://"))
+    {
+        keys.put("tls", tls(client, true).map());
+    }
+    keys.map()
 }
 
 /// The request headers, with those that Gatus adds unless they are specified.

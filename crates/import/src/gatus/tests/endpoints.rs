@@ -1,0 +1,271 @@
+use super::{assert_contains, imported};
+
+#[test]
+fn each_type_of_endpoint_keeps_its_meaning_or_has_a_warning() {
+    const UP: &str = r#"conditions: ["[CONNECTED] == true"]"#;
+    for (keys, conditions, part, has_warning) in [
+        (r#"url: "http://a/""#, UP, r#"status: "100-999""#, false),
+        (
+            r#"url: "http://a/""#,
+            r#"conditions: ["[STATUS] == pat(2*)"]"#,
+            r#"status: "200-299""#,
+            false,
+        ),
+        (
+            r#"url: "http://a/""#,
+            r#"conditions: ["400 > [STATUS]"]"#,
+            "if the connection fails",
+            true,
+        ),
+        (
+            r#"url: "http://a/""#,
+            r#"conditions: ["[STATUS] == 301"]"#,
+            "paused: true",
+            true,
+        ),
+        (
+            r#"url: "http://a/", client: { ignore-redirect: true }"#,
+            r#"conditions: ["[STATUS] == 301"]"#,
+            "follow_redirects: false expect: { status: 301 }",
+            false,
+        ),
+        (
+            r#"url: "http://a/""#,
+            r#"conditions: ["[CONNECTED] == false"]"#,
+            "paused: true",
+            true,
+        ),
+        (
+            r#"url: "http://a/""#,
+            r#"conditions: ["[DOMAIN_EXPIRATION] > 720h"]"#,
+            "paused: true",
+            true,
+        ),
+        (
+            r#"url: "http://a/""#,
+            r#"conditions: ["[STATUS] == 200", "[BODY].n == [BODY].s"]"#,
+            "[BODY].s is not supported; THE CHECK MAY PASS",
+            true,
+        ),
+        (
+            r#"url: "http://a/""#,
+            r#"conditions: ["[STATUS] == 200", "[RESPONSE_TIME] > 5"]"#,
+            "> 5 is not supported",
+            true,
+        ),
+        (
+            r#"url: "https://a/""#,
+            r#"conditions: ["[CERTIFICATE_EXPIRATION] > 14d"]"#,
+            "cert_valid_for: 1ms",
+            true,
+        ),
+        (
+            r#"url: "http://a/", client: { tunnel: jump }"#,
+            UP,
+            "paused: true",
+            true,
+        ),
+        (
+            r#"url: "http://a/", enabled: false"#,
+            UP,
+            "paused: true",
+            false,
+        ),
+        (
+            r#"url: "http://a/", enabled: maybe"#,
+            UP,
+            "'enabled' is not imported",
+            true,
+        ),
+        (
+            r#"url: "http://a/", interval: 5s"#,
+            UP,
+            "interval: 5s timeout: 5s",
+            true,
+        ),
+        (
+            r#"url: "http://a/", graphql: true, body: "{ a }""#,
+            UP,
+            r#"body: "{\"query\":\"{ a }\"}""#,
+            false,
+        ),
+        (
+            r#"url: "http://a/", method: POST, body: "[ENDPOINT_NAME]!""#,
+            UP,
+            r#"body: "it!""#,
+            false,
+        ),
+        (
+            r#"url: "http://a/", headers: { Version: 1.10 }"#,
+            UP,
+            r#"Version: "1.10""#,
+            false,
+        ),
+        (
+            r#"url: "http://a/", extra-labels: { team: web }"#,
+            UP,
+            "labels: { team: web }",
+            false,
+        ),
+        (
+            r#"url: "http://a/", alerts: [{ type: matrix }]"#,
+            UP,
+            "NO ALERT IS SENT",
+            true,
+        ),
+        (
+            r#"url: "http://a/", maintenance-windows: [{ start: "01:00" }]"#,
+            UP,
+            "window is left out",
+            true,
+        ),
+        (
+            r#"url: "tcp://a:1", body: PING"#,
+            UP,
+            r#"- send: PING - expect: "(?s-u).""#,
+            false,
+        ),
+        (
+            r#"url: "tcp://a:1", body: PING"#,
+            r#"conditions: ["[BODY] == pat(*PONG*)"]"#,
+            "- expect: PONG",
+            true,
+        ),
+        (
+            r#"url: "tcp://a:1""#,
+            r#"conditions: ["[BODY] == x"]"#,
+            "paused: true",
+            true,
+        ),
+        (r#"url: "udp://a:1""#, UP, r#"- send: """#, true),
+        (
+            r#"url: "icmp://a", client: { network: ip4 }"#,
+            r#"conditions: ["[CONNECTED] == true", "[RESPONSE_TIME] < 100"]"#,
+            "ip: ipv4 } timeout: 100ms",
+            false,
+        ),
+        (
+            r#"url: "starttls://a:587", client: { insecure: true }"#,
+            r#"conditions: ["[CERTIFICATE_EXPIRATION] > 48h"]"#,
+            "cert_valid_for: 48h, starttls: smtp, verify: false",
+            false,
+        ),
+        (
+            r#"url: "tls://a:1", body: hi"#,
+            UP,
+            "tls: true dialogue: - send: hi",
+            false,
+        ),
+        (
+            r#"url: "grpcs://a:1""#,
+            r#"conditions: ["[BODY].status == SERVING"]"#,
+            "grpc: { address: a:1, tls: true }",
+            false,
+        ),
+        (r#"url: "grpc://a:1""#, UP, "NOT_SERVING", true),
+        (
+            r#"url: "wss://a/""#,
+            UP,
+            r#"send: "" expect: "(?s-u).""#,
+            false,
+        ),
+        (
+            r#"url: "ssh://a:2", ssh: { username: u, password: p }"#,
+            UP,
+            "only the greeting",
+            true,
+        ),
+        (r#"url: "sctp://a:1""#, UP, "# it: left out", true),
+        (
+            "url: a, dns: { query-name: b.example, query-type: A }",
+            r#"conditions: ["len([BODY]) == 0"]"#,
+            "absent: true",
+            true,
+        ),
+        (
+            "url: a, dns: { query-name: b.example, query-type: A }",
+            r#"conditions: ["[BODY] == 192.0.2.1"]"#,
+            r#"records: ["192.0.2.1"]"#,
+            true,
+        ),
+        (
+            "url: a, dns: { query-name: b.example, query-type: MX }",
+            r#"conditions: ["[BODY] == m.example."]"#,
+            r#"matches: "^\\d+ m\\.example\\.$""#,
+            true,
+        ),
+    ] {
+        let found = imported(&format!(
+            "endpoints: [{{ name: it, {keys}, {conditions} }}]"
+        ));
+        assert_contains(&found, &[part]);
+        assert!(!found.config.contains("invalid"), "{}", found.config);
+        assert_eq!(!found.left_out.is_empty(), has_warning, "{}", found.config);
+    }
+}
+
+#[test]
+fn oauth2_uses_the_tls_settings_of_the_endpoint() {
+    let found = imported(
+        r#"
+endpoints:
+  - name: a
+    url: https://a.example/
+    conditions: ["[STATUS] == 200"]
+    client:
+      insecure: true
+      oauth2: { token-url: "https://login.example/", client-id: id, client-secret: $SECRET, scopes: [read] }
+"#,
+    );
+    let expected = r#"auth: oauth2: token_url: https://login.example/ client_id: id client_secret: "${SECRET}" scopes: [read] tls: { verify: false }"#;
+    assert_contains(&found, &[expected]);
+    assert_eq!(found.counts.exact, 1, "{}", found.config);
+}
+
+#[test]
+fn a_suite_becomes_steps_that_pass_on_its_context() {
+    let found = imported(
+        r#"
+alerting: { slack: { webhook-url: "https://hooks.example/" } }
+suites:
+  - name: order
+    context: { api: { base: "https://shop.example" } }
+    endpoints:
+      - name: create
+        url: "[CONTEXT].api.base/items"
+        method: POST
+        body: ((literal))
+        conditions: ["[STATUS] == 201"]
+        store: { item-id: "[BODY].id", unused: "[BODY].other" }
+        alerts: [{ type: slack }]
+      - name: delete
+        url: https://shop.example/items/[CONTEXT].item-id
+        always-run: true
+        unknown: 1
+        conditions: ["[STATUS] == 204", "[BODY].id == [CONTEXT].item-id"]
+  - name: unset
+    endpoints: [{ name: a, url: "https://a.example/[CONTEXT].none", conditions: ["[STATUS] == 200"] }]
+  - name: mixed
+    endpoints: [{ name: a, url: "tcp://a:1", conditions: ["[CONNECTED] == true"] }]
+"#,
+    );
+    assert_contains(
+        &found,
+        &[
+            "http_steps: - name: create url: https://shop.example/items method: POST",
+            r#"body: "((!literal))" expect: { status: 201, latency: "10s" } capture: item_id: { json: "$.id" } - name: delete url: https://shop.example/items/((item_id))"#,
+            "interval: 10m timeout: 20s fall: 3",
+            "step 'delete': it no longer runs",
+            "[CONTEXT].item-id is not supported; THE CHECK MAY PASS",
+            "'endpoints[1].unknown' is not imported",
+            "match: { target: order }",
+        ],
+    );
+    assert_eq!(
+        (found.counts.weaker, found.counts.left_out),
+        (1, 2),
+        "{}",
+        found.config
+    );
+    assert!(!found.config.contains("invalid"), "{}", found.config);
+}
