@@ -409,19 +409,7 @@ impl Builder {
 
 /// Validates a config without the environment and the files of the service.
 pub(crate) fn validate(file: &str, text: &str) -> Result<(), Vec<ConfigError>> {
-    let mut errors = config::parse(file, text, &|_| None)
-        .err()
-        .unwrap_or_default();
-    errors.retain(|it| {
-        !["is not set; set it", "cannot read file", "needs a 'url'"]
-            .iter()
-            .any(|part| it.message.contains(part))
-    });
-    if errors.is_empty() {
-        Ok(())
-    } else {
-        Err(errors)
-    }
+    config::parse_without_secrets(file, text).map(drop)
 }
 
 /// A comment that lists the variables without a default, if there are any.
