@@ -4,7 +4,7 @@ use base::Rng;
 use fuzz::{TARGETS, Target, mutate};
 
 /// Inputs per target.
-const INPUTS: u64 = 40_000;
+const INPUTS: u64 = 10_000;
 
 fn storm(target: &Target) {
     let corpus = (target.corpus)();

@@ -41,7 +41,7 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
         false => Ok(()),
     };
     let rabbitmq = rabbitmq();
-    let seeded = release(&["--package", "roundsman-sim"]);
+    let seeded = release(&["-p", "roundsman-sim", "-p", "roundsman-membership"]);
     // A seed of the labs costs a hundred times as much as one of the simulator.
     let mut labs = cargo(&[
         "test",
@@ -50,6 +50,8 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
         "roundsman-maelstrom",
         "--test",
         "labs",
+        "--test",
+        "defects",
     ]);
     let seeded = seeded.and(process::run(labs.env("ROUNDSMAN_SEEDS", "20")));
     let specs = specs::run(&specs::Options::long()).map(|_| ());

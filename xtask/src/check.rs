@@ -27,7 +27,7 @@ pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
     steps.finish()
 }
 
-pub(crate) fn clippy() -> Command {
+fn clippy() -> Command {
     let mut clippy = cargo(&CLIPPY);
     clippy.args(["--", "-D", "warnings"]);
     clippy

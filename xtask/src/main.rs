@@ -60,9 +60,6 @@ enum Command {
         /// Fail if a test is skipped because a tool or a permission is missing
         #[arg(long, conflicts_with = "quick")]
         strict: bool,
-        /// Also run clippy, using the CPU time that the tests leave idle
-        #[arg(long, conflicts_with = "quick")]
-        lints: bool,
     },
     /// Run the long, normally ignored tests in release mode with many seeds
     Campaign {
@@ -116,7 +113,7 @@ fn perform(command: Command) -> anyhow::Result<()> {
         Command::Fix => check::fix(),
         Command::Floors => floors::run(),
         Command::Test { quick: true, .. } => test::run_quick(),
-        Command::Test { strict, lints, .. } => test::run_all(strict, lints),
+        Command::Test { strict, .. } => test::run_all(strict),
         Command::Campaign { seeds } => campaign::run(seeds),
         Command::Kubernetes => kubernetes::run(),
         Command::IsolatedChart { program } => kubernetes::chart::run_isolated(&program),

@@ -13,9 +13,9 @@ use std::thread;
 use anyhow::{Context, Result, bail};
 
 use crate::process::{cargo, root, run, run_and_read, works};
+use crate::specs;
 use crate::steps::Steps;
 use crate::tools::{self, TOOLS, on_workspace};
-use crate::{check, specs};
 
 /// The quick tests, which need no other program or process: unit tests, transcripts and the
 /// simulator's invariants. The labs and the slow tests of the simulator itself are excluded.
@@ -35,8 +35,7 @@ pub(crate) fn run_quick() -> Result<()> {
 }
 
 /// Installs the tools if permitted, then builds and runs all tests. With `strict`, a skip is a failure.
-/// With `lints`, clippy runs too.
-pub(crate) fn run_all(strict: bool, lints: bool) -> Result<()> {
+pub(crate) fn run_all(strict: bool) -> Result<()> {
     let skips = root().join("target").join("test-skips");
     fs::create_dir_all(root().join("target")).context("target/")?;
     fs::write(&skips, "").with_context(|| skips.display().to_string())?;
@@ -54,8 +53,8 @@ pub(crate) fn run_all(strict: bool, lints: bool) -> Result<()> {
         command
     };
     // The build needs only protoc, so the other tools are installed while it runs.
-    // `--tests` omits the example programs, which no test runs and which clippy checks.
-    let mut build = command(&["test", "--tests", "--no-run"]);
+    // It includes programs that no test runs, because CI builds with clippy as the compiler.
+    let mut build = command(&["build", "--all-targets"]);
     let is_built = steps.run("build and tools", || {
         thread::scope(|scope| {
             scope.spawn(|| tools::install(&TOOLS));
@@ -65,16 +64,9 @@ pub(crate) fn run_all(strict: bool, lints: bool) -> Result<()> {
     if !is_built {
         return steps.finish();
     }
-    let lints: Vec<_> = lints
-        .then(|| ("clippy", check::clippy()))
-        .into_iter()
-        .collect();
     if works(&mut cargo(&["nextest", "--version"])) {
-        steps.run("tests", || run_nextest(&mut tally, command, lints));
+        steps.run("tests", || run_nextest(&mut tally, command));
     } else {
-        for (name, mut lint) in lints {
-            steps.run(name, || run(&mut lint));
-        }
         steps.run("tests", || {
             tally.count(command(&["test", "--tests", "--no-fail-fast"]))
         });
@@ -99,12 +91,8 @@ pub(crate) fn run_all(strict: bool, lints: bool) -> Result<()> {
 }
 
 /// Runs the two profiles of `.config/nextest.toml` at the same time. Real-time tests mostly wait,
-/// so the simulations and then the `lints` use the idle CPU at the lowest priority.
-fn run_nextest(
-    tally: &mut Tally,
-    command: impl Fn(&[&str]) -> Command,
-    lints: Vec<(&'static str, Command)>,
-) -> Result<()> {
+/// so the simulations use the idle CPU at the lowest priority.
+fn run_nextest(tally: &mut Tally, command: impl Fn(&[&str]) -> Command) -> Result<()> {
     let [simulated, real] = ["simulated", "real-time"]
         .map(|profile| command(&["nextest", "run", "--tests", "--profile", profile]));
     let background = thread::spawn(move || {
@@ -112,10 +100,6 @@ fn run_nextest(
         steps.run("simulated tests", || {
             tally.count(at_lowest_priority(&simulated))
         });
-        // These lock the build directory, so they must not start before nextest has listed its tests.
-        for (name, lint) in lints {
-            steps.run(name, || run(&mut at_lowest_priority(&lint)));
-        }
         (steps, tally)
     });
     let real = tally.count(real);

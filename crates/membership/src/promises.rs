@@ -120,7 +120,7 @@ fn when_most_crash_at_once_those_who_are_left_know_it_soon() {
 
 #[test]
 fn loss_alone_never_makes_anybody_dead() {
-    for seed in 0..10 {
+    for seed in world::seeds(2).take(10) {
         let mut scene = Scene::of(20, seed);
         scene.lose(20);
         scene.run(seconds(300));
@@ -150,7 +150,7 @@ fn whoever_was_stopped_blames_nobody_and_is_back_within_two_seconds() {
 
 #[test]
 fn halves_that_were_apart_for_an_hour_find_each_other_within_ten_seconds() {
-    for seed in 0..4 {
+    for seed in world::seeds(1).take(4) {
         let mut scene = Scene::of(20, seed);
         scene.partition(1..=10, seconds(3_600));
         scene.run(seconds(3_600));

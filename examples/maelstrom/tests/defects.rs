@@ -408,9 +408,14 @@ fn broken(workload: Workload, defect: Defect, seed: u64) -> Vec<&'static str> {
         .collect()
 }
 
+/// One seed, or as many as the campaign requests.
+fn seeds() -> u64 {
+    std::env::var("ROUNDSMAN_SEEDS").map_or(1, |text| text.parse().expect("a number"))
+}
+
 #[test]
 fn a_simple_honest_node_passes_every_lab_under_latency_and_cuts() {
-    for seed in 0..5 {
+    for seed in 0..seeds().min(5) {
         for workload in Workload::ALL {
             let broken = broken(workload, Defect::None, seed);
             assert!(broken.is_empty(), "seed {seed}, {workload}: {broken:?}");
@@ -445,7 +450,7 @@ fn each_defect_breaks_its_own_rule_and_no_other() {
         (Workload::TxnListAppend, Defect::TwoSteps, "serializable"),
         (Workload::TxnListAppend, Defect::OldSnapshot, "serializable"),
     ];
-    for seed in 0..3 {
+    for seed in 0..seeds().min(3) {
         for (workload, defect, rule) in defects {
             let broken = broken(workload, defect, seed);
             assert_eq!(broken, [rule], "seed {seed}, {workload}, {defect:?}");
