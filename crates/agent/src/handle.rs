@@ -139,6 +139,9 @@ pub struct Settings {
 
 impl Settings {
     pub(crate) fn of(config: &Config) -> Self {
+        for warning in config.probe_modules.iter().flat_map(|it| &it.warnings) {
+            tracing::warn!(event = "probe_module_warning", "{warning}");
+        }
         let api = &config.api;
         Self {
             token: api.token.clone(),

@@ -9,6 +9,8 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use base::hash64;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError, StrInput};
 use serde_json::Value;
 
@@ -21,6 +23,16 @@ pub(crate) const DEPTH_MAX: usize = 32;
 pub(crate) const NODES_MAX: usize = 100_000;
 /// The limit for other programs' files, in which one section can list every host.
 const FOREIGN_NODES_MAX: usize = 2_000_000;
+
+/// The prefix of a `!!binary` scalar after [`Reader::mark_binary`].
+const BINARY_MARK: &str = "\0!!binary ";
+
+/// The bytes of a scalar that [`Reader::mark_binary`] has marked; `None` for any other text.
+pub fn binary(text: &str) -> Option<Result<Vec<u8>, String>> {
+    let digits: String = text.strip_prefix(BINARY_MARK)?.split_whitespace().collect();
+    let bytes = BASE64_STANDARD.decode(digits);
+    Some(bytes.map_err(|_| "a '!!binary' value must be Base64".to_owned()))
+}
 
 /// A value and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,6 +173,7 @@ pub struct Reader<'a> {
     /// each of many small targets can refer to one large value.
     copied: Size,
     ignores_tags: bool,
+    marks_binary: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -177,6 +190,7 @@ impl<'a> Reader<'a> {
             length: text.len(),
             copied: Size::default(),
             ignores_tags: false,
+            marks_binary: false,
         };
         loop {
             match reader.next()? {
@@ -193,6 +207,11 @@ impl<'a> Reader<'a> {
     /// Enables anchors, aliases and `<<`. Expanded aliases count toward the limits.
     pub fn allow_anchors(&mut self) {
         self.anchors = Some(HashMap::new());
+    }
+
+    /// Marks scalars that have the tag `!!binary`, so that [`binary`] can decode them.
+    pub fn mark_binary(&mut self) {
+        self.marks_binary = true;
     }
 
     /// For other programs' files: enables anchors, ignores tags and raises the size limit.
@@ -283,6 +302,11 @@ impl<'a> Reader<'a> {
             Event::Scalar(text, style, anchor, tag) => {
                 let plain = style == ScalarStyle::Plain;
                 let refused = self.is_refused(anchor, tag.is_some(), at, errors);
+                let text = match self.marks_binary && tag.is_some_and(|tag| tag.suffix == "binary")
+                {
+                    true => format!("{BINARY_MARK}{text}").into(),
+                    false => text,
+                };
                 (anchor, refuse_if(refused, Kind::Scalar { text, plain }))
             }
             Event::SequenceStart(anchor, tag) => {

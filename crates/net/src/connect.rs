@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
@@ -17,7 +18,7 @@ use health::{Phase, Reason};
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, Type};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Interest, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 
 use crate::endpoint::{Endpoint, Host};
 use crate::guard::Guard;
@@ -52,6 +53,17 @@ pub struct ConnectOptions {
     pub proxy: Option<Box<Proxy>>,
     /// The target's own resolver, used instead of the system's.
     pub names: Option<Arc<Resolver>>,
+    /// Overrides how this machine opens the connection.
+    pub local: Option<Box<Local>>,
+}
+
+/// A setting for this machine's end of a connection.
+pub enum Local {
+    /// The source address.
+    Source(IpAddr),
+    /// The path of a Unix socket that replaces the endpoint. A leading `@` selects the abstract
+    /// namespace. The guard does not apply.
+    Unix(String),
 }
 
 impl ConnectOptions {
@@ -67,6 +79,16 @@ impl ConnectOptions {
             guard: None,
             proxy: None,
             names: None,
+            local: None,
+        }
+    }
+
+    /// The configured source address.
+    #[must_use]
+    pub fn source(&self) -> Option<IpAddr> {
+        match self.local.as_deref()? {
+            Local::Source(ip) => Some(*ip),
+            Local::Unix(_) => None,
         }
     }
 }
@@ -178,6 +200,9 @@ pub(crate) async fn connect_directly(
     secure: Option<&TlsTarget>,
     no_delay: bool,
 ) -> Result<Socket, ProbeError> {
+    if let Some(Local::Unix(path)) = connector.options.local.as_deref() {
+        return Box::pin(connect_unix(connector, path, secure)).await;
+    }
     let no_delay = no_delay || secure.is_some();
     let (stream, address) = match &endpoint.host {
         Host::Ip(ip) => {
@@ -196,6 +221,30 @@ pub(crate) async fn connect_directly(
             let reconnect = async move || open(connector, address, true).await;
             Box::pin(tls::connect(connector, secure, stream, reconnect)).await
         }
+    }
+}
+
+async fn connect_unix(
+    connector: &Connector<'_>,
+    path: &str,
+    secure: Option<&TlsTarget>,
+) -> Result<Socket, ProbeError> {
+    let path = match path.strip_prefix('@') {
+        Some(name) => format!("\0{name}"),
+        None => path.to_owned(),
+    };
+    let open = async || {
+        connector.enter(Phase::Connect);
+        // Both kinds of stream use the same system calls, so TLS and dialogues need only one type.
+        let stream = UnixStream::connect(&path).await;
+        let stream = stream.and_then(UnixStream::into_std).map(OwnedFd::from);
+        let stream = stream.and_then(|descriptor| TcpStream::from_std(descriptor.into()));
+        stream.map_err(|error| ProbeError::new(Reason::Unreachable, error.to_string()))
+    };
+    let stream = open().await?;
+    match secure {
+        None => Ok(Socket::Plain(stream, false)),
+        Some(secure) => tls::connect(connector, secure, stream, open).await,
     }
 }
 
@@ -218,7 +267,7 @@ async fn open(
 ) -> Result<TcpStream, ProbeError> {
     connector.enter(Phase::Connect);
     connector.trace.connecting(address);
-    match dial(address, connector.options.close, no_delay).await {
+    match dial(address, connector.options, no_delay).await {
         Ok(stream) => {
             opened(connector, &stream);
             Ok(stream)
@@ -233,10 +282,13 @@ async fn open(
 /// Performs the TCP handshake.
 pub(crate) async fn dial(
     address: SocketAddr,
-    close: Close,
+    options: &ConnectOptions,
     no_delay: bool,
 ) -> io::Result<TcpStream> {
-    let socket = socket(address, close, no_delay)?;
+    let socket = socket(address, options.close, no_delay)?;
+    if let Some(source) = options.source() {
+        socket.bind(&SocketAddr::new(source, 0).into())?;
+    }
     match socket.connect(&address.into()) {
         Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => return Err(error),
         Ok(()) | Err(_) => {}
@@ -308,8 +360,12 @@ impl Socket {
         match self {
             Self::Plain(stream, _) => stream.write_all(bytes).await,
             Self::Tls(stream) => {
-                stream.write_all(bytes).await?;
-                stream.flush().await
+                let result = match stream.write_all(bytes).await {
+                    Ok(()) => stream.flush().await,
+                    error => error,
+                };
+                // An alert that arrived before the connection broke explains the failure.
+                result.map_err(|error| stream.pending_alert().unwrap_or(error))
             }
         }
     }

@@ -167,7 +167,12 @@ pub fn proxied_request<'r>(
     let (Some(proxy), false) = (proxy, is_secured) else {
         return Cow::Borrowed(request);
     };
-    let place = format!("http://{}", authority(target));
+    // Proxy rules that match on the URL expect no default port.
+    let authority = authority(target);
+    let place = format!(
+        "http://{}",
+        authority.strip_suffix(":80").unwrap_or(&authority)
+    );
     let method = request
         .iter()
         .position(|&b| b == b' ')

@@ -1,9 +1,10 @@
-//! Connects to a name with several addresses.
+//! Reaches a name with several addresses, over TCP or with datagrams.
 //!
 //! Each address gets a share of the timeout before the next attempt starts in parallel. The earlier
 //! attempt continues, because one lost packet delays it by a second. The outcome lists the
 //! addresses that failed.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
@@ -17,13 +18,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::connect::{dial, not_opened, opened};
-use crate::{Connector, ProbeError, allowed};
+use crate::{Connector, Host, ProbeError, allowed};
 
 /// The maximum number of addresses that are tried per name.
 const ADDRESSES: usize = 16;
 
-type Dialled = io::Result<TcpStream>;
-type Dialling<'a> = (SocketAddr, Pin<Box<dyn Future<Output = Dialled> + 'a>>);
+type Attempt<'a, T> = (SocketAddr, Pin<Box<dyn Future<Output = T> + 'a>>);
 
 /// Connects to the first address of `name` that accepts.
 pub(crate) async fn reach(
@@ -45,14 +45,14 @@ pub(crate) async fn reach(
     connector.enter(Phase::Connect);
     let mut may_have_others = found.may_have_others;
     let mut tried = Tried::new(connector, name);
-    let mut dialling: Vec<Dialling<'_>> = Vec::new();
+    let mut dialling: Vec<Attempt<'_, io::Result<TcpStream>>> = Vec::new();
     loop {
         if waiting.is_empty() && !tried.is_first() && std::mem::take(&mut may_have_others) {
             let others = names.others(name, family, connector.until).await;
             waiting.extend(at(&others, port).filter(|other| allowed(connector, *other).is_ok()));
         }
         if let Some(address) = waiting.pop_front() {
-            let dial = dial(address, connector.options.close, no_delay);
+            let dial = dial(address, connector.options, no_delay);
             dialling.push((address, Box::pin(dial)));
             tried.count += 1;
         }
@@ -78,6 +78,73 @@ pub(crate) async fn reach(
     }
 }
 
+/// Runs `attempt`, an exchange of datagrams, for the addresses of the target until one passes.
+///
+/// An attempt stores its address in `responder` when it receives anything. The result of that
+/// attempt is final, so that a healthy address cannot hide wrong responses from another.
+pub async fn each_address(
+    connector: &Connector<'_>,
+    responder: &Cell<Option<SocketAddr>>,
+    attempt: impl AsyncFn(SocketAddr) -> Result<(), ProbeError>,
+) -> Result<(), ProbeError> {
+    let port = connector.options.endpoint.port;
+    let name = match &connector.options.endpoint.host {
+        Host::Name(name) => name,
+        Host::Ip(ip) => {
+            let address = SocketAddr::new(*ip, port);
+            allowed(connector, address)?;
+            return attempt(address).await;
+        }
+    };
+    connector.enter(Phase::Resolve);
+    let (names, family) = (connector.names(), connector.options.family);
+    let found = names.resolve(name, family, connector.until).await?;
+    let mut waiting: VecDeque<SocketAddr> = at(&found.list, port).collect();
+    for address in &waiting {
+        allowed(connector, *address)?;
+    }
+    let mut may_have_others = found.may_have_others;
+    let mut tried = Tried::new(connector, name);
+    let mut running: Vec<Attempt<'_, Result<(), ProbeError>>> = Vec::new();
+    loop {
+        if let Some(address) = responder.get() {
+            running.retain(|(other, _)| *other == address);
+            waiting.clear();
+            may_have_others = false;
+        }
+        if waiting.is_empty() && !tried.is_first() && std::mem::take(&mut may_have_others) {
+            let others = names.others(name, family, connector.until).await;
+            waiting.extend(at(&others, port).filter(|other| allowed(connector, *other).is_ok()));
+        }
+        if let Some(address) = waiting.pop_front() {
+            running.push((address, Box::pin(attempt(address))));
+            tried.count += 1;
+        }
+        if running.is_empty() {
+            return Err(tried.most_informative());
+        }
+        let others = waiting.len() + usize::from(may_have_others);
+        let finished = timeout(share(connector.until, others), next(&mut running)).await;
+        let Ok((address, result)) = finished else {
+            continue;
+        };
+        if connector.trace.address() != Some(address) {
+            connector.trace.connecting(address);
+        }
+        match result {
+            Err(error) if responder.get() != Some(address) => tried.errors.push((address, error)),
+            result => {
+                for (silent, _) in &running {
+                    let note = format!("no response from {}", silent.ip());
+                    connector.trace.note(&note);
+                }
+                tried.is_connected = true;
+                return result;
+            }
+        }
+    }
+}
+
 fn at(list: &[SocketAddr], port: u16) -> impl Iterator<Item = SocketAddr> + '_ {
     let with_port = move |address: &SocketAddr| {
         let mut address = *address;
@@ -98,7 +165,7 @@ fn share(until: Instant, waiting: usize) -> Duration {
 }
 
 /// Removes and returns the next attempt that completes.
-async fn next(dialling: &mut Vec<Dialling<'_>>) -> (SocketAddr, Dialled) {
+async fn next<T>(dialling: &mut Vec<Attempt<'_, T>>) -> (SocketAddr, T) {
     poll_fn(|cx| {
         for at in 0..dialling.len() {
             let (address, dial) = &mut dialling[at];

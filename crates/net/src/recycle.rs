@@ -62,7 +62,6 @@ mod tests {
 
     use super::*;
     use crate::connect::dial;
-    use crate::options::Close;
 
     fn pooled() -> usize {
         POOL.with_borrow(|pool| pool.sockets.len())
@@ -72,7 +71,8 @@ mod tests {
     async fn a_reused_socket_makes_a_new_connection_and_keeps_nothing_of_the_old_one() {
         keep_at_most(1);
         let [first, second, closed] = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let connect = |to: &TcpListener| dial(to.local_addr().unwrap(), Close::Reset, true);
+        let options = crate::ConnectOptions::new(crate::parse_address("127.0.0.1:1").unwrap());
+        let connect = |to: &TcpListener| dial(to.local_addr().unwrap(), &options, true);
 
         let (one, extra) = (
             connect(&first).await.unwrap(),

@@ -15,9 +15,10 @@ mod stream;
 mod tickets;
 pub mod trust;
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use base::Wall;
 use config_reader::duration_text;
@@ -28,13 +29,17 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::{Connector, ProbeError, Socket};
+use crate::{Connector, ProbeError, Socket, io_error};
 use certificate::date;
 use fallback::Offer;
 use options::TlsVersion;
 pub(crate) use setup::client_config;
 pub use setup::{Alpn, TlsConfig, TlsConfigs, TlsOptions, read_pem};
 pub use stream::TlsStream;
+
+/// The time that a server gets to reject a client certificate, in addition to one more handshake's
+/// duration.
+const REJECTION_WAIT: Duration = Duration::from_millis(500);
 
 /// The TLS settings of one target.
 #[derive(Clone)]
@@ -82,12 +87,18 @@ pub(crate) async fn connect(
     let mut offer = (is_capped || connector.trace.needs_openssl.get()).then_some(Offer::Full);
     let mut first_rejection: Option<ProbeError> = None;
     loop {
+        let started = Instant::now();
         let result = match offer {
             None => rustls_handshake(connector, target, stream).await,
             Some(offer) => Box::pin(fallback::handshake(connector, target, stream, offer)).await,
         };
         match result {
-            Ok(stream) => return Ok(Socket::Tls(stream)),
+            Ok(mut stream) => {
+                if may_reject_later(target, &stream) {
+                    Box::pin(await_acceptance(connector, &mut stream, started.elapsed())).await?;
+                }
+                return Ok(Socket::Tls(stream));
+            }
             Err(Failure::Fatal(error)) => return Err(error),
             Err(Failure::StaleSession) => {}
             Err(Failure::Rejected(error)) => {
@@ -109,6 +120,33 @@ pub(crate) async fn connect(
             }
             (Err(error), _) => return Err(error),
         };
+    }
+}
+
+/// In TLS 1.3, the server evaluates the client certificate after the client has finished its
+/// handshake (RFC 8446, section 4.4.2.4). HTTP/1.1 receives a rejection in place of its response.
+/// Other probes may never read, and the HTTP/2 library discards the cause of an error.
+fn may_reject_later(target: &TlsTarget, stream: &TlsStream) -> bool {
+    let protocols = &target.setup.config.alpn_protocols;
+    let is_http1 = !stream.is_http2() && protocols.iter().any(|it| it == b"http/1.1");
+    target.setup.identity.is_some() && stream.version() == TlsVersion::V1_3 && !is_http1
+}
+
+/// Fails if the server rejects the client certificate. Most servers confirm it with a session
+/// ticket, but silence also counts as acceptance.
+async fn await_acceptance(
+    connector: &Connector<'_>,
+    stream: &mut TlsStream,
+    handshake: Duration,
+) -> Result<(), ProbeError> {
+    let left = connector.until.saturating_duration_since(Instant::now());
+    let wait = (REJECTION_WAIT + handshake).min(left / 2);
+    connector.enter(Phase::Tls);
+    let alert = tokio::time::timeout(wait, poll_fn(|cx| stream.poll_alert(cx))).await;
+    connector.trace.exclude_elapsed();
+    match alert {
+        Ok(Some(error)) => Err(io_error(&error, Phase::Tls)),
+        Ok(None) | Err(_) => Ok(()),
     }
 }
 

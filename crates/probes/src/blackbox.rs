@@ -4,17 +4,22 @@
 //! holds only the exporter's module format, its rules and its metrics. The probes are not
 //! scheduled, confirmed or stored, and run on their own thread so that they cannot delay checks.
 
+mod cel;
 mod dns;
 mod gauges;
 mod grpc;
 mod http;
 mod icmp;
+mod matching;
 pub mod modules;
 mod oauth;
 #[cfg(test)]
 mod parity;
 mod secured;
 mod tcp;
+#[cfg(test)]
+mod tests;
+mod websocket;
 
 use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
@@ -24,8 +29,8 @@ use std::time::{Duration, Instant};
 
 use ipnet::IpNet;
 use net::{
-    Close, ConnectOptions, Endpoint, Family, Guard, Host, ProbeError, Socket, TlsTarget, Trace,
-    parse_address,
+    Close, ConnectOptions, Endpoint, Family, Guard, Host, Local, ProbeError, Socket, TlsTarget,
+    Trace, parse_address,
 };
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::{mpsc, oneshot};
@@ -64,11 +69,21 @@ impl ProbeRequest {
         Some(Self {
             timeout: module.timeout.unwrap_or(DEFAULT_TIMEOUT),
             module,
-            target: target.to_owned(),
+            target: decode_again(target),
             hostname: String::new(),
             guard: Arc::new(Guard::opening(allow)),
         })
     }
+}
+
+/// Decodes a target that was percent-encoded twice. The exporter decodes every target again, which
+/// corrupts a URL that contains `+` or an escape of its own.
+fn decode_again(target: &str) -> String {
+    let lower = target.to_ascii_lowercase();
+    if target.contains([':', '/']) || !lower.contains("%3a") && !lower.contains("%2f") {
+        return target.to_owned();
+    }
+    http::percent_decode(target)
 }
 
 /// The result of a probe.
@@ -178,11 +193,16 @@ async fn attempt(probing: Probing<'_>) -> Found {
     gauges.secrets.borrow_mut().url(&request.target);
     let run = async {
         match &*module.prober {
+            _ if !module.lacks.is_empty() => {
+                Err(format!("this version does not support {}", module.lacks.join(", ")).into())
+            }
             "http" => http::run(&probing, &module.http).await,
             "tcp" => tcp::run(&probing, &module.tcp).await,
             "dns" => dns::run(&probing, &module.dns).await,
             "icmp" => icmp::run(&probing, &module.icmp).await,
             "grpc" => grpc::run(&probing, &module.grpc).await,
+            "unix" => tcp::run_unix(&probing, &module.unix).await,
+            "websocket" => websocket::run(&probing, &module.websocket).await,
             other => Err(format!("the prober '{other}' is not supported in this version").into()),
         }
     };
@@ -196,6 +216,7 @@ async fn attempt(probing: Probing<'_>) -> Found {
         "probe_duration_seconds",
         probing.started.elapsed().as_secs_f64(),
     );
+    gauges.set("probe_timeout_seconds", timeout.as_secs_f64());
     gauges.set("probe_success", f64::from(passed));
     gauges.finish()
 }
@@ -260,6 +281,19 @@ impl Probing<'_> {
         }
     }
 
+    /// Like [`Self::options`], with the module's `source_ip_address`.
+    fn options_from(
+        &self,
+        source: Option<IpAddr>,
+        endpoint: Endpoint,
+        secure: Option<TlsTarget>,
+    ) -> ConnectOptions {
+        ConnectOptions {
+            local: source.map(|ip| Box::new(Local::Source(ip))),
+            ..self.options(endpoint, secure)
+        }
+    }
+
     fn run<'r>(&'r self, options: &'r ConnectOptions, trace: &'r Trace) -> Run<'r> {
         Run::new(
             options,
@@ -269,17 +303,26 @@ impl Probing<'_> {
             self.request.timeout,
         )
     }
+}
 
-    /// The target as a host with an optional port.
-    fn endpoint(&self, default_port: u16) -> Result<Endpoint, Failure> {
-        let (target, port) = (&self.request.target, default_port);
-        if let Ok(ip) = target.trim_start_matches('[').trim_end_matches(']').parse() {
-            let host = Host::Ip(ip);
-            return Ok(Endpoint { host, port });
-        }
-        let parsed = parse_address(target).or_else(|| parse_address(&format!("{target}:{port}")));
-        parsed.ok_or_else(|| format!("the target {target:?} is not host or host:port").into())
+/// Parses a host with an optional port.
+fn parse_target(target: &str, port: u16) -> Result<Endpoint, Failure> {
+    if let Ok(ip) = target.trim_start_matches('[').trim_end_matches(']').parse() {
+        let host = Host::Ip(ip);
+        return Ok(Endpoint { host, port });
     }
+    let parsed = parse_address(target).or_else(|| parse_address(&format!("{target}:{port}")));
+    parsed.ok_or_else(|| format!("the target {target:?} is not host or host:port").into())
+}
+
+/// The resolved endpoint of `run`, for a prober that sends datagrams.
+fn datagram_address(run: &Run<'_>) -> Result<SocketAddr, Failure> {
+    let Host::Ip(ip) = run.options.endpoint.host else {
+        return Err("the target was not resolved".into());
+    };
+    let address = SocketAddr::new(ip, run.options.endpoint.port);
+    net::allowed(run, address)?;
+    Ok(address)
 }
 
 /// Connects to the endpoint of `run`, with TLS if its options specify that.
@@ -304,29 +347,4 @@ fn hash(ip: IpAddr) -> u32 {
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
     bytes.iter().fold(0x811c_9dc5, add)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn loopback_is_allowed_and_other_denied_ranges_are_not() {
-        let mut modules = Modules::default();
-        modules.by_name.insert("a".into(), Arc::default());
-        assert!(ProbeRequest::new(&modules, "b", "x", &[]).is_none());
-        let denies = |allowed: &[IpNet], ip: &str| {
-            let request = ProbeRequest::new(&modules, "a", "x", allowed).unwrap();
-            request.guard.denies(ip.parse().unwrap())
-        };
-        assert_eq!(denies(&[], "127.0.0.1"), None);
-        assert_eq!(denies(&[], "::1"), None);
-        assert_eq!(denies(&[], "224.0.0.1"), Some("multicast"));
-        assert_eq!(denies(&["224.0.0.0/4".parse().unwrap()], "224.0.0.1"), None);
-    }
-
-    #[test]
-    fn the_address_hash_matches_the_exporter() {
-        assert_eq!(hash("127.0.0.1".parse().unwrap()), 3_668_918_509);
-    }
 }

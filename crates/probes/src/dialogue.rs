@@ -10,6 +10,8 @@ use crate::{Pattern, Preparer};
 
 /// The maximum number of steps in a dialogue.
 const STEPS_MAX: usize = 100;
+/// Keeps the regex of `expect_hex` within the limit for patterns.
+const EXPECTED_BYTES_MAX: usize = 1_024;
 
 /// One step of a dialogue.
 #[derive(Clone, PartialEq, Eq)]
@@ -39,33 +41,41 @@ pub(crate) fn dialogue(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<
 fn step(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Step> {
     let at = node.at;
     if is_empty(&node) {
-        return decoder.fail(at, ONE_OF_THREE);
+        return decoder.fail(at, ONE_KEY);
     }
     let mut fields = decoder.fields("a step", node)?;
-    let keys = ["send", "send_hex", "expect"];
+    let keys = ["send", "send_hex", "expect", "expect_hex"];
     let count = keys.into_iter().filter(|key| fields.has(key)).count();
     let step = read_step(decoder, &mut fields);
     fields.finish(decoder, &[]);
     if count != 1 {
-        decoder.error(at, ONE_OF_THREE);
+        decoder.error(at, ONE_KEY);
     }
     step
 }
 
 fn read_step(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Step> {
     let send = fields.read(decoder, "send", sent_text);
-    let bytes = fields.read(decoder, "send_hex", |r, k, n| {
-        let text = r.expanded(k, n)?;
-        r.value(n.at, from_hex(&text))
-    });
+    let bytes = fields.read(decoder, "send_hex", hex);
     let expect = fields.text(decoder, "expect", Check::PATTERN);
+    let expect = expect.or(fields.read(decoder, "expect_hex", hex_pattern));
     let send = send.map(Step::Send).or(bytes.map(Step::Bytes));
     send.or(expect.map(Step::Expect))
 }
 
-const ONE_OF_THREE: &str = "a step requires exactly one of 'send', 'send_hex' and 'expect'";
+const ONE_KEY: &str =
+    "a step requires exactly one of 'send', 'send_hex', 'expect' and 'expect_hex'";
 
-fn from_hex(text: &str) -> Result<Box<[u8]>, String> {
+/// The regex that matches the specified bytes.
+fn hex_pattern(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<str>> {
+    let bytes = hex(decoder, key, node)?;
+    decoder.at_most(node.at, key, bytes.len(), "bytes", EXPECTED_BYTES_MAX)?;
+    let escapes: String = bytes.iter().map(|byte| format!(r"\x{byte:02x}")).collect();
+    Some(format!("(?-u){escapes}").into())
+}
+
+fn hex(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<[u8]>> {
+    let text = decoder.expanded(key, node)?;
     let digits: Vec<u8> = text.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
     let byte = |pair: &[u8]| {
         let pair = std::str::from_utf8(pair).ok()?;
@@ -73,9 +83,8 @@ fn from_hex(text: &str) -> Result<Box<[u8]>, String> {
         is_hex.then(|| u8::from_str_radix(pair, 16).ok())?
     };
     let bytes: Option<Box<[u8]>> = digits.chunks(2).map(byte).collect();
-    bytes.ok_or_else(|| {
-        "'send_hex' must be pairs of hexadecimal digits, such as \"0a ff\"".to_owned()
-    })
+    let message = || format!("'{key}' must be pairs of hexadecimal digits, such as \"0a ff\"");
+    decoder.value(node.at, bytes.ok_or_else(message))
 }
 
 pub(crate) fn dialogue_json(dialogue: &[Step]) -> Vec<Value> {

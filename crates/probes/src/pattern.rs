@@ -43,6 +43,13 @@ impl Pattern {
         found.flatten().next().map(|group| group.as_bytes())
     }
 
+    /// Whether the pattern starts by switching from characters to bytes, as `(?-u)` does.
+    pub(crate) fn is_binary(&self) -> bool {
+        let flags = self.regex.as_str().strip_prefix("(?");
+        let flags = flags.and_then(|rest| rest.split_once(')')?.0.split_once('-'));
+        flags.is_some_and(|(on, off)| on.chars().all(char::is_alphabetic) && off == "u")
+    }
+
     /// The worst-case work per input byte: about the number of states that can be active at once.
     pub(crate) fn cost(&self) -> usize {
         let text = self.regex.as_str();

@@ -120,6 +120,7 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
             get(silences::one).delete(silences::end),
         ),
         ("/-/reload", post(writes::reload)),
+        ("/-/healthy", get(probe::healthy)),
         ("/metrics", get(metrics::exposition)),
         ("/healthz", get(liveness::healthz)),
         ("/readyz", get(liveness::readyz)),

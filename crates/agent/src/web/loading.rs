@@ -13,7 +13,10 @@ use crate::web::ui::{self, Viewer};
 pub(super) async fn gate(viewer: &Viewer, request: Request, next: Next) -> Response {
     let liveness = viewer.app.handle.liveness();
     let path = request.uri().path();
-    let is_open = matches!(path, "/healthz" | "/readyz" | "/openapi.json");
+    let is_open = matches!(
+        path,
+        "/healthz" | "/-/healthy" | "/readyz" | "/openapi.json"
+    );
     if !matches!(liveness, Liveness::Loading(..)) || is_open || path.starts_with("/static/") {
         return next.run(request).await;
     }

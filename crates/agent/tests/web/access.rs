@@ -61,10 +61,10 @@ async fn read_authentication_covers_the_ui_api_and_metrics() {
             assert_ne!(read(shown).await.status, StatusCode::UNAUTHORIZED, "{path}");
         }
     }
-    let open = Request::get("/healthz")
-        .body(Body::empty())
-        .expect("a request");
-    assert_eq!(ask(&router, open).await.status, StatusCode::OK);
+    for path in ["/healthz", "/-/healthy"] {
+        let open = Request::get(path).body(Body::empty()).expect("a request");
+        assert_eq!(ask(&router, open).await.status, StatusCode::OK);
+    }
     let write = Request::delete("/v1/targets/x").header("authorization", "Bearer reader");
     let write = ask(&router, write.body(Body::empty()).expect("a request")).await;
     assert_eq!(

@@ -20,6 +20,7 @@ modules:
   named: { prober: http, http: { headers: { Host: shop.example }, basic_auth: { username: bob, password: hunter2 } } }
   silent: { prober: tcp, timeout: 300ms, tcp: { query_response: [ { expect: never } ] } }
   other: { prober: carrier-pigeon }
+  quic: { prober: http, http: { enable_http3: true, enable_http2: false } }
 "#;
 
 fn router() -> Router {
@@ -99,6 +100,7 @@ async fn what_can_not_be_probed_is_refused_as_the_exporter_does() {
         ("module=http_2xx", "Target parameter is missing"),
         ("target=&target=a", "Target parameter is missing"),
         ("target=a&module=other", "Unknown prober \"carrier-pigeon\""),
+        ("target=a&module=quic", "enable_http3"),
         ("target=a&module=named&hostname=b.example", "shop.example"),
     ] {
         let answer = probe(&router, query).await;
@@ -197,7 +199,7 @@ modules:
       preferred_ip_protocol: ip4
       proxy_url: http://bob:pw@{proxy}
       oauth2: {{ client_id: me, client_secret: s3cret, token_url: "http://{tokens}/", scopes: [read, write] }}
-      fail_if_body_not_matches_regexp: ["^GET http://127.0.0.9:80/a HTTP/1.1 true true$"]
+      fail_if_body_not_matches_regexp: ["^GET http://127.0.0.9/a HTTP/1.1 true true$"]
 "#
     ));
     let answer = probe(&router, "module=away&target=http://127.0.0.9/a&debug=true").await;

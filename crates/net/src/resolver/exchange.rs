@@ -1,7 +1,7 @@
 //! One DNS query to one server: over UDP, and over TCP if the response is truncated.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use hickory_proto::op::{Message, MessageType, Query};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -17,15 +17,14 @@ pub async fn exchange(server: SocketAddr, question: &Query, by_tcp: bool) -> io:
 
 /// Sends a prepared request. The caller enforces the timeout.
 pub async fn send(server: SocketAddr, request: &Message, by_tcp: bool) -> io::Result<Message> {
-    let bytes = request.to_vec().map_err(io::Error::other)?;
     if by_tcp {
-        return over_tcp(server, request, &bytes).await;
+        return over_tcp(server, request).await;
     }
-    let answer = over_udp(server, request, &bytes).await?;
+    let answer = over_udp(server, None, request).await?;
     if !answer.metadata.truncation {
         return Ok(answer);
     }
-    match over_tcp(server, request, &bytes).await {
+    match over_tcp(server, request).await {
         // If only UDP is allowed, a truncated response is better than none.
         Err(_) if !answer.answers.is_empty() => Ok(answer),
         whole => whole,
@@ -41,19 +40,25 @@ pub fn request(question: Query, recursion_desired: bool) -> Message {
 }
 
 /// Opens a UDP socket that has a random port and receives only from `server`.
-pub async fn open_udp(server: SocketAddr) -> io::Result<UdpSocket> {
+pub async fn open_udp(server: SocketAddr, source: Option<IpAddr>) -> io::Result<UdpSocket> {
     let any = match server {
         SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
         SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
     };
-    let socket = UdpSocket::bind(any).await?;
+    let socket = UdpSocket::bind(source.map_or(any, |ip| SocketAddr::new(ip, 0))).await?;
     socket.connect(server).await?;
     Ok(socket)
 }
 
-async fn over_udp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Result<Message> {
-    let socket = open_udp(server).await?;
-    socket.send(bytes).await?;
+/// Sends one datagram and waits for the response, which may be truncated.
+pub async fn over_udp(
+    server: SocketAddr,
+    source: Option<IpAddr>,
+    request: &Message,
+) -> io::Result<Message> {
+    let bytes = request.to_vec().map_err(io::Error::other)?;
+    let socket = open_udp(server, source).await?;
+    socket.send(&bytes).await?;
     let mut room = vec![0; DATAGRAM_MAX];
     loop {
         let length = socket.recv(&mut room).await?;
@@ -67,10 +72,11 @@ async fn over_udp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Re
 }
 
 /// Over TCP, each message has a length prefix.
-async fn over_tcp(server: SocketAddr, request: &Message, bytes: &[u8]) -> io::Result<Message> {
+async fn over_tcp(server: SocketAddr, request: &Message) -> io::Result<Message> {
+    let bytes = request.to_vec().map_err(io::Error::other)?;
     let mut stream = TcpStream::connect(server).await?;
     let length = u16::try_from(bytes.len()).map_err(io::Error::other)?;
-    let framed = [&length.to_be_bytes(), bytes].concat();
+    let framed = [&length.to_be_bytes()[..], &bytes[..]].concat();
     stream.write_all(&framed).await?;
     stream.flush().await?;
     let length = stream.read_u16().await?;

@@ -147,6 +147,7 @@ fn alert_failure(alert: Alert) -> Failure {
         | Alert::UnknownCA
         | Alert::CertificateExpired
         | Alert::CertificateRevoked
+        | Alert::UnsupportedCertificate
         | Alert::CertificateUnknown => fatal(&format!(
             "the server requires a valid client certificate ({alert:?})"
         )),

@@ -24,7 +24,7 @@ pub struct TlsConfig {
     pub(super) verifier: Arc<Verifier>,
     pub(super) tickets: Arc<Tickets>,
     pub(super) max_version: Option<TlsVersion>,
-    identity: Option<Identity>,
+    pub(super) identity: Option<Identity>,
     /// Created on first use, so that most processes never initialize OpenSSL.
     openssl: OnceLock<SslContext>,
 }

@@ -2,14 +2,14 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use rustls::pki_types::CertificateDer;
 use rustls::{AlertDescription, ProtocolVersion};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::error::RENEGOTIATION;
+use super::error::{RENEGOTIATION, tls_error};
 use super::fallback::{peer_chain, protocol};
 use super::options::{TlsVersion, VERSIONS};
 
@@ -91,6 +91,42 @@ impl TlsStream {
         match self {
             Self::Rustls(stream) => stream.get_ref().0,
             Self::OpenSsl(stream) => stream.get_ref(),
+        }
+    }
+
+    /// Waits for the first thing that the server sends after the handshake, and returns it if it is
+    /// a TLS error. No application data is consumed.
+    pub(super) fn poll_alert(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Error>> {
+        match self {
+            Self::Rustls(stream) => {
+                let result = Pin::new(&mut *stream).poll_fill_buf(cx).map(Result::err);
+                match result {
+                    Poll::Pending if stream.get_ref().1.tls13_tickets_received() > 0 => {
+                        Poll::Ready(None)
+                    }
+                    result => result.map(|error| error.filter(|it| tls_error(it).is_some())),
+                }
+            }
+            Self::OpenSsl(stream) => Pin::new(stream).poll_peek(cx, &mut [0]).map(|result| {
+                let error = result.err().filter(|error| error.ssl_error().is_some());
+                error.map(io::Error::other)
+            }),
+        }
+    }
+
+    /// The TLS error that has already arrived, if any.
+    pub(crate) fn pending_alert(&mut self) -> Option<io::Error> {
+        // The runtime may not have noticed yet that the socket is readable.
+        if let Self::Rustls(stream) = self {
+            let (tcp, session) = stream.get_mut();
+            session
+                .read_tls(&mut &*socket2::SockRef::from(&*tcp))
+                .ok()?;
+            return session.process_new_packets().err().map(io::Error::other);
+        }
+        match self.poll_alert(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(alert) => alert,
+            Poll::Pending => None,
         }
     }
 

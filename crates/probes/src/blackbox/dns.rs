@@ -5,14 +5,15 @@ use std::time::Duration;
 use health::Phase;
 use hickory_proto::op::{Message, Query};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
-use net::resolver::exchange::request;
-use net::{Alpn, Trace};
+use net::resolver::exchange::{over_udp, request};
+use net::{Alpn, ProbeError, Trace};
 use regex::bytes::Regex;
 
 use super::gauges::Gauges;
 use super::modules::{DnsModule, RecordRules};
-use super::{Failure, Probing, host_name};
-use crate::dns::run::query;
+use super::{Failure, Probing, datagram_address, host_name, parse_target};
+use crate::dns::records::zone_line;
+use crate::dns::run::over_stream;
 
 /// Response codes by the names that modules use.
 #[rustfmt::skip]
@@ -20,8 +21,13 @@ const CODES: &[(&str, u16)] = &[
     ("NOERROR", 0), ("FORMERR", 1), ("SERVFAIL", 2), ("NXDOMAIN", 3), ("NOTIMP", 4), ("REFUSED", 5),
     ("YXDOMAIN", 6), ("YXRRSET", 7), ("NXRRSET", 8), ("NOTAUTH", 9), ("NOTZONE", 10),
     ("BADSIG", 16), ("BADVERS", 16), ("BADKEY", 17), ("BADTIME", 18), ("BADMODE", 19),
-    ("BADNAME", 20), ("BADALG", 21), ("BADTRUNC", 22),
+    ("BADNAME", 20), ("BADALG", 21), ("BADTRUNC", 22), ("BADCOOKIE", 23), ("DSOTYPENI", 11),
+    ("NOTIMPL", 4),
 ];
+
+pub(super) fn code_named(name: &str) -> Option<u16> {
+    CODES.iter().find(|it| it.0 == name).map(|it| it.1)
+}
 
 const DURATION: &str = "probe_dns_duration_seconds";
 
@@ -52,15 +58,34 @@ pub(super) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<boo
             );
         }
     };
-    let target = probing.endpoint(if module.over_tls { 853 } else { 53 })?;
+    let target = parse_target(
+        &probing.request.target,
+        if module.over_tls { 853 } else { 53 },
+    )?;
     let endpoint = probing
         .resolve(&target, module.ip.0, Some(DURATION))
         .await?;
     let secure = || probing.secure(&module.tls, &host_name(&target), Alpn::None);
-    let options = probing.options(endpoint, module.over_tls.then(secure).transpose()?);
+    let options = probing.options_from(
+        module.source,
+        endpoint,
+        module.over_tls.then(secure).transpose()?,
+    );
     let timings = Timings(gauges, Trace::start());
     let request = request(question, module.is_recursive);
-    let response = query(&probing.run(&options, &timings.1), &request, use_stream, 1).await?;
+    let run = probing.run(&options, &timings.1);
+    let response = if use_stream {
+        over_stream(&run, &request).await?
+    } else {
+        // Unlike a native check, the exporter does not repeat a truncated query over TCP.
+        let server = datagram_address(&run)?;
+        run.enter(Phase::Processing);
+        let response = over_udp(server, module.source, &request).await;
+        response.map_err(|error| ProbeError::io(&error, Phase::Processing, Some(server)))?
+    };
+    if response.metadata.truncation {
+        gauges.log("the response is truncated; set 'transport_protocol' to tcp");
+    }
     Ok(evaluate(probing, module, &response))
 }
 
@@ -124,10 +149,12 @@ fn evaluate(probing: &Probing<'_>, module: &DnsModule, response: &Message) -> bo
             });
         gauges.set("probe_dns_serial", serials.next_back().unwrap_or_default());
     }
-    let is_valid = |name: &String| CODES.contains(&(&**name, code));
     let is_expected = match &module.codes {
         None => code == 0,
-        Some(codes) => codes.iter().any(is_valid),
+        Some(names) => {
+            let codes: Option<Vec<u16>> = names.iter().map(|name| code_named(name)).collect();
+            codes.is_some_and(|codes| codes.contains(&code))
+        }
     };
     if !is_expected {
         gauges.log("the response code is not in 'valid_rcodes'");
@@ -160,20 +187,4 @@ fn check_records(rules: &RecordRules, records: &[Record]) -> Result<(), &'static
         return Err("no record matches 'fail_if_none_matches_regexp'");
     }
     Ok(())
-}
-
-/// A record in zone file syntax. Users' patterns depend on the tabs.
-fn zone_line(record: &Record) -> String {
-    let data = match &record.data {
-        RData::TXT(text) => {
-            let parts = text.txt_data.iter().map(|part| {
-                let part = String::from_utf8_lossy(part);
-                format!("\"{}\"", part.replace('\\', r"\\").replace('"', "\\\""))
-            });
-            parts.collect::<Vec<_>>().join(" ")
-        }
-        data => data.to_string(),
-    };
-    let (name, ttl, class) = (&record.name, record.ttl, record.dns_class);
-    format!("{name}\t{ttl}\t{class}\t{}\t{data}", record.record_type())
 }

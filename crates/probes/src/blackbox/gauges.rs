@@ -18,6 +18,9 @@ probe_dns_lookup_time_seconds Time spent resolving the target's name
 probe_dns_query_succeeded Whether the server responded, with any response code
 probe_dns_serial Serial number of the zone
 probe_duration_seconds Duration of the whole probe
+probe_expect_info Text that was captured by an expect pattern
+probe_failed_due_to_bytes Whether the probe failed because of expect_bytes
+probe_failed_due_to_cel Whether the probe failed because of a CEL expression
 probe_failed_due_to_regex Whether the probe failed because of a regex
 probe_grpc_duration_seconds Duration of the gRPC call by phase
 probe_grpc_healthcheck_response 1 for the serving status that the health service returned
@@ -39,8 +42,13 @@ probe_ssl_earliest_cert_expiry Earliest expiry of the presented certificates as 
 probe_ssl_last_chain_expiry_timestamp_seconds Expiry of the verified chain as a Unix time
 probe_ssl_last_chain_info Details of the server's certificate
 probe_success Whether the probe succeeded
+probe_timeout_seconds Time limit of the probe
 probe_tls_cipher_info Negotiated TLS cipher suite
-probe_tls_version_info Negotiated TLS version";
+probe_tls_version_info Negotiated TLS version
+probe_websocket_connection_upgraded Whether the WebSocket handshake succeeded
+probe_websocket_duration_seconds Duration of the WebSocket probe by phase
+probe_websocket_failed_due_to_regex Whether the exchange of messages failed
+probe_websocket_status_code Status code of the handshake response";
 
 /// The log quotes the server, so its size must be limited.
 const LOG_LINES_MAX: usize = 100;
@@ -63,6 +71,14 @@ impl Gauges {
     pub(crate) fn label(&self, name: &'static str, labels: &[(&str, &str)], value: f64) {
         let key = (name, format_labels(labels));
         self.values.borrow_mut().insert(key, value);
+    }
+
+    /// Removes the metrics of an earlier TLS connection.
+    pub(crate) fn clear_tls(&self) {
+        let is_tls = |name: &str| name.starts_with("probe_ssl_") || name.starts_with("probe_tls_");
+        self.values
+            .borrow_mut()
+            .retain(|(name, _), _| !is_tls(name));
     }
 
     /// Adds `time` to the total of `phase`.

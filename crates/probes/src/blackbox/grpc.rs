@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use net::{Alpn, Trace};
+use health::Reason;
+use net::{Alpn, Endpoint, Trace, to_base64};
 
 use super::modules::GrpcModule;
-use super::{Failure, Probing, connect, host_name};
-use crate::grpc::run::{PreparedGrpc, SERVING_STATUSES, call};
+use super::{Failure, Probing, connect, host_name, parse_target};
+use crate::grpc::run::{PreparedGrpc, SERVING_STATUSES, authority, call, host_authority};
 
 const DURATION: &str = "probe_grpc_duration_seconds";
 /// The gRPC status of a server that does not respond.
@@ -19,9 +20,15 @@ pub(super) async fn run(probing: &Probing<'_>, module: &GrpcModule) -> Result<bo
     }
     gauges.set("probe_grpc_ssl", 0.0);
     gauges.set("probe_grpc_status_code", 0.0);
-    gauges.set("probe_ssl_earliest_cert_expiry", 0.0);
     set_serving(probing, None);
-    let target = probing.endpoint(if module.uses_tls { 443 } else { 80 })?;
+    // The scheme and the path of a URL have no effect.
+    let text = &*probing.request.target;
+    let text = text
+        .strip_prefix("http://")
+        .or_else(|| text.strip_prefix("https://"))
+        .unwrap_or(text);
+    let text = text.split('/').next().unwrap_or_default();
+    let target = parse_target(text, if module.uses_tls { 443 } else { 80 })?;
     let endpoint = probing
         .resolve(&target, module.ip.0, Some(DURATION))
         .await?;
@@ -31,22 +38,61 @@ pub(super) async fn run(probing: &Probing<'_>, module: &GrpcModule) -> Result<bo
     let options = probing.options(endpoint, module.uses_tls.then(secure).transpose()?);
     let (trace, start) = (Trace::start(), Instant::now());
     let run = probing.run(&options, &trace);
-    let request = PreparedGrpc {
-        service: module.service.as_str().into(),
-        authority: probing.request.target.as_str().into(),
-    };
+    let request = request(probing, module, &target);
     let response = async {
         let socket = connect(&run).await?;
         gauges.set("probe_grpc_ssl", f64::from(module.uses_tls));
-        probing.certified(&socket, !module.tls.skips_verification);
+        probing.certified(&socket, &trace, &module.tls);
         call(&run, socket, &request).await
     }
     .await;
     gauges.add_phase(DURATION, "check", start.elapsed());
-    let response = response?;
+    let response = response.inspect_err(|error| {
+        if let Some(Reason::Status(status)) = error.reason() {
+            gauges.set("probe_grpc_status_code", code_for_http(status));
+        }
+    })?;
     gauges.set("probe_grpc_status_code", f64::from(response.code));
     set_serving(probing, response.serving);
     Ok(response.serving == Some("SERVING"))
+}
+
+fn request(probing: &Probing<'_>, module: &GrpcModule, target: &Endpoint) -> PreparedGrpc {
+    let header = |(name, value): &(String, String)| {
+        let name = name.to_ascii_lowercase();
+        probing.gauges.secrets.borrow_mut().header(&name, value);
+        // As in Go's client, metadata cannot replace the headers of the protocol.
+        if name.starts_with(':') || matches!(&*name, "content-type" | "te" | "user-agent") {
+            return None;
+        }
+        let value = match name.ends_with("-bin") {
+            true => to_base64(value.as_bytes()).replace('=', ""),
+            false => value.clone(),
+        };
+        Some((name, value))
+    };
+    PreparedGrpc {
+        service: module.service.as_str().into(),
+        // With TLS, Go's client sends the server name, which has no port.
+        authority: match (module.uses_tls, &*module.tls.server_name) {
+            (false, _) => authority(target),
+            (true, "") => host_authority(&host_name(target)),
+            (true, name) => host_authority(name),
+        },
+        metadata: module.metadata.iter().filter_map(header).collect(),
+    }
+}
+
+/// The gRPC status that clients derive from the HTTP status of a proxy.
+const fn code_for_http(status: u16) -> f64 {
+    match status {
+        400 => 13.0,
+        401 => 16.0,
+        403 => 7.0,
+        404 => 12.0,
+        429 | 502..=504 => UNAVAILABLE,
+        _ => 2.0,
+    }
 }
 
 fn set_serving(probing: &Probing<'_>, serving: Option<&str>) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use config_reader::secret;
 use health::Phase;
 use net::proxy::{Proxy, basic};
-use net::{Alpn, Endpoint, Trace, endpoint_of};
+use net::{Alpn, Endpoint, Host, Trace, endpoint_of};
 use url::Url;
 
 use super::modules::{Credentials, HttpModule, ProxyModule, SecretText};
@@ -22,7 +22,7 @@ use crate::http::{exchange, http2};
 const BODY_MAX: u32 = 64 << 20;
 const REDIRECTS_MAX: u8 = 10;
 /// Servers and firewalls may allow the exporter by this name.
-const USER_AGENT: &str = "Blackbox Exporter/0.23.0";
+pub(super) const USER_AGENT: &str = "Blackbox-Exporter/0.28.0";
 
 const DURATION: &str = "probe_http_duration_seconds";
 
@@ -39,8 +39,12 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     ] {
         gauges.set(name, 0.0);
     }
+    if module.has_json_rules() {
+        gauges.set("probe_failed_due_to_cel", 0.0);
+    }
     let target = &probing.request.target;
-    let has_scheme = target.starts_with("http://") || target.starts_with("https://");
+    let lower = target.to_ascii_lowercase();
+    let has_scheme = lower.starts_with("http://") || lower.starts_with("https://");
     let url = Url::parse(&format!(
         "{}{target}",
         if has_scheme { "" } else { "http://" }
@@ -62,7 +66,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     request.secrets(&mut gauges.secrets.borrow_mut());
     if let Some(proxy) = &module.proxy {
         let mut secrets = gauges.secrets.borrow_mut();
-        secrets.url(&proxy.url);
+        proxy.urls.iter().for_each(|url| secrets.url(url));
         for (name, value) in &proxy.connect_headers {
             secrets.header(name, value);
         }
@@ -70,6 +74,9 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     let mut client = Prober {
         probing,
         module,
+        first_host: url.host_str().unwrap_or_default().to_owned(),
+        resolved: Some(endpoint.host.clone()),
+        is_get: false,
         redirects: 0,
         last: Hop::default(),
     };
@@ -77,7 +84,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     if !client.is_final(&response).await? {
         response = redirect::follow(&mut client, request, url, response, REDIRECTS_MAX).await?;
     }
-    Ok(rules::evaluate(gauges, module, &response, &client.last))
+    Ok(rules::evaluate(probing, module, &response, &client.last).await)
 }
 
 /// How a response was received.
@@ -94,8 +101,35 @@ struct Hop {
 struct Prober<'a> {
     probing: &'a Probing<'a>,
     module: &'a HttpModule,
+    /// The only host to which the module's `server_name` applies.
+    first_host: String,
+    /// The address of the first request. Relative redirects stay at this address.
+    resolved: Option<Host>,
+    /// Whether a redirect has changed the method to GET.
+    is_get: bool,
     redirects: u8,
     last: Hop,
+}
+
+impl Prober<'_> {
+    /// Applies the rules for redirects in which Go differs from browsers.
+    fn adapt(&self, request: &Request, url: &Url) -> Request {
+        let mut request = request.clone();
+        if self.is_get && request.method != "HEAD" {
+            "GET".clone_into(&mut request.method);
+            request.body.clear();
+            request.remove("Content-Length");
+        }
+        if self.resolved.is_none() {
+            request.set("Host", authority(url));
+        }
+        if let Some(login) = login(url).filter(|_| request.header("Authorization").is_empty()) {
+            let mut secrets = self.probing.gauges.secrets.borrow_mut();
+            secrets.header("Authorization", &login);
+            request.set("Authorization", login);
+        }
+        request
+    }
 }
 
 impl Client for Prober<'_> {
@@ -110,14 +144,28 @@ impl Client for Prober<'_> {
         endpoint: &Endpoint,
     ) -> Result<Response, Failure> {
         let (probing, module, gauges) = (self.probing, self.module, &self.probing.gauges);
+        let request = &self.adapt(request, url);
         let is_tls = url.scheme() == "https";
         let alpn = match module.no_http2 {
             true => Alpn::Http,
             false => Alpn::Http1And2,
         };
-        let secure = || probing.secure(&module.tls, &server_name(request, url), alpn);
-        let mut options = probing.options(endpoint.clone(), is_tls.then(secure).transpose()?);
-        options.proxy = module.proxy.as_ref().map(proxy).transpose()?;
+        let name = server_name(request, url);
+        let secure = || match url.host_str() == Some(&self.first_host) {
+            true => probing.secure(&module.tls, &name, alpn),
+            false => probing.secure_as(&module.tls, &name, alpn),
+        };
+        let endpoint = Endpoint {
+            host: self.resolved.as_ref().unwrap_or(&endpoint.host).clone(),
+            port: endpoint.port,
+        };
+        let mut options = probing.options(endpoint, is_tls.then(secure).transpose()?);
+        options.proxy = proxy(module.proxy.as_ref(), is_tls, &options.endpoint)?;
+        if options.proxy.is_some() {
+            // A proxy filters by name, and may see other addresses than this node does.
+            options.endpoint = endpoint_of(url).ok_or("the target has no host")?;
+        }
+        gauges.clear_tls();
         let trace = Trace::start();
         let run = probing.run(&options, &trace);
         let report = |phases: [(&str, Phase); 2]| {
@@ -135,11 +183,20 @@ impl Client for Prober<'_> {
             }
         })?;
         report([("connect", Phase::Connect), ("tls", Phase::Tls)]);
-        probing.certified(&socket, !module.tls.skips_verification);
+        if self.redirects > 0 {
+            gauges.add_phase(
+                DURATION,
+                "resolve",
+                trace.outcome(Ok(())).phases.get(Phase::Resolve),
+            );
+        }
+        probing.certified(&socket, &trace, &module.tls);
         let is_http2 = http2::is_negotiated(&socket);
         let mut response = Response::new(read_options(module, request));
-        // A proxy selects the site by the request line, which must keep the unresolved name.
-        let origin = endpoint_of(url).ok_or("the target has no host")?;
+        // A proxy selects the site by the request line, in which Go repeats the `Host` header.
+        let site = format!("http://{}", String::from_utf8_lossy(request.header("Host")));
+        let origin = endpoint_of(Url::parse(&site).as_ref().unwrap_or(url));
+        let origin = origin.ok_or("the target has no host")?;
         let result = exchange::once(&run, socket, &origin, &request.bytes(), &mut response).await;
         let is_complete = result.is_ok();
         match result.map_err(Failure::from) {
@@ -163,9 +220,13 @@ impl Client for Prober<'_> {
 
     /// At the redirect limit, the exporter evaluates the last response instead of failing.
     async fn is_final(&mut self, response: &Arc<Response>) -> Result<bool, Failure> {
-        if !is_redirect(response.status()) || location(response).is_none() {
+        let Some(next) = location(response).filter(|_| is_redirect(response.status())) else {
             return Ok(true);
+        };
+        if Url::parse(&next).is_ok() || next.replace('\\', "/").starts_with("//") {
+            self.resolved = None;
         }
+        self.is_get |= matches!(response.status(), 301..=303);
         self.redirects += 1;
         self.probing
             .gauges
@@ -176,7 +237,8 @@ impl Client for Prober<'_> {
 }
 
 fn read_options(module: &HttpModule, request: &Request) -> ReadOptions {
-    let store = module.has_body_rules() || !module.compression.is_empty();
+    let store =
+        module.has_body_rules() || module.has_json_rules() || !module.compression.is_empty();
     let limit = u32::try_from(module.body_limit).ok().filter(|&it| it > 0);
     let ceiling = if store { BODY_MAX } else { u32::MAX };
     ReadOptions {
@@ -212,18 +274,11 @@ fn request(probing: &Probing<'_>, module: &HttpModule, url: &Url) -> Result<Requ
         }
     };
     add("User-Agent", USER_AGENT.to_owned());
-    if !module.compression.is_empty() {
-        add("Accept-Encoding", module.compression.clone());
-    }
     if !probing.request.hostname.is_empty() {
         add("Host", probing.request.hostname.clone());
     }
-    if !url.username().is_empty() || url.password().is_some() {
-        let (user, password) = (url.username(), url.password().unwrap_or_default());
-        add(
-            "Authorization",
-            basic(&percent_decode(user), &percent_decode(password)),
-        );
+    if let Some(login) = login(url) {
+        add("Authorization", login);
     }
     if let Some(credentials) = &module.credentials {
         add("Authorization", authorization(credentials)?);
@@ -233,18 +288,42 @@ fn request(probing: &Probing<'_>, module: &HttpModule, url: &Url) -> Result<Requ
     } else {
         &module.method
     };
-    let body = (!module.body.is_empty()).then_some(&*module.body);
+    headers.extend(read_headers(&module.more_headers)?);
     let has_accept = is_given(&headers, "accept");
-    if headers.iter().any(|(name, value)| {
-        name.is_empty() || [name, value].iter().any(|t| t.contains(['\r', '\n']))
-    }) {
-        return Err("a header has an empty name or contains a line break".to_owned());
-    }
-    let mut request = Request::new(method, url, headers, body, false);
+    check_headers(&headers)?;
+    let mut request = Request::new(method, url, headers, None, false);
     if !has_accept {
         request.remove("Accept");
     }
+    request.body = match &*module.body_file {
+        "" => module.body.clone(),
+        path => secret::read_bounded(path, BODY_MAX.into()).map_err(|it| it.to_string())?,
+    };
+    if !request.body.is_empty() {
+        request.remove("Content-Length");
+        let length = request.body.len().to_string();
+        request
+            .headers
+            .push(("Content-Length".to_owned(), length.into()));
+    }
     Ok(request)
+}
+
+pub(super) fn read_headers(
+    headers: &[(String, SecretText)],
+) -> Result<Vec<(String, String)>, String> {
+    let read = |(name, value): &(String, SecretText)| Ok((name.clone(), read_secret(value)?));
+    headers.iter().map(read).collect()
+}
+
+pub(super) fn check_headers(headers: &[(String, String)]) -> Result<(), String> {
+    let is_invalid = |(name, value): &(String, String)| {
+        name.is_empty() || [name, value].iter().any(|t| t.contains(['\r', '\n']))
+    };
+    match headers.iter().any(is_invalid) {
+        true => Err("a header has an empty name or contains a line break".to_owned()),
+        false => Ok(()),
+    }
 }
 
 pub(super) fn read_secret(secret: &SecretText) -> Result<String, String> {
@@ -257,24 +336,44 @@ pub(super) fn read_secret(secret: &SecretText) -> Result<String, String> {
     }
 }
 
-fn percent_decode(text: &str) -> String {
+/// The `Authorization` header for the credentials in a URL.
+fn login(url: &Url) -> Option<String> {
+    let (user, password) = (url.username(), url.password());
+    let header = || {
+        basic(
+            &percent_decode(user),
+            &percent_decode(password.unwrap_or_default()),
+        )
+    };
+    (!user.is_empty() || password.is_some()).then(header)
+}
+
+pub(super) fn percent_decode(text: &str) -> String {
     let text = percent_encoding::percent_decode_str(text);
     text.decode_utf8_lossy().into_owned()
 }
 
-fn proxy(module: &ProxyModule) -> Result<Box<Proxy>, String> {
-    let url = Url::parse(&module.url).map_err(|error| format!("invalid 'proxy_url': {error}"))?;
+fn proxy(
+    module: Option<&ProxyModule>,
+    is_tls: bool,
+    endpoint: &Endpoint,
+) -> Result<Option<Box<Proxy>>, String> {
+    let Some((module, url)) = module.and_then(|it| Some((it, it.url_for(is_tls, endpoint)?)))
+    else {
+        return Ok(None);
+    };
+    let url = Url::parse(url).map_err(|error| format!("invalid 'proxy_url': {error}"))?;
     let headers = module.connect_headers.iter();
     let lines = headers.map(|(name, value)| format!("{name}: {value}\r\n"));
     let proxy = Proxy::at(&url, lines.collect());
     proxy
-        .map(Box::new)
+        .map(|proxy| Some(Box::new(proxy)))
         .map_err(|why| format!("unsupported 'proxy_url': {why}"))
 }
 
-fn authorization(credentials: &Credentials) -> Result<String, String> {
+pub(super) fn authorization(credentials: &Credentials) -> Result<String, String> {
     Ok(match credentials {
-        Credentials::Basic(user, password) => basic(user, &read_secret(password)?),
+        Credentials::Basic(user, password) => basic(&read_secret(user)?, &read_secret(password)?),
         Credentials::Other(scheme, secret) => format!("{scheme} {}", read_secret(secret)?),
     })
 }

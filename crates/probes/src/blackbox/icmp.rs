@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use net::Trace;
+use net::{Trace, parse_address};
 
 use super::modules::IcmpModule;
-use super::{Failure, Probing};
+use super::{Failure, Probing, datagram_address, parse_target};
 use crate::icmp::run::{PingOptions, Pinger};
 
 const DURATION: &str = "probe_icmp_duration_seconds";
@@ -15,18 +15,26 @@ pub(super) async fn run(probing: &Probing<'_>, module: &IcmpModule) -> Result<bo
     for phase in ["resolve", "rtt", "setup"] {
         gauges.add_phase(DURATION, phase, Duration::ZERO);
     }
-    let target = probing.endpoint(1)?;
+    if parse_address(&probing.request.target).is_some() {
+        return Err("the target of a ping must not have a port".into());
+    }
+    let target = parse_target(&probing.request.target, 1)?;
     let endpoint = probing
         .resolve(&target, module.ip.0, Some(DURATION))
         .await?;
-    let (options, trace) = (probing.options(endpoint, None), Trace::start());
+    let (options, trace) = (
+        probing.options_from(module.source, endpoint, None),
+        Trace::start(),
+    );
     let ping = PingOptions {
         payload: module.payload,
         ttl: module.ttl,
         prefers_raw: true,
+        dont_fragment: module.dont_fragment,
     };
     let start = Instant::now();
-    let mut pinger = Pinger::open(&probing.run(&options, &trace), &ping).await?;
+    let run = probing.run(&options, &trace);
+    let mut pinger = Pinger::open(&run, datagram_address(&run)?, &ping)?;
     gauges.add_phase(DURATION, "setup", start.elapsed());
     pinger.send().await?;
     pinger.receive(1).await?;

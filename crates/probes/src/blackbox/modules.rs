@@ -7,18 +7,26 @@ mod auth;
 mod dns;
 mod http;
 mod probers;
+mod proxy;
 mod unsupported;
 mod values;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config_reader::yaml::Reader;
-use config_reader::{ConfigError, Decoder, Kind, Node, Position, is_empty};
+use config_reader::{ConfigError, Decoder, Kind, Node, Position, is_empty, quote};
 use net::Family;
 use regex::bytes::Regex;
+
+use super::cel::Condition;
+pub(crate) use proxy::ProxyModule;
+
+/// The names of the probers.
+pub const PROBERS: [&str; 7] = ["http", "tcp", "dns", "icmp", "grpc", "unix", "websocket"];
 
 /// All modules of a file.
 #[derive(Default)]
@@ -62,7 +70,9 @@ pub struct Module {
     pub(crate) dns: DnsModule,
     pub(crate) icmp: IcmpModule,
     pub(crate) grpc: GrpcModule,
-    /// Unsupported keys that the module uses. `/probe` rejects a module that has any.
+    pub(crate) unix: TcpModule,
+    pub(crate) websocket: WebSocketModule,
+    /// Unsupported keys and CEL features that the module uses. `/probe` rejects a module that has any.
     pub lacks: Vec<String>,
     /// The module as YAML for debug output, without secrets.
     pub shown: String,
@@ -87,7 +97,14 @@ pub struct HttpModule {
     pub(crate) method: String,
     /// The request headers.
     pub headers: Vec<(String, String)>,
-    pub(crate) body: String,
+    /// `http_headers`, which are sent in addition to `headers`.
+    pub(crate) more_headers: Vec<(String, SecretText)>,
+    pub(crate) body: Vec<u8>,
+    pub(crate) body_file: String,
+    pub(crate) json_matches: Option<Arc<Condition>>,
+    pub(crate) json_not_matches: Option<Arc<Condition>>,
+    /// The CEL features that this section needs and this version lacks.
+    unsupported: Vec<(Position, String)>,
     pub(crate) no_redirects: bool,
     pub(crate) fail_if_tls: bool,
     pub(crate) fail_if_not_tls: bool,
@@ -109,17 +126,10 @@ impl HttpModule {
     pub(crate) fn has_body_rules(&self) -> bool {
         !self.body_matches.is_empty() || !self.body_not_matches.is_empty()
     }
-}
 
-/// A proxy between this node and the target.
-#[derive(Default)]
-pub(crate) struct ProxyModule {
-    /// `http://HOST:PORT`, optionally with credentials.
-    pub(crate) url: String,
-    /// Headers of the CONNECT request.
-    pub(crate) connect_headers: Vec<(String, String)>,
-    /// Whether the proxy resolves the target's name instead of this node.
-    pub(crate) resolves: bool,
+    pub(crate) const fn has_json_rules(&self) -> bool {
+        self.json_matches.is_some() || self.json_not_matches.is_some()
+    }
 }
 
 /// The settings of the OAuth 2.0 client credentials grant.
@@ -142,7 +152,7 @@ pub(crate) struct HeaderMatch {
 /// The source of the `Authorization` header. Files are read for every probe.
 #[derive(Debug)]
 pub(crate) enum Credentials {
-    Basic(String, SecretText),
+    Basic(SecretText, SecretText),
     /// A scheme such as `Bearer`, and its credentials.
     Other(String, SecretText),
 }
@@ -160,18 +170,29 @@ impl std::fmt::Debug for SecretText {
 
 #[derive(Debug, Default)]
 pub(crate) struct TlsModule {
-    pub(crate) ca_file: String,
+    pub(crate) ca: Option<SecretText>,
     pub(crate) server_name: String,
     pub(crate) skips_verification: bool,
     pub(crate) min_version: Option<net::tls::options::TlsVersion>,
     pub(crate) max_version: Option<net::tls::options::TlsVersion>,
-    /// The paths of the client certificate and its key.
-    pub(crate) client: Option<(String, String)>,
+    pub(crate) certificate: Option<SecretText>,
+    pub(crate) key: Option<SecretText>,
 }
 
 #[derive(Default)]
+pub(crate) struct WebSocketModule {
+    pub(crate) ip: IpProtocol,
+    pub(crate) headers: Vec<(String, SecretText)>,
+    pub(crate) credentials: Option<Credentials>,
+    pub(crate) tls: TlsModule,
+    pub(crate) dialogue: Vec<QueryResponse>,
+}
+
+/// The `tcp` or `unix` section.
+#[derive(Default)]
 pub(crate) struct TcpModule {
     pub(crate) ip: IpProtocol,
+    pub(crate) source: Option<IpAddr>,
     pub(crate) dialogue: Vec<QueryResponse>,
     pub(crate) uses_tls: bool,
     pub(crate) tls: TlsModule,
@@ -180,6 +201,7 @@ pub(crate) struct TcpModule {
 #[derive(Debug, Default)]
 pub(crate) struct DnsModule {
     pub(crate) ip: IpProtocol,
+    pub(crate) source: Option<IpAddr>,
     /// `udp`, `tcp` or empty.
     pub(crate) transport: String,
     pub(crate) over_tls: bool,
@@ -208,15 +230,18 @@ pub(crate) struct RecordRules {
 #[derive(Debug, Default)]
 pub(crate) struct IcmpModule {
     pub(crate) ip: IpProtocol,
+    pub(crate) source: Option<IpAddr>,
+    pub(crate) dont_fragment: bool,
     /// 0 means the default size.
     pub(crate) payload: usize,
     /// 0 means the system's default.
     pub(crate) ttl: u32,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct GrpcModule {
     pub(crate) ip: IpProtocol,
+    pub(crate) metadata: Vec<(String, String)>,
     /// Empty for the whole server.
     pub(crate) service: String,
     pub(crate) uses_tls: bool,
@@ -226,7 +251,11 @@ pub(crate) struct GrpcModule {
 /// One entry of `query_response`.
 pub(crate) struct QueryResponse {
     pub(crate) expect: Option<Regex>,
-    pub(crate) send: String,
+    /// Empty if it is not set.
+    pub(crate) expect_bytes: Vec<u8>,
+    /// The labels of `probe_expect_info`, sorted by name. Values may refer to groups of `expect`.
+    pub(crate) labels: Vec<(String, String)>,
+    pub(crate) send: Vec<u8>,
     pub(crate) starts_tls: bool,
 }
 
@@ -276,6 +305,7 @@ fn tree<'a>(
         return Ok(None);
     };
     reader.allow_all();
+    reader.mark_binary();
     reader.node(&mut decoder.errors).map(Some)
 }
 
@@ -312,15 +342,17 @@ fn module(
     }
     let mut shown = String::new();
     values::show(&node, 0, &mut shown);
-    let mut lacks = Vec::new();
-    for (at, key) in unsupported::take(&mut node) {
-        let message =
-            format!("'{key}' is not supported in this version; /probe rejects this module");
-        warnings.push((at, message));
-        lacks.push(key);
-    }
+    let mut unsupported = unsupported::take(&mut node);
+    let at = node.at;
     let mut fields = decoder.fields("a module", node)?;
     let prober = values::text(decoder, &mut fields, "prober");
+    if !PROBERS.contains(&&*prober) {
+        let message = format!(
+            "unknown prober {}; /probe rejects this module",
+            quote(&prober)
+        );
+        warnings.push((at, message));
+    }
     let timeout = values::duration(decoder, &mut fields, "timeout");
     if let Some((timeout, at)) = timeout
         && timeout > Duration::from_millis(9_500)
@@ -333,15 +365,29 @@ fn module(
     let mut section = |key| fields.take(key).filter(|node| !is_empty(node));
     let (http, tcp, dns) = (section("http"), section("tcp"), section("dns"));
     let (icmp, grpc) = (section("icmp"), section("grpc"));
+    let (unix, websocket) = (section("unix"), section("websocket"));
     fields.finish(decoder, &[]);
+    let mut http = http.map_or_else(HttpModule::default, |n| http::http(decoder, n, warnings));
+    unsupported.append(&mut http.unsupported);
+    let mut lacks = Vec::new();
+    for (at, key) in unsupported {
+        let message =
+            format!("'{key}' is not supported in this version; /probe rejects this module");
+        warnings.push((at, message));
+        lacks.push(key);
+    }
     Some(Module {
         prober,
         timeout: timeout.map(|(timeout, _)| timeout),
-        http: http.map_or_else(HttpModule::default, |n| http::http(decoder, n, warnings)),
+        http,
         tcp: tcp.map_or_else(TcpModule::default, |n| probers::tcp(decoder, n, warnings)),
         dns: dns.map_or_else(DnsModule::default, |n| dns::dns(decoder, n, warnings)),
         icmp: icmp.map_or_else(IcmpModule::default, |n| probers::icmp(decoder, n, warnings)),
         grpc: grpc.map_or_else(GrpcModule::default, |n| probers::grpc(decoder, n, warnings)),
+        unix: unix.map_or_else(TcpModule::default, |n| probers::unix(decoder, n, warnings)),
+        websocket: websocket.map_or_else(WebSocketModule::default, |n| {
+            probers::websocket(decoder, n, warnings)
+        }),
         lacks,
         shown,
     })

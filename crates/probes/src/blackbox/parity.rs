@@ -1,9 +1,14 @@
 //! Sends the same misbehaving servers through a native check and through `/probe`.
 
-use std::io::Write;
+mod records;
+mod tls;
+
+use std::io::{Read, Write};
 use std::time::Duration;
 
+use config_reader::yaml::Reader;
 use health::Finding;
+use net::Resolver;
 use net::resolver::fake::FakeDns;
 
 use super::{ProbeRequest, modules, probe};
@@ -14,20 +19,29 @@ use crate::http::BodyRule;
 use crate::icmp::Icmp;
 use crate::tcp::Tcp;
 use crate::tests::servers::{
-    closed_port, get, ok, read_request, respond_with, route, run_probe, serve,
+    closed_port, get, ok, prepared, read_request, respond_with, route, run_prepared, run_probe,
+    serve,
 };
 use crate::{Probe, Shared};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The metrics and the log of `/probe`.
-fn exporter(module: &str, target: &str) -> String {
+pub(super) fn exporter(module: &str, target: &str) -> String {
+    exporter_with(Resolver::default(), module, target)
+}
+
+pub(super) fn exporter_with(names: Resolver, module: &str, target: &str) -> String {
+    let shared = Shared {
+        names,
+        ..Shared::new()
+    };
     let modules = modules::parse("m.yml", format!("modules: {{ m: {module} }}")).unwrap();
     let mut request = ProbeRequest::new(&modules, "m", target, &[]).unwrap();
     request.timeout = TIMEOUT;
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build().unwrap();
-    let found = runtime.block_on(probe(&request, &Shared::new()));
+    let found = runtime.block_on(probe(&request, &shared));
     found.metrics + &found.log.join("\n")
 }
 
@@ -38,6 +52,90 @@ fn agree(native: Probe, module: &str, target: &str, expected: bool) {
     let passed = outcome.finding == Finding::Passed;
     let results = (passed, output.contains("\nprobe_success 1"));
     assert_eq!(results, (expected, expected), "{outcome:?}\n{output}");
+}
+
+/// Parses `KIND: SETTINGS` as in a config file, which may name files.
+fn native(keys: &str) -> Probe {
+    let (name, settings) = keys.split_once(": ").unwrap();
+    let mut decoder = config_reader::Decoder::new(&|_| None);
+    let mut reader = Reader::open(settings).unwrap().unwrap();
+    let node = reader.node(&mut decoder.errors).unwrap();
+    let kind = crate::KINDS.iter().find(|kind| kind.name == name).unwrap();
+    let probe = (kind.parse)(&mut decoder, node);
+    assert_eq!(decoder.errors.into_sorted("test"), []);
+    probe.unwrap()
+}
+
+#[test]
+fn proxies_receive_the_host_name() {
+    let (sender, requests) = std::sync::mpsc::channel();
+    let proxy = serve(move |mut stream| {
+        let mut bytes = [0; 1_024];
+        let mut length = stream.read(&mut bytes).unwrap();
+        if bytes[0] == 5 {
+            stream.write_all(&[5, 0]).unwrap();
+            length = stream.read(&mut bytes).unwrap();
+        }
+        sender
+            .send(bytes[..length].escape_ascii().to_string())
+            .unwrap();
+    });
+    let known = FakeDns::with_records(&[("shop.test.", &["127.0.0.2"])]);
+    let unknown = FakeDns::with_records(&[]);
+    for (scheme, url, expected) in [
+        ("http", "http://shop.test/a", "GET http://shop.test/a "),
+        ("http", "https://shop.test/", "CONNECT shop.test:443 "),
+        (
+            "socks5",
+            "http://shop.test/",
+            r"\x05\x01\x00\x03\tshop.test\x00P",
+        ),
+    ] {
+        let proxy = format!("'{scheme}://{proxy}'");
+        let shared = Shared {
+            names: unknown.names(),
+            ..Shared::new()
+        };
+        let probe = native(&format!("http: {{ url: '{url}', proxy: {proxy} }}"));
+        run_prepared(&prepared(probe, &shared).unwrap(), &shared, TIMEOUT);
+        let module = |skips: bool| {
+            let keys = format!("proxy_url: {proxy}, skip_resolve_phase_with_proxy: {skips}");
+            format!("{{ prober: http, http: {{ {keys} }} }}")
+        };
+        exporter_with(known.names(), &module(false), url);
+        exporter_with(unknown.names(), &module(true), url);
+        // The exporter's own lookup fails before anything is sent.
+        exporter_with(unknown.names(), &module(false), url);
+        let requests: Vec<String> = requests.try_iter().collect();
+        let is_expected = |request: &String| request.starts_with(expected);
+        assert!(
+            requests.len() == 3 && requests.iter().all(is_expected),
+            "{requests:?}"
+        );
+    }
+}
+
+#[test]
+fn a_websocket_handshake_may_list_several_connection_tokens() {
+    for (connection, expected) in [("keep-alive, Upgrade", true), ("keep-alive", false)] {
+        let address = route(move |request| {
+            let key = request
+                .lines()
+                .find_map(|it| it.strip_prefix("Sec-WebSocket-Key: "));
+            let accept = tungstenite::handshake::derive_accept_key(key.unwrap().as_bytes());
+            format!(
+                "HTTP/1.1 101 OK\r\nUpgrade: WebSocket\r\nConnection: {connection}\r\n\
+                 Sec-WebSocket-Accept: {accept}\r\n\r\n"
+            )
+        });
+        let url = format!("ws://{address}/");
+        agree(
+            native(&format!("websocket: '{url}'")),
+            "{ prober: websocket }",
+            &url,
+            expected,
+        );
+    }
 }
 
 #[test]

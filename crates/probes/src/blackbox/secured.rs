@@ -1,6 +1,7 @@
 //! The TLS settings of a module, and the exporter's TLS metrics.
 
-use net::{Alpn, Socket, TlsOptions, TlsTarget, TlsVersion};
+use config_reader::secret::read_bounded;
+use net::{Alpn, Socket, TlsOptions, TlsTarget, TlsVersion, Trace};
 use rustls::SupportedCipherSuite;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;
@@ -9,10 +10,11 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::x509::X509Name;
 
 use super::Probing;
-use super::modules::TlsModule;
+use super::modules::{SecretText, TlsModule};
 
 /// The exporter's value for an unverified chain: Go's zero time, the year 1.
 const NEVER: f64 = -62_135_596_800.0;
+const PEM_MAX: u64 = 16 << 20;
 
 impl Probing<'_> {
     /// The settings for a TLS connection to `host`.
@@ -20,6 +22,19 @@ impl Probing<'_> {
         &self,
         tls: &TlsModule,
         host: &str,
+        alpn: Alpn,
+    ) -> Result<TlsTarget, String> {
+        match &*tls.server_name {
+            "" => self.secure_as(tls, host, alpn),
+            name => self.secure_as(tls, name, alpn),
+        }
+    }
+
+    /// Like [`Self::secure`], but `name` overrides the module's `server_name`.
+    pub(crate) fn secure_as(
+        &self,
+        tls: &TlsModule,
+        name: &str,
         alpn: Alpn,
     ) -> Result<TlsTarget, String> {
         if tls.min_version.is_none() && tls.max_version.is_some_and(|max| max < TlsVersion::V1_2) {
@@ -34,21 +49,15 @@ impl Probing<'_> {
             TlsVersion::V1_3
         };
         let max_version = Some(tls.max_version.unwrap_or(newest).min(newest));
-        let read = |path: &str| {
-            std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))
+        let read = |pem: &SecretText| match pem {
+            SecretText::Written(text) => Ok(text.expose().as_bytes().to_vec()),
+            SecretText::File(path) => read_bounded(path, PEM_MAX).map_err(|it| it.to_string()),
         };
-        let ca = match &*tls.ca_file {
-            "" => None,
-            path => Some(read(path)?),
-        };
-        let client = match &tls.client {
-            Some((certificate, key)) => Some((read(certificate)?, read(key)?)),
-            None => None,
-        };
-        let name = if tls.server_name.is_empty() {
-            host
-        } else {
-            &tls.server_name
+        let ca = tls.ca.as_ref().map(read).transpose()?;
+        let client = match (&tls.certificate, &tls.key) {
+            (Some(certificate), Some(key)) => Some((read(certificate)?, read(key)?)),
+            (None, None) => None,
+            _ => return Err("'tls_config' needs both a client certificate and its key".into()),
         };
         let name = name.trim_matches(['[', ']']).trim_end_matches('.');
         let name = ServerName::try_from(name.to_owned());
@@ -69,7 +78,7 @@ impl Probing<'_> {
     }
 
     /// Records the version, cipher suite and certificate metrics of a TLS connection.
-    pub(crate) fn certified(&self, socket: &Socket, is_verified: bool) {
+    pub(crate) fn certified(&self, socket: &Socket, trace: &Trace, tls: &TlsModule) {
         let Socket::Tls(stream) = socket else { return };
         let gauges = &self.gauges;
         let (version, cipher) = (stream.version().to_string(), stream.cipher());
@@ -87,7 +96,13 @@ impl Probing<'_> {
         )]
         let earliest = earliest as f64;
         gauges.set("probe_ssl_earliest_cert_expiry", earliest);
-        let chain = if is_verified { earliest } else { NEVER };
+        // A server may also send certificates that the verified chain does not need.
+        let verified = trace
+            .outcome(Ok(()))
+            .cert_expiry
+            .filter(|_| !tls.skips_verification);
+        #[expect(clippy::cast_precision_loss, reason = "Unix times are below 2^53")]
+        let chain = verified.map_or(NEVER, |expiry| (expiry.0 / 1_000) as f64);
         gauges.set("probe_ssl_last_chain_expiry_timestamp_seconds", chain);
         if let Some(der) = certificates.first()
             && let Ok((_, leaf)) = X509Certificate::from_der(der)
@@ -101,9 +116,12 @@ impl Probing<'_> {
                 });
                 names.collect()
             });
+            let serial = leaf.raw_serial();
+            let serial = &serial[serial.iter().take_while(|byte| **byte == 0).count()..];
             let labels = [
                 ("fingerprint_sha256", &*sha256(der)),
                 ("issuer", &*distinguished_name(leaf.issuer())),
+                ("serialnumber", &*hex(serial)),
                 ("subject", &*distinguished_name(leaf.subject())),
                 ("subjectalternative", &*names.join(",")),
             ];
@@ -117,10 +135,11 @@ fn sha256(bytes: &[u8]) -> String {
         SupportedCipherSuite::Tls13(suite) => suite.common.hash_provider.hash(bytes),
         SupportedCipherSuite::Tls12(suite) => suite.common.hash_provider.hash(bytes),
     };
-    hash.as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex(hash.as_ref())
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Formats a name according to RFC 2253, with the last attribute first.

@@ -1,6 +1,7 @@
 //! The `dns` probe: a query and conditions on its response.
 
 mod prepare;
+pub(crate) mod records;
 pub(crate) mod run;
 #[cfg(test)]
 mod tests;
@@ -101,7 +102,7 @@ impl Dns {
 
 impl ProbeKind for Dns {
     const NAME: &'static str = "dns";
-    const TAGS: &'static [u64] = &[11, 32, 411];
+    const TAGS: &'static [u64] = &[11, 32, 411, 441];
     const SCHEMES: &'static [&'static str] = &["dns"];
 
     type Prepared = Box<run::PreparedDns>;
@@ -193,6 +194,10 @@ impl ProbeKind for Dns {
     }
 
     fn tag(&self) -> u64 {
+        // Older nodes know only the type names of the DNS library.
+        if RecordType::from_str(&self.kind).is_err() {
+            return Self::TAGS[3];
+        }
         if self.tls.allows_legacy_versions() {
             return Self::TAGS[2];
         }
@@ -262,7 +267,7 @@ impl ProbeKind for Dns {
 
 fn kind(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<str>> {
     let text = decoder.expanded(key, node)?.to_ascii_uppercase();
-    let known = RecordType::from_str(&text).map_err(|_| {
+    let known = records::type_named(&text).ok_or_else(|| {
         let text = quote(&text);
         format!("'{key}' must be a record type such as A, AAAA, MX or TXT, not {text}")
     });

@@ -1,12 +1,12 @@
 //! Prepares the query and patterns of a `dns` probe.
 
 use std::net::Ipv4Addr;
-use std::str::FromStr;
 
 use hickory_proto::op::Query;
-use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::rr::Name;
 use net::{Alpn, ConnectOptions, Endpoint, Host, lock};
 
+use super::records::type_named;
 use super::run::PreparedDns;
 use super::{Dns, Transport};
 use crate::{Pattern, Preparer};
@@ -46,8 +46,7 @@ impl Preparer<'_> {
 
     fn question(&mut self, dns: &Dns) -> Option<Query> {
         let name = self.expanded(&dns.name)?;
-        let (Ok(mut name), Ok(kind)) = (Name::from_utf8(name), RecordType::from_str(&dns.kind))
-        else {
+        let (Ok(mut name), Some(kind)) = (Name::from_utf8(name), type_named(&dns.kind)) else {
             return self.fail(format!("invalid DNS query: {} {:?}", dns.kind, dns.name));
         };
         name.set_fqdn(true);

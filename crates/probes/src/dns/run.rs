@@ -6,15 +6,15 @@ use std::time::Instant;
 
 use health::{Phase, Reason};
 use hickory_proto::op::{Message, Query, ResponseCode};
-use hickory_proto::rr::RecordType;
+use hickory_proto::rr::{RData, RecordType};
 use net::connect::connect;
 use net::resolver::exchange::{is_response_to, request, send};
-use net::{ProbeError, allowed, io_error};
+use net::{Host, ProbeError, allowed, io_error};
 use tokio::time::timeout;
 
 use super::Transport;
+use super::records::{Style, present};
 use crate::tcp::run::escaped;
-use crate::udp::run::addresses;
 use crate::{Pattern, Run};
 
 /// The number of queries sent to each server within the timeout, because datagrams can be lost.
@@ -39,29 +39,30 @@ pub(crate) struct PreparedDns {
 pub(crate) async fn run(run: &Run<'_>, dns: &PreparedDns) -> Result<(), ProbeError> {
     let request = request(dns.question.clone(), true);
     let use_tcp = dns.transport == Transport::Tcp;
-    let response = if dns.has_server {
-        query(run, &request, dns.transport != Transport::Udp, ATTEMPTS).await?
-    } else {
-        query_each(run, &run.names().servers(), &request, use_tcp, ATTEMPTS).await?
+    let response = match (dns.has_server, dns.transport) {
+        (true, Transport::Udp) => query_each(run, &servers(run).await?, &request, false).await?,
+        (true, _) => over_stream(run, &request).await?,
+        (false, _) => query_each(run, &run.names().servers(), &request, use_tcp).await?,
     };
     dns.evaluate(run, &response).await
 }
 
-/// Sends `request` to the endpoint of `run`: once over TCP or TLS, or up to `attempts` times over UDP.
-pub(crate) async fn query(
-    run: &Run<'_>,
-    request: &Message,
-    use_stream: bool,
-    attempts: usize,
-) -> Result<Message, ProbeError> {
-    if use_stream {
-        return over_stream(run, request).await;
+/// The addresses of the configured server.
+async fn servers(run: &Run<'_>) -> Result<Vec<SocketAddr>, ProbeError> {
+    let endpoint = &run.options.endpoint;
+    let mut servers = match &endpoint.host {
+        Host::Ip(ip) => vec![SocketAddr::new(*ip, endpoint.port)],
+        Host::Name(name) => {
+            run.enter(Phase::Resolve);
+            let (names, family) = (run.names(), run.options.family);
+            names.resolve(name, family, run.until).await?.list.to_vec()
+        }
+    };
+    for server in &mut servers {
+        server.set_port(endpoint.port);
+        allowed(run, *server)?;
     }
-    let servers = addresses(run).await?;
-    servers
-        .iter()
-        .try_for_each(|server| allowed(run, *server))?;
-    query_each(run, &servers, request, false, attempts).await
+    Ok(servers)
 }
 
 /// Tries the servers in turn and returns the first response.
@@ -70,15 +71,14 @@ async fn query_each(
     servers: &[SocketAddr],
     request: &Message,
     use_tcp: bool,
-    attempts: usize,
 ) -> Result<Message, ProbeError> {
     run.enter(Phase::Processing);
     let mut last_error = None;
-    let turns = (0..attempts).flat_map(|_| servers);
+    let turns = (0..ATTEMPTS).flat_map(|_| servers);
     for (turn, server) in turns.enumerate() {
         run.trace.connecting(*server);
         let left = run.until.saturating_duration_since(Instant::now());
-        let turns_left = u32::try_from(attempts * servers.len() - turn).unwrap_or(u32::MAX);
+        let turns_left = u32::try_from(ATTEMPTS * servers.len() - turn).unwrap_or(u32::MAX);
         match timeout(left / turns_left, send(*server, request, use_tcp)).await {
             Ok(Ok(response)) => return Ok(response),
             Ok(Err(error)) => {
@@ -91,7 +91,7 @@ async fn query_each(
 }
 
 /// Queries over TCP or TLS, where each message has a length prefix.
-async fn over_stream(run: &Run<'_>, request: &Message) -> Result<Message, ProbeError> {
+pub(crate) async fn over_stream(run: &Run<'_>, request: &Message) -> Result<Message, ProbeError> {
     let secure = run.options.secure.as_deref();
     let mut socket = connect(run, &run.options.endpoint, secure, true).await?;
     run.enter(Phase::Processing);
@@ -133,7 +133,8 @@ impl PreparedDns {
         let wanted = |found: &RecordType| kind == RecordType::ANY || *found == kind;
         let found = response.answers.iter();
         let found = found.filter(|record| wanted(&record.record_type()));
-        let found: Vec<String> = found.map(|record| record.data.to_string()).collect();
+        let records: Vec<Vec<String>> = found.map(|record| notations(&record.data)).collect();
+        let found: Vec<String> = records.iter().map(|all| all[0].clone()).collect();
         if self.absent {
             return match code {
                 ResponseCode::NXDomain => Ok(()),
@@ -168,11 +169,11 @@ impl PreparedDns {
         }
         let unexpected =
             |problem| ProbeError::new(Reason::Unexpected, format!("{problem} {}", excerpt(&found)));
-        self.compare(&found).map_err(unexpected)?;
+        self.compare(&records).map_err(unexpected)?;
         for (patterns, is_wanted) in [(&self.matches, true), (&self.not_matches, false)] {
             for pattern in patterns {
                 let mut is_found = false;
-                for record in &found {
+                for record in records.iter().flatten() {
                     is_found = is_found || pattern.find(run, record.as_bytes()).await?.is_some();
                 }
                 if is_found != is_wanted {
@@ -185,20 +186,33 @@ impl PreparedDns {
     }
 
     /// Compares the records. The caller appends `found` to the error.
-    fn compare(&self, found: &[String]) -> Result<(), String> {
+    fn compare(&self, found: &[Vec<String>]) -> Result<(), String> {
         let missing = self
             .records
             .iter()
-            .find(|one| !found.iter().any(|other| is_same(one, other)));
+            .find(|one| !found.iter().flatten().any(|other| is_same(one, other)));
         if let Some(record) = missing {
             return Err(format!("expected {record}, found"));
         }
         let is_known = |one: &String| self.records.iter().any(|other| is_same(one, other));
-        if !self.records.is_empty() && !found.iter().all(is_known) {
+        if !self.records.is_empty() && !found.iter().all(|all| all.iter().any(is_known)) {
             return Err(format!("expected only {}, found", excerpt(&self.records)));
         }
         Ok(())
     }
+}
+
+/// The texts of a record that expectations are compared with. Errors show the first.
+fn notations(data: &RData) -> Vec<String> {
+    let mut texts = vec![present(data, Style::Go), present(data, Style::Dig)];
+    // The library's text has no quotes around TXT strings and decodes international names.
+    match data {
+        RData::TXT(_) => texts.insert(0, data.to_string()),
+        RData::Unknown { .. } => {}
+        _ => texts.push(data.to_string()),
+    }
+    texts.dedup();
+    texts
 }
 
 /// Compares records, ignoring case, a trailing dot and the notation of addresses.

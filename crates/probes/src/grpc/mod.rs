@@ -10,7 +10,7 @@ use config_reader::{Check, Decoder, Kind, Node, Object, choice_name, put, put_if
 use health::codec::{get_span, put_span};
 use net::{
     Alpn, ConnectOptions, FAMILIES, Family, ProbeError, Tls, choice_number, get_family, get_tls,
-    has_port, options, put_tls, tls_or_not,
+    has_port, options, parse_address, put_tls, tls_or_not,
 };
 
 use crate::tcp::{cert_valid_for, put_optional_tls};
@@ -19,7 +19,7 @@ use crate::{Discovered, Preparer, ProbeKind, Run};
 /// A call of `grpc.health.v1.Health/Check`, which must return `SERVING`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grpc {
-    /// `host:port`. May contain `${…}`.
+    /// `host:port`. With TLS, the default port is 443. May contain `${…}`.
     pub address: Box<str>,
     /// The service to check, or empty for the whole server.
     pub service: Box<str>,
@@ -47,7 +47,7 @@ impl Grpc {
 
 impl ProbeKind for Grpc {
     const NAME: &'static str = "grpc";
-    const TAGS: &'static [u64] = &[15, 415];
+    const TAGS: &'static [u64] = &[15, 415, 440];
     const SCHEMES: &'static [&'static str] = &["grpc", "grpcs"];
 
     type Prepared = Box<run::PreparedGrpc>;
@@ -59,7 +59,12 @@ impl ProbeKind for Grpc {
             return Some(Self::check(&address));
         }
         let mut fields = decoder.fields("'grpc'", node)?;
-        let address = fields.required_text(decoder, "address", Check::ADDRESS);
+        let check = match fields.has("tls") {
+            true => Check::ANY_PORT,
+            false => Check::ADDRESS,
+        };
+        let at = fields.at;
+        let address = fields.required_text(decoder, "address", check);
         let service = fields.text(decoder, "service", Check::ANY);
         let tls = fields
             .take("tls")
@@ -67,6 +72,9 @@ impl ProbeKind for Grpc {
         let cert_valid_for = cert_valid_for(decoder, &mut fields, tls.is_some());
         let family = options::family(decoder, &mut fields);
         fields.finish(decoder, &[]);
+        if tls.is_none() && address.as_deref().is_some_and(lacks_port) {
+            decoder.error(at, "the address has no port; only TLS has a default port");
+        }
         Some(Self {
             address: address?,
             service: service.unwrap_or_default(),
@@ -92,7 +100,8 @@ impl ProbeKind for Grpc {
             tls: (scheme == "grpcs").then(Tls::default),
             ..Self::check(address)
         };
-        has_port(address).then_some(grpc).ok_or("HOST:PORT")
+        let is_complete = has_port(address) || grpc.tls.is_some() && !address.is_empty();
+        is_complete.then_some(grpc).ok_or("HOST:PORT")
     }
 
     fn from_discovered(target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
@@ -100,6 +109,9 @@ impl ProbeKind for Grpc {
     }
 
     fn tag(&self) -> u64 {
+        if self.tls.is_some() && lacks_port(&self.address) {
+            return Self::TAGS[2];
+        }
         Self::TAGS[usize::from(self.tls.as_ref().is_some_and(Tls::allows_legacy_versions))]
     }
 
@@ -140,11 +152,17 @@ impl ProbeKind for Grpc {
 
     fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
         preparer.hide_variables(&self.service);
-        let prepared = run::PreparedGrpc {
-            authority: preparer.expanded(&self.address)?.into(),
-            service: preparer.expanded(&self.service)?.into(),
+        let endpoint = preparer.endpoint(&self.address, self.tls.as_ref().map(|_| 443))?;
+        // Routers select the backend by the authority, so it must agree with the TLS name.
+        let authority = match self.tls.as_ref().and_then(|tls| tls.server_name.as_deref()) {
+            Some(name) => run::host_authority(&preparer.expanded(name)?),
+            None => run::authority(&endpoint),
         };
-        let endpoint = preparer.endpoint(&self.address, None)?;
+        let prepared = run::PreparedGrpc {
+            authority,
+            service: preparer.expanded(&self.service)?.into(),
+            metadata: Box::default(),
+        };
         let tls = self
             .tls
             .as_ref()
@@ -158,4 +176,9 @@ impl ProbeKind for Grpc {
     async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
         run::run(run, prepared).await
     }
+}
+
+/// Whether an address certainly has no port. A variable may supply one.
+fn lacks_port(address: &str) -> bool {
+    !address.contains('$') && parse_address(address).is_none()
 }

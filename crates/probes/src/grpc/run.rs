@@ -7,7 +7,7 @@ use health::{Doubt, Phase, Reason};
 use hyper::body::Bytes;
 use hyper::{HeaderMap, Request, StatusCode};
 use net::connect::connect;
-use net::{ProbeError, Socket};
+use net::{Endpoint, Host, ProbeError, Socket};
 
 use crate::Run;
 use crate::http::http2::{h2_error, with_client};
@@ -26,6 +26,28 @@ pub(crate) struct PreparedGrpc {
     pub(crate) service: Box<str>,
     /// The `:authority` header.
     pub(crate) authority: Box<str>,
+    /// Additional headers.
+    pub(crate) metadata: Box<[(String, String)]>,
+}
+
+/// The `:authority` for a host and its port.
+pub(crate) fn authority(endpoint: &Endpoint) -> Box<str> {
+    let host = match &endpoint.host {
+        Host::Ip(ip) => host_authority(&ip.to_string()),
+        Host::Name(name) => host_authority(name),
+    };
+    format!("{host}:{}", endpoint.port).into()
+}
+
+/// The `:authority` for a name or IP address without a port.
+pub(crate) fn host_authority(host: &str) -> Box<str> {
+    let host = host
+        .split_once('%')
+        .map_or(host, |(address, _zone)| address);
+    match host.parse::<std::net::Ipv6Addr>() {
+        Ok(ip) => format!("[{ip}]").into(),
+        Err(_) => host.into(),
+    }
 }
 
 /// The result of a call.
@@ -83,14 +105,17 @@ async fn send(
     scheme: &str,
     grpc: &PreparedGrpc,
 ) -> Result<HealthResponse, ProbeError> {
-    let request = Request::post(format!("{scheme}://{}{PATH}", grpc.authority))
+    let mut request = Request::post(format!("{scheme}://{}{PATH}", grpc.authority))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
         .header(
             "user-agent",
             concat!("grpc-roundsman/", env!("CARGO_PKG_VERSION")),
-        )
-        .body(());
+        );
+    for (name, value) in &grpc.metadata {
+        request = request.header(name, value);
+    }
+    let request = request.body(());
     let request = request.map_err(|error| ProbeError::local(Doubt::Unable, error.to_string()))?;
     let (response, mut body) = client.send_request(request, false).map_err(h2_error)?;
     body.send_data(encode_request(&grpc.service), true)

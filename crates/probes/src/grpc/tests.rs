@@ -1,6 +1,7 @@
 //! gRPC checks against a minimal health service.
 
 use std::net::SocketAddr;
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -14,6 +15,14 @@ use crate::tests::servers::{assert_failed, assert_passed, ok, respond_with, run_
 
 /// `handler` maps a service name to a gRPC status and a serving status.
 pub(crate) fn serve(handler: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
+    serve_recording(handler).0
+}
+
+/// Also returns the authority and the headers of each request.
+pub(crate) fn serve_recording(
+    handler: fn(&[u8]) -> (u32, Option<u8>),
+) -> (SocketAddr, mpsc::Receiver<(String, HeaderMap)>) {
+    let (sender, requests) = mpsc::channel();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.set_nonblocking(true).expect("a socket");
     let address = listener.local_addr().expect("it is bound");
@@ -26,6 +35,8 @@ pub(crate) fn serve(handler: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
                 let mut connection = h2::server::handshake(stream).await.expect("HTTP/2");
                 while let Some(Ok((request, mut respond))) = connection.accept().await {
                     assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
+                    let authority = request.uri().authority().expect("an authority").to_string();
+                    let _ = sender.send((authority, request.headers().clone()));
                     tokio::spawn(async move {
                         let mut body = request.into_body();
                         let received = body.data().await.expect("a question").expect("whole");
@@ -51,7 +62,7 @@ pub(crate) fn serve(handler: fn(&[u8]) -> (u32, Option<u8>)) -> SocketAddr {
             }
         });
     });
-    address
+    (address, requests)
 }
 
 fn check(address: SocketAddr, service: &str) -> Outcome {

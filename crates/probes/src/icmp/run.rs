@@ -3,18 +3,18 @@
 //! On Linux, a process whose group is in `net.ipv4.ping_group_range` may ping with a datagram
 //! socket. Otherwise it needs a raw socket, which requires `CAP_NET_RAW`.
 
+use std::cell::Cell;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use health::{Doubt, Phase, Reason};
-use net::ProbeError;
+use net::{ProbeError, each_address};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
 use crate::Run;
-use crate::udp::run::address;
 
 /// Type, code, checksum, identifier and sequence number.
 const HEADER: usize = 8;
@@ -31,9 +31,21 @@ pub(crate) struct PreparedIcmp {
     pub(crate) needed: u8,
 }
 
-/// Spreads the requests over half of the timeout, and stops when enough replies have arrived.
+/// Pings each address of the target until one replies.
 pub(crate) async fn run(run: &Run<'_>, icmp: &PreparedIcmp) -> Result<(), ProbeError> {
-    let mut pinger = Pinger::open(run, &PingOptions::default()).await?;
+    let responder = Cell::new(None);
+    let attempt = async |address: SocketAddr| ping(run, address, icmp, &responder).await;
+    each_address(run, &responder, attempt).await
+}
+
+/// Spreads the requests over half of the timeout, and stops when enough replies have arrived.
+async fn ping(
+    run: &Run<'_>,
+    address: SocketAddr,
+    icmp: &PreparedIcmp,
+    responder: &Cell<Option<SocketAddr>>,
+) -> Result<(), ProbeError> {
+    let mut pinger = Pinger::open(run, address, &PingOptions::default())?;
     let remaining = || run.until.saturating_duration_since(Instant::now());
     let interval = remaining() / 2 / u32::from(icmp.packets);
     for sent in 1..=icmp.packets {
@@ -45,7 +57,11 @@ pub(crate) async fn run(run: &Run<'_>, icmp: &PreparedIcmp) -> Result<(), ProbeE
         } else {
             interval
         };
-        if let Ok(result) = timeout(wait, pinger.receive(icmp.needed)).await {
+        let result = timeout(wait, pinger.receive(icmp.needed)).await;
+        if pinger.round_trips().next().is_some() {
+            responder.set(responder.get().or(Some(address)));
+        }
+        if let Ok(result) = result {
             let count = u32::try_from(pinger.round_trips().count()).unwrap_or(u32::MAX);
             if icmp.packets > 1 && count > 0 {
                 // The intervals between requests are not latency.
@@ -71,6 +87,8 @@ pub(crate) struct PingOptions {
     pub(crate) ttl: u32,
     /// Try a raw socket first. Only a raw IPv4 socket reveals the TTL of a reply.
     pub(crate) prefers_raw: bool,
+    /// Fail instead of fragmenting an IPv4 packet.
+    pub(crate) dont_fragment: bool,
 }
 
 /// Sends echo requests to one address and matches the replies.
@@ -87,12 +105,15 @@ pub(crate) struct Pinger {
 }
 
 impl Pinger {
-    /// Resolves the target of `run` and opens a socket to it.
-    pub(crate) async fn open(run: &Run<'_>, options: &PingOptions) -> Result<Self, ProbeError> {
-        let address = address(run).await?;
+    /// Opens a socket to `address`. The caller must check that the address is allowed.
+    pub(crate) fn open(
+        run: &Run<'_>,
+        address: SocketAddr,
+        options: &PingOptions,
+    ) -> Result<Self, ProbeError> {
         run.enter(Phase::Processing);
         run.trace.connecting(address);
-        let opened = open_socket(address, options)
+        let opened = open_socket(address, run.options.source(), options)
             .and_then(|(socket, is_raw)| Self::new(socket, is_raw, address, options.payload));
         opened.map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => ProbeError::local(Doubt::Unable, NOT_PERMITTED),
@@ -173,7 +194,11 @@ impl Pinger {
 }
 
 /// A socket connected to `address`, and whether it is raw.
-fn open_socket(address: SocketAddr, options: &PingOptions) -> io::Result<(UdpSocket, bool)> {
+fn open_socket(
+    address: SocketAddr,
+    source: Option<IpAddr>,
+    options: &PingOptions,
+) -> io::Result<(UdpSocket, bool)> {
     let protocol = match address {
         SocketAddr::V4(_) => Protocol::ICMPV4,
         SocketAddr::V6(_) => Protocol::ICMPV6,
@@ -193,8 +218,29 @@ fn open_socket(address: SocketAddr, options: &PingOptions) -> io::Result<(UdpSoc
         (SocketAddr::V4(_), ttl) => socket.set_ttl_v4(ttl)?,
         (SocketAddr::V6(_), ttl) => socket.set_unicast_hops_v6(ttl)?,
     }
+    if options.dont_fragment && address.is_ipv4() {
+        forbid_fragments(&socket)?;
+    }
+    if let Some(source) = source {
+        // A raw socket would accept an address of the other family, and ignore it.
+        if source.is_ipv4() != address.is_ipv4() {
+            return Err(rustix::io::Errno::AFNOSUPPORT.into());
+        }
+        socket.bind(&SocketAddr::new(source, 0).into())?;
+    }
     socket.connect(&address.into())?;
     Ok((UdpSocket::from_std(socket.into())?, is_raw))
+}
+
+#[cfg(target_os = "linux")]
+fn forbid_fragments(socket: &Socket) -> io::Result<()> {
+    use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
+    Ok(set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DO)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn forbid_fragments(_: &Socket) -> io::Result<()> {
+    Err(io::Error::other("'dont_fragment' requires Linux"))
 }
 
 /// The Internet checksum (RFC 1071).

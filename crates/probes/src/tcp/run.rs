@@ -119,8 +119,12 @@ pub(crate) fn received(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return "; no further data received".to_owned();
     }
-    let text = String::from_utf8_lossy(bytes);
-    format!("; received \"{}\"", escaped(&text, 80))
+    let start = &bytes[..bytes.len().min(80)];
+    let text = match std::str::from_utf8(bytes) {
+        Err(error) if error.valid_up_to() < start.len() => start.escape_ascii().to_string(),
+        _ => escaped(&String::from_utf8_lossy(bytes), 80),
+    };
+    format!("; received \"{text}\"")
 }
 
 /// The first `limit` characters of a peer's text, escaped for an error message.
@@ -158,6 +162,11 @@ impl Matcher for StreamMatcher {
         let Some(found) = pattern.find(run, buffer).await? else {
             return Ok(false);
         };
+        // Binary protocols have no lines, so the next step continues right after the match.
+        if pattern.is_binary() && !found.is_empty() {
+            buffer.drain(..found.end);
+            return Ok(true);
+        }
         let end = line_end(buffer, found.end);
         // A pattern that matches empty input waits for a whole line.
         let is_complete = end.is_some() || is_closed && !buffer.is_empty();

@@ -123,3 +123,21 @@ fn a_timeout_quotes_the_unmatched_reply() {
         "{detail}"
     );
 }
+
+#[test]
+fn a_binary_step_continues_right_after_the_previous_match() {
+    let address = serve(|mut stream| drop(stream.write_all(b"\xff\x01\x80\x02")));
+    let check = |steps: &str| {
+        let keys = format!("tcp: {{ address: '{address}', dialogue: [{steps}] }}");
+        let target = crate::target::parse_target("t", &keys, &|_| None).unwrap();
+        run_probe(
+            crate::Probe::of(&target),
+            std::time::Duration::from_secs(10),
+        )
+    };
+    assert_passed(&check(
+        r"{ expect_hex: ff 01 }, { expect: '(?s-u)^\x80' }, { expect_hex: '02' }",
+    ));
+    let repeated = check("{ expect_hex: ff 01 }, { expect_hex: ff }");
+    assert_failed(&repeated, Reason::Unexpected, r"\x80\x02");
+}

@@ -1,6 +1,6 @@
 //! The `udp` probe: a dialogue of datagrams.
 
-pub(crate) mod run;
+mod run;
 #[cfg(test)]
 mod tests;
 

@@ -1,12 +1,13 @@
 //! The UDP check. Datagrams can be lost, so they are sent again while no matching reply arrives.
 
+use std::cell::Cell;
 use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use health::{Phase, Reason};
 use net::resolver::exchange::open_udp;
-use net::{Host, ProbeError, allowed};
+use net::{ProbeError, each_address};
 use tokio::net::UdpSocket;
 use tokio::time::{timeout, timeout_at};
 
@@ -19,13 +20,23 @@ const ATTEMPTS: u32 = 3;
 /// How long to wait for "port unreachable" if no reply is expected.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Runs the dialogue.
+/// Runs the dialogue with each address of the target until one responds.
 pub(crate) async fn run(run: &Run<'_>, steps: &[PreparedStep]) -> Result<(), ProbeError> {
-    let address = address(run).await?;
+    let responder = Cell::new(None);
+    let attempt = async |address: SocketAddr| converse(run, address, steps, &responder).await;
+    each_address(run, &responder, attempt).await
+}
+
+async fn converse(
+    run: &Run<'_>,
+    address: SocketAddr,
+    steps: &[PreparedStep],
+    responder: &Cell<Option<SocketAddr>>,
+) -> Result<(), ProbeError> {
     run.enter(Phase::Processing);
     run.trace.connecting(address);
     let to_error = |error: io::Error| ProbeError::io(&error, Phase::Processing, Some(address));
-    let socket = open_udp(address).await.map_err(to_error)?;
+    let socket = open_udp(address, None).await.map_err(to_error)?;
     if let Ok(local) = socket.local_addr() {
         run.trace.connected_from(local.ip());
     }
@@ -42,7 +53,7 @@ pub(crate) async fn run(run: &Run<'_>, steps: &[PreparedStep]) -> Result<(), Pro
                 sent.push(bytes);
             }
             PreparedStep::Expect(pattern) => {
-                expect(run, &socket, (pattern, &sent)).await?;
+                expect(run, (&socket, address), (pattern, &sent), responder).await?;
                 has_reply = true;
             }
         }
@@ -57,36 +68,14 @@ pub(crate) async fn run(run: &Run<'_>, steps: &[PreparedStep]) -> Result<(), Pro
     }
 }
 
-/// The addresses of the target, at least one. The caller must check that they are [`allowed`].
-pub(crate) async fn addresses(run: &Run<'_>) -> Result<Vec<SocketAddr>, ProbeError> {
-    let endpoint = &run.options.endpoint;
-    let mut addresses = match &endpoint.host {
-        Host::Ip(ip) => vec![SocketAddr::new(*ip, endpoint.port)],
-        Host::Name(name) => {
-            run.enter(Phase::Resolve);
-            let (names, family) = (run.names(), run.options.family);
-            names.resolve(name, family, run.until).await?.list.to_vec()
-        }
-    };
-    addresses
-        .iter_mut()
-        .for_each(|address| address.set_port(endpoint.port));
-    Ok(addresses)
-}
-
-/// The first address of the target, if it is allowed.
-pub(crate) async fn address(run: &Run<'_>) -> Result<SocketAddr, ProbeError> {
-    let address = addresses(run).await?[0];
-    allowed(run, address).map(|()| address)
-}
-
 /// Waits for a matching datagram, and resends `sent` until one arrives.
 async fn expect(
     run: &Run<'_>,
-    socket: &UdpSocket,
+    (socket, address): (&UdpSocket, SocketAddr),
     (pattern, sent): (&Pattern, &[&[u8]]),
+    responder: &Cell<Option<SocketAddr>>,
 ) -> Result<(), ProbeError> {
-    let to_error = |error: io::Error| ProbeError::io(&error, Phase::Processing, None);
+    let to_error = |error: io::Error| ProbeError::io(&error, Phase::Processing, Some(address));
     let (mut other, mut buffer) = (None, vec![0; 64 << 10]);
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
@@ -100,6 +89,7 @@ async fn expect(
         let deadline = || now + left / (ATTEMPTS - attempt) + run.trace.untimed_total();
         while let Ok(length) = timeout_at(deadline().into(), socket.recv(&mut buffer)).await {
             let datagram = &buffer[..length.map_err(to_error)?];
+            responder.set(responder.get().or(Some(address)));
             if pattern.find(run, datagram).await?.is_some() {
                 return Ok(());
             }

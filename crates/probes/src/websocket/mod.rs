@@ -3,6 +3,7 @@
 mod codec;
 mod config;
 mod run;
+pub(crate) mod session;
 #[cfg(test)]
 mod tests;
 

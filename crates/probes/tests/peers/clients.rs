@@ -228,7 +228,11 @@ fn measured(response: &str) -> Verdict {
     let lines = lines.filter(|line| !line.contains("duration_") && !line.contains("lookup_"));
     let metrics = lines.filter_map(|line| {
         let (name, value) = line.rsplit_once(' ')?;
-        Some((name.to_owned(), value.parse().ok()?))
+        // Only newer releases of the exporter have this label.
+        let labels = name
+            .split(',')
+            .filter(|it| !it.starts_with("serialnumber="));
+        Some((labels.collect::<Vec<_>>().join(","), value.parse().ok()?))
     });
     let metrics: BTreeMap<String, f64> = metrics.collect();
     Verdict {

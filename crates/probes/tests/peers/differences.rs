@@ -78,8 +78,9 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
 pub(crate) const METRICS: &[(&str, &str)] = &[
     // The exporter omits the expiry of a certificate that it rejects.
     ("certificate", "probe_ssl_earliest_cert_expiry"),
-    // Only newer releases of the exporter have this metric.
+    // Only newer releases of the exporter have these metrics.
     ("certificate", "probe_tls_cipher_info"),
+    ("", "probe_timeout_seconds"),
     // It is read as HTTP/1.1.
     ("start version 1.2", "probe_http_version"),
 ];

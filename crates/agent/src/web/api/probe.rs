@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use probes::blackbox::modules::{Module, Modules};
+use probes::blackbox::modules::{Module, Modules, PROBERS};
 use probes::blackbox::{Found, ProbeRequest};
 use url::form_urlencoded;
 
@@ -48,7 +48,7 @@ pub(super) async fn probe(
         return refused(format!("Unknown module {name:?}"));
     };
     let module = Arc::clone(&request.module);
-    if !matches!(&*module.prober, "http" | "tcp" | "dns" | "icmp" | "grpc") {
+    if !PROBERS.contains(&&*module.prober) {
         return refused(format!("Unknown prober {:?}", module.prober));
     }
     if let Some(key) = module.lacks.first() {
@@ -85,6 +85,11 @@ pub(super) async fn probe(
     ([(header::CONTENT_TYPE, kind)], found.metrics).into_response()
 }
 
+/// `GET /-/healthy`: `/healthz` with the exporter's path and body.
+pub(super) async fn healthy(app: App) -> Result<&'static str, Problem> {
+    super::liveness::healthz(app).await.map(|_| "Healthy")
+}
+
 fn refused(message: String) -> Response {
     (StatusCode::BAD_REQUEST, message + "\n").into_response()
 }
@@ -93,7 +98,7 @@ fn refused(message: String) -> Response {
 fn other_host<'m>(module: &'m Module, hostname: &str) -> Option<&'m str> {
     let mut headers = module.http.headers.iter();
     let (_, host) = headers.find(|(name, _)| name.eq_ignore_ascii_case("host"))?;
-    (!hostname.is_empty() && host != hostname).then_some(host)
+    (module.prober == "http" && !hostname.is_empty() && host != hostname).then_some(host)
 }
 
 /// The module's timeout, or a little less than Prometheus waits if that is shorter.

@@ -11,6 +11,7 @@ const ADMIN: Option<Role> = Some(Role::Admin);
 /// Methods, the path as the router has it, and the role. `GET` includes `HEAD`.
 const ROUTES: &[(&str, &str, Option<Role>)] = &[
     ("GET", "/healthz", OPEN),
+    ("GET", "/-/healthy", OPEN),
     ("GET", "/readyz", OPEN),
     ("GET", "/status", OPEN),
     ("GET", "/status/feed.atom", OPEN),

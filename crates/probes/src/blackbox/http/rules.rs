@@ -3,18 +3,20 @@
 use std::borrow::Cow;
 
 use super::{BODY_MAX, Hop};
-use crate::blackbox::gauges::Gauges;
+use crate::blackbox::matching::Subject;
 use crate::blackbox::modules::{HeaderMatch, HttpModule};
+use crate::blackbox::{Probing, cel};
 use crate::http::content;
 use crate::http::response::Response;
 
 /// Sets the metrics of `response` and applies the module's rules, in the exporter's order.
-pub(super) fn evaluate(
-    gauges: &Gauges,
+pub(super) async fn evaluate(
+    probing: &Probing<'_>,
     module: &HttpModule,
     response: &Response,
     hop: &Hop,
 ) -> bool {
+    let gauges = &probing.gauges;
     let fail = |reason: &str| {
         gauges.log(reason);
         false
@@ -42,9 +44,21 @@ pub(super) fn evaluate(
         length = module.body_limit;
     }
     let is_complete = hop.is_complete && is_within_limit;
-    let body_passes = || is_complete && !hop.is_unfollowed && body_matches(module, &body);
+    // Go discards the body of a redirect that it does not follow, unless that body is empty.
+    let is_readable = !hop.is_unfollowed || content_length(response) == 0.0;
+    let body_passes = || is_complete && is_readable && body_matches(module, &body);
     if passed && module.has_body_rules() && !body_passes() {
         passed = fail_by_regex("a body rule failed");
+    }
+    if passed && module.has_json_rules() {
+        // This value remains after a timeout.
+        gauges.set("probe_failed_due_to_cel", 1.0);
+        let verdict = match is_complete {
+            true => cel::check(probing, module, &body).await,
+            false => Err("the body is incomplete".to_owned()),
+        };
+        passed = verdict.map_or_else(|reason| fail(&reason), |()| true);
+        gauges.set("probe_failed_due_to_cel", f64::from(!passed));
     }
     if !is_complete && !hop.is_unfollowed {
         passed = fail("the body is incomplete or exceeds 'body_size_limit'");
@@ -118,8 +132,8 @@ fn body<'r>(
 }
 
 fn body_matches(module: &HttpModule, body: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(body);
-    let matches = |regex: &regex::bytes::Regex| regex.is_match(text.as_bytes());
+    let subject = Subject::new(body);
+    let matches = |regex: &regex::bytes::Regex| subject.matches(regex);
     !module.body_matches.iter().any(matches) && module.body_not_matches.iter().all(matches)
 }
 
@@ -129,7 +143,10 @@ fn headers_match(module: &HttpModule, response: &Response) -> bool {
         if values.is_empty() {
             return rule.allow_missing;
         }
-        values.iter().any(|value| rule.regex.is_match(value)) == must_match
+        values
+            .iter()
+            .any(|value| Subject::new(value).matches(&rule.regex))
+            == must_match
     };
     module.header_matches.iter().all(|rule| passes(rule, false))
         && module

@@ -1,58 +1,10 @@
-//! The proxy and OAuth 2.0 settings of the `http` section.
+//! The OAuth 2.0 settings of the `http` section.
 
-use config_reader::{Decoder, Fields, Kind};
+use config_reader::{Decoder, Fields};
 
 use super::http::{secret, tls};
-use super::values::{boolean, list, pairs, text, text_of};
-use super::{OAuth2, ProxyModule, Warning, is_bare};
-
-pub(crate) fn proxy(
-    decoder: &mut Decoder<'_>,
-    fields: &mut Fields<'_>,
-    warnings: &mut Vec<Warning>,
-) -> Option<ProxyModule> {
-    let node = fields.take("proxy_url").filter(|node| !is_bare(node));
-    let headers = fields.take("proxy_connect_header");
-    let headers = headers.filter(|node| !is_bare(node));
-    let resolves = boolean(decoder, fields, "skip_resolve_phase_with_proxy");
-    let Some(node) = node else {
-        if let Some(headers) = headers {
-            decoder.error(headers.at, "'proxy_connect_header' needs a 'proxy_url'");
-        }
-        return None;
-    };
-    let url = text_of(decoder, "proxy_url", &node)?;
-    if url.is_empty() {
-        return None;
-    }
-    if !matches!(
-        url.split_once("://"),
-        Some(("http" | "socks5" | "socks5h", _))
-    ) {
-        let message = "a 'proxy_url' other than http:// or socks5:// is not supported in this version; \
-                 probes with this module fail";
-        warnings.push((node.at, message.to_owned()));
-    }
-    let mut connect_headers = Vec::new();
-    for (name, value) in headers
-        .and_then(|node| decoder.pairs("proxy_connect_header", node))
-        .unwrap_or_default()
-    {
-        let values = match value.kind {
-            Kind::List(values) => values,
-            _ => vec![value],
-        };
-        for value in values {
-            let value = text_of(decoder, &name.text, &value).unwrap_or_default();
-            connect_headers.push((name.text.to_string(), value));
-        }
-    }
-    Some(ProxyModule {
-        url,
-        connect_headers,
-        resolves: resolves.unwrap_or(false),
-    })
-}
+use super::values::{list, pairs, text, text_of};
+use super::{OAuth2, Warning, is_bare};
 
 pub(crate) fn oauth(
     decoder: &mut Decoder<'_>,

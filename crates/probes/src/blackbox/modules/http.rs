@@ -1,12 +1,23 @@
 //! The `http` section of a module.
 
-use config_reader::{Decoder, Fields, Node, Position, Secret};
+use std::sync::Arc;
+
+use config_reader::{Decoder, Fields, Kind, Node, Position, Secret, quote};
 use net::{Family, TlsVersion};
 
-use super::values::{boolean, integer, list, pairs, regex, regexes, sum, text, text_of};
-use super::{
-    Credentials, HeaderMatch, HttpModule, IpProtocol, SecretText, TlsModule, Warning, auth, is_bare,
+use super::values::{
+    boolean, bytes, integer, list, pairs, regex, regexes, sum, text, text_of, texts,
 };
+use super::{
+    Credentials, HeaderMatch, HttpModule, IpProtocol, SecretText, TlsModule, Warning, auth,
+    is_bare, proxy,
+};
+use crate::blackbox::cel::{CompileError, Condition};
+
+/// Headers that `http_headers` cannot set, apart from those of Prometheus and AWS.
+const RESERVED_HEADERS: &str = "accept-encoding authorization connection content-encoding \
+    content-length content-type host keep-alive proxy-authenticate proxy-authorization user-agent \
+    www-authenticate";
 
 pub(crate) fn http(
     decoder: &mut Decoder<'_>,
@@ -18,6 +29,12 @@ pub(crate) fn http(
         return HttpModule::default();
     };
     let fields = &mut all;
+    let mut unsupported = Vec::new();
+    let [json_matches, json_not_matches] = [
+        "fail_if_body_json_matches_cel",
+        "fail_if_body_json_not_matches_cel",
+    ]
+    .map(|key| condition(decoder, fields, key, &mut unsupported));
     let mut module = HttpModule {
         ip: ip_protocol(decoder, fields, warnings),
         statuses: list(decoder, fields, "valid_status_codes")
@@ -27,7 +44,12 @@ pub(crate) fn http(
         versions: versions(decoder, fields, warnings),
         method: text(decoder, fields, "method"),
         headers: pairs(decoder, fields, "headers"),
-        body: text(decoder, fields, "body"),
+        more_headers: header_sources(decoder, fields, "http_headers"),
+        body: bytes(decoder, fields, "body"),
+        body_file: text(decoder, fields, "body_file"),
+        json_matches,
+        json_not_matches,
+        unsupported,
         no_redirects: boolean(decoder, fields, "follow_redirects") == Some(false),
         fail_if_tls: boolean(decoder, fields, "fail_if_ssl").unwrap_or(false),
         fail_if_not_tls: boolean(decoder, fields, "fail_if_not_ssl").unwrap_or(false),
@@ -35,20 +57,94 @@ pub(crate) fn http(
         body_not_matches: regexes(decoder, fields, "fail_if_body_not_matches_regexp"),
         header_matches: header_matches(decoder, fields, "fail_if_header_matches"),
         header_not_matches: header_matches(decoder, fields, "fail_if_header_not_matches"),
-        compression: text(decoder, fields, "compression"),
+        compression: text(decoder, fields, "compression").to_ascii_lowercase(),
         body_limit: size(decoder, fields, "body_size_limit"),
         credentials: credentials(decoder, fields, at),
         tls: tls(decoder, fields),
         no_http2: boolean(decoder, fields, "enable_http2") == Some(false),
-        proxy: auth::proxy(decoder, fields, warnings),
+        proxy: proxy::proxy(decoder, fields, warnings),
         oauth: auth::oauth(decoder, fields, warnings),
     };
     if let Some(value) = boolean(decoder, fields, "no_follow_redirects") {
         module.no_redirects = value;
     }
     accepts_compression(decoder, &module, at);
+    if !module.body.is_empty() && !module.body_file.is_empty() {
+        decoder.error(at, "'body' and 'body_file' are both set; remove one");
+    }
+    for (name, _) in &module.more_headers {
+        if RESERVED_HEADERS
+            .split(' ')
+            .any(|it| it.eq_ignore_ascii_case(name))
+        {
+            decoder.error(
+                at,
+                format!("'http_headers' cannot set {}; use 'headers'", quote(name)),
+            );
+        }
+    }
     all.finish(decoder, &[]);
     module
+}
+
+fn condition(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+    unsupported: &mut Vec<(Position, String)>,
+) -> Option<Arc<Condition>> {
+    let node = fields.take(key).filter(|node| !is_bare(node))?;
+    match Condition::compile(&text_of(decoder, key, &node)?) {
+        Ok(condition) => Some(Arc::new(condition)),
+        Err(CompileError::Invalid(reason)) => {
+            decoder.fail(node.at, format!("'{key}' is not valid CEL: {reason}"))
+        }
+        Err(CompileError::Unsupported(feature)) => {
+            unsupported.push((node.at, format!("{key}: {feature}")));
+            None
+        }
+    }
+}
+
+/// A mapping from header names to a value, or to their `values`, `secrets` and `files`.
+pub(crate) fn header_sources(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Vec<(String, SecretText)> {
+    let node = fields.take(key).filter(|node| !is_bare(node));
+    let mut headers = Vec::new();
+    for (name, node) in node
+        .and_then(|node| decoder.pairs(key, node))
+        .unwrap_or_default()
+    {
+        if is_bare(&node) {
+            continue;
+        }
+        // The exporter's own examples have plain values here.
+        if let Kind::Scalar { .. } = node.kind {
+            let value = text_of(decoder, &name.text, &node).unwrap_or_default();
+            headers.push((
+                name.text.to_string(),
+                SecretText::Written(Secret::new(&value)),
+            ));
+            continue;
+        }
+        let Some(mut inner) = decoder.fields("a header", node) else {
+            continue;
+        };
+        let written = ["values", "secrets"]
+            .map(|key| texts(decoder, &mut inner, key))
+            .concat();
+        let written = written
+            .iter()
+            .map(|it| SecretText::Written(Secret::new(it)));
+        let files = texts(decoder, &mut inner, "files").into_iter();
+        let values = written.chain(files.map(SecretText::File));
+        headers.extend(values.map(|value| (name.text.to_string(), value)));
+        inner.finish(decoder, &[]);
+    }
+    headers
 }
 
 /// Any protocol other than `ip6` means `ip4`.
@@ -165,7 +261,7 @@ fn size(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, key: &'static str) -
     size.unwrap_or_default() as u64
 }
 
-fn credentials(
+pub(crate) fn credentials(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
     at: Position,
@@ -182,10 +278,11 @@ fn credentials(
     if let Some(node) = basic {
         let at = node.at;
         let mut inner = decoder.fields("'basic_auth'", node)?;
-        let user = text(decoder, &mut inner, "username");
+        let user = secret(decoder, &mut inner, ("username", "username_file"), at);
         let password = secret(decoder, &mut inner, ("password", "password_file"), at);
         inner.finish(decoder, &[]);
-        let password = password.unwrap_or_else(|| SecretText::Written(Secret::new("")));
+        let [user, password] =
+            [user, password].map(|it| it.unwrap_or_else(|| SecretText::Written(Secret::new(""))));
         return Some(Credentials::Basic(user, password));
     }
     if let Some(node) = other {
@@ -236,8 +333,6 @@ pub(crate) fn tls(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> TlsModu
     let Some(mut inner) = decoder.fields("'tls_config'", node) else {
         return TlsModule::default();
     };
-    let certificate = text(decoder, &mut inner, "cert_file");
-    let key = text(decoder, &mut inner, "key_file");
     let [min_version, max_version] = ["min_version", "max_version"].map(|key| {
         match &*text(decoder, &mut inner, key) {
             "TLS10" => return Some(TlsVersion::V1_0),
@@ -255,10 +350,11 @@ pub(crate) fn tls(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> TlsModu
     let tls = TlsModule {
         min_version,
         max_version,
-        ca_file: text(decoder, &mut inner, "ca_file"),
+        ca: secret(decoder, &mut inner, ("ca", "ca_file"), at),
         server_name: text(decoder, &mut inner, "server_name"),
         skips_verification: boolean(decoder, &mut inner, "insecure_skip_verify").unwrap_or(false),
-        client: (!certificate.is_empty() || !key.is_empty()).then_some((certificate, key)),
+        certificate: secret(decoder, &mut inner, ("cert", "cert_file"), at),
+        key: secret(decoder, &mut inner, ("key", "key_file"), at),
     };
     inner.finish(decoder, &[]);
     tls

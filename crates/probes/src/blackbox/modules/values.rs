@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use config_reader::yaml::binary;
 use config_reader::{Decoder, Fields, Kind, Node, Position, is_empty, pattern, quote};
 use health::redact::{self, is_sensitive};
 use regex::bytes::Regex;
@@ -25,12 +26,75 @@ pub(crate) fn text(
 pub(crate) fn text_of(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<String> {
     match &node.kind {
         Kind::Scalar { .. } if is_empty(node) => Some(String::new()),
-        Kind::Scalar { text, .. } => Some(text.to_string()),
+        Kind::Scalar { text, .. } => {
+            let Some(bytes) = binary(text) else {
+                return Some(text.to_string());
+            };
+            let text = String::from_utf8(decoder.value(node.at, bytes)?);
+            decoder.value(
+                node.at,
+                text.map_err(|_| format!("'{key}' must be UTF-8 text")),
+            )
+        }
         Kind::List(_) | Kind::Map(_) => {
             decoder.fail(node.at, format!("'{key}' must be a single value"))
         }
         Kind::Refused => None,
     }
+}
+
+/// A string, or any bytes with the tag `!!binary`.
+pub(crate) fn bytes(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Vec<u8> {
+    let bytes = fields.take(key).and_then(|node| {
+        if let Kind::Scalar { text, .. } = &node.kind
+            && let Some(bytes) = binary(text)
+        {
+            return decoder.value(node.at, bytes);
+        }
+        text_of(decoder, key, &node).map(String::into_bytes)
+    });
+    bytes.unwrap_or_default()
+}
+
+/// A list of strings.
+pub(crate) fn texts(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Vec<String> {
+    let items = list(decoder, fields, key);
+    items
+        .iter()
+        .filter_map(|n| text_of(decoder, key, n))
+        .collect()
+}
+
+/// A mapping from names to a string or a list of strings, with one pair per string.
+pub(crate) fn multimap(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    key: &'static str,
+) -> Vec<(String, String)> {
+    let node = fields.take(key).filter(|node| !is_bare(node));
+    let mut pairs = Vec::new();
+    for (name, value) in node
+        .and_then(|node| decoder.pairs(key, node))
+        .unwrap_or_default()
+    {
+        let values = match value.kind {
+            Kind::List(values) => values,
+            _ => vec![value],
+        };
+        for value in values {
+            let value = text_of(decoder, &name.text, &value).unwrap_or_default();
+            pairs.push((name.text.to_string(), value));
+        }
+    }
+    pairs
 }
 
 /// `true` or `false`; `yes`, `no`, `on` and `off` may also be quoted.
@@ -199,7 +263,7 @@ pub(crate) fn show(node: &Node<'_>, depth: usize, out: &mut String) {
             for (key, value) in pairs {
                 let name = &*key.text;
                 let is_secret = is_sensitive(name) && !name.ends_with("_file")
-                    || matches!(name, "body" | "send");
+                    || matches!(name, "body" | "send" | "cert");
                 match &value.kind {
                     Kind::Map(values)
                         if matches!(
@@ -262,7 +326,7 @@ pub(crate) fn show(node: &Node<'_>, depth: usize, out: &mut String) {
 
 fn written(text: &str, plain: bool) -> String {
     if plain {
-        return text.to_owned();
+        return text.trim_start_matches('\0').to_owned();
     }
     serde_json::Value::from(text).to_string()
 }

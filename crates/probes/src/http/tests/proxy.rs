@@ -28,7 +28,7 @@ pub(super) fn proxy() -> SocketAddr {
             return;
         }
         let Some(place) = request.strip_prefix("CONNECT ") else {
-            let is_whole = request.starts_with("GET http://shop.test:80/a HTTP/1.1\r\nProxy-");
+            let is_whole = request.starts_with("GET http://shop.test/a HTTP/1.1\r\nProxy-");
             let _ = stream.write_all(ok(if is_whole { "through" } else { "not whole" }).as_bytes());
             return;
         };
