@@ -353,7 +353,7 @@ pub(super) fn percent_decode(text: &str) -> String {
     text.decode_utf8_lossy().into_owned()
 }
 
-fn proxy(
+pub(super) fn proxy(
     module: Option<&ProxyModule>,
     is_tls: bool,
     endpoint: &Endpoint,

@@ -140,6 +140,7 @@ pub(crate) struct OAuth2 {
     pub(crate) scopes: Vec<String>,
     pub(crate) parameters: Vec<(String, String)>,
     pub(crate) tls: TlsModule,
+    pub(crate) proxy: Option<ProxyModule>,
 }
 
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use net::{Alpn, Trace, endpoint_of};
 use url::Url;
 
-use super::http::read_secret;
+use super::http::{proxy, read_secret};
 use super::modules::OAuth2;
 use super::{Failure, Probing, host_name};
 use crate::http::oauth2::grant::{ACTIVITY, Grant, Style};
@@ -20,7 +20,16 @@ pub(super) async fn fetch(probing: &Probing<'_>, oauth: &OAuth2) -> Result<Strin
     let endpoint = endpoint_of(&grant.url).ok_or("'token_url' has no host")?;
     let secure = || probing.secure(&oauth.tls, &host_name(&endpoint), Alpn::Http);
     let secure = (grant.url.scheme() == "https").then(secure).transpose()?;
-    let (options, trace) = (probing.options(endpoint, secure), Trace::start());
+    let proxy = proxy(oauth.proxy.as_ref(), secure.is_some(), &endpoint)?;
+    if let Some(proxy) = &oauth.proxy {
+        let mut secrets = probing.gauges.secrets.borrow_mut();
+        proxy.urls.iter().for_each(|url| secrets.url(url));
+        for (name, value) in &proxy.connect_headers {
+            secrets.header(name, value);
+        }
+    }
+    let (mut options, trace) = (probing.options(endpoint, secure), Trace::start());
+    options.proxy = proxy;
     let run = probing.run(&options, &trace);
     let issued = grant.fetch(&run, &secret, Style::default()).await;
     let issued = issued.map_err(|error| format!("{ACTIVITY}: {}", error.words()))?;

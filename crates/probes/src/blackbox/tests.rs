@@ -62,6 +62,18 @@ fn only_a_wholly_encoded_target_is_decoded_again() {
 }
 
 #[test]
+fn the_token_request_has_its_own_proxy() {
+    let tokens = respond_with(ok("access_token=direct"));
+    let proxy = respond_with(ok("access_token=proxied"));
+    let target = route(|request| ok(&request.contains("Bearer proxied").to_string()));
+    let module = http(&format!(
+        "fail_if_body_not_matches_regexp: ['true'], oauth2: {{ client_id: a, client_secret: b, \
+         token_url: 'http://{tokens}/', proxy_url: 'http://{proxy}' }}"
+    ));
+    assert_has(&exporter(&module, &target.to_string()), &[PASSED]);
+}
+
+#[test]
 fn a_module_with_an_unsupported_key_never_passes() {
     let target = respond_with(ok("")).to_string();
     let output = exporter(&http("enable_http3: true"), &target);

@@ -87,7 +87,7 @@ impl Dynamic {
         &self,
         run: &Run<'_>,
         mut request: Request,
-        mut send: impl AsyncFnMut(&PreparedHttp) -> Result<(), ProbeError>,
+        mut send: impl AsyncFnMut(&Request) -> Result<(), ProbeError>,
     ) -> Result<(), ProbeError> {
         let started = Instant::now();
         if self.traceparent {
@@ -99,7 +99,7 @@ impl Dynamic {
         if let Some(client) = &self.oauth2 {
             authorize(run, &mut request, token.insert(client.token(run).await?));
         }
-        let mut result = send(&self.prepared(&request)).await;
+        let mut result = send(&request).await;
         if is_unauthorized(&result) {
             let rejected = request.headers.clone();
             self.read_files(run, &mut request, Duration::ZERO).await;
@@ -111,14 +111,15 @@ impl Dynamic {
                 authorize(run, &mut request, &token);
             }
             if request.headers != rejected {
-                result = send(&self.prepared(&request)).await;
+                result = send(&request).await;
             }
         }
         self.was_rejected.store(is_unauthorized(&result), Relaxed);
         result
     }
 
-    fn prepared(&self, request: &Request) -> PreparedHttp {
+    /// The conditions and limits, with the bytes of `request`.
+    pub(crate) fn prepared(&self, request: &Request) -> PreparedHttp {
         PreparedHttp {
             request: request.bytes(),
             ..self.base.clone()

@@ -32,7 +32,8 @@ use net::{Close, ConnectOptions, Family, ProbeError, Tls};
 
 use auth::Auth;
 use oauth2::OAuth2;
-use prepare::{HttpCheck, PreparedHttp};
+use prepare::HttpCheck;
+use request::Request;
 
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
@@ -295,7 +296,7 @@ impl ProbeKind for Http {
                 http.slowest
             }
             HttpCheck::Dynamic(http) => {
-                let send = async |http: &PreparedHttp| run::run(run, http).await;
+                let send = async |request: &Request| run::run(run, &http.prepared(request)).await;
                 Box::pin(http.run(run, http.request.clone(), send)).await?;
                 http.base.slowest
             }

@@ -9,7 +9,7 @@ use super::capture::{Extractor, extract_all};
 use super::placeholder::{self, Filler, Values};
 use crate::http::dynamic::Dynamic;
 use crate::http::follow::Session;
-use crate::http::prepare::PreparedHttp;
+use crate::http::request::Request;
 use crate::http::response::Body;
 use crate::{Preparer, Run};
 
@@ -97,7 +97,8 @@ impl PreparedStep {
         if self.extractors.iter().any(Extractor::needs_body) {
             read.body = Body::Store;
         }
-        let send = async |http: &PreparedHttp| {
+        let send = async |request: &Request| {
+            let http = &self.http.prepared(request);
             loop {
                 match session.send(run, http, read).await {
                     // Starting the whole check again would repeat the earlier steps.

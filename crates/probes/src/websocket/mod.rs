@@ -19,7 +19,6 @@ use net::trace::ProbeError;
 use crate::dialogue::Step;
 use crate::discovered::Discovered;
 use crate::http::Http;
-use crate::http::request::Request;
 use crate::prepare::Preparer;
 use crate::{ProbeKind, Run};
 
@@ -104,12 +103,12 @@ impl ProbeKind for WebSocket {
             close: Close::Fin,
             ..self.handshake.clone()
         };
-        let (options, http) = preparer.http(&http)?;
-        let Some(request) = Request::parse(&http.request) else {
-            preparer.error("the handshake has too many headers".to_owned());
-            return None;
-        };
-        Some((options, Box::new(run::PreparedWebSocket { request, steps })))
+        let (options, base) = preparer.http(&http)?;
+        let handshake = preparer.dynamic(&http, base)?;
+        Some((
+            options,
+            Box::new(run::PreparedWebSocket { handshake, steps }),
+        ))
     }
 
     async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {

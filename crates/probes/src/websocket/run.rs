@@ -6,20 +6,31 @@ use net::trace::ProbeError;
 use super::session::{Received, Session};
 use crate::Run;
 use crate::dialogue::PreparedStep;
+use crate::http::dynamic::Dynamic;
 use crate::http::request::Request;
 use crate::pattern::Pattern;
 use crate::tcp::run::{escaped, received};
 
 /// The handshake request without its WebSocket headers, and the steps that follow it.
 pub(crate) struct PreparedWebSocket {
-    pub(super) request: Request,
+    pub(super) handshake: Dynamic,
     pub(super) steps: Box<[PreparedStep]>,
 }
 
 pub(super) async fn run(run: &Run<'_>, probe: &PreparedWebSocket) -> Result<(), ProbeError> {
-    let mut session = Session::open(run, &probe.request).await?;
-    check_protocol(&probe.request, session.protocol.as_deref())?;
-    for step in &probe.steps {
+    let send = async |request: &Request| converse(run, request, &probe.steps).await;
+    let request = probe.handshake.request.clone();
+    probe.handshake.run(run, request, send).await
+}
+
+async fn converse(
+    run: &Run<'_>,
+    request: &Request,
+    steps: &[PreparedStep],
+) -> Result<(), ProbeError> {
+    let mut session = Session::open(run, request).await?;
+    check_protocol(request, session.protocol.as_deref())?;
+    for step in steps {
         run.enter(Phase::Transfer);
         match step {
             PreparedStep::Send(text) => session.send(text).await?,

@@ -3,6 +3,7 @@
 use config_reader::{Decoder, Fields};
 
 use super::http::{secret, tls};
+use super::proxy::proxy;
 use super::values::{list, pairs, text, text_of};
 use super::{OAuth2, Warning, is_bare};
 
@@ -25,12 +26,7 @@ pub(crate) fn oauth(
         .collect();
     let parameters = pairs(decoder, &mut inner, "endpoint_params");
     let tls = tls(decoder, &mut inner);
-    let proxy = inner.take("proxy_url").filter(|node| !is_bare(node));
-    if let Some(proxy) = proxy {
-        let message = "'proxy_url' in 'oauth2' is not supported in this version; the token is requested \
-                 without a proxy";
-        warnings.push((proxy.at, message.to_owned()));
-    }
+    let proxy = proxy(decoder, &mut inner, warnings);
     inner.finish(decoder, &[]);
     let Some(secret) = secret.filter(|_| !client.is_empty() && !url.is_empty()) else {
         return decoder.fail(
@@ -45,5 +41,6 @@ pub(crate) fn oauth(
         scopes,
         parameters,
         tls,
+        proxy,
     })
 }

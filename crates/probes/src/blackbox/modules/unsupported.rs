@@ -14,10 +14,9 @@ const KEYS: [&str; 11] = [
 ];
 /// The keys that are unsupported only in `oauth2`.
 #[rustfmt::skip]
-const OAUTH_KEYS: [&str; 12] = [
+const OAUTH_KEYS: [&str; 9] = [
     "grant_type", "client_certificate_key", "client_certificate_key_file", "iss", "audience",
     "client_certificate_key_id", "client_certificate_key_ref", "signature_algorithm", "claims",
-    "no_proxy", "proxy_from_environment", "proxy_connect_header",
 ];
 
 /// Removes these keys from a module. Returns those with a non-default value, and their positions.

@@ -87,6 +87,22 @@ fn an_unusable_secret_file_is_reported_while_its_previous_content_is_used() {
     }
 }
 
+#[test]
+fn a_websocket_handshake_uses_a_rotated_file() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "primrose").unwrap();
+    let api = Recorder::start(|_, _| response(401, "", ""));
+    let target = Target::new(&format!(
+        "websocket: {{ url: 'ws://{}', auth: {{ bearer: {{ token_file: {} }} }} }}",
+        api.address,
+        file.path().display()
+    ));
+    fs::write(&file, "marigold").unwrap();
+    target.check();
+    let last = api.requests().pop().unwrap();
+    assert!(last.contains("Bearer marigold"), "{last}");
+}
+
 fn traced(api: &Recorder, keys: &str) -> Target {
     let api = api.address;
     Target::new(&format!(
