@@ -134,6 +134,11 @@ fn settings(root: Input<'_>, builder: &mut Builder) {
     root.get("web")
         .irrelevant(&["address", "port", "read-buffer-size"]);
     let ui = root.get("ui");
+    let title = ui.get("header").text().or_else(|| ui.get("title").text());
+    let is_valid = |it: &String| it.len() <= 100 && !it.contains(char::is_control);
+    if let Some(title) = title.filter(|it| is_valid(it) && !it.trim().is_empty()) {
+        builder.section("status_page", Node::single("title", Node::Text(title)));
+    }
     ui.irrelevant(&[
         "title",
         "description",

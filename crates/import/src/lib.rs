@@ -104,7 +104,14 @@ pub fn import(source: Source, files: &[PathBuf]) -> Result<Imported, Vec<ConfigE
 
 /// Parses each file.
 fn documents(files: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigError>> {
-    let read = |path: &PathBuf| Ok(Document::new(path, source::tree(path)?));
+    let read = |path: &PathBuf| {
+        let (file, text) = source::read_named(path)?;
+        let tree = match serde_json::from_str(text.trim_start_matches('\u{feff}')) {
+            Ok(tree) => tree,
+            Err(_) => yaml(&file, &text)?.map_or(Value::Null, yaml::Node::into_value),
+        };
+        Ok(Document::new(path, tree))
+    };
     files.iter().map(read).collect()
 }
 

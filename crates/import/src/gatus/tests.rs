@@ -41,7 +41,7 @@ fn assert_contains(found: &Imported, parts: &[&str]) {
 const RICH: &str = r#"
 storage: { type: sqlite }
 web: { port: 8080 }
-ui: { dark-mode: true }
+ui: { dark-mode: true, header: Shop status }
 maintenance: { start: "23:00", duration: 1h, timezone: Europe/Amsterdam, every: [Monday, Thursday] }
 alerting:
   slack:
@@ -80,7 +80,7 @@ fn endpoints_keep_their_conditions_alerts_and_maintenance_windows() {
     assert_contains(
         &found,
         &[
-            "defaults: { interval: 1m, timeout: 10s, fall: 1, rise: 1 }",
+            "defaults: { interval: 1m, timeout: 10s, fall: 1, rise: 1 } status_page: { title: Shop status }",
             "- name: slack slack: { url: https://hooks.example/all } states: [down, unknown, up] remind: 1h match: { target: shop }",
             "user: a@b.example password: secret tls: { verify: false } states: [down, unknown] after: 2m match: { target: shop }",
             "- name: slack 2 slack: { url: https://hooks.example/pay } states: [down, unknown, up] remind: 1h match: { target: shop (pay) }",
@@ -258,9 +258,9 @@ fn a_duplicate_key_or_a_second_document_is_an_error() {
     ] {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, text).unwrap();
-        assert!(
-            import(Source::Gatus, &[file.path().to_owned()]).is_err(),
-            "{text}"
-        );
+        for source in [Source::Gatus, Source::Prometheus] {
+            let errors = import(source, &[file.path().to_owned()]).unwrap_err();
+            assert!(errors[0].line > 1, "{text}: {errors:?}");
+        }
     }
 }
