@@ -168,6 +168,10 @@ impl Rules {
                     it,
                     "it counts items because the body is a JSON array",
                 );
+                let text = &it.text;
+                entry.warn_weaker(format!(
+                    "{text} counts bytes after decoding, which lengthens a binary body"
+                ));
             }
             _ => return None,
         }

@@ -194,6 +194,12 @@ fn each_type_of_endpoint_keeps_its_meaning_or_has_a_warning() {
             r#"matches: "^\\d+ m\\.example\\.$""#,
             true,
         ),
+        (
+            r#"url: "http://a/""#,
+            r#"conditions: ["len([BODY]) > 10000"]"#,
+            "binary body; THE CHECK MAY PASS",
+            true,
+        ),
     ] {
         let found = imported(&format!(
             "endpoints: [{{ name: it, {keys}, {conditions} }}]"
