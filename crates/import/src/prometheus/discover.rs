@@ -102,8 +102,12 @@ impl Importer<'_> {
         } else {
             let mut http = Keys::default();
             http.put("scheme", Node::text(&*job.scheme));
-            // This label keeps discovery from taking the exporter for blackbox_exporter.
-            if scraped.contains(&Scraped::OtherExporter) || labels.contains_key("__param_module") {
+            // This label keeps discovery from taking the exporter for blackbox_exporter, and shows
+            // the path to the rules without its escapes.
+            if scraped.contains(&Scraped::OtherExporter)
+                || labels.contains_key("__param_module")
+                || url_path(&job.path) != job.path
+            {
                 labels.insert("__metrics_path__".to_owned(), job.path.clone());
             } else {
                 http.put("path", Node::text(url_path(&job.path)));

@@ -209,7 +209,7 @@ async fn discovery_and_static_targets_match_promtool() {
     let Some(promtool) = testkit::program("ROUNDSMAN_TEST_PROMTOOL", "promtool") else {
         return;
     };
-    let seed = std::env::var("ROUNDSMAN_FIRST_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = std::env::var("ROUNDSMAN_FIRST_SEED").map_or(5, |seed| seed.parse().unwrap());
     let mut random = Random(seed);
     let groups: Vec<Value> = (0..GROUPS).map(|_| group(&mut random)).collect();
     let mut job = json!({
