@@ -606,7 +606,7 @@ fn label(text: &str) -> Result<String, String> {
 pub(crate) enum Origin {
     /// Gatus YAML config
     Gatus,
-    /// Uptime Kuma backup, or the output of `sqlite3 -json kuma.db 'select * from monitor'`
+    /// Uptime Kuma database (kuma.db), data directory or JSON backup
     Kuma,
     /// blackbox_exporter module file
     Blackbox,

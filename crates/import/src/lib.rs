@@ -5,14 +5,11 @@
 //! invalid one is commented out. [`import`] is the entry point.
 
 mod builder;
-mod conditions;
 mod gatus;
-#[expect(dead_code, reason = "the importers are being converted")]
 mod input;
 mod kuma;
 mod prometheus;
 mod render;
-mod sinks;
 #[cfg(test)]
 mod tests;
 
@@ -32,7 +29,7 @@ use input::Document;
 pub enum Source {
     /// A Gatus config.
     Gatus,
-    /// An Uptime Kuma backup, or its `monitor` table as JSON.
+    /// An Uptime Kuma database, data directory or backup, or its `monitor` table as JSON.
     Kuma,
     /// A blackbox_exporter module file.
     Blackbox,
@@ -87,17 +84,14 @@ impl std::fmt::Display for Counts {
 
 /// Converts `files`, which may include directories, from the format `source`.
 pub fn import(source: Source, files: &[PathBuf]) -> Result<Imported, Vec<ConfigError>> {
-    if source == Source::Gatus {
-        return Ok(gatus::import(files)?.finish());
-    }
-    let files = &expand_directories(files)?;
-    let trees = files.iter().map(|path| Ok((&**path, source::tree(path)?)));
-    let trees: Vec<(&Path, Value)> = trees.collect::<Result<_, Vec<ConfigError>>>()?;
     let builder = match source {
         Source::Gatus => gatus::import(files),
-        Source::Kuma => kuma::convert(&trees),
-        Source::Prometheus => convert(&documents(files)?, prometheus::convert),
-        Source::Blackbox => blackbox(files),
+        Source::Kuma => kuma::import(files),
+        Source::Prometheus => convert(
+            &documents(&expand_directories(files)?)?,
+            prometheus::convert,
+        ),
+        Source::Blackbox => blackbox(&expand_directories(files)?),
     };
     Ok(builder?.finish())
 }
@@ -209,43 +203,4 @@ fn file_error(file: &Path, message: &str) -> ConfigError {
         column: 1,
         message: message.to_owned(),
     }
-}
-
-/// The scalar at `key` as a string, unless it is missing or empty.
-fn text(value: &Value, key: &str) -> Option<String> {
-    match value.get(key)? {
-        Value::String(text) if !text.is_empty() => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(value) => Some(value.to_string()),
-        _ => None,
-    }
-}
-
-/// Whether `key` is `true`, or `1` as in a database dump.
-fn is_set(value: &Value, key: &str) -> bool {
-    matches!(text(value, key).as_deref(), Some("true" | "1"))
-}
-
-/// Whether `headers` contains `name`, ignoring case.
-fn has_header<T>(headers: &[(String, T)], name: &str) -> bool {
-    headers
-        .iter()
-        .any(|(key, _)| key.eq_ignore_ascii_case(name))
-}
-
-fn items<'v>(value: &'v Value, key: &str) -> &'v [Value] {
-    value[key].as_array().map_or(&[], Vec::as_slice)
-}
-
-/// The entries of a mapping as strings.
-fn pairs(value: Option<&Value>) -> Vec<(String, String)> {
-    let pairs = value.and_then(Value::as_object).into_iter().flatten();
-    let pairs = pairs.map(|(name, value)| {
-        let value = match value {
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        (name.clone(), value)
-    });
-    pairs.collect()
 }

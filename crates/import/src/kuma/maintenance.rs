@@ -1,0 +1,164 @@
+//! Converts maintenance to maintenance windows.
+
+use std::collections::{BTreeSet, HashMap};
+
+use jiff::Timestamp;
+use jiff::civil::{DateTime, Time};
+use jiff::tz::TimeZone;
+
+use super::{Monitors, ignore, seconds, skip};
+use crate::builder::{Builder, Entry, Node};
+use crate::input::Input;
+
+/// Each strategy uses only some of the schedule's columns.
+const IRRELEVANT: &str = "user_id description start_time end_time weekdays days_of_month \
+    interval_day cron duration last_start_date";
+
+pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &mut Builder) {
+    if !tables.get("maintenance").exists() && tables.get("notification").exists() {
+        builder.skip("the input has no maintenance or status pages; import kuma.db to keep them");
+    }
+    let mut links: HashMap<Option<String>, BTreeSet<usize>> = HashMap::new();
+    for link in tables.get("monitor_maintenance").items() {
+        let members = links.entry(link.get("maintenance_id").text()).or_default();
+        let all = monitors
+            .linked(link)
+            .into_iter()
+            .flat_map(|at| monitors.members(at));
+        members.extend(all.filter(|&at| monitors.all[at].is_imported()));
+    }
+    let server_zone = tables.get("setting").get("serverTimezone").text();
+    for row in tables.get("maintenance").items() {
+        let members = links.remove(&row.get("id").text()).unwrap_or_default();
+        let mut entry = Entry::named(row.get("title").text().unwrap_or_default());
+        let names = members
+            .iter()
+            .map(|&at| monitors.all[at].entry.name.clone());
+        let names: Vec<String> = names.collect();
+        let converted = if row.get("active").flag() == Some(false) {
+            Err("it is paused".to_owned())
+        } else if members.is_empty() {
+            Err("it applies to no imported monitor".to_owned())
+        } else if row.get("strategy").text().as_deref() == Some("manual") {
+            for &at in &members {
+                monitors.all[at]
+                    .pause(&format!("it is in the manual maintenance '{}'", entry.name));
+            }
+            Err("it has no schedule; its targets are paused instead".to_owned())
+        } else {
+            window(row, server_zone.as_deref(), names, &mut entry)
+        };
+        if let Err(reason) = converted {
+            skip(&mut entry, row, &reason);
+        }
+        ignore(row, IRRELEVANT);
+        entry.report_unread(row);
+        builder.windows.push(entry);
+    }
+}
+
+/// The error is the reason why there is no window.
+fn window(
+    row: Input<'_>,
+    server_zone: Option<&str>,
+    targets: Vec<String>,
+    entry: &mut Entry,
+) -> Result<(), String> {
+    let own_zone = row
+        .get("timezone")
+        .text()
+        .filter(|it| it != "SAME_AS_SERVER");
+    let zone_name = own_zone.as_deref().or(server_zone).unwrap_or_else(|| {
+        entry.warn("the server's time zone is not in the input, so UTC is assumed");
+        "UTC"
+    });
+    let zone = TimeZone::get(zone_name);
+    let zone = zone.map_err(|_| format!("its time zone ({zone_name}) is unknown"))?;
+    let date = |column: &str| {
+        let Some(text) = row.get(column).text() else {
+            return Ok(None);
+        };
+        let time = text
+            .parse::<DateTime>()
+            .and_then(|it| zone.to_timestamp(it));
+        time.map(Some)
+            .map_err(|_| format!("its {column} ({text}) is invalid"))
+    };
+    let (start, end, now) = (date("start_date")?, date("end_date")?, Timestamp::now());
+    if end.is_some_and(|end| end < now) {
+        return Err("it has ended".to_owned());
+    }
+    let strategy = row.get("strategy").text();
+    let strategy = strategy.as_deref().unwrap_or("single");
+    if strategy == "single" {
+        return Err(silence(start.unwrap_or(now).max(now), end, &targets));
+    }
+    let (cron, duration) = schedule(row, strategy, entry)?;
+    if let Some(start) = start.filter(|&start| start > now) {
+        entry.warn(format!(
+            "the window also suppresses alerts before its start date, {start}"
+        ));
+    }
+    if let Some(end) = end {
+        entry.warn(format!("the window has no end date; remove it after {end}"));
+    }
+    entry.keys.put("cron", Node::text(cron));
+    entry.keys.put("for", seconds(duration));
+    entry.keys.put("zone", Node::text(zone_name));
+    entry
+        .keys
+        .put("match", Node::single("target", Node::texts(targets)));
+    Ok(())
+}
+
+fn silence(start: Timestamp, end: Option<Timestamp>, targets: &[String]) -> String {
+    let duration = end.map(|end| format!("{}s", end.as_second() - start.as_second()));
+    format!(
+        "it occurs only once; run `roundsman silence TARGET --from {start:.0} --for {}` for {}",
+        duration.as_deref().unwrap_or("DURATION"),
+        targets.join(", ")
+    )
+}
+
+/// The cron expression, and the duration in seconds.
+fn schedule(row: Input<'_>, strategy: &str, entry: &mut Entry) -> Result<(String, u64), String> {
+    let stored = row.get("cron").text().unwrap_or_default();
+    let stored: Vec<&str> = stored.split_whitespace().collect();
+    if strategy == "cron" {
+        // A sixth field at the start holds the seconds.
+        let fields = match &stored[..] {
+            ["0", rest @ ..] if rest.len() == 5 => rest,
+            all => all,
+        };
+        return Ok((fields.join(" "), row.get("duration").integer().unwrap_or(0)));
+    }
+    let days = match strategy {
+        "recurring-weekday" => format!("* * {}", row.get("weekdays").strings().join(",")),
+        "recurring-day-of-month" => {
+            let mut days = row.get("days_of_month").strings();
+            if days.iter().any(|day| day == "lastDay1") {
+                entry.warn("the last day of the month is not supported");
+            }
+            days.retain(|day| !day.starts_with("lastDay"));
+            if days.is_empty() {
+                return Err("it has no other day".to_owned());
+            }
+            format!("{} * *", days.join(","))
+        }
+        "recurring-interval" => match (row.get("interval_day").integer(), stored.get(2)) {
+            (None | Some(1), _) => "* * *".to_owned(),
+            // Version 1 counts from the start of each month.
+            (_, Some(step)) if step.starts_with("*/") => format!("{step} * *"),
+            (Some(days), _) => return Err(format!("cron cannot express every {days} days")),
+        },
+        _ => return Err(format!("its strategy ({strategy}) is not supported")),
+    };
+    let time = |column: &str| {
+        let time = row.get(column).parse(|text| text.parse::<Time>().ok());
+        time.ok_or_else(|| format!("its {column} is invalid"))
+    };
+    let (start, end) = (time("start_time")?, time("end_time")?);
+    let duration = end.duration_since(start).as_secs().rem_euclid(24 * 3600);
+    let cron = format!("{} {} {days}", start.minute(), start.hour());
+    Ok((cron, duration.unsigned_abs()))
+}

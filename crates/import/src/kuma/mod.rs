@@ -1,0 +1,250 @@
+//! Imports Uptime Kuma 1.x and 2.x.
+//!
+//! [`source`] turns each supported input into a mapping of tables. [`convert`] makes a target of
+//! each monitor, and then applies the tables that refer to monitors.
+
+mod database;
+mod dns;
+mod http;
+mod json;
+mod maintenance;
+mod monitor;
+mod notifications;
+mod pages;
+mod probes;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
+
+use config_reader::error::ConfigError;
+
+use crate::builder::{Builder, Entry, Keys, Node};
+use crate::input::{Document, Input};
+use monitor::Monitor;
+
+/// Settings of Kuma's own web server, accounts and storage.
+const IRRELEVANT_SETTINGS: &str = "apiKeysEnabled checkBeta checkUpdate chromeExecutable \
+    cloudflaredTunnelToken databasePatchedFiles database_version description disableAuth dnsCache \
+    domainExpiryNotifyDays entryPage globalpingApiToken icon initServerTimezone jwtSecret \
+    keepDataPeriodDays migrateAggregateTableState nscd primaryBaseURL rdapDnsData \
+    searchEngineIndex serverTimezone statusPagePublished statusPageTags statusPageTheme \
+    steamAPIKey title trustProxy webpushPrivateVapidKey webpushPublicVapidKey";
+
+pub(crate) fn import(paths: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
+    crate::convert(&source::documents(paths)?, convert)
+}
+
+fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
+    let mut builder = Builder::default();
+    let mut defaults = Keys::default();
+    defaults.put("interval", Node::plain("60s"));
+    defaults.put("timeout", Node::plain("48s"));
+    // Kuma changes state after one result, unless the monitor has retries.
+    defaults.put("fall", Node::plain(1));
+    defaults.put("rise", Node::plain(1));
+    builder.section("defaults", defaults.map());
+    let (mut target_names, mut sink_names) = (Names::new(150), Names::new(100));
+    let mut page_titles = Vec::new();
+    for document in documents {
+        let tables = document.root();
+        tables.irrelevant(&["version"]);
+        ignore(tables.get("setting"), IRRELEVANT_SETTINGS);
+        for table in tables.get(database::OTHER_TABLES).strings() {
+            builder.skip(format!("the table '{table}' is not imported"));
+        }
+        let mut monitors = Monitors::read(tables, &mut target_names);
+        for monitor in &mut monitors.all {
+            monitor.convert(tables);
+        }
+        page_titles.extend(pages::convert(tables, &mut monitors, &mut builder));
+        notifications::convert(tables, &mut monitors, &mut sink_names, &mut builder);
+        maintenance::convert(tables, &mut monitors, &mut builder);
+        monitors.finish(tables, &mut builder);
+    }
+    pages::set_title(&page_titles, &mut builder);
+    Ok(builder)
+}
+
+/// The rows of the table `monitor`, including groups.
+struct Monitors<'a> {
+    all: Vec<Monitor<'a>>,
+    by_id: HashMap<String, usize>,
+    children: HashMap<usize, Vec<usize>>,
+}
+
+impl<'a> Monitors<'a> {
+    fn read(tables: Input<'a>, names: &mut Names) -> Self {
+        let rows = tables.get("monitor").items().into_iter();
+        let mut all: Vec<Monitor<'a>> = rows.map(Monitor::new).collect();
+        let ids = all.iter().enumerate();
+        let ids = ids.filter_map(|(at, monitor)| Some((monitor.get("id").text()?, at)));
+        let by_id: HashMap<String, usize> = ids.collect();
+        let mut children: HashMap<usize, Vec<usize>> = HashMap::new();
+        for at in 0..all.len() {
+            if let Some(parent) = all[at].get("parent").parse(|id| by_id.get(id).copied()) {
+                children.entry(parent).or_default().push(at);
+                all[at].entry.group = all[parent].get("name").text();
+            }
+            let is_group = all[at].is_group();
+            let entry = &mut all[at].entry;
+            if is_group {
+                entry.name.insert_str(0, "group ");
+            }
+            entry.name = names.unique(&entry.name, entry.group.as_deref());
+        }
+        Self {
+            all,
+            by_id,
+            children,
+        }
+    }
+
+    /// The monitor that a row of a link table refers to. Kuma ignores links to deleted rows.
+    fn linked(&self, link: Input<'_>) -> Option<usize> {
+        link.irrelevant(&["id"]);
+        self.by_id.get(&link.get("monitor_id").text()?).copied()
+    }
+
+    /// The monitor at `root`, or all monitors below it if it is a group.
+    fn members(&self, root: usize) -> Vec<usize> {
+        let mut found = vec![root];
+        let mut next = 0;
+        while let Some(at) = found.get(next) {
+            // Each monitor has one parent, so only the root can close a cycle.
+            let children = self.children.get(at).into_iter().flatten();
+            found.extend(children.filter(|child| **child != root));
+            next += 1;
+        }
+        found.retain(|&at| !self.all[at].is_group());
+        found
+    }
+
+    fn finish(mut self, tables: Input<'_>, builder: &mut Builder) {
+        for at in 0..self.all.len() {
+            if self.all[at].get("active").flag() == Some(false) {
+                for member in self.members(at) {
+                    self.all[member].is_paused = true;
+                }
+            }
+        }
+        let mut tags = HashMap::new();
+        for tag in tables.get("tag").items() {
+            ignore(tag, "color created_date");
+            tags.insert(tag.get("id").text(), tag.get("name").text());
+        }
+        for link in tables.get("monitor_tag").items() {
+            let (name, value) = (
+                tags.get(&link.get("tag_id").text()),
+                link.get("value").text(),
+            );
+            if let (Some(at), Some(Some(name))) = (self.linked(link), name) {
+                self.all[at].tag(name, value);
+            }
+        }
+        // A proxy without monitors has no effect, and each monitor has reported on its own.
+        for proxy in tables.get("proxy").items() {
+            ignore(proxy, http::PROXY_COLUMNS);
+        }
+        let mut notes: Vec<(&str, Vec<&str>)> = Vec::new();
+        for monitor in &self.all {
+            for note in &monitor.notes {
+                match notes.iter_mut().find(|(known, _)| known == note) {
+                    Some((_, names)) => names.push(&monitor.entry.name),
+                    None => notes.push((note, vec![&monitor.entry.name])),
+                }
+            }
+        }
+        for (note, names) in notes {
+            builder.skip(format!("{note}: {}", names.join(", ")));
+        }
+        for monitor in self.all {
+            let is_group = monitor.is_group();
+            let entry = monitor.finish();
+            if !is_group {
+                builder.targets.push(entry);
+                continue;
+            }
+            for warning in entry.warnings {
+                builder.skip(format!("{}: {warning}", entry.name));
+            }
+        }
+    }
+}
+
+/// Assigns final names early, because sinks, windows and push URLs refer to them.
+struct Names {
+    taken: HashSet<String>,
+    bytes_max: usize,
+}
+
+impl Names {
+    fn new(bytes_max: usize) -> Self {
+        let taken = HashSet::new();
+        Self { taken, bytes_max }
+    }
+
+    /// `name`, with `qualifier` or a number appended if it is taken.
+    fn unique(&mut self, name: &str, qualifier: Option<&str>) -> String {
+        let clean = |text: &str, limit: usize| {
+            let text = text.replace(char::is_control, " ");
+            let text = text.trim();
+            text[..text.floor_char_boundary(limit)].trim().to_owned()
+        };
+        let name = match clean(name, self.bytes_max - 8) {
+            name if name.is_empty() => "unnamed".to_owned(),
+            name => name,
+        };
+        let qualified = qualifier.map(|it| clean(&format!("{name} ({it})"), self.bytes_max));
+        let numbered = (2..).map(|number| format!("{name} {number}"));
+        let mut choices = [name.clone()].into_iter().chain(qualified).chain(numbered);
+        let free = choices.find(|choice| self.taken.insert(choice.clone()));
+        free.expect("the numbers do not end")
+    }
+}
+
+fn is_listed(list: &str, name: &str) -> bool {
+    list.split(' ').any(|listed| listed == name)
+}
+
+/// A column of the database. A backup has some of them in camel case.
+fn column<'a>(row: Input<'a>, name: &str) -> Input<'a> {
+    if row.peek().get(name).is_some() {
+        return row.get(name);
+    }
+    let mut words = name.split('_');
+    let mut camel = words.next().unwrap_or_default().to_owned();
+    for mut letters in words.map(str::chars) {
+        camel.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+        camel.extend(letters);
+    }
+    row.get(&camel)
+}
+
+/// Declares the space-separated `columns` irrelevant.
+fn ignore(row: Input<'_>, columns: &str) {
+    for name in columns.split(' ') {
+        column(row, name).skip_all();
+    }
+}
+
+/// Drops an entry's keys, and reports it as a whole.
+fn skip(entry: &mut Entry, row: Input<'_>, reason: &str) {
+    row.skip_all();
+    entry.keys = Keys::default();
+    entry.warn(format!("{} is skipped because {reason}", entry.name));
+}
+
+fn seconds(count: impl std::fmt::Display) -> Node {
+    Node::plain(format!("{count}s"))
+}
+
+/// `HOST:PORT`, with an IPv6 address in brackets.
+fn address(host: &str, port: u64) -> String {
+    match host.trim() {
+        host if host.parse::<std::net::Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
+        host => format!("{host}:{port}"),
+    }
+}

@@ -1,0 +1,261 @@
+//! Converts the columns that monitors of all types have.
+
+use std::collections::BTreeMap;
+
+use super::{column, dns, http, ignore, is_listed, probes, seconds, skip};
+use crate::builder::{Entry, Node};
+use crate::input::Input;
+
+const INTERVAL_MAX: u64 = 24 * 3600;
+/// The first certificate warning of both programs, in days.
+const CERTIFICATE_DAYS: u64 = 21;
+
+/// Display settings, stored results, and values that a backup derives from other columns.
+const IRRELEVANT: &str = "user_id weight created_date description dns_last_result save_response \
+    save_error_response response_max_length path pathName childrenIDs forceInactive maintenance \
+    screenshot includeSensitiveData";
+
+const WEB: &str = "http keyword json-query websocket-upgrade";
+
+/// Columns, and the supported types that use them. Kuma's form fills them for other types too.
+const TYPE_COLUMNS: [(&str, &str); 17] = [
+    (
+        "url headers auth_method basic_auth_user basic_auth_pass bearer_token tls_ca tls_cert \
+         tls_key auth_domain auth_workstation oauth_client_id oauth_client_secret oauth_token_url \
+         oauth_scopes oauth_audience oauth_auth_method accepted_statuscodes_json \
+         accepted_statuscodes",
+        WEB,
+    ),
+    (
+        "method body http_body_encoding maxredirects proxy_id cache_bust ip_family",
+        "http keyword json-query",
+    ),
+    ("timeout", "http keyword json-query websocket-upgrade ping"),
+    ("ignore_tls", "http keyword json-query redis"),
+    ("expiry_notification", "http keyword json-query port"),
+    ("keyword invert_keyword", "keyword"),
+    (
+        "json_path json_path_operator expected_value retry_only_on_status_code_failure",
+        "json-query",
+    ),
+    (
+        "ws_subprotocol ws_ignore_sec_websocket_accept_header",
+        "websocket-upgrade",
+    ),
+    ("hostname", "port ping dns smtp"),
+    ("port", "port dns smtp"),
+    ("smtp_security", "port smtp"),
+    ("expected_tls_alert", "port"),
+    (
+        "packet_size ping_count ping_numeric ping_per_request_timeout",
+        "ping",
+    ),
+    ("dns_resolve_type dns_resolve_server conditions", "dns"),
+    ("push_token", "push"),
+    ("database_connection_string", "postgres redis"),
+    ("database_query", "postgres"),
+];
+
+/// The columns that only unsupported types use.
+const OTHER_COLUMNS: &str = "docker_host docker_container mqtt_topic mqtt_success_message \
+    mqtt_username mqtt_password mqtt_check_type mqtt_websocket_path grpc_url grpc_protobuf \
+    grpc_body grpc_metadata grpc_method grpc_service_name grpc_enable_tls radius_username \
+    radius_password radius_calling_station_id radius_called_station_id radius_secret game \
+    gamedig_given_port_only gamedig_token kafka_producer_topic kafka_producer_brokers \
+    kafka_producer_sasl_options kafka_producer_message kafka_producer_ssl \
+    kafka_producer_allow_auto_topic_creation remote_browser screenshot_delay snmp_oid \
+    snmp_version snmp_v3_username rabbitmq_nodes rabbitmq_username rabbitmq_password \
+    manual_status system_service_name subtype location protocol ntp_stratum_threshold \
+    ntp_time_offset_threshold ntp_root_dispersion_threshold";
+
+/// A row of the table `monitor`, and the target that it becomes.
+pub(super) struct Monitor<'a> {
+    pub(super) row: Input<'a>,
+    pub(super) kind: String,
+    /// In seconds.
+    pub(super) interval: u64,
+    pub(super) entry: Entry,
+    pub(super) labels: BTreeMap<String, String>,
+    pub(super) is_paused: bool,
+    /// Differences in notifications that many monitors share, which are reported once for all of them.
+    pub(super) notes: Vec<&'static str>,
+}
+
+impl<'a> Monitor<'a> {
+    pub(super) fn new(row: Input<'a>) -> Self {
+        Self {
+            row,
+            kind: row.get("type").text().unwrap_or_else(|| "http".to_owned()),
+            interval: row.get("interval").integer().unwrap_or(60).max(1),
+            entry: Entry::named(row.get("name").text().unwrap_or_default()),
+            labels: BTreeMap::new(),
+            is_paused: false,
+            notes: Vec::new(),
+        }
+    }
+
+    pub(super) fn get(&self, name: &str) -> Input<'a> {
+        column(self.row, name)
+    }
+
+    pub(super) fn is_group(&self) -> bool {
+        self.kind == "group"
+    }
+
+    pub(super) fn is_imported(&self) -> bool {
+        !self.entry.keys.is_empty()
+    }
+
+    /// Keeps the target for the user to complete, because its result would be wrong.
+    pub(super) fn pause(&mut self, reason: &str) {
+        (self.is_paused, self.entry.is_unusable) = (true, true);
+        self.entry.warn(format!("PAUSED because {reason}"));
+    }
+
+    pub(super) fn convert(&mut self, tables: Input<'_>) {
+        ignore(self.row, IRRELEVANT);
+        ignore(self.row, OTHER_COLUMNS);
+        for (columns, kinds) in TYPE_COLUMNS {
+            if !is_listed(kinds, &self.kind) {
+                ignore(self.row, columns);
+            }
+        }
+        for tag in self.get("tags").items() {
+            ignore(tag, "id monitor_id tag_id color");
+            if let Some(name) = tag.get("name").text() {
+                self.tag(&name, tag.get("value").text());
+            }
+        }
+        // Each arm yields the time limit that Kuma applies to its type.
+        let timeout = match &*self.kind.clone() {
+            "http" | "keyword" | "json-query" => http::http(self, tables),
+            "websocket-upgrade" => http::websocket(self),
+            "port" => probes::port(self),
+            "ping" => probes::ping(self),
+            "smtp" => probes::smtp(self),
+            "postgres" => probes::postgres(self),
+            "redis" => probes::redis(self),
+            "dns" => dns::dns(self),
+            "push" => probes::push(self),
+            "group" => return self.group(),
+            other => {
+                let reason = format!("its type ({other}) is not supported");
+                return skip(&mut self.entry, self.row, &reason);
+            }
+        };
+        if self.kind != "push" {
+            self.schedule(timeout);
+        }
+        self.certificate_warning(tables.get("setting"));
+        if self.get("upside_down").is_true() {
+            self.pause("upside-down mode is not supported");
+        }
+        if self.get("domain_expiry_notification").is_true() {
+            self.notes
+                .push("the expiry of the domain registration is no longer monitored");
+        }
+    }
+
+    /// A group has no target. Its notifications, maintenance and pause apply to its members.
+    fn group(&mut self) {
+        ignore(self.row, "retry_interval domain_expiry_notification");
+        self.get("upside_down").accept(&["0", "false"]);
+        self.get("maxretries").accept(&["0"]);
+    }
+
+    /// The number of retries, and the seconds between them.
+    pub(super) fn retries(&self) -> (u64, u64) {
+        let pause = self.get("retry_interval").integer().filter(|&it| it > 0);
+        let retries = self.get("maxretries").integer().unwrap_or(0);
+        (retries, pause.unwrap_or(self.interval))
+    }
+
+    /// The column `timeout`, which is 0 if it was never set.
+    pub(super) fn timeout(&self) -> Option<f64> {
+        self.get("timeout")
+            .number()
+            .filter(|&seconds| seconds > 0.0)
+    }
+
+    fn schedule(&mut self, timeout: Option<f64>) {
+        let interval = self.interval.min(INTERVAL_MAX);
+        if interval < self.interval {
+            self.entry
+                .warn("the interval is shortened to the maximum of 24h");
+        }
+        if interval != 60 {
+            self.entry.keys.put("interval", seconds(interval));
+        }
+        let most = interval as f64;
+        let timeout = timeout.unwrap_or((interval * 8) as f64 / 10.0);
+        if timeout > most {
+            let warning = format!("the timeout is shortened from {timeout}s to the interval");
+            self.entry.warn(warning);
+        }
+        if timeout.min(most) != 48.0 {
+            self.entry.keys.put("timeout", seconds(timeout.min(most)));
+        }
+        let (retries, pause) = self.retries();
+        if retries > 0 {
+            self.entry
+                .keys
+                .put("fall", Node::plain(retries.saturating_add(1)));
+        }
+        if retries > 0 && pause != interval {
+            self.entry.warn(format!(
+                "retries are {interval}s apart instead of {pause}s; to detect an outage as fast as \
+                 before, adjust 'interval' or 'fall'"
+            ));
+        }
+    }
+
+    fn certificate_warning(&mut self, settings: Input<'_>) {
+        let days = settings.get("tlsExpiryNotifyDays").items().into_iter();
+        let first = days.filter_map(Input::integer).max();
+        if !is_listed("http keyword json-query port", &self.kind) {
+            return;
+        }
+        let is_on = self.get("expiry_notification").flag().unwrap_or(true);
+        let url = self.get("url").peek().as_str().unwrap_or_default();
+        let has_certificate = match &*self.kind {
+            "port" => self.entry.keys.has("tls"),
+            _ => url.starts_with("https:"),
+        };
+        match first.filter(|&days| days != CERTIFICATE_DAYS && days > 0) {
+            _ if !has_certificate => {}
+            _ if !is_on => self
+                .notes
+                .push("certificate expiry warnings are now sent although they were turned off"),
+            Some(days) => {
+                let warn = Node::single("cert_valid_for", Node::plain(format!("{days}d")));
+                self.entry.keys.put("warn", warn);
+            }
+            None => {}
+        }
+    }
+
+    pub(super) fn tag(&mut self, name: &str, value: Option<String>) {
+        // These labels would publish the target, or change which sinks match it.
+        let name = match name {
+            "status_page" | "target" => format!("tag_{name}"),
+            _ => name.to_owned(),
+        };
+        let value = value.unwrap_or_else(|| "true".to_owned());
+        let known = self.labels.entry(name);
+        known
+            .and_modify(|all| *all = format!("{all},{value}"))
+            .or_insert(value);
+    }
+
+    pub(super) fn finish(mut self) -> Entry {
+        if self.is_imported() {
+            let keys = &mut self.entry.keys;
+            keys.put_plain("paused", self.is_paused.then_some(true));
+            keys.put("labels", Node::pairs(self.labels.into_iter().collect()));
+        } else if self.is_group() && !self.labels.is_empty() {
+            self.entry.warn("the tags of a group are not imported");
+        }
+        self.entry.report_unread(self.row);
+        self.entry
+    }
+}
