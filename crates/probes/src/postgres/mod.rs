@@ -109,8 +109,11 @@ impl ProbeKind for Postgres {
         let query = preparer.expanded(&self.query);
         let login = Login::of(self, &preparer.expander());
         let mut login = login.map_err(|error| preparer.error(error)).ok()?;
-        if let Some(source) = &self.password {
-            login.session.password(preparer.secret(source)?);
+        let mut password_file = None;
+        match &self.password {
+            Some(SecretSource::File(path)) => password_file = Some(preparer.secret_file(path)?),
+            Some(source) => _ = login.session.password(preparer.secret(source)?),
+            None => {}
         }
         if let Some(password) = login.session.get_password() {
             preparer.secrets.add(&String::from_utf8_lossy(password));
@@ -124,6 +127,7 @@ impl ProbeKind for Postgres {
         };
         let prepared = run::PreparedPostgres {
             session: login.session,
+            password_file,
             requires_tls: login.sslmode != SslMode::Prefer,
             query: query?.into(),
             expect: expect?,

@@ -1,9 +1,11 @@
 //! The PostgreSQL check: logs in, runs the query, and cancels it if it exceeds the timeout.
 
+use std::borrow::Cow;
 use std::cell::Cell;
 use std::error::Error as _;
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -14,6 +16,7 @@ use tokio_postgres::{CancelToken, Client, Config, Connection, Error, SimpleQuery
 
 use super::expect::Expect;
 use super::stream::{Negotiated, Stream, closed, open};
+use crate::http::secret_file::{FRESH_FOR, SecretFile};
 use crate::tcp::run::escaped;
 use crate::{Pattern, Run};
 
@@ -22,14 +25,23 @@ const CLEANUP_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) struct PreparedPostgres {
     pub(super) session: Config,
+    pub(super) password_file: Option<Arc<SecretFile>>,
     pub(super) requires_tls: bool,
     pub(super) query: Box<str>,
     pub(super) expect: Expect<Pattern>,
 }
 
 pub(super) async fn run(run: &Run<'_>, probe: &PreparedPostgres) -> Result<(), ProbeError> {
+    let mut login = Cow::Borrowed(&probe.session);
+    if let Some(file) = &probe.password_file {
+        file.refresh(run, FRESH_FOR).await;
+        file.report(run);
+        let password = file.value();
+        login.to_mut().password(&*password);
+        run.trace.remarks().secrets.push(password);
+    }
     let mut socket = open(run, &run.options.endpoint, probe.requires_tls).await?;
-    let response = session(run, &mut socket, probe).await;
+    let response = session(run, &mut socket, &login, probe).await;
     socket.close(run.options.close);
     probe.expect.check(run, &response?).await
 }
@@ -37,6 +49,7 @@ pub(super) async fn run(run: &Run<'_>, probe: &PreparedPostgres) -> Result<(), P
 async fn session(
     run: &Run<'_>,
     socket: &mut Socket,
+    login: &Config,
     probe: &PreparedPostgres,
 ) -> Result<Vec<SimpleQueryMessage>, ProbeError> {
     run.enter(Phase::Processing);
@@ -46,7 +59,7 @@ async fn session(
     });
     let failure = Cell::new(None);
     let stream = Stream::new(socket, &failure);
-    let login = probe.session.connect_raw(stream, Negotiated).await;
+    let login = login.connect_raw(stream, Negotiated).await;
     let (client, connection) = login.map_err(|error| classify(&error, &failure, true))?;
     run.enter(Phase::Transfer);
     let mut driver = Driver {
@@ -82,7 +95,8 @@ async fn query(
         response.as_mut().poll(cx)
     }));
     // The check's own timer has the same deadline, but is polled later and waits for untimed work.
-    if let Some(response) = run.trace.until(run.until, response.as_mut()).await {
+    let deadline = run.until + run.trace.untimed_total();
+    if let Some(response) = run.trace.until(deadline, response.as_mut()).await {
         return Some(response);
     }
     // The server does not notice a closed connection while it runs a query.

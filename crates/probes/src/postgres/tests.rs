@@ -23,14 +23,18 @@ fn parse(settings: &str) -> Result<health::Definition, String> {
     parsed.map_err(|errors| errors[0].message.clone())
 }
 
-fn check_within(settings: &str, timeout: Duration) -> Outcome {
+fn probe(settings: &str) -> Probe {
     // Unlike `parse_target`, this decoder may read files.
     let mut decoder = Decoder::new(&|_| None);
     let mut reader = Reader::open(settings).unwrap().unwrap();
     let node = reader.node(&mut decoder.errors).unwrap();
     let probe = Postgres::parse(&mut decoder, node).unwrap();
     assert_eq!(decoder.errors.count(), 0, "{settings}");
-    run_probe(Probe::Postgres(probe.into()), timeout)
+    Probe::Postgres(probe.into())
+}
+
+fn check_within(settings: &str, timeout: Duration) -> Outcome {
+    run_probe(probe(settings), timeout)
 }
 
 fn check(settings: &str) -> Outcome {

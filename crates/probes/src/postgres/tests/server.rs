@@ -14,9 +14,10 @@ use openssl::x509::X509;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::{check, check_within};
+use super::{check, check_within, probe};
+use crate::Shared;
 use crate::http::tests::secure::Authority;
-use crate::tests::servers::{assert_failed, assert_passed, reason};
+use crate::tests::servers::{assert_failed, assert_passed, prepared, reason, run_prepared};
 
 /// PostgreSQL does not run as root.
 const NOBODY: u32 = 65_534;
@@ -119,6 +120,7 @@ fn checks_of_a_real_server_report_its_state() {
     sessions_use_tls_as_configured_and_are_not_logged(&server, &authority);
     results_are_compared(&server);
     errors_carry_the_message_and_sqlstate(&server);
+    a_rotated_password_file_is_read_again(&server);
     a_query_is_cancelled_at_the_timeout(&server);
     a_server_that_shuts_down_is_not_serving(&server);
 }
@@ -220,6 +222,18 @@ fn errors_carry_the_message_and_sqlstate(server: &Server) {
     );
     let killed = server.check("query: 'SELECT pg_terminate_backend(pg_backend_pid())'");
     assert_failed(&killed, Reason::NotServing, "57P01");
+}
+
+fn a_rotated_password_file_is_read_again(server: &Server) {
+    let (address, file) = (server.address, server.folder.path().join("rotated"));
+    fs::write(&file, "old").unwrap();
+    let url = format!("postgres://probe@{address}/postgres");
+    let settings = format!("{{ url: '{url}', password_file: '{}' }}", file.display());
+    let shared = Shared::new();
+    let prepared = prepared(probe(&settings), &shared).unwrap();
+    fs::write(&file, "p@ss w/rd").unwrap();
+    let run = || run_prepared(&prepared, &shared, Duration::from_secs(30));
+    server.wait_until(|| run().finding == Finding::Passed);
 }
 
 fn a_query_is_cancelled_at_the_timeout(server: &Server) {
