@@ -51,7 +51,7 @@ const SIZE_UNITS: [(&str, u64); 8] = [
 ];
 
 /// A duration longer than zero, such as `1m30s`, `0.5s` or `5 minutes`.
-pub fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let example = "use a value such as 500ms, 10s, 1m30s or 2h";
     let text = text.trim();
     if text.starts_with('-') {

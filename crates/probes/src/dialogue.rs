@@ -91,13 +91,32 @@ pub(crate) fn dialogue_json(dialogue: &[Step]) -> Vec<Value> {
     let step = |step: &Step| match step {
         Step::Send(text) => json!({ "send": hide_sent(text) }),
         Step::Bytes(bytes) if bytes.len() > 4 => json!({ "send_hex": HIDDEN }),
-        Step::Bytes(bytes) => {
-            let pairs: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            json!({ "send_hex": pairs.join(" ") })
-        }
+        Step::Bytes(bytes) => json!({ "send_hex": to_hex(bytes) }),
         Step::Expect(pattern) => json!({ "expect": pattern }),
     };
     dialogue.iter().map(step).collect()
+}
+
+/// Writes the hidden data of each step into the result of [`dialogue_json`].
+pub(crate) fn reveal_dialogue(dialogue: &[Step], json: Option<&mut Value>) {
+    let steps = json.and_then(Value::as_array_mut).into_iter().flatten();
+    for (step, json) in dialogue.iter().zip(steps) {
+        step.reveal(json);
+    }
+}
+
+impl Step {
+    pub(crate) fn reveal(&self, json: &mut Value) {
+        match self {
+            Self::Send(text) => json["send"] = json!(text),
+            Self::Bytes(bytes) => json["send_hex"] = to_hex(bytes).into(),
+            Self::Expect(_) => {}
+        }
+    }
+}
+
+fn to_hex(bytes: &[u8]) -> String {
+    Vec::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))).join(" ")
 }
 
 /// Writes the steps in order, under the tags 4, 5 and 9.

@@ -3,6 +3,7 @@
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Decoder, Node, Object};
 use net::{ConnectOptions, ProbeError};
+use serde_json::Value;
 
 use crate::{Discovered, Preparer, Run};
 
@@ -28,6 +29,10 @@ pub(crate) trait ProbeKind: Sized {
 
     /// The inverse of [`Self::parse`], with secrets hidden.
     fn to_json(&self) -> Object;
+
+    /// Writes the values that [`Self::to_json`] hides into its result. Without this, a target with
+    /// secrets cannot be edited in the web UI.
+    fn reveal(&self, _json: &mut Value) {}
 
     /// The probe for `roundsman check SCHEME://REST`. The error is the expected form of `REST`.
     fn from_url(_scheme: &str, _rest: &str) -> Result<Self, &'static str> {
@@ -133,6 +138,10 @@ macro_rules! probe_kinds {
 
             fn to_json(&self) -> config_reader::export::Object {
                 match self { $(Self::$variant(it) => it.to_json(),)* }
+            }
+
+            fn reveal(&self, json: &mut serde_json::Value) {
+                match self { $(Self::$variant(it) => it.reveal(json),)* }
             }
 
             fn prepare(

@@ -55,6 +55,14 @@ pub fn target_to_json(definition: &Definition) -> Value {
     out.into()
 }
 
+/// Like [`target_to_json`], but with the secrets. The result must not be displayed or logged.
+#[must_use]
+pub fn target_with_secrets(definition: &Definition) -> Value {
+    let (mut json, probe) = (target_to_json(definition), Probe::of(definition));
+    probe.reveal(&mut json[probe.kind()]);
+    json
+}
+
 /// Keys reserved for future versions.
 const LATER: [&str; 1] = ["exclusive"];
 
@@ -74,6 +82,24 @@ pub fn parse_target(
         Ok(node) => from_request(&mut decoder, node, name),
         Err(SyntaxError { at, message }) => decoder.fail(at, message),
     };
+    finish(decoder, definition)
+}
+
+/// Like [`parse_target`], for a document that is already parsed.
+pub fn parse_target_node(
+    name: &str,
+    node: Node<'_>,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<Definition, Vec<ConfigError>> {
+    let mut decoder = Decoder::without_files(env);
+    let definition = from_request(&mut decoder, node, name);
+    finish(decoder, definition)
+}
+
+fn finish(
+    decoder: Decoder<'_>,
+    definition: Option<Definition>,
+) -> Result<Definition, Vec<ConfigError>> {
     match definition {
         Some(definition) if decoder.errors.count() == 0 => Ok(definition),
         _ => Err(decoder.errors.into_sorted("body")),

@@ -29,7 +29,7 @@ mod target;
 mod targets;
 mod token;
 mod uptime;
-mod writes;
+pub(crate) mod writes;
 pub(crate) mod zones;
 
 use std::sync::Arc;
@@ -59,16 +59,24 @@ type JsonResult = Result<axum::Json<serde_json::Value>, Problem>;
 pub(crate) struct AppState {
     pub(crate) handle: Arc<NodeHandle>,
     pub(crate) sessions: session::Sessions,
+    /// Serializes the UI's writes to targets, so that two forms cannot overwrite each other.
+    pub(crate) editing: tokio::sync::Mutex<()>,
+    /// Limits the checks that the UI runs for unsaved targets.
+    pub(crate) trials: Arc<Semaphore>,
     overview: overview::OverviewCache,
     zone_uptimes: metrics::UptimeCache,
     streams: Arc<Semaphore>,
 }
 
 impl AppState {
+    pub(crate) const TRIALS_MAX: usize = 4;
+
     pub(crate) fn new(handle: Arc<NodeHandle>, streams: usize) -> Self {
         Self {
             handle,
             sessions: session::Sessions::default(),
+            editing: tokio::sync::Mutex::default(),
+            trials: Arc::new(Semaphore::new(Self::TRIALS_MAX)),
             overview: overview::OverviewCache::default(),
             zone_uptimes: metrics::UptimeCache::default(),
             streams: Arc::new(Semaphore::new(streams)),

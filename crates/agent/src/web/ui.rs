@@ -7,6 +7,7 @@
 mod actions;
 mod assets;
 mod detail;
+mod editor;
 mod form;
 mod format;
 mod groups;
@@ -56,6 +57,17 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
         ("/notices", get(notices::index).post(notices::create)),
         ("/notices/{name}", get(notices::show).post(notices::update)),
         ("/notices/{name}/delete", post(notices::delete)),
+        ("/targets/{name}/pause", post(actions::pause)),
+        ("/targets/{name}/resume", post(actions::resume)),
+        ("/new-target", get(editor::new).post(editor::create)),
+        (
+            "/targets/{name}/edit",
+            get(editor::edit).post(editor::update),
+        ),
+        (
+            "/targets/{name}/delete",
+            get(editor::confirm).post(editor::delete),
+        ),
         ("/sign-in", get(sign_in::show).post(sign_in::submit)),
         ("/sign-out", post(sign_in::sign_out)),
         (

@@ -133,6 +133,7 @@ fn nothing_scrolls_sideways_on_a_narrow_screen() {
         "/targets/shop-eu-0000?over=90d",
         "/targets/nobody",
         "/status",
+        "/sign-in",
     ] {
         browser.open(&format!("http://{place}{path}"));
         let wide = browser.eval("document.documentElement.scrollWidth");
@@ -214,12 +215,12 @@ fn a_refresh_keeps_the_input_of_a_silence() {
 #[test]
 fn the_first_outage_is_visible_on_a_phone_without_scrolling() {
     let Some(mut browser) = browser() else { return };
-    let handle = fake::populated(300);
+    let handle = fake::populated(30);
     user::configure(&handle, |_| {});
     let view = handle.view.load_full();
     let rows = view.rows(None).map(|row| {
         let mut definition = Definition::clone(&row.definition());
-        definition.group = Some(format!("group {}", row.slot.0 % 30).into());
+        definition.group = Some(format!("group {}", row.slot.0).into());
         OpenRow::new(
             row.slot,
             definition.into(),

@@ -5,6 +5,7 @@ mod access;
 mod browser;
 #[path = "../../../cli/tests/page/devtools.rs"]
 mod devtools;
+mod editor;
 mod fake;
 mod layers;
 mod metrics;

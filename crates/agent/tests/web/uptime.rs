@@ -233,7 +233,8 @@ async fn anonymous_clients_see_only_public_targets() {
     ] {
         let (status, text) = stranger(&router, place).await;
         assert_eq!(status, StatusCode::UNAUTHORIZED, "{place}");
-        assert!(!text.contains("eu-0"), "{text}");
+        // The sign-in form returns to the requested path.
+        assert!(!text.replace(place, "").contains("eu-0"), "{text}");
     }
     let links = page.split("=\"/static/").skip(1);
     for link in links.map(|rest| &rest[..rest.find('"').unwrap()]) {

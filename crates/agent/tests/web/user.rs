@@ -74,9 +74,10 @@ impl User {
         headers: &[(&str, &str)],
         fields: &[(&str, &str)],
     ) -> Answer {
-        let mut body = url::form_urlencoded::Serializer::new(String::new());
-        body.append_pair("form_token", &self.form_token);
-        let body = body.extend_pairs(fields).finish();
+        let body = url::form_urlencoded::Serializer::new(String::new())
+            .append_pair("form_token", &self.form_token)
+            .extend_pairs(fields)
+            .finish();
         let mut request = Request::builder()
             .method(method)
             .uri(path)

@@ -171,7 +171,8 @@ impl Browser {
     /// Waits until `condition` holds in the page; at most 10 s.
     pub(crate) fn until(&mut self, condition: &str) {
         let start = Instant::now();
-        let params = json!({ "expression": format!("!!({condition})"), "returnByValue": true });
+        let script = format!("Promise.resolve({condition}).then(Boolean)");
+        let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
         loop {
             // The call fails while the browser replaces the document.
             let message = self.exchange("Runtime.evaluate", params.clone());

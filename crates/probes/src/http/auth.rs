@@ -93,6 +93,20 @@ pub(crate) fn auth_json(auth: &Auth) -> Value {
     }
 }
 
+/// Writes the hidden values into the result of [`auth_json`].
+pub(crate) fn reveal(auth: &Auth, json: &mut Value) {
+    let (scheme, key, secret) = match auth {
+        Auth::Basic(username, password) => {
+            json["basic"]["username"] = json!(username);
+            ("basic", "password", password)
+        }
+        Auth::Bearer(token) => ("bearer", "token", token),
+    };
+    if let SecretSource::Text(text) = secret {
+        json[scheme][key] = json!(text);
+    }
+}
+
 pub(crate) fn put_auth(w: &mut Writer, auth: &Auth) {
     let (kind, user, source) = match auth {
         Auth::Basic(user, source) => (0, &**user, source),

@@ -48,6 +48,25 @@ pub(crate) fn to_json(http: &Http) -> Object {
     out
 }
 
+/// Writes the hidden values into the result of [`to_json`].
+pub(crate) fn reveal(http: &Http, json: &mut Value) {
+    json["url"] = json!(http.url);
+    for (name, value) in &http.headers {
+        json["headers"][&**name] = json!(value);
+    }
+    for (key, value) in [("proxy", &http.proxy), ("body", &http.body)] {
+        if let Some(value) = value {
+            json[key] = json!(value);
+        }
+    }
+    if let Some(auth) = &http.auth {
+        super::auth::reveal(auth, &mut json["auth"]);
+    }
+    if let Some(oauth2) = &http.oauth2 {
+        oauth2.reveal(&mut json["auth"]["oauth2"]);
+    }
+}
+
 fn expect(expect: &Expect) -> Object {
     let mut out = Object::new();
     let status = |&(low, high): &(u16, u16)| match low == high {

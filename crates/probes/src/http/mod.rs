@@ -244,6 +244,10 @@ impl ProbeKind for Http {
         export::to_json(self)
     }
 
+    fn reveal(&self, json: &mut serde_json::Value) {
+        export::reveal(self, json);
+    }
+
     fn from_url(scheme: &str, rest: &str) -> Result<Self, &'static str> {
         Ok(Self::get(&format!("{scheme}://{rest}")))
     }

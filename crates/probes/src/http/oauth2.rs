@@ -12,7 +12,7 @@ use health::codec::put_pair;
 use health::redact::{self, hide};
 use health::{SecretSource, get_source, put_source};
 use net::{Tls, get_tls, parse_tls, put_tls, tls_json};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::config::Pairs;
 
@@ -109,6 +109,16 @@ impl OAuth2 {
         put_object(&mut out, "endpoint_params", params);
         put_object(&mut out, "tls", tls_json(&self.tls));
         out
+    }
+
+    pub(super) fn reveal(&self, json: &mut Value) {
+        json["token_url"] = json!(self.token_url);
+        if let Some(SecretSource::Text(secret)) = &self.client_secret {
+            json["client_secret"] = json!(secret);
+        }
+        for (name, value) in &self.endpoint_params {
+            json["endpoint_params"][&**name] = json!(value);
+        }
     }
 
     pub(super) fn encode(&self, w: &mut Writer) {

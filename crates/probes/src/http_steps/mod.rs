@@ -64,6 +64,12 @@ impl ProbeKind for HttpSteps {
         config::to_json(self)
     }
 
+    fn reveal(&self, json: &mut serde_json::Value) {
+        for (at, step) in self.steps.iter().enumerate() {
+            step.http.reveal(&mut json["steps"][at]);
+        }
+    }
+
     fn encode(&self, w: &mut Writer) {
         for step in &self.steps {
             w.field(1, |w| step.encode(w));

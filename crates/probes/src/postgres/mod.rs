@@ -72,6 +72,13 @@ impl ProbeKind for Postgres {
         config::to_json(self)
     }
 
+    fn reveal(&self, json: &mut serde_json::Value) {
+        json[if self.is_url { "url" } else { "address" }] = (&*self.server).into();
+        if let Some(SecretSource::Text(password)) = &self.password {
+            json["password"] = (&**password).into();
+        }
+    }
+
     fn from_url(scheme: &str, rest: &str) -> Result<Self, &'static str> {
         let probe = Self::with_url(&escape(&format!("{scheme}://{rest}")));
         let login = Login::of(&probe, &|_| Ok(format!("{scheme}://{rest}")));

@@ -70,6 +70,12 @@ impl ProbeKind for Push {
         out
     }
 
+    fn reveal(&self, json: &mut serde_json::Value) {
+        if let Some(SecretSource::Text(token)) = &self.token {
+            json["token"] = (&**token).into();
+        }
+    }
+
     fn encode(&self, w: &mut Writer) {
         self.put(w);
     }

@@ -147,6 +147,10 @@ impl ProbeKind for Tcp {
         out
     }
 
+    fn reveal(&self, json: &mut serde_json::Value) {
+        crate::dialogue::reveal_dialogue(&self.dialogue, json.get_mut("dialogue"));
+    }
+
     fn from_url(_: &str, rest: &str) -> Result<Self, &'static str> {
         let address = rest.trim_end_matches('/');
         has_port(address)

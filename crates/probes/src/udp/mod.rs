@@ -57,6 +57,10 @@ impl ProbeKind for Udp {
         out
     }
 
+    fn reveal(&self, json: &mut serde_json::Value) {
+        crate::dialogue::reveal_dialogue(&self.dialogue, json.get_mut("dialogue"));
+    }
+
     fn from_discovered(target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
         target.address()
     }

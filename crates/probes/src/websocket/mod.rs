@@ -66,6 +66,11 @@ impl ProbeKind for WebSocket {
         config::to_json(self)
     }
 
+    fn reveal(&self, json: &mut serde_json::Value) {
+        self.handshake.reveal(json);
+        self.steps.iter().for_each(|step| step.reveal(json));
+    }
+
     fn from_url(scheme: &str, rest: &str) -> Result<Self, &'static str> {
         let url = format!("{scheme}://{rest}");
         config::check_url(&url).map_err(|_| "HOST/PATH")?;

@@ -70,10 +70,15 @@ pub(super) async fn list(State(app): App, _: NoQuery) -> JsonResult {
 }
 
 /// `POST /v1/pauses`.
-pub(super) async fn post(State(app): App, _: Authorized, _: NoQuery, body: Body) -> JsonResult {
+pub(super) async fn post(
+    State(app): App,
+    caller: Authorized,
+    _: NoQuery,
+    body: Body,
+) -> JsonResult {
     let posted = Posted::read(body).await?;
     let duration = posted.duration.as_deref().map(duration).transpose()?;
-    let by = posted.by.as_deref().unwrap_or_default();
+    let by = &caller.author(&app.handle, posted.by.as_deref().unwrap_or_default());
     let comment = posted.comment.as_deref().unwrap_or_default();
     let result = pause(&app.handle, posted.selectors()?, duration, by, comment).await?;
     Ok(Json(result))

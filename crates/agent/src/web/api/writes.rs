@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use base::Version;
 use config_reader::text::encode_segment;
 use discovery::config::FOUND_BY;
-use health::{Answer, Row};
+use health::{Answer, Definition, Row};
 use serde_json::{Value, json};
 
 use super::extract::read_body;
@@ -26,7 +26,7 @@ const VERSION: &str = "roundsman-version";
 /// `PUT /v1/targets/{name}`.
 pub(super) async fn put(
     State(app): App,
-    _: Authorized,
+    caller: Authorized,
     Name(name): Name,
     _: NoQuery,
     body: Body,
@@ -41,28 +41,45 @@ pub(super) async fn put(
     // API clients must not read the node's environment, so no variable is defined.
     let definition = probes::target::parse_target(&name, &body, &|_| None)
         .map_err(|errors| Problem::invalid_body(&errors))?;
-    if found_by(&definition).is_some() {
-        let why = format!("the label '{FOUND_BY}' is reserved for discovered targets; remove it");
-        return Err(Problem::bad_request(why));
-    }
-    reject_discovered(handle, &name)?;
-    let answer = handle.put(definition).await?.map_err(Problem::refused)?;
-    let (status, version) = match answer {
-        Answer::Created(version) => (StatusCode::CREATED, version),
-        Answer::Replaced(version) | Answer::Deleted(version) => (StatusCode::OK, version),
-        Answer::NotFound => return Err(Problem::no_target(&name)),
-        Answer::FromFile => return Err(from_file(&name)),
-        Answer::Full => return Err(full()),
-        Answer::Accepted | Answer::NoCluster => unreachable!("not a response to a put"),
-    };
-    tracing::info!(event = "target_defined", target = name, %version, "target defined through the API");
+    let (status, version) = define(handle, definition, &caller.author(handle, "")).await?;
     let place = format!("/v1/targets/{}", encode_segment(&name));
     let body = Json(written(handle, &name, version));
     Ok((status, [(header::LOCATION, place)], body).into_response())
 }
 
+/// Creates or replaces a target. Completes once the view shows it.
+pub(crate) async fn define(
+    handle: &NodeHandle,
+    definition: Definition,
+    by: &str,
+) -> Result<(StatusCode, Version), Problem> {
+    let name = &*Arc::clone(&definition.name);
+    reject_reserved_label(&definition)?;
+    reject_discovered(handle, name)?;
+    let answer = handle.put(definition).await?.map_err(Problem::refused)?;
+    let (status, version) = match answer {
+        Answer::Created(version) => (StatusCode::CREATED, version),
+        Answer::Replaced(version) | Answer::Deleted(version) => (StatusCode::OK, version),
+        Answer::NotFound => return Err(Problem::no_target(name)),
+        Answer::FromFile => return Err(from_file(name)),
+        Answer::Full => return Err(full()),
+        Answer::Accepted | Answer::NoCluster => unreachable!("not a response to a put"),
+    };
+    tracing::info!(event = "target_defined", target = name, %version, by, "target defined through the API");
+    Ok((status, version))
+}
+
+pub(crate) fn reject_reserved_label(definition: &Definition) -> Result<(), Problem> {
+    match found_by(definition) {
+        None => Ok(()),
+        Some(_) => Err(Problem::bad_request(format!(
+            "the label '{FOUND_BY}' is reserved for discovered targets; remove it"
+        ))),
+    }
+}
+
 /// Rejects a change to a discovered target, which the next discovery run would undo.
-fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), Problem> {
+pub(crate) fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), Problem> {
     let definition = handle.view.load().get(name).map(Row::definition);
     match definition.as_deref().and_then(found_by) {
         None => Ok(()),
@@ -84,20 +101,26 @@ fn written(handle: &NodeHandle, name: &str, version: Version) -> Value {
 /// `DELETE /v1/targets/{name}`.
 pub(super) async fn delete(
     State(app): App,
-    _: Authorized,
+    caller: Authorized,
     Name(name): Name,
     _: NoQuery,
 ) -> Result<Response, Problem> {
-    reject_discovered(&app.handle, &name)?;
-    match app.handle.delete(&name).await? {
+    let version = remove(&app.handle, &name, &caller.author(&app.handle, "")).await?;
+    let version = token::token(&app.handle, version);
+    Ok((StatusCode::NO_CONTENT, [(VERSION, version)]).into_response())
+}
+
+/// Deletes a target that was created through the API.
+pub(crate) async fn remove(handle: &NodeHandle, name: &str, by: &str) -> Result<Version, Problem> {
+    reject_discovered(handle, name)?;
+    match handle.delete(name).await? {
         Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
-            tracing::info!(event = "target_removed", target = name, %version, "target removed through the API");
-            super::pauses::forget(&app.handle, &name).await;
-            let version = token::token(&app.handle, version);
-            Ok((StatusCode::NO_CONTENT, [(VERSION, version)]).into_response())
+            tracing::info!(event = "target_removed", target = name, %version, by, "target removed through the API");
+            super::pauses::forget(handle, name).await;
+            Ok(version)
         }
-        Answer::NotFound => Err(Problem::no_target(&name)),
-        Answer::FromFile => Err(from_file(&name)),
+        Answer::NotFound => Err(Problem::no_target(name)),
+        Answer::FromFile => Err(from_file(name)),
         Answer::Full => Err(full()),
         Answer::Accepted | Answer::NoCluster => unreachable!("not a response to a delete"),
     }
@@ -178,7 +201,7 @@ pub(super) async fn reload(
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }
 
-fn from_file(name: &str) -> Problem {
+pub(crate) fn from_file(name: &str) -> Problem {
     Problem::conflict(format!(
         "'{name}' is defined in the config file, which overrides the API; change it \
                  there and reload"

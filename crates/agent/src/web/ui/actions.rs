@@ -6,12 +6,12 @@ use axum::response::Response;
 use base::{Duration, Wall};
 use config::Role;
 use config_reader::text::encode_segment;
-use health::OpenRow;
+use health::{OpenRow, Selector};
 use maud::{Markup, html};
 
 use super::form::Field;
-use super::{Form, Viewer, sign_in};
-use crate::web::api::{Name, Problem, alerts, silences};
+use super::{Form, Viewer, editor, sign_in};
+use crate::web::api::{Name, Problem, alerts, pauses, silences};
 
 const SILENCE_FOR: Field = Field {
     name: "duration",
@@ -24,6 +24,16 @@ const SILENCE_COMMENT: Field = Field {
     label: "Comment",
     hint: "",
     example: "Optional",
+};
+const PAUSE_FOR: Field = Field {
+    name: "pause_duration",
+    label: "Duration",
+    hint: "Such as 30m or 2d. Without one, the pause lasts until you resume the target.",
+    example: "Until resumed",
+};
+const PAUSE_COMMENT: Field = Field {
+    name: "pause_comment",
+    ..SILENCE_COMMENT
 };
 const DURATIONS: [(&str, &str); 5] = [
     ("1h", "1 hour"),
@@ -47,11 +57,26 @@ pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
                     summary.button { "Silence" }
                     (silence_form(viewer, row.name(), &Form::default()))
                 }
+                details #pause name="action" {
+                    summary.button { "Pause" }
+                    (pause_form(viewer, row.name(), &Form::default()))
+                }
                 div data-live="actions" {
+                    @if row.is_paused() && !row.definition.paused {
+                        (viewer.form(&format!("{path}/resume"), &html! { button #resume { "Resume" } }))
+                    }
                     @if row.is_outage() {
                         (viewer.form(&format!("{path}/acknowledge"), &html! {
                             button #acknowledge title="Stop notifications until this outage ends" { "Acknowledge" }
                         }))
+                    }
+                    @if viewer.may(Role::Admin) {
+                        @if editor::is_editable(row) {
+                            a.button #edit href={ (path) "/edit" } { "Edit" }
+                            a.button #delete href={ (path) "/delete" } { "Delete" }
+                        } @else {
+                            span.quiet { "Read-only: this target is " (super::detail::origin(row)) "." }
+                        }
                     }
                 }
             } @else if viewer.caller.token.is_none() {
@@ -71,15 +96,22 @@ fn silence_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {
     viewer.form(&format!("{}/silence", path(name)), &fields)
 }
 
-/// The time at which the duration in `field` ends. Records an error if it is invalid.
-fn end_of(form: &mut Form, field: Field, now: Wall) -> Option<Wall> {
-    let span = config_reader::quantity::duration(form.get(field.name));
-    let span = span.map_err(|why| form.fail(field.name, why)).ok()?;
-    if span > Duration::from_hours(366 * 24) {
-        form.fail(field.name, "the duration is too long (limit: 366d)");
-        return None;
-    }
-    Some(Wall(now.0 + span.as_millis() as i64))
+fn pause_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {
+    let fields = html! {
+        (form.alert())
+        (form.input(PAUSE_FOR))
+        (form.input(PAUSE_COMMENT))
+        p.buttons { button.primary { "Pause checks" } }
+    };
+    viewer.form(&format!("{}/pause", path(name)), &fields)
+}
+
+/// Records an error if the duration in `field` is invalid.
+fn duration(form: &mut Form, field: Field) -> Option<Duration> {
+    let parsed = pauses::duration(form.get(field.name));
+    parsed
+        .map_err(|why| form.fail(field.name, why.detail()))
+        .ok()
 }
 
 /// `POST /targets/{name}/silence`.
@@ -88,7 +120,8 @@ pub(super) async fn silence(viewer: Viewer, Name(name): Name, mut form: Form) ->
     if handle.view.load().get(&name).is_none() {
         return viewer.error(&Problem::no_target(&name));
     }
-    if let Some(until) = end_of(&mut form, SILENCE_FOR, handle.clock.wall()) {
+    if let Some(duration) = duration(&mut form, SILENCE_FOR) {
+        let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
         let (by, why) = (viewer.author(), form.get(SILENCE_COMMENT.name));
         match silences::silence_target(handle, &name, until, by, why).await {
             Ok(()) => return viewer.redirect(&path(&name)),
@@ -109,6 +142,31 @@ pub(super) async fn acknowledge(viewer: Viewer, Name(name): Name) -> Response {
 pub(super) async fn end_silence(viewer: Viewer, Name(name): Name, form: Form) -> Response {
     let result = silences::expire(&viewer.app.handle, form.get("id"), viewer.author()).await;
     back(&viewer, &name, result)
+}
+
+/// `POST /targets/{name}/pause`.
+pub(super) async fn pause(viewer: Viewer, Name(name): Name, mut form: Form) -> Response {
+    let duration = match form.get(PAUSE_FOR.name) {
+        "" => None,
+        _ => duration(&mut form, PAUSE_FOR),
+    };
+    if form.is_valid() {
+        let target = vec![Selector::Name(name.as_str().into())];
+        let (by, comment) = (viewer.author(), form.get(PAUSE_COMMENT.name));
+        match pauses::pause(&viewer.app.handle, target, duration, by, comment).await {
+            Ok(_) => return viewer.redirect(&path(&name)),
+            Err(problem) => form.reject("", &problem),
+        }
+    }
+    let content = pause_form(&viewer, &name, &form);
+    viewer.page(form.status(), &format!("Pause {name}"), &content)
+}
+
+/// `POST /targets/{name}/resume`.
+pub(super) async fn resume(viewer: Viewer, Name(name): Name) -> Response {
+    let target = vec![Selector::Name(name.as_str().into())];
+    let result = pauses::resume(&viewer.app.handle, target).await;
+    back(&viewer, &name, result.map(drop))
 }
 
 fn back(viewer: &Viewer, name: &str, result: Result<(), Problem>) -> Response {

@@ -1,6 +1,6 @@
 //! `/targets/{name}`: one target in full.
 
-mod chart;
+pub(super) mod chart;
 mod months;
 mod outages;
 mod quiet;
@@ -93,11 +93,11 @@ async fn read_details(handle: &NodeHandle, row: &Row) -> Option<TargetDetails> {
     TargetDetails::new(handle, row.name(), result.unwrap_or(Err(Missing::TooMany)))
 }
 
-fn origin(row: &OpenRow) -> String {
+pub(super) fn origin(row: &OpenRow) -> String {
     match (found_by(&row.definition), row.source) {
         (Some(list), _) => format!("discovered by {list}"),
-        (None, Source::Api) => "defined in the API".to_owned(),
-        (None, Source::File) => "defined in the file".to_owned(),
+        (None, Source::Api) => "added through the UI or API".to_owned(),
+        (None, Source::File) => "defined in the config file".to_owned(),
     }
 }
 
@@ -197,7 +197,7 @@ fn last(details: &TargetDetails) -> Markup {
     }
 }
 
-fn verdict(finding: Finding, detail: Option<&str>) -> Markup {
+pub(super) fn verdict(finding: Finding, detail: Option<&str>) -> Markup {
     match finding {
         Finding::Passed => html! { b.up { "passed" } },
         Finding::Failed(reason) => html! {

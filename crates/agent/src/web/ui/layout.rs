@@ -58,9 +58,11 @@ impl Frame<'_> {
                 @if viewer.may(Role::Read) { span.node { "node " b { (viewer.app.handle.identity.name) } } }
                 @if self.is_live { (self.pulse()) }
                 nav aria-label="Main" {
+                    @if viewer.may(Role::Admin) { a href="/new-target" { "Add target" } }
                     @if viewer.may(Role::Operate) { a href="/notices" { "Notices" } }
                     @if let Some(session) = &viewer.caller.session {
-                        span.user { b { (session.token.name) } " " span.badge title="Role" { (session.token.role.name()) } }
+                        @let (name, role) = (&*session.token.name, session.token.role.name());
+                        span.user { (name) @if name != role { " " span.badge title="Role" { (role) } } }
                         (viewer.form("/sign-out", &html! { button.link { "Sign out" } }))
                     } @else {
                         a href="/sign-in" { "Sign in" }

@@ -158,7 +158,8 @@ fn no_targets() -> Markup {
     html! {
         section.empty {
             h1 { "No targets yet" }
-            p { "List your targets in a config file and start the node with it:" }
+            p { a.button.primary href="/new-target" { "Add a target" } }
+            p { "Or list your targets in a config file and start the node with it:" }
             pre { code { (FIRST_STEPS) } }
             pre { code { "roundsman run targets.yaml" } }
             p { "You can also create targets through the API with " code { "PUT /v1/targets/NAME" }

@@ -10,7 +10,7 @@ use crate::web::api::failure;
 use crate::web::ui::{format, parts};
 
 /// The phases of one check, side by side, as long as they took.
-pub(super) fn phases(phases: &Phases) -> Markup {
+pub(in crate::web::ui) fn phases(phases: &Phases) -> Markup {
     let shares = Phase::ALL.map(|phase| (phase.name(), u64::from(phases.0[phase as usize])));
     html! {
         @if !phases.total().is_zero() { (parts::shares("phases", &shares)) }

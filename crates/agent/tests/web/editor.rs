@@ -1,0 +1,458 @@
+//! Adding, testing, editing and deleting targets with the forms, without JavaScript.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::http::Method;
+use health::Definition;
+use roundsman_agent::handle::NodeHandle;
+use roundsman_agent::web;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+use crate::fake;
+use crate::schema::{Answer, ask, request};
+use crate::user::{User, between, configure};
+
+type Fields = BTreeMap<String, String>;
+
+async fn admin() -> (Arc<NodeHandle>, User) {
+    let handle = fake::populated(3);
+    configure(&handle, |_| {});
+    let user = User::sign_in(&web::router(Arc::clone(&handle)), "ada-token").await;
+    (handle, user)
+}
+
+/// The values that a browser would submit for the page's form.
+fn fields(page: &str) -> Fields {
+    let text = |html: &str| {
+        let html = html.replace("&quot;", "\"").replace("&lt;", "<");
+        html.replace("&gt;", ">").replace("&amp;", "&")
+    };
+    let main = between(page, "<main>", "</main>");
+    let inputs = main.split("<input ").skip(1);
+    let inputs = inputs.map(|it| (between(it, "name=\"", "\""), between(it, "value=\"", "\"")));
+    let mut all = Fields::from_iter(inputs.map(|(name, value)| (name.to_owned(), text(value))));
+    if let Some((before, _)) = main.split_once("\" selected>") {
+        all.insert(
+            "kind".into(),
+            before.rsplit('"').next().expect("a value").into(),
+        );
+    }
+    if let Some((_, area)) = main.split_once("<textarea ") {
+        let yaml = text(between(area, ">\n", "</textarea>"));
+        all.insert("settings".into(), yaml.replace('\n', "\r\n"));
+    }
+    all
+}
+
+/// The names of the fields that show an error, and the errors.
+fn errors(page: &str) -> Vec<(&str, &str)> {
+    let fields = page.split("<label for=\"").skip(1);
+    let invalid = fields.filter(|it| it.contains("aria-invalid"));
+    Vec::from_iter(invalid.map(|it| {
+        (
+            between(it, "", "\""),
+            between(it, "class=\"invalid\">", "</p>"),
+        )
+    }))
+}
+
+async fn submit(user: &User, path: &str, form: &Fields, changes: &[(&str, &str)]) -> Answer {
+    let form = form.iter().map(|(name, value)| (&**name, &**value));
+    user.post(path, &Vec::from_iter(form.chain(changes.iter().copied())))
+        .await
+}
+
+async fn add(user: &User, changes: &[(&str, &str)]) -> Answer {
+    let defaults = [
+        ("name", "t"),
+        ("kind", "http"),
+        ("address", "https://shop.example/"),
+    ];
+    user.post("/new-target", &[&defaults, changes].concat())
+        .await
+}
+
+async fn put(user: &User, body: &Value) {
+    let answer = ask(
+        &user.router,
+        request(Method::PUT, "/v1/targets/t", &body.to_string()),
+    )
+    .await;
+    assert!(answer.status.is_success(), "{body}: {}", answer.text);
+}
+
+fn stored(handle: &NodeHandle) -> Option<Definition> {
+    let definition = handle.view.load().get("t")?.definition();
+    Some(Arc::unwrap_or_clone(definition))
+}
+
+fn parsed(body: &Value) -> Option<Definition> {
+    Some(probes::target::parse_target("t", &body.to_string(), &|_| None).expect("a valid target"))
+}
+
+#[tokio::test]
+async fn fields_and_yaml_make_the_same_target_as_the_api() {
+    let (handle, user) = admin().await;
+    let form = [
+        ("status", "200, 301-302"),
+        ("body", "ok|fine"),
+        ("interval", " 1m "),
+        ("fall", "2 of 4"),
+        ("group", "web"),
+        ("labels", "team=pay, env = prod,"),
+        ("public", "Shop"),
+        (
+            "settings",
+            "http:\r\n  expect: { latency: 1s }\r\nlabels: { v: 1.10 }",
+        ),
+    ];
+    assert_eq!(add(&user, &form).await.header("location"), "/targets/t");
+    let expect =
+        json!({ "status": [200, "301-302"], "body": { "matches": "ok|fine" }, "latency": "1s" });
+    let expected = parsed(&json!({
+        "http": { "url": "https://shop.example/", "expect": expect },
+        "interval": "1m", "fall": "2 of 4", "group": "web",
+        "labels": { "team": "pay", "env": "prod", "status_page": "Shop", "v": "1.10" },
+    }));
+    assert_eq!(stored(&handle), expected);
+
+    let again = add(&user, &[]).await;
+    assert_eq!(
+        (again.status.as_u16(), errors(&again.text)[0].0),
+        (409, "name")
+    );
+    assert_eq!(stored(&handle), expected);
+}
+
+#[tokio::test]
+async fn each_error_is_shown_at_its_field_and_the_input_is_kept() {
+    let (handle, user) = admin().await;
+    let check = async |form: &[(&str, &str)], field: &str, message: &str| {
+        let page = add(&user, form).await;
+        let found = errors(&page.text);
+        assert!(
+            page.status == 422 && found.len() == 1,
+            "{form:?}: {found:?}"
+        );
+        assert!(
+            found[0].0 == field && found[0].1.contains(message),
+            "{form:?}: {found:?}"
+        );
+        for (name, value) in form {
+            assert_eq!(fields(&page.text)[*name].replace('\r', ""), *value);
+        }
+    };
+    for (field, value, message) in [
+        ("name", "", "name"),
+        ("name", "..", "URL"),
+        ("address", "", "Enter the address"),
+        ("address", "\"><b>shop", "http"),
+        ("address", "https://${HOME}/", "HOME"),
+        ("status", "200, ok", "status"),
+        ("body", "(", "regex"),
+        ("interval", "often", "Invalid duration"),
+        ("timeout", "1h", "interval"),
+        ("fall", "0", "fall"),
+        ("rise", "x", "rise"),
+        ("labels", "team", "name=value"),
+        ("labels", "a=1, a=2", "conflicts"),
+        (
+            "settings",
+            "\nconfirm: 1\nconfrim: 2",
+            "Line 3: unknown key",
+        ),
+        ("settings", "http: [", "invalid YAML"),
+        ("settings", "</textarea>", "expected keys"),
+        ("settings", "name: other", "remove 'name'"),
+    ] {
+        check(&[(field, value)], field, message).await;
+    }
+    check(
+        &[("rise", "1"), ("settings", "rise: 2")],
+        "rise",
+        "conflicts",
+    )
+    .await;
+    check(
+        &[("kind", "udp"), ("address", "db:1")],
+        "settings",
+        "dialogue",
+    )
+    .await;
+    check(&[("settings", "tcp: db:1")], "kind", "'tcp'").await;
+    check(
+        &[("kind", "tcp"), ("address", "db:1"), ("status", "200")],
+        "status",
+        "only to http",
+    )
+    .await;
+    check(
+        &[("kind", "http_steps"), ("address", "")],
+        "settings",
+        "steps",
+    )
+    .await;
+    assert_eq!(stored(&handle), None);
+}
+
+/// A target of each kind, with `hunter2` wherever the kind can have a secret.
+fn examples() -> Vec<Value> {
+    let url = "https://ann:hunter2@shop.example/?key=hunter2";
+    let dialogue = json!([{ "send": "AUTH hunter2\r\n" }, { "send_hex": "68756e74657232" }, { "expect": "^\\+OK" }]);
+    let oauth2 = json!({
+        "token_url": "https://login.example/?key=hunter2", "client_id": "id", "client_secret": "hunter2",
+        "endpoint_params": { "assertion": "hunter2" },
+    });
+    vec![
+        json!({
+            "http": {
+                "url": url, "method": "POST", "body": "a=hunter2\r\n", "max_redirects": 3,
+                "headers": { "X-Key": "hunter2", "Accept": "*/*" },
+                "expect": {
+                    "status": [200, "300-399"],
+                    "body": { "matches": [" a", "b"], "json": [{ "path": "$.a", "equals": "1" }, { "path": "$.b", "equals": 1.5 }] },
+                },
+            },
+            "fall": "2 of 5", "confirm": 1, "paused": true, "group": " $${odd} ", "from": ["eu-1"],
+            "labels": { "a": "1,2", "b=c": "d", "e": "", "f": "null", "g": "\u{2028}😀\u{85}", "status_page": "Shop" },
+            "warn": { "latency": "1s" }, "depends_on": ["login-eu-0001"],
+        }),
+        json!({ "http": { "url": "https://a.example/", "auth": { "basic": { "username": "hunter2", "password": "hunter2" } } } }),
+        json!({ "http": { "url": "https://a.example/", "auth": { "oauth2": oauth2 } } }),
+        json!({ "http_steps": [
+            { "name": "a", "url": url, "capture": { "id": { "json": "$.id" } } },
+            { "name": "b", "url": "https://a.example/((id))?key=hunter2", "method": "POST", "body": "((id))hunter2",
+              "headers": { "X-Id": "((id))" }, "auth": { "bearer": { "token": "hunter2" } } },
+        ] }),
+        json!({ "websocket": { "url": "wss://a.example/?key=hunter2", "send": "hunter2", "expect": "ok" } }),
+        json!({ "tcp": { "address": "db.example:6379", "dialogue": dialogue } }),
+        json!({ "udp": { "address": "db.example:53", "dialogue": dialogue } }),
+        json!({ "postgres": "postgres://ann:hunter2@db.example/shop" }),
+        json!({ "postgres": { "address": "db.example", "user": "ann", "password": "hunter2" } }),
+        json!({ "push": { "every": "1h", "token": "hunter2" } }),
+        json!({ "push": { "cron": "0 3 * * *", "zone": "Europe/Berlin" } }),
+        json!({ "tls": "a.example:443" }),
+        json!({ "dns": { "name": "a.example", "type": "MX" } }),
+        json!({ "icmp": { "address": "a.example", "packets": 3 } }),
+        json!({ "grpc": { "address": "a.example:443", "service": "shop" } }),
+    ]
+}
+
+#[tokio::test]
+async fn an_edit_changes_only_its_field_and_shows_no_secret() {
+    let (handle, user) = admin().await;
+    let mut untested = Vec::from_iter(probes::Probe::kinds());
+    for mut target in examples() {
+        untested.retain(|kind| target.get(kind).is_none());
+        put(&user, &target).await;
+        let page = user.get("/targets/t/edit").await;
+        assert_eq!(page.status, 200, "{target}");
+        let form = fields(&page.text);
+        let invalid = submit(&user, "/targets/t/edit", &form, &[("interval", "x")]).await;
+        for text in [&page.text, &invalid.text] {
+            assert!(
+                !text.contains("hunter2") && !text.contains("68 75 6e"),
+                "{text}"
+            );
+        }
+        let form = fields(&invalid.text);
+        let saved = submit(&user, "/targets/t/edit", &form, &[("interval", "7m")]).await;
+        assert_eq!(saved.status, 303, "{target}: {:?}", errors(&saved.text));
+        target["interval"] = "7m".into();
+        assert_eq!(stored(&handle), parsed(&target), "{target}");
+    }
+    assert_eq!(untested, ["exec"], "add the new kind to the examples");
+}
+
+#[tokio::test]
+async fn a_placeholder_is_never_stored_and_never_gets_another_secret() {
+    let (handle, user) = admin().await;
+    let tcp = |steps: Value| json!({ "tcp": { "address": "db:1", "dialogue": steps } });
+    let (first, second) = (
+        json!({ "send": "USER first" }),
+        json!({ "send": "PASS second" }),
+    );
+    let (hidden, ok) = (json!({ "send": "***" }), json!({ "expect": "ok" }));
+    let original = tcp(json!([first, second]));
+    for (edited, expected) in [
+        (
+            json!([ok, hidden, hidden]),
+            Some(json!([ok, first, second])),
+        ),
+        (
+            json!([{ "send": "new" }, hidden]),
+            Some(json!([{ "send": "new" }, second])),
+        ),
+        (json!([hidden]), None),
+        (json!([hidden, { "send": "*** more" }]), None),
+    ] {
+        put(&user, &original).await;
+        let form = fields(&user.get("/targets/t/edit").await.text);
+        let settings = json!({ "tcp": { "dialogue": edited } }).to_string();
+        let page = submit(&user, "/targets/t/edit", &form, &[("settings", &settings)]).await;
+        assert_eq!(
+            errors(&page.text).len(),
+            usize::from(expected.is_none()),
+            "{edited}"
+        );
+        assert_eq!(
+            stored(&handle),
+            parsed(&expected.map_or(original.clone(), tcp))
+        );
+    }
+    put(&user, &json!({ "http": "https://a.example/?key=hunter2" })).await;
+    let form = fields(&user.get("/targets/t/edit").await.text);
+    let moved = [("address", "https://b.example/?key=***")];
+    let page = submit(&user, "/targets/t/edit", &form, &moved).await;
+    assert!(
+        matches!(errors(&page.text)[..], [("address", text)] if text.contains("enter the secret again"))
+    );
+}
+
+#[tokio::test]
+async fn a_concurrent_change_stops_an_edit_or_deletion() {
+    let (handle, user) = admin().await;
+    let job = |token: &str| json!({ "push": { "every": "1h", "token": token } });
+    put(&user, &job("first")).await;
+    let edit = fields(&user.get("/targets/t/edit").await.text);
+    let delete = fields(&user.get("/targets/t/delete").await.text);
+    put(&user, &job("second")).await;
+    let page = submit(&user, "/targets/t/edit", &edit, &[("group", "mine")]).await;
+    assert!(page.status == 409 && fields(&page.text)["group"] == "mine");
+    assert_eq!(
+        submit(&user, "/targets/t/edit", &fields(&page.text), &[])
+            .await
+            .status,
+        409
+    );
+    assert_eq!(
+        submit(&user, "/targets/t/delete", &delete, &[])
+            .await
+            .status,
+        409
+    );
+    assert_eq!(stored(&handle), parsed(&job("second")));
+
+    let edit = fields(&user.get("/targets/t/edit").await.text);
+    let delete = fields(&user.get("/targets/t/delete").await.text);
+    assert_eq!(
+        submit(&user, "/targets/t/delete", &delete, &[])
+            .await
+            .status,
+        303
+    );
+    assert_eq!(
+        submit(&user, "/targets/t/edit", &edit, &[]).await.status,
+        404
+    );
+    assert_eq!(stored(&handle), None);
+}
+
+#[tokio::test]
+async fn targets_from_the_file_or_discovery_can_only_be_paused() {
+    let (handle, user) = admin().await;
+    fake::label(&handle, "shop-eu-0000", discovery::config::FOUND_BY, "vms");
+    for (name, source) in [
+        ("login-eu-0001", "defined in the config file"),
+        ("shop-eu-0000", "discovered by vms"),
+    ] {
+        let page = user.get(&format!("/targets/{name}")).await.text;
+        assert!(page.contains(&format!("Read-only: this target is {source}")));
+        assert!(page.contains("/pause\"") && !page.contains("/edit\""));
+        for path in ["edit", "delete"].map(|it| format!("/targets/{name}/{it}")) {
+            assert_eq!(user.get(&path).await.status, 409, "{path}");
+            assert_eq!(user.post(&path, &[]).await.status, 409, "{path}");
+        }
+    }
+    let fields = [("pause_duration", "soon"), ("pause_comment", "kept")];
+    let page = user
+        .post("/targets/login-eu-0001/pause", &fields)
+        .await
+        .text;
+    assert!(errors(&page)[0].0 == "pause_duration" && page.contains("value=\"kept\""));
+}
+
+async fn listen(host: &str) -> (TcpListener, String) {
+    let listener = TcpListener::bind((host, 0)).await.expect("a port");
+    let url = format!("http://{}/", listener.local_addr().expect("bound"));
+    (listener, url)
+}
+
+async fn test(user: &User, address: &str, settings: &str) -> Answer {
+    let timing = [("interval", "1m"), ("timeout", "30s"), ("action", "test")];
+    add(
+        user,
+        &[&timing[..], &[("address", address), ("settings", settings)]].concat(),
+    )
+    .await
+}
+
+async fn respond(listener: &TcpListener, head: &str) {
+    let (mut stream, _) = listener.accept().await.expect("a connection");
+    assert!(stream.read(&mut [0; 4_096]).await.expect("a request") > 0);
+    let response = format!("HTTP/1.1 {head}\r\ncontent-length: 0\r\n\r\n");
+    stream
+        .write_all(response.as_bytes())
+        .await
+        .expect("written");
+}
+
+#[tokio::test]
+async fn a_test_has_the_restrictions_of_api_targets_and_saves_nothing() {
+    let (handle, user) = admin().await;
+    let (server, url) = listen("127.0.0.1").await;
+    let (_other, other_url) = listen("127.0.0.2").await;
+    let denied = test(&user, &url, "").await.text;
+    assert!(denied.contains("address denied") && denied.contains("api.allow_targets"));
+
+    configure(&handle, |it| {
+        it.allow_targets = vec!["127.0.0.1/32".parse().unwrap()];
+        it.runs_programs = true;
+    });
+    let (page, ()) = tokio::join!(test(&user, &url, ""), respond(&server, "200 OK"));
+    assert!(page.text.contains(">passed<") && fields(&page.text)["address"] == url);
+    let redirect = format!("302 Found\r\nlocation: {other_url}");
+    let (page, ()) = tokio::join!(test(&user, &url, ""), respond(&server, &redirect));
+    assert!(page.text.contains("address denied"));
+    let proxy = format!("http: {{ proxy: '{url}' }}");
+    for (address, settings, message) in [
+        ("", "exec: /bin/true", "only for targets of the config file"),
+        (
+            &*url,
+            "http: { auth: { bearer: { token_file: Cargo.toml } } }",
+            "cannot read files",
+        ),
+        (&*url, "http: { headers: { X-A: '${PATH}' } }", "PATH"),
+        (&*url, &*proxy, "cannot use 'proxy'"),
+    ] {
+        let page = test(&user, address, settings).await.text;
+        assert!(
+            matches!(errors(&page)[..], [("settings", text)] if text.contains(message)),
+            "{settings}: {:?}",
+            errors(&page)
+        );
+    }
+    assert_eq!(stored(&handle), None);
+}
+
+#[tokio::test]
+async fn at_most_four_tests_run_at_once() {
+    let (handle, user) = admin().await;
+    configure(&handle, |it| {
+        it.allow_targets = vec!["127.0.0.1/32".parse().unwrap()]
+    });
+    let (server, url) = listen("127.0.0.1").await;
+    let (mut running, mut connections) = (tokio::task::JoinSet::new(), Vec::new());
+    for _ in 0..4 {
+        let (user, url) = (user.clone(), url.clone());
+        running.spawn(async move { test(&user, &url, "").await.status });
+        connections.push(server.accept().await.unwrap());
+    }
+    assert_eq!(test(&user, &url, "").await.status, 429);
+    drop((server, connections));
+    assert_eq!(running.join_all().await, [200; 4]);
+    assert_eq!(test(&user, "http://127.0.0.2:1/", "").await.status, 200);
+}
