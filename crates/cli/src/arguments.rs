@@ -78,6 +78,8 @@ pub(crate) enum Command {
         #[arg(long)]
         no_secrets: bool,
     },
+    /// Print a JSON Schema of the config file, for completion and validation in editors
+    Schema,
     /// Show what a config file would change in the running cluster (requires the API token)
     ///
     /// Nothing is changed. The exit status is 0 if there are no differences, 1 if the request

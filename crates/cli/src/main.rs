@@ -97,11 +97,17 @@ fn execute(
             None => backup::online(&node()?, &options.file),
         },
         Command::Restore(options) => backup::restore(options),
+        Command::Schema => schema(),
         Command::Keygen => keygen(),
         Command::Completions { shell } => manual::completions(*shell),
         Command::Man => manual::man(),
     };
     done.map(|()| ExitCode::SUCCESS)
+}
+
+fn schema() -> Result<(), Failure> {
+    out::print_line(format!("{:#}", config::schema()));
+    Ok(())
 }
 
 fn keygen() -> Result<(), Failure> {

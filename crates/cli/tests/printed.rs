@@ -10,6 +10,8 @@
 
 #[path = "printed/reference.rs"]
 mod reference;
+#[path = "printed/schema.rs"]
+mod schema;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;

@@ -138,7 +138,7 @@ fn trees(old: &Tree, new: &Tree, is_visible: &dyn Fn(&[&str]) -> bool) -> Vec<Ke
         };
         let key = path.last().copied().unwrap_or_default();
         match () {
-            () if key.ends_with("file") => Value::from(&**text),
+            () if key == "file" || key.ends_with("_file") => Value::from(&**text),
             () if !is_visible(path) => redact::hide(text).into(),
             () if key == "path" || text.contains("://") => redact::url(text).as_ref().into(),
             () => Value::from(&**text),

@@ -29,6 +29,9 @@ pub use samples::{recovery_of, test_message};
 pub use sinks::Channel;
 pub use wording::{Origin, format_duration};
 
+/// The keys of `alerts` and `maintenance` for `roundsman schema`.
+pub const SCHEMA: &str = include_str!("schema.yaml");
+
 /// The `alerts` and `maintenance` sections of the config.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Alerting {

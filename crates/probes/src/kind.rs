@@ -15,6 +15,8 @@ pub(crate) trait ProbeKind: Sized {
     const NAME: &'static str;
     /// The tags under which it is stored; see [`health::probe_wire_version`]. Tags never change.
     const TAGS: &'static [u64];
+    /// Its keys for `roundsman schema`, from the `schema.yaml` in its folder.
+    const SCHEMA: &'static str;
     /// The URL schemes that [`Self::from_url`] accepts.
     const SCHEMES: &'static [&'static str] = &[];
     /// Whether it examines the node's own machine, so that other nodes cannot confirm a failure.
@@ -75,6 +77,7 @@ pub(crate) trait ProbeKind: Sized {
 pub(crate) struct Entry {
     pub(crate) name: &'static str,
     pub(crate) tags: &'static [u64],
+    pub(crate) schema: &'static str,
     pub(crate) schemes: &'static [&'static str],
     pub(crate) parse: fn(&mut Decoder<'_>, Node<'_>) -> Option<crate::Probe>,
     pub(crate) decode: fn(Reader<'_>) -> Result<crate::Probe, DecodeError>,
@@ -98,6 +101,7 @@ macro_rules! probe_kinds {
         static KINDS: &[kind::Entry] = &[$(kind::Entry {
             name: <$kind>::NAME,
             tags: <$kind>::TAGS,
+            schema: <$kind>::SCHEMA,
             schemes: <$kind>::SCHEMES,
             parse: |decoder, node| Some(Probe::$variant(<$kind>::parse(decoder, node)?.into())),
             decode: |r| Ok(Probe::$variant(<$kind>::decode(r)?.into())),

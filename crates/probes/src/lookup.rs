@@ -60,6 +60,11 @@ impl Probe {
         KINDS.iter().map(|kind| kind.name)
     }
 
+    /// The part of the config's schema that each kind defines.
+    pub fn schemas() -> impl Iterator<Item = &'static str> {
+        KINDS.iter().map(|kind| kind.schema)
+    }
+
     /// The URL schemes that [`Self::from_url`] accepts, as a list in English.
     #[must_use]
     pub fn schemes() -> String {

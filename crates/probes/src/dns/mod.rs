@@ -103,6 +103,7 @@ impl Dns {
 impl ProbeKind for Dns {
     const NAME: &'static str = "dns";
     const TAGS: &'static [u64] = &[11, 32, 411, 441];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
     const SCHEMES: &'static [&'static str] = &["dns"];
 
     type Prepared = Box<run::PreparedDns>;

@@ -42,6 +42,7 @@ impl std::fmt::Debug for Exec {
 impl ProbeKind for Exec {
     const NAME: &'static str = "exec";
     const TAGS: &'static [u64] = &[16];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
     const IS_LOCAL: bool = true;
 
     type Prepared = Box<run::PreparedExec>;

@@ -48,6 +48,7 @@ impl Grpc {
 impl ProbeKind for Grpc {
     const NAME: &'static str = "grpc";
     const TAGS: &'static [u64] = &[15, 415, 440];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
     const SCHEMES: &'static [&'static str] = &["grpc", "grpcs"];
 
     type Prepared = Box<run::PreparedGrpc>;

@@ -232,6 +232,7 @@ impl std::fmt::Debug for Http {
 impl ProbeKind for Http {
     const NAME: &'static str = "http";
     const TAGS: &'static [u64] = &[2, 30, 402, 450];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
     const SCHEMES: &'static [&'static str] = &["http", "https"];
 
     type Prepared = HttpCheck;

@@ -53,6 +53,7 @@ pub struct Capture {
 impl ProbeKind for HttpSteps {
     const NAME: &'static str = "http_steps";
     const TAGS: &'static [u64] = &[451];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
 
     type Prepared = Box<[run::PreparedStep]>;
 

@@ -39,6 +39,7 @@ impl Icmp {
 impl ProbeKind for Icmp {
     const NAME: &'static str = "icmp";
     const TAGS: &'static [u64] = &[12];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
     const SCHEMES: &'static [&'static str] = &["icmp"];
 
     type Prepared = run::PreparedIcmp;

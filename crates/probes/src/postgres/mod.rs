@@ -60,6 +60,7 @@ impl Postgres {
 impl ProbeKind for Postgres {
     const NAME: &'static str = "postgres";
     const TAGS: &'static [u64] = &[430];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
     const SCHEMES: &'static [&'static str] = &["postgres", "postgresql"];
 
     type Prepared = Box<run::PreparedPostgres>;

@@ -19,6 +19,7 @@ const EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_hour
 impl ProbeKind for Push {
     const NAME: &'static str = "push";
     const TAGS: &'static [u64] = &[Self::TAG];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
 
     type Prepared = ();
 

@@ -89,6 +89,7 @@ pub enum StartTls {
 impl ProbeKind for Tcp {
     const NAME: &'static str = "tcp";
     const TAGS: &'static [u64] = &[3, 31, 403];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
     const SCHEMES: &'static [&'static str] = &["tcp"];
 
     type Prepared = Box<run::PreparedTcp>;

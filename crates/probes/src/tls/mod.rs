@@ -16,6 +16,7 @@ pub struct TlsProbe(pub Tcp);
 impl ProbeKind for TlsProbe {
     const NAME: &'static str = "tls";
     const TAGS: &'static [u64] = &[13, 413];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
     const SCHEMES: &'static [&'static str] = &["tls"];
 
     type Prepared = <Tcp as ProbeKind>::Prepared;

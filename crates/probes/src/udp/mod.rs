@@ -25,6 +25,7 @@ pub struct Udp {
 impl ProbeKind for Udp {
     const NAME: &'static str = "udp";
     const TAGS: &'static [u64] = &[14];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
 
     type Prepared = Box<[PreparedStep]>;
 

@@ -54,6 +54,7 @@ fn http_url(url: &str) -> Result<String, String> {
 impl ProbeKind for WebSocket {
     const NAME: &'static str = "websocket";
     const TAGS: &'static [u64] = &[418];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
     const SCHEMES: &'static [&'static str] = &["ws", "wss"];
 
     type Prepared = Box<run::PreparedWebSocket>;

@@ -1,0 +1,220 @@
+//! Builds the JSON Schema of the config file from the `schema.yaml` files of the feature crates.
+//!
+//! Each file maps names to definitions. A definition is a type, or a mapping whose keys have the
+//! value `TYPE | DESCRIPTION`. Mappings with the same name are merged, so a probe kind can add its
+//! key to `probes`. The test `printed/schema.rs` of the CLI compares the result with the parser.
+//!
+//! | Type | Meaning |
+//! |---|---|
+//! | `text`, `boolean`, `duration`, `nothing`, `anything` | Built in |
+//! | `1..50`, `reset/fin` | An integer in this range; one of these names |
+//! | `=tokens` | Exactly this text |
+//! | `NAME` | Another definition |
+//! | `list of T`, `map of T` | A list; a mapping with arbitrary keys |
+//! | `some T` | One value or a non-empty list |
+//! | `key of NAME` | One of the keys of that mapping |
+//! | `A or B` | Either type |
+//!
+//! In a mapping, `key!` is required. `+: A B` includes the keys of other mappings, `+one: A` also
+//! requires exactly one of them, and `-: a b` omits included keys.
+
+use std::collections::BTreeMap;
+
+use config_reader::Object;
+use config_reader::error::Errors;
+use config_reader::yaml::Reader;
+use serde_json::{Value, json};
+
+const VARIABLE: &str = r"\$\{[A-Za-z_][A-Za-z0-9_]*(:-[^}]*)?\}";
+const DURATION: &str = r"^ *(([0-9]+(\.[0-9]*)?|\.[0-9]+) *[A-Za-zµμ]+ *)+$";
+const INTEGER: &str = r"^\+?([0-9]+|0x[0-9A-Fa-f]+|0o[0-7]+)$";
+
+/// The JSON Schema (draft 7, which editors support best) of a config file.
+#[must_use]
+pub fn schema() -> Value {
+    let own = [
+        include_str!("schema.yaml"),
+        notify::SCHEMA,
+        discovery::SCHEMA,
+    ];
+    let mut written = Object::new();
+    for text in own.into_iter().chain(probes::Probe::schemas()) {
+        for (name, definition) in parse(text) {
+            match (written.get_mut(&name), definition) {
+                (Some(Value::Object(known)), Value::Object(more)) => known.extend(more),
+                (None, definition) => drop(written.insert(name, definition)),
+                (Some(_), _) => panic!("the schema defines '{name}' twice"),
+            }
+        }
+    }
+    let mut builder = Builder {
+        written: &written,
+        used: Object::new(),
+    };
+    let mut root = builder.mapping("config");
+    root["$schema"] = "http://json-schema.org/draft-07/schema#".into();
+    root["title"] = "roundsman config".into();
+    root["patternProperties"] =
+        json!({ "^x-": { "description": "Ignored; can hold YAML anchors" } });
+    root["definitions"] = builder.used.into();
+    root
+}
+
+fn parse(text: &str) -> Object {
+    let reader = Reader::open(text).ok().flatten();
+    let mut errors = Errors::default();
+    let node = reader.map(|mut reader| reader.node(&mut errors).map(|node| node.into_value()));
+    match node {
+        Some(Ok(Value::Object(definitions))) if errors.count() == 0 => definitions,
+        other => panic!("invalid schema file: {other:?} {errors:?}"),
+    }
+}
+
+struct Builder<'a> {
+    written: &'a Object,
+    /// The JSON Schemas of the definitions that were referred to.
+    used: Object,
+}
+
+/// The keys of a mapping, including those that it includes.
+#[derive(Default)]
+struct Keys<'a> {
+    /// `TYPE | DESCRIPTION` by key, and whether the key is required.
+    all: BTreeMap<&'a str, (&'a str, bool)>,
+    one_of: Vec<&'a str>,
+}
+
+impl<'a> Builder<'a> {
+    fn keys(&self, name: &str) -> Keys<'a> {
+        let own = self.written.get(name).and_then(Value::as_object);
+        let own = own.unwrap_or_else(|| panic!("the schema has no mapping '{name}'"));
+        let text = |key: &str| own.get(key).and_then(Value::as_str).unwrap_or_default();
+        let mut keys = Keys::default();
+        for included in text("+one").split_whitespace() {
+            keys.all.extend(self.keys(included).all);
+            keys.one_of = keys.all.keys().copied().collect();
+        }
+        for included in text("+").split_whitespace() {
+            keys.all.extend(self.keys(included).all);
+        }
+        for omitted in text("-").split_whitespace() {
+            keys.all.remove(omitted);
+        }
+        for key in own.keys().filter(|key| !key.starts_with(['+', '-'])) {
+            let entry = (text(key), key.ends_with('!'));
+            keys.all.insert(key.trim_end_matches('!'), entry);
+        }
+        keys
+    }
+
+    fn mapping(&mut self, name: &str) -> Value {
+        let Keys { all, one_of } = self.keys(name);
+        let mut properties = Object::new();
+        for (key, (text, _)) in &all {
+            let parts = text.split_once(" | ");
+            let (kind, description) = parts.unwrap_or_else(|| panic!("describe '{name}.{key}'"));
+            let mut schema = self.of(kind);
+            // Draft 7 ignores the siblings of `$ref`.
+            if schema.get("$ref").is_some() {
+                schema = json!({ "allOf": [schema] });
+            }
+            schema["description"] = description.into();
+            properties.insert((*key).to_owned(), schema);
+        }
+        let mut schema =
+            json!({ "type": "object", "properties": properties, "additionalProperties": false });
+        let required = all.iter().filter(|(_, (_, is_required))| *is_required);
+        let required: Vec<&str> = required.map(|(key, _)| *key).collect();
+        if !required.is_empty() {
+            schema["required"] = required.into();
+        }
+        if !one_of.is_empty() {
+            let each = one_of.iter().map(|key| json!({ "required": [key] }));
+            schema["oneOf"] = each.collect();
+        }
+        schema
+    }
+
+    /// The JSON Schema of a type.
+    fn of(&mut self, kind: &str) -> Value {
+        if kind.contains(" or ") {
+            return json!({ "anyOf": kind.split(" or ").map(|it| self.of(it)).collect::<Value>() });
+        }
+        if let Some(item) = kind.strip_prefix("list of ") {
+            return json!({ "type": "array", "items": self.of(item) });
+        }
+        if let Some(value) = kind.strip_prefix("map of ") {
+            return json!({ "type": "object", "additionalProperties": self.of(value) });
+        }
+        if let Some(item) = kind.strip_prefix("some ") {
+            let item = self.of(item);
+            return json!({ "anyOf": [item, { "type": "array", "items": item, "minItems": 1 }] });
+        }
+        if let Some(word) = kind.strip_prefix('=') {
+            return json!({ "enum": [word] });
+        }
+        if let Some(name) = kind.strip_prefix("key of ") {
+            return json!({ "enum": Vec::from_iter(self.keys(name).all.into_keys()) });
+        }
+        if let Some((low, high)) = kind.split_once("..") {
+            let [low, high] = [low, high].map(|it| it.parse::<u64>().expect("a valid range"));
+            return or_text(
+                json!({ "type": "integer", "minimum": low, "maximum": high }),
+                INTEGER,
+            );
+        }
+        if kind.contains('/') {
+            // YAML reads an unquoted version, such as 1.2, as a number.
+            let numbers = kind.split('/').filter_map(|it| it.parse::<f64>().ok());
+            let names = kind
+                .split('/')
+                .map(Value::from)
+                .chain(numbers.map(Value::from));
+            return or_text(json!({ "enum": names.collect::<Value>() }), &any_case(kind));
+        }
+        match kind {
+            "text" => json!({ "type": ["string", "number", "boolean"] }),
+            "boolean" => or_text(
+                json!({ "type": "boolean" }),
+                &any_case("true/false/yes/no/on/off"),
+            ),
+            "duration" => json!({
+                "type": "string",
+                "pattern": format!("{DURATION}|{VARIABLE}"),
+                "patternErrorMessage": "Expected a duration such as 500ms, 10s or 1m30s",
+            }),
+            "nothing" => json!({ "type": "null" }),
+            "anything" => json!({}),
+            name => self.reference(name),
+        }
+    }
+
+    fn reference(&mut self, name: &str) -> Value {
+        if !self.used.contains_key(name) {
+            let schema = match self.written.get(name) {
+                Some(Value::String(kind)) => self.of(kind),
+                _ => self.mapping(name),
+            };
+            self.used.insert(name.to_owned(), schema);
+        }
+        json!({ "$ref": format!("#/definitions/{name}") })
+    }
+}
+
+/// Also accepts text that matches `pattern` or contains a variable.
+fn or_text(schema: Value, pattern: &str) -> Value {
+    json!({ "anyOf": [schema, { "type": "string", "pattern": format!("{pattern}|{VARIABLE}") }] })
+}
+
+/// A pattern for the names in `a/b`. JSON Schema has no flag to ignore case.
+fn any_case(names: &str) -> String {
+    let class = |c: char| match c {
+        '/' => "|".to_owned(),
+        '.' => r"\.".to_owned(),
+        c if c.is_ascii_alphabetic() => {
+            format!("[{}{}]", c.to_ascii_uppercase(), c.to_ascii_lowercase())
+        }
+        c => c.to_string(),
+    };
+    format!("^({})$", names.chars().map(class).collect::<String>())
+}

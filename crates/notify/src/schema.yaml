@@ -1,0 +1,71 @@
+# The keys of `alerts` and `maintenance`. schema.rs in the config crate describes the notation.
+sink:
+  +one: sinks
+  +: route
+  name!: text | Identifies the sink in metrics, logs and commands
+  states: some down/unknown/up/warning | The kinds of notification to send. Defaults to all.
+  match: map of some text | The labels of the targets to notify about, each with one or more values
+  after: duration or 0..0 | How long an alert must last before it is sent. Defaults to 0s.
+  remind: duration | The interval between reminders. Defaults to never.
+  timeout: duration | The time limit for sending one notification
+sinks:
+  webhook: text or webhook | Posts JSON or a template to a URL
+  alertmanager: some text or endpoint | The URLs of one or more Alertmanagers
+  mail: mail | Sends email through an SMTP server
+  exec: some text or exec_sink | A program with its arguments, or a shell command
+  slack: text or endpoint | A Slack webhook URL
+  discord: text or endpoint | A Discord webhook URL
+  teams: text or endpoint | A Microsoft Teams webhook URL
+  ntfy: text or ntfy | An ntfy topic, such as https://ntfy.sh/TOPIC
+  gotify: gotify | A Gotify server
+  pushover: pushover | A Pushover user
+  telegram: telegram | A Telegram chat
+  pagerduty: text or pagerduty | A PagerDuty routing key
+  alive: text or alive | A URL that receives regular heartbeats while alerting works
+
+endpoint:
+  url!: text | An http:// or https:// URL
+  headers: map of text | Additional request headers
+service:
+  +: endpoint
+  url: text | Overrides the URL of the service
+webhook:
+  +: endpoint
+  body: anything | A template for the request body, as text or as a JSON structure
+ntfy:
+  +: endpoint token
+  url: text | The URL of the server or topic. Defaults to https://ntfy.sh.
+  topic: text | The topic. Defaults to the last segment of the URL.
+gotify:
+  +: endpoint token
+pushover:
+  +: service token
+  user: text | The user key
+  user_file: text | A file that contains the user key
+telegram:
+  +: service token
+  chat!: text | The ID of the chat
+pagerduty:
+  +: service
+  key: text | The routing key
+  key_file: text | A file that contains the routing key
+alive:
+  +: endpoint
+  every: duration | The time between heartbeats. Defaults to 1m.
+  method: GET/POST | The request method. Defaults to GET.
+mail:
+  +: password
+  server!: text | HOST or HOST:PORT. The default port is 587.
+  tls: tls/starttls/none | The encryption. Defaults to tls on port 465, and to starttls otherwise.
+  user: text | The user name
+  from!: text | The sender's address
+  to!: some text | The recipients' addresses
+exec_sink:
+  command!: some text | A program with its arguments, or a shell command
+
+window:
+  name!: text | The name of the window
+  cron!: text | When the window starts, such as "0 3 * * sun"
+  for!: duration | How long the window lasts
+  zone: text | The time zone of 'cron'. Defaults to UTC.
+  match: map of some text | The labels of the targets that the window covers. Defaults to all targets.

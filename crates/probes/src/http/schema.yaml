@@ -1,0 +1,76 @@
+# The keys of the `http` probe. schema.rs in the config crate describes the notation.
+probes:
+  http: text or http | Sends an HTTP request. The short form is the URL.
+discovered_probes:
+  http: nothing or discovered_http | Sends an HTTP request
+discovered_http:
+  +: http discovered_url
+  -: url
+http:
+  +: ip close
+  url!: text | An http:// or https:// URL
+  method: text | The request method. Defaults to GET.
+  headers: map of header_value | Request headers
+  body: text | The request body
+  auth: http_auth | Credentials
+  traceparent: boolean | Sends a W3C traceparent header with a new trace id. Defaults to false.
+  follow_redirects: boolean | Follows redirects. Defaults to true.
+  max_redirects: 1..50 | The maximum number of redirects. Defaults to 10.
+  max_body: text | The maximum size of a body that 'expect.body' inspects. Defaults to 10MiB.
+  http2: boolean | Offers HTTP/2 on TLS connections. Defaults to false.
+  keep_alive: boolean | Reuses the connection for the next check. Defaults to false.
+  proxy: text | http://HOST:PORT or socks5://HOST:PORT
+  resolver: text | The IP address of the name server for the URL's host
+  tls: tls_options | TLS options
+  expect: http_expect | The conditions that the response must satisfy
+header_value: text or header_file
+header_file:
+  file!: text | A file that contains the header's value
+auth:
+  +one: auth_schemes
+auth_schemes:
+  basic: basic_auth | A user name and password
+  bearer: token | A bearer token
+http_auth:
+  +one: http_auth_schemes
+http_auth_schemes:
+  +: auth_schemes
+  oauth2: oauth2 | OAuth2 client credentials
+oauth2:
+  token_url!: text | The URL of the token endpoint
+  client_id!: text | The client identifier
+  client_secret: text | The client secret
+  client_secret_file: text | A file that contains the client secret
+  scopes: some text | The scopes to request
+  endpoint_params: map of text | Further form parameters, such as audience
+  tls: tls_options | TLS options for the token endpoint
+http_expect:
+  +: certificate
+  status: some text | Codes, ranges such as 200-299, or classes such as 2xx. Defaults to 200-299.
+  headers: map of header_rule | A regex or rules for each response header
+  body: body_rules | Rules for the response body
+  latency: duration | The check fails if it takes longer than this
+patterns:
+  matches: some text | Regexes that must all match
+  not_matches: some text | Regexes that must not match
+header_rule: text or header_rules
+header_rules:
+  +: patterns
+  present: boolean | Whether the header must be present or absent
+body_rules:
+  +: patterns
+  json: some json_rule | Rules for values in a JSON body
+json_rule:
+  +one: json_comparisons
+  path!: text | A JSONPath, such as $.status
+  any: boolean | Passes if any selected value satisfies the comparison, instead of all
+json_comparisons:
+  exists: boolean | The path selects a value. Must be true.
+  absent: boolean | The path selects no value. Must be true.
+  equals: anything | The value equals this
+  not_equals: anything | The value differs from this
+  less: text | The value is less than this
+  at_most: text | The value is at most this
+  greater: text | The value is greater than this
+  at_least: text | The value is at least this
+  matches: text | The value matches this regex
