@@ -9,10 +9,11 @@ use health::redact::{self, HIDDEN};
 use health::section::Item;
 use probes::target::target_to_json;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::Outline;
-use crate::shared::Tree;
+use crate::shared::{STATUS_PAGE, Tree};
+use crate::status_page::StatusPage;
+use crate::{Config, Outline};
 
 /// A key with a different value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -101,6 +102,33 @@ const PROBE_KEYS: &str = "port scheme path method status latency cert_valid_for 
     max_redirects max_body keep_alive http2 ip close verify server_name min_version starttls tls \
     service type transport packets max_loss matches not_matches action source_labels target_label \
     regex separator modulus";
+
+/// The changes of the cluster's `status_page`. The cluster does not know the path of its logo, so
+/// that is compared with the node's `own` file.
+#[must_use]
+pub fn status_page(current: Option<&Item>, own: &Outline, new: &Config) -> Vec<KeyChange> {
+    let old = current.and_then(|item| StatusPage::decode(&item.content).ok());
+    let old = old.unwrap_or_default();
+    let page = new.status_page.as_deref().cloned().unwrap_or_default();
+    let [before, after] = [&old, &page].map(|page| {
+        let groups = page.groups.iter().map(|(name, services)| {
+            let services: Vec<&str> = services.iter().map(|it| &**it).collect();
+            json!({ "name": &**name, "services": services })
+        });
+        let groups: Vec<Value> = groups.collect();
+        let mut all = leaves(&json!({ "title": &*page.title, "groups": groups }));
+        all.remove("groups");
+        all
+    });
+    let changes = differing(&before, &after).map(|key| change(key, &before, &after));
+    let is_path_known = old.logo.is_none() || own.sections.contains_key(STATUS_PAGE);
+    let written = own.changes(&new.outline).into_iter();
+    let written = written.filter(|(section, _)| is_path_known && *section == STATUS_PAGE);
+    let logo = written
+        .flat_map(|it| it.1)
+        .filter(|it| it.key == "logo_file");
+    changes.chain(logo).collect()
+}
 
 impl Outline {
     /// The changes of the sections that are not lists, by section.

@@ -144,7 +144,7 @@ fn probe_compares_local_results_with_the_current_states() {
 #[test]
 fn every_node_compares_with_the_config_of_the_cluster() {
     let [a, b] = pair();
-    let config = "targets: [{ name: job, push: 1h }]\n\
+    let config = "targets: [{ name: job, push: 1h }]\nstatus_page: { title: Shop }\n\
         alerts: [{ name: chat, slack: 'http://127.0.0.1:9/hunter1', match: { team: none } }]";
     a.write_config(config);
     assert!(a.ask(&["reload"]).status.success());
@@ -156,6 +156,11 @@ fn every_node_compares_with_the_config_of_the_cluster() {
             has_target && diff(node, config, &[]).0 == 0
         });
     }
+    let (_, text) = diff(&b, &config.replace("Shop", "Store"), &[]);
+    assert!(
+        text.starts_with("~ status_page:\n    title: Shop -> Store\n"),
+        "{text}"
+    );
     let (status, text) = diff(&b, "targets: []", &[]);
     assert!(status == 3 && text.starts_with("- job\n"), "{text}");
     assert!(text.contains("reload --force"), "{text}");

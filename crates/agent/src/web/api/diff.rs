@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base::Duration;
 use config::diff::{self, KeyChange};
-use config::shared::{ALERTS, DISCOVER};
+use config::shared::{ALERTS, DISCOVER, STATUS_PAGE};
 use config::{Config, PartialConfig};
 use config_reader::secret::{SecretError, read_bounded};
 use config_reader::stand_in::{Input, Unchecked};
@@ -163,6 +163,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     for section in [ALERTS, MAINTENANCE, DISCOVER] {
         report.items(section, &running, config);
     }
+    report.status_page(&running, config);
     report.targets(&running, &view, &new);
     let variables = config.outline.variables(&TARGET_SECTIONS);
     let variables = variables.filter_map(|name| Some((name.to_owned(), env(name)?)));
@@ -202,6 +203,7 @@ impl Report {
             .targets_written
             .is_none_or(|it| Some(it) == running.file.targets_written);
         let changes = changes.filter(|(section, _)| is_own || *section != "defaults");
+        let changes = changes.filter(|(section, _)| *section != STATUS_PAGE);
         self.changes.extend(changes.map(|(section, keys)| Change {
             section,
             change: "changed",
@@ -270,6 +272,23 @@ impl Report {
         } else if !is_omitted && own.has(section) && BTreeSet::from_iter(own.items(section)) == new
         {
             self.needs_force(section);
+        }
+    }
+
+    fn status_page(&mut self, running: &Running, config: &Config) {
+        let (section, own) = (STATUS_PAGE, &running.file);
+        let current = running
+            .sections
+            .get(section)
+            .and_then(|it| it.items.first());
+        let keys = diff::status_page(current, &own.outline, config);
+        if !keys.is_empty() && (config.shared.has(section) || own.shared.has(section)) {
+            self.changes.push(Change {
+                section,
+                change: "changed",
+                keys,
+                ..Change::default()
+            });
         }
     }
 
