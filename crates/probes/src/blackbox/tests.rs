@@ -486,3 +486,24 @@ fn icmp_uses_the_source_address_and_can_forbid_fragments() {
     }
     assert_has(&exporter("{ prober: icmp }", "127.0.0.1:80"), &[FAILED]);
 }
+
+#[test]
+fn header_rules_see_the_headers_that_the_exporter_sees() {
+    let chunked = respond_with(
+        "HTTP/1.1 200 OK\r\nConnection: x, Close\r\nTransfer-Encoding: chunked\r\nTrailer: X\r\n\
+         Pragma: no-cache\r\n\r\n0\r\n\r\n",
+    );
+    let old = respond_with("HTTP/1.0 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+    for (server, header, result) in [
+        (chunked, "Connection", FAILED),
+        (chunked, "Transfer-Encoding", FAILED),
+        (chunked, "Trailer", FAILED),
+        (chunked, "Cache-Control", PASSED),
+        (old, "Connection", PASSED),
+        (old, "Content-Length", PASSED),
+        (old, "Cache-Control", FAILED),
+    ] {
+        let rule = format!("fail_if_header_not_matches: [{{ header: {header}, regexp: . }}]");
+        assert_has(&exporter(&http(&rule), &server.to_string()), &[result]);
+    }
+}

@@ -226,10 +226,5 @@ fn is_same(one: &str, other: &str) -> bool {
 }
 
 fn excerpt(records: &[String]) -> String {
-    let all = records.join(", ");
-    let mut excerpt = escaped(&all, EXCERPT_MAX);
-    if all.chars().nth(EXCERPT_MAX).is_some() {
-        excerpt.push('…');
-    }
-    excerpt
+    escaped(&records.join(", "), EXCERPT_MAX)
 }

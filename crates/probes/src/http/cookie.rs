@@ -69,9 +69,9 @@ impl Jar {
         (!pairs.is_empty()).then(|| to_bytes(&pairs.join("; ")))
     }
 
-    /// The values of all cookies.
+    /// The values of all cookies, without the quotes that a server removes when it reads them.
     pub(crate) fn values(&self) -> impl Iterator<Item = &str> {
-        self.0.iter_any().map(|cookie| cookie.value())
+        self.0.iter_any().map(|it| it.value().trim_matches('"'))
     }
 
     /// A hash of the contents, for detecting redirect loops. Expiry times are excluded.

@@ -25,7 +25,7 @@ pub(crate) struct Dynamic {
     pub(crate) request: Request,
     files: Box<[(FileHeader, Arc<SecretFile>)]>,
     oauth2: Option<Arc<Client>>,
-    /// Whether the previous check ended with status 401.
+    /// Whether the previous check ended with status 401 or 403.
     was_rejected: AtomicBool,
     traceparent: bool,
 }
@@ -81,8 +81,8 @@ impl Preparer<'_> {
 }
 
 impl Dynamic {
-    /// Completes `request` and passes it to `send`. After status 401, it does so once more if
-    /// there are newer credentials.
+    /// Completes `request` and passes it to `send`. After status 401 or 403, it does so once more
+    /// if there are newer credentials.
     pub(crate) async fn run(
         &self,
         run: &Run<'_>,
@@ -100,7 +100,7 @@ impl Dynamic {
             authorize(run, &mut request, token.insert(client.token(run).await?));
         }
         let mut result = send(&request).await;
-        if is_unauthorized(&result) {
+        if is_rejected(&result) {
             let rejected = request.headers.clone();
             self.read_files(run, &mut request, Duration::ZERO).await;
             if let (Some(client), Some(token)) = (&self.oauth2, &token)
@@ -114,7 +114,7 @@ impl Dynamic {
                 result = send(&request).await;
             }
         }
-        self.was_rejected.store(is_unauthorized(&result), Relaxed);
+        self.was_rejected.store(is_rejected(&result), Relaxed);
         result
     }
 
@@ -143,8 +143,10 @@ impl Dynamic {
     }
 }
 
-fn is_unauthorized(result: &Result<(), ProbeError>) -> bool {
-    result.as_ref().err().and_then(ProbeError::reason) == Some(Reason::Status(401))
+/// A token that was issued without a permission keeps getting 403 after that permission is granted.
+fn is_rejected(result: &Result<(), ProbeError>) -> bool {
+    let reason = result.as_ref().err().and_then(ProbeError::reason);
+    matches!(reason, Some(Reason::Status(401 | 403)))
 }
 
 fn authorize(run: &Run<'_>, request: &mut Request, token: &Arc<Token>) {

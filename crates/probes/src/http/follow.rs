@@ -11,7 +11,7 @@ use super::cookie::Jar;
 use super::exchange;
 use super::expect::check_status;
 use super::prepare::PreparedHttp;
-use super::redirect::{self, Client, is_redirect, location, unusable};
+use super::redirect::{self, Client, is_redirect, is_same_origin, location, redacted, unusable};
 use super::request::Request;
 use super::response::{ReadOptions, Response};
 use crate::Run;
@@ -47,16 +47,19 @@ pub(crate) struct Session {
 
 impl Session {
     /// Sends a request, follows redirects if configured, and evaluates the final response.
+    /// A secret body is not sent to another origin.
     pub(crate) async fn send(
         &mut self,
         run: &Run<'_>,
         http: &PreparedHttp,
         read: ReadOptions,
+        is_body_secret: bool,
     ) -> Result<(), ProbeError> {
         self.last = None;
         let run = &run.extended(run.trace.untimed_total());
         let mut check = Check::new(run, http, ReadOptions { head: true, ..read });
         let (request, url) = origin(run, http).ok_or_else(unparsable)?;
+        check.body_origin = is_body_secret.then(|| Box::new(url.clone()));
         let mut first = request.clone();
         if let Some(cookies) = self.jar.header(&url, request.header("Cookie")) {
             first.set("Cookie", cookies);
@@ -80,6 +83,8 @@ struct Check<'a> {
     run: &'a Run<'a>,
     http: &'a PreparedHttp,
     read: ReadOptions,
+    /// The only origin that may receive the request body, if that is restricted.
+    body_origin: Option<Box<Url>>,
     /// The response with which the check passed or failed.
     last: Option<Arc<Response>>,
 }
@@ -90,6 +95,7 @@ impl<'a> Check<'a> {
             run,
             http,
             read,
+            body_origin: None,
             last: None,
         }
     }
@@ -105,6 +111,17 @@ impl Client for Check<'_> {
         url: &Url,
         endpoint: &Endpoint,
     ) -> Result<Response, ProbeError> {
+        if let Some(origin) = &self.body_origin
+            && !request.body.is_empty()
+            && !is_same_origin(origin, url)
+        {
+            let detail = format!(
+                "a body with captured values is not redirected to another origin ({}); set 'url' \
+                 to the final URL",
+                redacted(url)
+            );
+            return Err(ProbeError::new(Reason::BadRedirect, detail));
+        }
         let secure = (url.scheme() == "https")
             .then(|| secure_for(self.run, &endpoint.host).ok_or_else(|| unusable(url)))
             .transpose()?;

@@ -172,7 +172,7 @@ pub(crate) fn unusable(url: &Url) -> ProbeError {
 }
 
 /// The same scheme, host and port, or an upgrade from port 80 to 443 on the same host.
-fn is_same_origin(from: &Url, next: &Url) -> bool {
+pub(super) fn is_same_origin(from: &Url, next: &Url) -> bool {
     let ports = (from.port_or_known_default(), next.port_or_known_default());
     let is_upgrade =
         from.scheme() == "http" && next.scheme() == "https" && ports == (Some(80), Some(443));

@@ -78,6 +78,10 @@ fn step(decoder: &mut Decoder<'_>, node: Node<'_>, captured: &mut Vec<String>) -
     {
         decoder.error(at, "'cert_valid_for' in a step requires an https:// URL");
     }
+    let mut sources = captures.iter().flatten();
+    if &*http.method == "HEAD" && sources.any(|it| it.header.is_none()) {
+        decoder.error(at, "a HEAD response has no body to capture from; use GET");
+    }
     Some(Step {
         name: name?,
         http,

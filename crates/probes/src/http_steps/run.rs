@@ -97,10 +97,11 @@ impl PreparedStep {
         if self.extractors.iter().any(Extractor::needs_body) {
             read.body = Body::Store;
         }
+        let is_body_secret = request.body != self.http.request.body;
         let send = async |request: &Request| {
             let http = &self.http.prepared(request);
             loop {
-                match session.send(run, http, read).await {
+                match session.send(run, http, read, is_body_secret).await {
                     // Starting the whole check again would repeat the earlier steps.
                     Err(error) if run.retries_with_openssl(&error) => {}
                     result => return result,

@@ -137,11 +137,12 @@ fn captured_values_are_redacted_in_every_encoding() {
 
 #[test]
 fn a_failing_step_does_not_reveal_its_own_values_or_cookies() {
-    let body = r#"{"a": "primrose", "b": "marigold"}"#;
-    let site = Recorder::start(move |_, _| response(200, "Set-Cookie: s=marigold\r\n", body));
+    let body = r#"{"a": "primrose", "b": "marigold", "c": "bluebell"}"#;
+    let cookies = "Set-Cookie: s=marigold\r\nSet-Cookie: q=\"bluebell\"\r\n";
+    let site = Recorder::start(move |_, _| response(200, cookies, body));
     let steps = "- { name: primrose, url: URL, capture: { a: { json: $.x }, b: { json: $.a } }, \
                  expect: { body: { json: { path: $, equals: 1 } } } }";
-    let detail = r#"step 'primrose': expected $ == 1, found {"a":"***","b":"***"}"#;
+    let detail = r#"step 'primrose': expected $ == 1, found {"a":"***","b":"***","c":"***"}"#;
     assert_eq!(check(&site, steps).detail.as_deref(), Some(detail));
 }
 
@@ -180,6 +181,50 @@ fn a_redirect_can_be_inspected_and_cookies_stay_with_their_host() {
     assert_failed(&check(&site, &steps), Reason::Status(500), "step 'b': ");
     assert!(site.requests()[1].starts_with("GET /?to=%2Fnext%2F17 "));
     assert_eq!(header(&site.requests()[1], "Cookie"), "");
+}
+
+#[test]
+fn a_body_with_captured_values_is_not_redirected_to_another_origin() {
+    for (status, body, is_followed) in [
+        (307, "((v))", false),
+        (303, "((v))", true),
+        (308, "a", true),
+    ] {
+        let other = Recorder::start(|_, _| ok(""));
+        let away = format!("Location: http://{}/\r\n", other.address);
+        let site = Recorder::start(move |_, number| match number {
+            1 => ok("primrose"),
+            2 => response(307, "Location: /here\r\n", ""),
+            _ => response(status, &away, ""),
+        });
+        let steps = format!(
+            "- {{ name: a, url: URL, capture: {{ v: {{ regex: .+ }} }} }}\n\
+             - {{ name: b, url: URL, method: POST, body: {body} }}"
+        );
+        let outcome = check(&site, &steps);
+        match is_followed {
+            true => assert_passed(&outcome),
+            false => assert_failed(&outcome, Reason::BadRedirect, "another origin"),
+        }
+        assert_eq!(site.requests().len(), 3);
+        assert!(!other.requests().concat().contains("primrose"));
+    }
+}
+
+#[test]
+fn a_step_with_oauth2_replaces_its_token_without_repeating_earlier_steps() {
+    let tokens = Recorder::start(|_, number| ok(&format!("access_token=token-{number}")));
+    let site = Recorder::start(|_, number| response(if number == 4 { 401 } else { 200 }, "", ""));
+    let target = Target::new(&format!(
+        "http_steps: [{{ name: a, url: 'http://{0}/a' }}, {{ name: b, url: 'http://{0}/b', auth: \
+         {{ oauth2: {{ token_url: 'http://{1}', client_id: me, client_secret: plum }} }} }}]",
+        site.address, tokens.address
+    ));
+    (0..2).for_each(|_| assert_passed(&target.check()));
+    let requests = site.requests();
+    let sent = Vec::from_iter(requests.iter().map(|it| header(it, "Authorization")));
+    let (old, new) = ("Bearer token-1", "Bearer token-2");
+    assert_eq!(sent, ["", old, "", old, new]);
 }
 
 #[test]
@@ -259,6 +304,10 @@ fn invalid_steps_are_config_errors() {
         (
             "url: 'http://a', expect: { body: { matches: ((v)) } }",
             "supported only in",
+        ),
+        (
+            "url: 'http://a', method: HEAD, capture: { w: { regex: a } }",
+            "no body to capture",
         ),
         ("url: 'http://a', keep_alive: true", "unknown key"),
         ("url: 'http://a', capture: { w: {} }", "requires 'json'"),

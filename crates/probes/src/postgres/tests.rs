@@ -231,3 +231,15 @@ fn the_json_form_reads_back_and_the_stored_form_never_changes() {
     let hex: String = bytes.map(|byte| format!("{byte:02x}")).collect();
     assert_eq!((target.probe.tag(), &*hex), (430, STORED));
 }
+
+#[test]
+fn a_password_at_the_end_of_a_shortened_message_is_redacted() {
+    let address = serve(|mut stream| {
+        read(&mut stream);
+        let fields = format!("SFATAL\0C28P01\0M{}hunter2hunter2\0\0", "x".repeat(192));
+        let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
+        let _ = stream.write_all(&[b"E", &length[..], fields.as_bytes()].concat());
+    });
+    let outcome = check(&url(address, "disable"));
+    assert_failed(&outcome, Reason::LoginFailed, "x***… (SQLSTATE 28P01)");
+}

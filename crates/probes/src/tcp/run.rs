@@ -127,10 +127,12 @@ pub(crate) fn received(bytes: &[u8]) -> String {
     format!("; received \"{text}\"")
 }
 
-/// The first `limit` characters of a peer's text, escaped for an error message.
+/// The first `limit` characters of a peer's text, escaped for an error message. A cut is marked,
+/// so that the start of a secret before it is still recognized and redacted.
 pub(crate) fn escaped(text: &str, limit: usize) -> String {
     let start = text.chars().take(limit);
-    start.flat_map(char::escape_debug).collect()
+    let mark = text.chars().nth(limit).map(|_| '…');
+    start.flat_map(char::escape_debug).chain(mark).collect()
 }
 
 /// Native matching: a pattern may span lines, or match a prompt that has no line ending.

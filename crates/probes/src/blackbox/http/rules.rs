@@ -31,7 +31,7 @@ pub(super) async fn evaluate(
         valid => valid.contains(&i64::from(status)),
     };
     let mut passed = is_valid || fail("the status is not in 'valid_status_codes' (default: 2xx)");
-    if passed && !headers_match(module, response) {
+    if passed && !headers_match(module, response, hop) {
         passed = fail_by_regex("a header rule failed");
     }
     let (body, mut length) = body(module, response, hop).unwrap_or_else(|| {
@@ -137,9 +137,28 @@ fn body_matches(module: &HttpModule, body: &[u8]) -> bool {
     !module.body_matches.iter().any(matches) && module.body_not_matches.iter().all(matches)
 }
 
-fn headers_match(module: &HttpModule, response: &Response) -> bool {
+/// The values of a header as Go's client presents them: without the framing headers that it has
+/// handled, and with a `Cache-Control` that it derives from `Pragma`.
+fn header_as_in_go<'r>(response: &'r Response, name: &str, is_http2: bool) -> Vec<&'r [u8]> {
+    let values = response.header(name);
+    let is_close = |token: &[u8]| token.trim_ascii().eq_ignore_ascii_case(b"close");
+    let has_close = |value: &&[u8]| value.split(|&byte| byte == b',').any(is_close);
+    let is_chunked = || response.is_1_1() && !response.header("transfer-encoding").is_empty();
+    let is_uncached = || response.header("pragma").first() == Some(&&b"no-cache"[..]);
+    match &*name.to_ascii_lowercase() {
+        "connection" if response.is_1_1() && values.iter().any(has_close) => Vec::new(),
+        "transfer-encoding" => Vec::new(),
+        "content-length" | "trailer" if is_chunked() => Vec::new(),
+        "cache-control" if values.is_empty() && !is_http2 && is_uncached() => {
+            vec![&b"no-cache"[..]]
+        }
+        _ => values,
+    }
+}
+
+fn headers_match(module: &HttpModule, response: &Response, hop: &Hop) -> bool {
     let passes = |rule: &HeaderMatch, must_match: bool| {
-        let values = response.header(&rule.name);
+        let values = header_as_in_go(response, &rule.name, hop.is_http2);
         if values.is_empty() {
             return rule.allow_missing;
         }

@@ -250,6 +250,17 @@ fn a_revoked_token_is_replaced_within_the_check_but_not_for_every_check() {
 }
 
 #[test]
+fn a_token_without_a_permission_is_replaced() {
+    let api = Recorder::start(|request, _| {
+        let is_old = header(request, "Authorization") == "Bearer token-1";
+        response(if is_old { 403 } else { 200 }, "", "")
+    });
+    let target = target(&api, &issuer());
+    assert_eq!(reason(&target.check()), Reason::Status(403));
+    assert_passed(&target.check());
+}
+
+#[test]
 fn a_token_reaches_neither_another_origin_nor_the_outcome() {
     let other = open_api();
     let moved = format!("Location: http://{}/\r\n", other.address);
