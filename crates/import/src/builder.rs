@@ -11,6 +11,8 @@ use crate::{Counts, Imported};
 
 /// Ends a warning about a check that is weaker than the original.
 const WEAKER: &str = "; THE CHECK MAY PASS WHERE THE ORIGINAL FAILS";
+/// Starts a warning about a difference that no key of the input causes.
+pub(crate) const GENERAL: &str = "general difference: ";
 
 /// A YAML value.
 #[derive(Clone, Debug, PartialEq)]
@@ -106,7 +108,7 @@ impl Keys {
     }
 
     /// Whether `key` occurs at any depth.
-    pub(crate) fn contains(&self, key: &str) -> bool {
+    fn contains(&self, key: &str) -> bool {
         self.has(key) || self.0.iter().any(|(_, value)| value.contains(key))
     }
 
@@ -230,6 +232,17 @@ impl Builder {
     /// Records a top-level setting that is not imported.
     pub(crate) fn skip(&mut self, what: impl Into<String>) {
         self.left_out.push(what.into());
+    }
+
+    /// Warns about a difference that can let any check of a kind pass where the original fails.
+    pub(crate) fn warn_general(&mut self, difference: &str) {
+        self.skip(format!("{GENERAL}{difference}{WEAKER}"));
+    }
+
+    /// Whether any target has all of `keys`, at any depth.
+    pub(crate) fn uses(&self, keys: &[&str]) -> bool {
+        let has_all = |target: &Entry| keys.iter().all(|key| target.keys.contains(key));
+        self.targets.iter().any(has_all)
     }
 
     pub(crate) fn finish(mut self) -> Imported {

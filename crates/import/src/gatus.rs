@@ -24,23 +24,47 @@ use crate::input::{Document, Input};
 use alerts::Providers;
 use endpoint::{INTERVAL, Span, TIMEOUT};
 
-/// The differences that remain for checks that are otherwise converted exactly.
-const DIFFERENCES: [(&str, &str); 4] = [
+/// The differences that can only fail a check, each with the keys of the targets that it concerns.
+const STRICTER: [(&[&str], &str); 4] = [
     (
-        "http",
-        "HTTP checks follow at most 10 redirects, send their headers only to the original host, \
-         and ignore HTTP_PROXY.",
-    ),
-    ("latency", "'latency' includes the time to read the body."),
-    (
-        "json",
-        "JSON rules can differ from Gatus if the body has an unexpected structure, such as an \
-         array in place of an object.",
+        &["url"],
+        "HTTP checks follow at most 10 redirects, and fail on a truncated body.",
     ),
     (
-        "matches",
+        &["latency"],
+        "'latency' includes the time to read the body.",
+    ),
+    (
+        &["url", "cert_valid_for"],
+        "'cert_valid_for' applies to the certificate of each redirect too.",
+    ),
+    (
+        &["matches"],
         "Unlike pat(), 'matches' does not ignore additional slashes in the response.",
     ),
+];
+
+/// The differences that can let a check pass where Gatus fails.
+const WEAKER: [(&[&str], &str); 5] = [
+    (
+        &["url"],
+        "HTTP checks ignore HTTP_PROXY, and do not send their headers along a redirect to another \
+         host",
+    ),
+    (
+        &["url", "cert_valid_for"],
+        "unlike [CERTIFICATE_EXPIRATION], 'cert_valid_for' accepts a redirect from HTTPS to HTTP",
+    ),
+    (
+        &["expect", "body"],
+        "a body is matched after its charset is decoded and its byte order mark is removed",
+    ),
+    (
+        &["json"],
+        "JSON rules can differ from Gatus if the body has an unexpected structure, such as an \
+         array in place of a string",
+    ),
+    (&["icmp"], crate::PING_NOTE),
 ];
 
 pub(crate) fn import(paths: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
@@ -105,13 +129,14 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
         builder.windows.push(window);
     }
     settings(root, &mut builder);
-    for (key, difference) in DIFFERENCES {
-        if builder
-            .targets
-            .iter()
-            .any(|target| target.keys.contains(key))
-        {
+    for (keys, difference) in STRICTER {
+        if builder.uses(keys) {
             builder.comment(difference);
+        }
+    }
+    for (keys, difference) in WEAKER {
+        if builder.uses(keys) {
+            builder.warn_general(difference);
         }
     }
     Ok(builder)
@@ -139,11 +164,13 @@ fn settings(root: Input<'_>, builder: &mut Builder) {
     if let Some(title) = title.filter(|it| is_valid(it) && !it.trim().is_empty()) {
         builder.section("status_page", Node::single("title", Node::Text(title)));
     }
+    if ui.get("logo").text().is_some() {
+        builder.skip(format!("'ui.logo' ({})", crate::LOGO_REMEDY));
+    }
     ui.irrelevant(&[
         "title",
         "description",
         "header",
-        "logo",
         "link",
         "favicon",
         "buttons",
@@ -189,7 +216,11 @@ impl<'a> Importer<'a> {
                 target.keys.put("paused", Node::plain(true));
             }
             for (name, value) in input.get("extra-labels").pairs() {
-                target.label(&name, value);
+                if name == "status_page" {
+                    target.warn("the label 'status_page' is not imported; it publishes a target");
+                } else {
+                    target.label(&name, value);
+                }
             }
             for own in input.get("maintenance-windows").items() {
                 let Some(keys) = window(own, &mut target) else {

@@ -24,6 +24,9 @@ use serde_json::Value;
 use builder::{Builder, Node};
 use input::Document;
 
+const LOGO_REMEDY: &str = "save the image as a file and set 'status_page.logo_file'";
+const PING_NOTE: &str = "a ping tries further addresses of a name if the first one does not reply";
+
 /// The format to import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -98,15 +101,21 @@ pub fn import(source: Source, files: &[PathBuf]) -> Result<Imported, Vec<ConfigE
 
 /// Parses each file.
 fn documents(files: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigError>> {
-    let read = |path: &PathBuf| {
-        let (file, text) = source::read_named(path)?;
-        let tree = match serde_json::from_str(text.trim_start_matches('\u{feff}')) {
-            Ok(tree) => tree,
-            Err(_) => yaml(&file, &text)?.map_or(Value::Null, yaml::Node::into_value),
-        };
-        Ok(Document::new(path, tree))
-    };
+    let read = |path: &PathBuf| Ok(Document::new(path, tree(path)?));
     files.iter().map(read).collect()
+}
+
+/// Parses a JSON or YAML file without losing any of its values.
+fn tree(path: &Path) -> Result<Value, Vec<ConfigError>> {
+    let (file, text) = source::read_named(path)?;
+    let json = serde_json::from_str(text.trim_start_matches('\u{feff}'));
+    let is_duplicate = |error: &ConfigError| error.message.starts_with("duplicate key");
+    match (json, yaml(&file, &text)) {
+        // The JSON parser keeps only the last value of a duplicate key.
+        (Ok(_), Err(errors)) if errors.iter().any(is_duplicate) => Err(errors),
+        (Ok(tree), _) => Ok(tree),
+        (Err(_), node) => Ok(node?.map_or(Value::Null, yaml::Node::into_value)),
+    }
 }
 
 /// Parses one YAML document. A duplicate key or a second document is an error, because its values

@@ -45,16 +45,17 @@ const LIMIT_KEYS: [&str; 6] = [
     "target_limit",
 ];
 
-/// Differences that no key of the input causes. Each is stated once, if it applies to any target.
-const SCRAPE_NOTE: &str = "A scrape job's check passes on status 200. Prometheus also fails if \
-    the response is not in a metrics format.";
-const EXPORTER_NOTE: &str = "Probes run on the roundsman nodes instead of blackbox_exporter's \
-    host. They try every address of a name, whereas the exporter fails if the first one fails.";
-const HTTP_NOTE: &str = "Unlike blackbox_exporter, an http probe has its own User-Agent, decodes \
+/// Differences that no key of the input causes, and that can let a check pass where the original
+/// fails. Each is reported once, if it applies to any target.
+const SCRAPE_NOTE: &str = "a scrape job's check passes on status 200, whereas Prometheus also \
+    fails if the response is not in a metrics format";
+const EXPORTER_NOTE: &str = "probes run on the roundsman nodes instead of blackbox_exporter's \
+    host, and try every address of a name, whereas the exporter fails if the first one fails";
+const HTTP_NOTE: &str = "unlike blackbox_exporter, an http probe has its own User-Agent, decodes \
     the body before matching, does not wait for the end of a body that it does not match, and \
-    sends no custom headers to another origin.";
-const DIALOGUE_NOTE: &str = "In a tcp dialogue, 'expect' also matches an unfinished line or \
-    several lines. blackbox_exporter matches one complete line.";
+    sends no custom headers to another origin";
+const DIALOGUE_NOTE: &str = "in a tcp dialogue, 'expect' also matches an unfinished line or \
+    several lines, whereas blackbox_exporter matches one complete line";
 
 /// The state of one import.
 struct Importer<'a> {
@@ -193,7 +194,7 @@ impl Importer<'_> {
     fn finish(mut self) -> Builder {
         self.modules.report_unused(&mut self.builder);
         for note in self.notes {
-            self.builder.comment(note);
+            self.builder.warn_general(note);
         }
         let mut defaults = Keys::default();
         defaults.put("interval", duration(self.defaults.interval_ms));

@@ -19,6 +19,140 @@ fn imported(source: Source, files: &[(&str, &str)]) -> Imported {
     imported
 }
 
+/// Removes the general differences, so that a test sees only the warnings that its input causes.
+pub(crate) fn without_general(mut found: Imported) -> Imported {
+    found
+        .left_out
+        .retain(|it| !it.starts_with(builder::GENERAL));
+    found
+}
+
+/// The warnings that contain `part`.
+fn warnings(source: Source, text: &str, part: &str) -> Vec<String> {
+    let mut all = imported(source, &[("input.yml", text)]).left_out;
+    all.retain(|it| it.contains(part));
+    all
+}
+
+#[test]
+fn a_difference_that_can_hide_an_outage_is_one_warning() {
+    let gatus = |keys: &str, condition: &str| {
+        let one = format!("{{ name: a, {keys}, conditions: ['{condition}'] }}");
+        (Source::Gatus, format!("endpoints: [{one}, {one}]"))
+    };
+    let kuma = |keys: &str| {
+        let one = format!("{{ name: a, url: 'http://a/', hostname: a, {keys} }}");
+        (Source::Kuma, format!("[{one}, {one}]"))
+    };
+    let job = |keys: &str| {
+        let targets = "static_configs: [{ targets: ['a:1', 'b:1'] }]";
+        let text = format!("scrape_configs: [{{ job_name: blackbox, {targets}, {keys} }}]");
+        (Source::Prometheus, text)
+    };
+    let probe = "metrics_path: /probe, params: { module: [http_2xx] }, relabel_configs: [\
+        { source_labels: [__address__], target_label: __param_target }, \
+        { target_label: __address__, replacement: 'exporter:9115' }]";
+    let web = "url: 'https://a/'";
+    for ((source, text), part) in [
+        (gatus(web, "[STATUS] == 200"), "HTTP_PROXY"),
+        (gatus(web, "[CERTIFICATE_EXPIRATION] > 1h"), "HTTPS to HTTP"),
+        (gatus(web, "[BODY] == ok"), "byte order mark"),
+        (gatus(web, "[BODY].a == ok"), "unexpected structure"),
+        (gatus("url: 'icmp://a'", "[CONNECTED] == true"), "a ping"),
+        (kuma("type: http"), "User-Agent"),
+        (kuma("type: keyword, keyword: a"), "escapes"),
+        (
+            kuma("type: json-query, jsonPath: a, expectedValue: b"),
+            "by value",
+        ),
+        (kuma("type: ping"), "a ping"),
+        (job("scheme: http"), "metrics format"),
+        (job(probe), "every address"),
+    ] {
+        let found = warnings(source, &text, part);
+        let is_reported = matches!(&found[..], [only] if only.contains("MAY PASS"));
+        assert!(is_reported, "{text}: {found:?}");
+    }
+    let (source, text) = gatus("url: 'tcp://a:1'", "[CONNECTED] == true");
+    assert_eq!(warnings(source, &text, ""), [""; 0]);
+}
+
+#[test]
+fn a_dns_condition_that_accepts_more_records_is_marked() {
+    for (name, count) in [("b.test", 1), ("b.test.", 0)] {
+        let text = format!(
+            "endpoints: [{{ name: a, url: 192.0.2.1, conditions: ['[BODY] == {name}'], \
+             dns: {{ query-name: a.test, query-type: CNAME }} }}]"
+        );
+        assert_eq!(warnings(Source::Gatus, &text, "MAY PASS").len(), count);
+    }
+    let text = "[{ name: a, type: dns, hostname: a.test, dns_resolve_type: TXT, \
+        conditions: [{ variable: record, operator: equals, value: ab }] }]";
+    assert_eq!(warnings(Source::Kuma, text, "MAY PASS").len(), 1);
+}
+
+#[test]
+fn a_module_setting_that_is_not_imported_can_hide_an_outage() {
+    let job = "scrape_configs: [{ job_name: blackbox, metrics_path: /probe, \
+        params: { module: [m], target: [a] }, static_configs: [{ targets: ['exporter:9115'] }] }]";
+    let module = "modules: { m: { prober: icmp, icmp: { source_ip_address: 192.0.2.1 } } }";
+    let found = imported(Source::Prometheus, &[("a.yml", job), ("b.yml", module)]);
+    assert_eq!(found.counts.weaker, 1, "{}", found.config);
+}
+
+#[test]
+fn a_logo_is_reported() {
+    let gatus = |logo| format!("{{ endpoints: [], ui: {{ logo: '{logo}' }} }}");
+    let kuma = |logo| format!("{{ monitor: [], status_page: [{{ title: a, icon: '{logo}' }}] }}");
+    for (source, text, count) in [
+        (Source::Gatus, gatus("https://a/logo.png"), 1),
+        (Source::Gatus, gatus(""), 0),
+        (Source::Kuma, kuma("/upload/logo1.png"), 1),
+        (Source::Kuma, kuma("/icon.svg"), 0),
+    ] {
+        assert_eq!(warnings(source, &text, "logo").len(), count, "{text}");
+    }
+}
+
+#[test]
+fn a_gatus_label_does_not_publish_a_target() {
+    let text = "endpoints: [{ name: a, url: 'tcp://a:1', conditions: ['[CONNECTED] == true'], \
+        extra-labels: { status_page: internal } }]";
+    let found = imported(Source::Gatus, &[("a.yml", text)]);
+    assert!(!found.config.contains("internal"), "{}", found.config);
+    assert_eq!(found.counts.with_warnings, 1);
+}
+
+#[test]
+fn an_anchor_may_follow_a_byte_order_mark() {
+    let text = "\u{feff}base: &base\r\n  conditions: ['[CONNECTED] == true']\r\n\
+        endpoints: [{ <<: *base, name: a, url: 'tcp://a:1' }]\r\n";
+    assert_eq!(warnings(Source::Gatus, text, ""), [""; 0]);
+}
+
+#[test]
+fn a_duplicate_key_or_a_second_document_is_an_error() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (source, key) in [
+        (Source::Gatus, "endpoints"),
+        (Source::Kuma, "monitorList"),
+        (Source::Prometheus, "scrape_configs"),
+    ] {
+        let one = format!("{{\"{key}\": []}}\n");
+        fs::write(file.path(), &one).unwrap();
+        import(source, &[file.path().to_owned()]).unwrap();
+        for text in [
+            format!("{{\"{key}\": [], \"{key}\": []}}"),
+            format!("{one}---\n{one}"),
+            one.repeat(2),
+        ] {
+            fs::write(file.path(), &text).unwrap();
+            let result = import(source, &[file.path().to_owned()]);
+            assert!(result.is_err(), "{source:?}: {text}");
+        }
+    }
+}
+
 #[test]
 fn a_module_file_is_referenced_unchanged() {
     let found = imported(

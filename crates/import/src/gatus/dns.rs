@@ -85,6 +85,8 @@ fn records(expect: &mut Keys, kind: &str, conditions: &[Condition], entry: &mut 
     for it in conditions {
         let text = &it.text;
         let is_literal = it.glob().is_none() && it.choices().len() == 1;
+        // Gatus compares a name with its final dot, whereas `records` ignores the dot.
+        let lacks_dot = matches!(kind, "CNAME" | "NS" | "PTR") && !it.literal.ends_with('.');
         match (it.function, it.operator) {
             // The probe always requires a record.
             (Function::Len, _) if matches!(body::lengths(it), Some((0 | 1, None))) => {}
@@ -96,6 +98,9 @@ fn records(expect: &mut Keys, kind: &str, conditions: &[Condition], entry: &mut 
                 entry.warn(format!(
                     "{text} now requires the only record, not the last record"
                 ));
+                if lacks_dot {
+                    entry.warn_weaker(format!("{text} no longer needs the name's final dot"));
+                }
             }
             _ if !is_plain && !matches!(kind, "MX" | "TXT") => it.drop_from(entry),
             _ => match body::regex(it, style, entry) {

@@ -87,7 +87,7 @@ fn walk(directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), Vec<ConfigErro
 fn read(path: &Path, warnings: &mut Vec<String>) -> Result<Map<String, Value>, Vec<ConfigError>> {
     let (file, text) = source::read_named(path)?;
     let mut variables = Variables::default();
-    let text = variables.hide(&text);
+    let text = variables.hide(text.trim_start_matches('\u{feff}'));
     let tree = crate::yaml(&file, &text)?.map(|node| variables.value(node));
     warnings.append(&mut variables.warnings);
     let mut sections = match tree {

@@ -22,7 +22,7 @@ fn directory(files: &[(&str, &str)]) -> Imported {
         found.errors,
         found.config
     );
-    found
+    crate::tests::without_general(found)
 }
 
 fn imported(text: &str) -> Imported {

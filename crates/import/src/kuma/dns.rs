@@ -57,6 +57,10 @@ fn conditions(monitor: &mut Monitor<'_>, kind: &str) -> Keys {
         let warning = "each condition may be satisfied by a different record";
         monitor.entry.warn_weaker(warning);
     }
+    if !required.is_empty() && kind == "TXT" {
+        let warning = "a condition may now match across the strings of a long TXT record";
+        monitor.entry.warn_weaker(warning);
+    }
     if !forbidden.is_empty() && !has_one_record {
         monitor
             .entry

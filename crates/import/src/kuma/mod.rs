@@ -33,6 +33,27 @@ const IRRELEVANT_SETTINGS: &str = "apiKeysEnabled checkBeta checkUpdate chromeEx
     searchEngineIndex serverTimezone statusPagePublished statusPageTags statusPageTheme \
     steamAPIKey title trustProxy webpushPrivateVapidKey webpushPublicVapidKey";
 
+/// The differences that can let a check pass where Kuma fails, each with the keys of the targets
+/// that it concerns.
+const WEAKER: [(&[&str], &str); 4] = [
+    (
+        &["http"],
+        "HTTP checks have their own User-Agent, do not send their headers along a redirect to \
+         another host, and do not wait for the end of a large body that they do not match",
+    ),
+    (
+        &["expect", "body"],
+        "a body is matched in its declared charset, and JSON keeps its spaces and escapes, which \
+         Uptime Kuma removes before it searches for a keyword",
+    ),
+    (
+        &["json"],
+        "JSON rules compare numbers by value instead of as text, and accept a filter that selects \
+         several values",
+    ),
+    (&["icmp"], crate::PING_NOTE),
+];
+
 pub(crate) fn import(paths: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
     crate::convert(&source::documents(paths)?, convert)
 }
@@ -65,6 +86,11 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
         monitors.finish(tables, &mut builder);
     }
     pages::set_title(&page_titles, &mut builder);
+    for (keys, difference) in WEAKER {
+        if builder.uses(keys) {
+            builder.warn_general(difference);
+        }
+    }
     Ok(builder)
 }
 

@@ -9,7 +9,7 @@ use crate::builder::{Builder, Node};
 use crate::input::Input;
 
 /// A page's appearance and address.
-const IRRELEVANT: &str = "slug description icon theme search_engine_index show_tags created_date \
+const IRRELEVANT: &str = "slug description theme search_engine_index show_tags created_date \
     modified_date footer_text custom_css show_powered_by google_analytics_tag_id analytics_id \
     analytics_script_url analytics_type show_certificate_expiry auto_refresh_interval \
     show_only_last_heartbeat rss_title";
@@ -27,10 +27,18 @@ pub(super) fn convert(
             page.get("id").text(),
             page.get("title").text().unwrap_or_default(),
         );
+        // Kuma stores the path of its own logo if the page has none.
+        let has_logo = page.get("icon").text().is_some_and(|it| it != "/icon.svg");
         let has_password = page.get("password").text().is_some();
         if page.get("published").flag() == Some(false) || has_password {
             builder.skip(format!("the private status page '{title}' is not imported"));
         } else {
+            if has_logo {
+                builder.skip(format!(
+                    "the logo of the status page '{title}' is not imported; {}",
+                    crate::LOGO_REMEDY
+                ));
+            }
             pages.push(id);
             titles.push(title);
         }

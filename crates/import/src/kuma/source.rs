@@ -29,7 +29,7 @@ pub(super) fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigEr
         for file in files(path)? {
             let tree = match database::is_database(&file) {
                 true => database::read(&file).map_err(|error| vec![file_error(&file, &error)])?,
-                false => source::tree(&file)?,
+                false => crate::tree(&file)?,
             };
             let message = "expected kuma.db, Uptime Kuma's data directory, a JSON backup, or the \
                  table 'monitor' as JSON";

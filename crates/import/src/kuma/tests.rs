@@ -14,7 +14,7 @@ fn import_path(path: &Path) -> Imported {
     let imported = import(Source::Kuma, &[path.to_owned()]).unwrap();
     let parsed = config::parse("config", &imported.config, &|_| None);
     parsed.unwrap_or_else(|errors| panic!("{errors:#?}\n{}", imported.config));
-    imported
+    crate::tests::without_general(imported)
 }
 
 fn import_json(tree: &Value) -> Imported {
@@ -365,7 +365,7 @@ fn differences_are_reported() {
 fn passes(columns: &Value) -> bool {
     let body = r#"{ "s": "o.k", "n": 5, "t": true, "z": null, "l": [{"k": "db", "v-1": "up"}] }"#;
     let found = import_monitor(columns.clone());
-    assert!(!found.config.contains("MAY PASS"), "{}", found.config);
+    assert_eq!(found.counts.weaker, 0, "{}", found.config);
     let target = &config::parse("", &found.config, &|_| None).unwrap().targets[0];
     let Probe::Http(http) = Probe::of(target) else {
         panic!("not HTTP")

@@ -193,11 +193,8 @@ impl Importer<'_> {
         };
         let timeout_ms = millis(module.get("timeout"));
         for path in module.unread() {
-            let warning = format!("'{path}' is not imported");
-            match path.contains("fail_if") || path.contains("valid") {
-                true => own.warn_weaker(warning),
-                false => own.warn(warning),
-            }
+            // Besides the rules, a source address or a packet size can be why a probe fails.
+            own.warn_weaker(format!("'{path}' is not imported"));
         }
         let in_module = |message: &str| format!("module '{name}': {message}");
         let (kind, address_key, keys) = converted.map_err(|reason| in_module(&reason))?;

@@ -33,7 +33,7 @@ fn imported_in(folder: &Path, files: &[(&str, &str)]) -> (Imported, Config) {
     let imported = import(Source::Prometheus, &given).unwrap();
     let config = config::parse("config", &imported.config, &|_| None);
     let config = config.unwrap_or_else(|errors| panic!("{errors:#?}\n{}", imported.config));
-    (imported, config)
+    (crate::tests::without_general(imported), config)
 }
 
 fn imported(files: &[(&str, &str)]) -> (Imported, Config) {
