@@ -262,6 +262,10 @@ impl<'a> Importer<'a> {
         ));
         let mut push = Keys::default();
         let every = Span::read(input.get("heartbeat").get("interval"));
+        let short = match every {
+            Some(Span::Millis(millis @ ..INTERVAL)) => Some(millis),
+            _ => None,
+        };
         // Without a heartbeat interval, Gatus keeps the last result. This is the longest period.
         push.put(
             "every",
@@ -269,6 +273,11 @@ impl<'a> Importer<'a> {
         );
         push.put_text("token", input.get("token").text());
         target.keys.put("push", push.short("every"));
+        // A node evaluates the deadline once per interval, and Gatus once per heartbeat interval.
+        if let Some(millis) = short {
+            let timeout = Span::Millis(millis.min(TIMEOUT));
+            endpoint::schedule(Span::Millis(millis), timeout, None, target);
+        }
         self.providers
             .route(&input.get("alerts").items(), None, target);
     }

@@ -101,6 +101,17 @@ fn a_module_setting_that_is_not_imported_can_hide_an_outage() {
 }
 
 #[test]
+fn a_short_heartbeat_period_is_evaluated_often_enough() {
+    let gatus = "external-endpoints: [{ name: a, heartbeat: { interval: 15s } }]";
+    let kuma = "[{ name: a, type: push, interval: 40 }]";
+    for (source, text, interval) in [(Source::Gatus, gatus, "15s"), (Source::Kuma, kuma, "2s")] {
+        let config = imported(source, &[("a.yml", text)]).config;
+        let expected = format!("\n    interval: {interval}\n");
+        assert!(config.contains(&expected), "{config}");
+    }
+}
+
+#[test]
 fn a_logo_is_reported() {
     let gatus = |logo| format!("{{ endpoints: [], ui: {{ logo: '{logo}' }} }}");
     let kuma = |logo| format!("{{ monitor: [], status_page: [{{ title: a, icon: '{logo}' }}] }}");
@@ -131,7 +142,7 @@ fn an_anchor_may_follow_a_byte_order_mark() {
 }
 
 #[test]
-fn a_duplicate_key_or_a_second_document_is_an_error() {
+fn json_with_a_duplicate_key_or_a_second_document_is_an_error() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for (source, key) in [
         (Source::Gatus, "endpoints"),

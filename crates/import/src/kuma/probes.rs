@@ -123,6 +123,12 @@ pub(super) fn push(monitor: &mut Monitor<'_>) -> Option<f64> {
     );
     probe.put_text("token", token.clone());
     monitor.entry.keys.put("push", probe.map());
+    // Kuma notices a late heartbeat at once, whereas a node evaluates the deadline once per interval.
+    let interval = (monitor.interval / 20).max(1);
+    if interval < 60 {
+        monitor.entry.keys.put("interval", seconds(interval));
+        monitor.entry.keys.put("timeout", seconds(1));
+    }
     let token = token.map_or_else(String::new, |token| format!("token={token}&"));
     let name = &monitor.entry.name;
     monitor.entry.warn(format!(
