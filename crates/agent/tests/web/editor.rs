@@ -313,6 +313,64 @@ async fn a_placeholder_is_never_stored_and_never_gets_another_secret() {
 }
 
 #[tokio::test]
+async fn a_stored_secret_does_not_follow_a_new_destination() {
+    let (handle, user) = admin().await;
+    let examples = examples();
+    let [_, basic, oauth2, steps, _, tcp, _, _, postgres, ..] = &examples[..] else {
+        panic!("too few examples");
+    };
+    let resolver = "http:\r\n  resolver: 192.0.2.1:53\r\n";
+    let pattern = json!({ "http": {
+        "url": "https://a.example/?key=hunter2", "expect": { "body": { "matches": "[***]" } },
+    } });
+    for (target, field, from, to, is_saved) in [
+        (basic, "address", "a.example", "b.example", false),
+        (basic, "address", "a.example", "a.example:8443", false),
+        (basic, "address", "https", "http", false),
+        (basic, "settings", "http:\r\n", resolver, false),
+        (oauth2, "address", "a.example", "b.example", false),
+        (
+            oauth2,
+            "settings",
+            "login.example/?key=***",
+            "a.example/",
+            false,
+        ),
+        (
+            steps,
+            "settings",
+            "a.example/((id))?key=***",
+            "b.example/((id))",
+            false,
+        ),
+        (tcp, "address", "db.example", "b.example", false),
+        (postgres, "address", "db.example", "b.example", false),
+        (basic, "address", "a.example/", "a.example:443/health", true),
+        (
+            &pattern,
+            "address",
+            "a.example/?key=***",
+            "b.example/",
+            true,
+        ),
+    ] {
+        put(&user, target).await;
+        let form = fields(&user.get("/targets/t/edit").await.text);
+        let value = form[field].replace(from, to);
+        let page = submit(&user, "/targets/t/edit", &form, &[(field, &value)]).await;
+        assert_eq!(stored(&handle) != parsed(target), is_saved, "{value}");
+        if !is_saved {
+            let changes = [(field, &*value), ("action", "test")];
+            let tested = submit(&user, "/targets/t/edit", &form, &changes).await;
+            for page in [page, tested] {
+                let found = errors(&page.text);
+                assert!(found[0].1.contains("destination was changed"), "{found:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_concurrent_change_stops_an_edit_or_deletion() {
     let (handle, user) = admin().await;
     let job = |token: &str| json!({ "push": { "every": "1h", "token": token } });

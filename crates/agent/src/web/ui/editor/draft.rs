@@ -52,7 +52,7 @@ pub(super) const SETTINGS: Field = field(
     "settings",
     "More settings (YAML)",
     "http:\n  headers: { Accept: application/json }\ndepends_on: [gateway]",
-    "Any other keys of a target, as in the config file. *** stands for a stored secret, which is kept unless you replace it.",
+    "Any other keys of a target, as in the config file. *** stands for a stored secret, which is kept unless you replace it or change the host.",
 );
 
 /// The fields that hold one setting each, and the keys that lead to that setting.
@@ -178,8 +178,8 @@ pub(super) fn read(
     let mut document = Document::of(form)?;
     document.add_fields(form);
     if let Some(current) = current {
-        for at in secrets::restore(&mut document.root, current) {
-            document.fail(form, at.line, secrets::UNKNOWN);
+        for (at, message) in secrets::restore(&mut document.root, current) {
+            document.fail(form, at.line, message);
         }
     }
     let name = checked.map_or("unnamed", |()| name);
