@@ -15,13 +15,15 @@ use axum::response::{IntoResponse, Response};
 use base::Duration;
 use config::diff::{self, KeyChange};
 use config::shared::{ALERTS, DISCOVER, STATUS_PAGE};
-use config::{Config, PartialConfig};
+use config::status_page::Logo;
+use config::{Config, Outline, PartialConfig};
 use config_reader::secret::{SecretError, read_bounded};
 use config_reader::stand_in::{Input, Unchecked};
 use config_reader::{ConfigError, Position, expand_env, process_env};
 use health::section::{Item, MAINTENANCE};
 use health::{Definition, Row, Source, View};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::extract::read_large_body;
@@ -34,6 +36,7 @@ const BODY_MAX: usize = 256 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_mins(2);
 /// The sections whose variables become part of the definitions of targets.
 const TARGET_SECTIONS: [&str; 2] = ["targets", "defaults"];
+const LOGO_FILE: &str = "logo_file";
 
 /// A comparison needs as much memory as a reload, so requests take turns.
 static TURN: Semaphore = Semaphore::const_new(1);
@@ -163,7 +166,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     for section in [ALERTS, MAINTENANCE, DISCOVER] {
         report.items(section, &running, config);
     }
-    report.status_page(&running, config);
+    report.status_page(handle, &running, config);
     report.targets(&running, &view, &new);
     let variables = config.outline.variables(&TARGET_SECTIONS);
     let variables = variables.filter_map(|name| Some((name.to_owned(), env(name)?)));
@@ -275,13 +278,16 @@ impl Report {
         }
     }
 
-    fn status_page(&mut self, running: &Running, config: &Config) {
+    fn status_page(&mut self, handle: &NodeHandle, running: &Running, config: &Config) {
         let (section, own) = (STATUS_PAGE, &running.file);
         let current = running
             .sections
             .get(section)
             .and_then(|it| it.items.first());
-        let keys = diff::status_page(current, &own.outline, config);
+        let mut keys = diff::status_page(current, &own.outline, config);
+        if !keys.iter().any(|it| it.key == LOGO_FILE) {
+            keys.extend(logo_change(handle.status_page.load().logo.as_ref(), config));
+        }
         if !keys.is_empty() && (config.shared.has(section) || own.shared.has(section)) {
             self.changes.push(Change {
                 section,
@@ -335,6 +341,29 @@ impl Report {
     }
 }
 
+/// Compares the logo by content, because the cluster does not know its path and the file may have
+/// been replaced. The current logo is public, so the result reveals nothing about the file.
+fn logo_change(current: Option<&Logo>, config: &Config) -> Option<KeyChange> {
+    let written = Outline::default().changes(&config.outline).into_iter();
+    let mut keys = written.filter(|it| it.0 == STATUS_PAGE).flat_map(|it| it.1);
+    let path = keys.find(|it| it.key == LOGO_FILE).map(|it| it.new);
+    let differs = match (current, path.as_ref().and_then(Value::as_str)) {
+        (Some(logo), Some(path)) => {
+            match read_bounded(&expand_env(path).ok()?, logo.bytes.len() as u64) {
+                Ok(bytes) => *bytes != *logo.bytes,
+                // A missing file has its own error.
+                Err(error) => matches!(error, SecretError::TooLong(_)),
+            }
+        }
+        (logo, path) => logo.is_some() != path.is_some(),
+    };
+    differs.then(|| KeyChange {
+        key: LOGO_FILE.to_owned(),
+        old: current.map(|_| "(the current image)").into(),
+        new: path.unwrap_or_default(),
+    })
+}
+
 /// The change that `new` makes to the target with its name, if there is any.
 fn target_change(row: Option<&Row>, new: &Definition) -> Option<Change> {
     let added = || Change {
@@ -361,4 +390,29 @@ fn target_change(row: Option<&Row>, new: &Definition) -> Option<Change> {
         collision,
         ..added()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_logo_is_compared_by_content() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "GIF89a").unwrap();
+        let with_logo = format!("logo_file: '{}'", file.path().display());
+        for (current, keys, differs) in [
+            ("GIF89a", &*with_logo, false),
+            ("GIF87a", &*with_logo, true),
+            ("GIF8", &*with_logo, true),
+            ("", &*with_logo, true),
+            ("GIF89a", "title: Shop", true),
+            ("", "title: Shop", false),
+        ] {
+            let files = [("f".to_owned(), format!("status_page: {{ {keys} }}"))];
+            let new = PartialConfig::parse(&files, &|_| None, &|_| false).unwrap();
+            let change = logo_change(Logo::new(current.as_bytes()).as_ref(), &new.config);
+            assert_eq!(change.is_some(), differs, "{current}, {keys}");
+        }
+    }
 }
