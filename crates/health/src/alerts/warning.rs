@@ -108,11 +108,20 @@ impl Warning {
 pub(crate) fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
     let window = i64::try_from(FLAPS_FOR.as_millis()).expect("minutes");
     let last = recent.last()?;
-    let downs: Vec<Wall> = recent
-        .iter()
-        .filter(|t| t.to == State::Down && t.from != State::Down && last.at.0 - t.at.0 < window)
-        .map(|t| t.at)
-        .collect();
+    let (mut downs, mut is_same_outage) = (Vec::new(), false);
+    for t in recent {
+        match (t.from, t.to) {
+            // A target that is still down after a pause has not recovered in between.
+            (State::Down, State::Paused) => is_same_outage = true,
+            (_, State::Up) => is_same_outage = false,
+            (State::Down, _) | (_, State::Paused | State::Unknown) => {}
+            (_, State::Down) => {
+                if !std::mem::take(&mut is_same_outage) && last.at.0 - t.at.0 < window {
+                    downs.push(t.at);
+                }
+            }
+        }
+    }
     let is_calm = now.0 - last.at.0 >= window;
     (downs.len() >= FLAPS && !is_calm).then_some(downs)
 }
@@ -145,6 +154,17 @@ mod tests {
         ];
         let back = Warning::decode_all(&Warning::encode_all(&all));
         assert_eq!(back.as_deref(), Ok(&all[..]));
+    }
+
+    #[test]
+    fn pausing_and_resuming_a_target_that_stays_down_is_not_flapping() {
+        let states = [State::Down, State::Paused, State::Unknown].repeat(3);
+        let change = |status: Status, to| status.changed(to, Wall(0), Reason::Refused, None, 0);
+        let status = states[..7]
+            .iter()
+            .copied()
+            .fold(Status::new(Wall(0)), change);
+        assert_eq!(flaps(&status.recent, Wall(1)), None);
     }
 
     #[test]
