@@ -321,11 +321,12 @@ pub(crate) fn query(pairs: &[(&str, &str)]) -> String {
 /// Reads `application/problem+json`.
 fn read_problem(status: u16, problem: &Value) -> RequestError {
     let text = |key| plain(problem[key].as_str().unwrap_or_default());
+    let errors = items(&problem["errors"]).iter().map(error_line);
     RequestError::Problem {
         status,
         title: text("title"),
         detail: text("detail"),
-        errors: items(&problem["errors"]).iter().map(error_line).collect(),
+        errors: errors.filter(|line| *line != text("detail")).collect(),
     }
 }
 
