@@ -257,9 +257,7 @@ impl<'a> Importer<'a> {
 
     fn external(&mut self, input: Input<'a>, target: &mut Entry) {
         let name = encode_segment(&target.name);
-        target.warn_weaker(format!(
-            "send its results to /v1/push/{name}, and replace success=false with status=down"
-        ));
+        target.warn_weaker(format!("send its results to /v1/push/{name}"));
         let mut push = Keys::default();
         let every = Span::read(input.get("heartbeat").get("interval"));
         let short = match every {

@@ -36,12 +36,14 @@ impl Report {
 
     /// The heartbeat so far, and warnings for the response.
     pub(super) fn heartbeat(&self, query: &Query) -> (Heartbeat, Vec<String>) {
-        let is_unknown = |key: &&str| !NAMES.contains(key) && *key != "token";
+        let is_unknown = |key: &&str| !NAMES.contains(key) && !matches!(*key, "token" | "success");
         let unknown = query.keys().filter(is_unknown).take(UNKNOWN_MAX);
         let mut warnings: Vec<String> = unknown
             .map(|key| format!("unknown parameter '{key}'; use status, exit, msg, ping or token"))
             .collect();
-        let mut is_well = true;
+        // Jobs that were written for Gatus report their result in this parameter.
+        let is_true = |value: &str| ["true", "1", "yes"].contains(&&*value.to_lowercase());
+        let mut is_well = query.all("success").all(is_true);
         let mut cause = None;
         for name in ["status", "exit"] {
             for value in self.values(query, name) {
@@ -227,6 +229,8 @@ mod tests {
             ("ping=12ms&rid=7", true, 2),
             ("exit=0&exit=2&exit=0", false, 0),
             ("exit=$?", false, 1),
+            ("success=true", true, 0),
+            ("success=false", false, 0),
             ("status=broken", false, 1),
             ("status=down&msg=a&b%ff", false, 1),
         ] {
