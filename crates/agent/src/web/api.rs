@@ -21,6 +21,7 @@ mod overview;
 pub(crate) mod pauses;
 mod probe;
 mod problem;
+pub(crate) mod published;
 mod push;
 mod query;
 pub(crate) mod session;

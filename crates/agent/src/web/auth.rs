@@ -15,8 +15,9 @@ use axum::response::{IntoResponse, Response};
 use config::Role;
 
 use super::api::access::{Caller, bearer_token, is_cross_site, tokens};
+use super::api::published::public_name;
 use super::api::{AppState, Problem};
-use super::ui::{self, Form, Viewer, public_name};
+use super::ui::{self, Form, Viewer};
 use super::{accepts_html, loading};
 use crate::handle::{NodeHandle, Settings};
 

@@ -39,7 +39,6 @@ use crate::web::api::{AppState, Problem};
 
 pub(crate) use assets::is_asset;
 pub(crate) use form::Form;
-pub(crate) use public::public_name;
 pub(crate) use sign_in::refused;
 pub(crate) use viewer::Viewer;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use config_reader::text::rfc3339;
 use config_reader::{one_of, quote};
 use health::Answer;
@@ -15,11 +15,12 @@ use health::announcement::{Announcement, Change, OPEN_MAX, Progress, UPDATES_MAX
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::access::Caller;
 use super::extract::read_body;
+use super::published::public_name;
 use super::silences::fresh_id;
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem};
 use crate::handle::{NodeHandle, NodeRequest};
-use crate::web::ui::{Viewer, public_name};
 
 /// In characters.
 const TITLE_MAX: usize = 200;
@@ -199,17 +200,26 @@ fn to_json(notice: &Announcement, shows_authors: bool) -> Value {
 }
 
 /// `GET /v1/notices`.
-pub(super) async fn list(viewer: Viewer, _: NoQuery) -> JsonResult {
-    let has_token = viewer.caller.token.is_some();
-    let view = viewer.app.handle.view.load();
+pub(super) async fn list(
+    State(app): App,
+    Extension(caller): Extension<Caller>,
+    _: NoQuery,
+) -> JsonResult {
+    let has_token = caller.token.is_some();
+    let view = app.handle.view.load();
     let items = view.announcements.iter().map(|n| to_json(n, has_token));
     Ok(Json(json!({ "items": items.collect::<Value>() })))
 }
 
 /// `GET /v1/notices/{id}`.
-pub(super) async fn one(viewer: Viewer, Name(id): Name, _: NoQuery) -> JsonResult {
-    let notice = find(&viewer.app.handle, &id)?;
-    Ok(Json(to_json(&notice, viewer.caller.token.is_some())))
+pub(super) async fn one(
+    State(app): App,
+    Extension(caller): Extension<Caller>,
+    Name(id): Name,
+    _: NoQuery,
+) -> JsonResult {
+    let notice = find(&app.handle, &id)?;
+    Ok(Json(to_json(&notice, caller.token.is_some())))
 }
 
 /// `POST /v1/notices`.

@@ -8,9 +8,10 @@ use maud::{Markup, html};
 
 use super::form::Field;
 use super::public::notice::{article, label};
-use super::{Form, Viewer, public_name};
+use super::{Form, Viewer};
 use crate::web::api::Name;
 use crate::web::api::notices::{self, Draft};
+use crate::web::api::published::public_name;
 
 const PATH: &str = "/notices";
 /// The prefix of each service's checkbox.

@@ -28,8 +28,6 @@ use crate::web::api::{App, Problem};
 use month::Months;
 use page::Page;
 
-pub(crate) use service::public_name;
-
 pub(super) const FEED: &str = "/status/feed.atom";
 pub(super) const LOGO: &str = "/status/logo";
 

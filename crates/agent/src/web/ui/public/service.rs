@@ -7,55 +7,7 @@ use config::status_page::StatusPage;
 use health::{Row, State, View};
 
 use crate::handle::NodeHandle;
-
-const LABEL: &str = "status_page";
-/// The target's own `group` is not used, because it was never meant to be public.
-const GROUP_LABEL: &str = "status_page_group";
-/// How people, YAML and template languages spell false or unset. Labels are text, so any other
-/// value is a public name.
-const FALSE: [&str; 23] = [
-    "",
-    "false",
-    "$false",
-    "f",
-    "no",
-    "n",
-    "off",
-    "null",
-    "nil",
-    "none",
-    "n/a",
-    "0x0",
-    "~",
-    "-",
-    "undefined",
-    "<nil>",
-    "<no value>",
-    "disable",
-    "disabled",
-    "hide",
-    "hidden",
-    "private",
-    "never",
-];
-const TRUE: [&str; 8] = ["true", "t", "yes", "y", "on", "1", "enable", "enabled"];
-
-fn is_among(values: &[&str], text: &str) -> bool {
-    values.iter().any(|value| value.eq_ignore_ascii_case(text))
-}
-
-/// The public name of a target; `None` if it is not public.
-pub(crate) fn public_name(row: &Row) -> Option<&str> {
-    let (_, value) = row.labels().find(|(key, _)| *key == LABEL)?;
-    let bare = value.trim_matches(|c: char| c.is_whitespace() || "\"',;".contains(c));
-    if is_among(&FALSE, bare) || bare.parse() == Ok(0.0_f64) {
-        None
-    } else if is_among(&TRUE, bare) {
-        Some(row.name())
-    } else {
-        Some(value.trim())
-    }
-}
+use crate::web::api::published::{public_group, public_name};
 
 /// The public state of a target. A service has the greatest of its targets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,10 +53,7 @@ pub(super) fn services<'a>(handle: &NodeHandle, view: &'a View, wall: Wall) -> S
         };
         let service = services.entry(name).or_default();
         service.rows.push(row);
-        service.group = service.group.or_else(|| {
-            let (_, group) = row.labels().find(|(key, _)| *key == GROUP_LABEL)?;
-            Some(group.trim()).filter(|group| !is_among(&FALSE, group))
-        });
+        service.group = service.group.or_else(|| public_group(row));
         service.condition = service.condition.max(condition);
         service.is_any_up |= condition == Condition::Up;
         if condition == Condition::Down {
