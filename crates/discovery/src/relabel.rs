@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use config_reader::decode::unknown_key;
 use config_reader::pattern;
-use openssl::hash::{MessageDigest, hash};
+use md5::{Digest, Md5};
 use regex::{Captures, Regex};
 use serde_json::Value;
 
@@ -121,10 +121,7 @@ impl Rule {
             Action::DropEqual => (get(&self.target) != value).then(Vec::new),
             Action::Lowercase => set(change_case(&value, char::to_lowercase)),
             Action::Uppercase => set(change_case(&value, char::to_uppercase)),
-            Action::HashMod(modulus) => {
-                let hash = md5_tail(&value).expect("MD5 was available when the rule was parsed");
-                set((hash % modulus).to_string())
-            }
+            Action::HashMod(modulus) => set((md5_tail(&value) % modulus).to_string()),
             Action::Replace => {
                 let groups = self.regex.captures(&value);
                 let label = |it| (expand(&self.target, it), expand(&self.replacement, it));
@@ -185,7 +182,6 @@ fn action(name: &str, modulus: &str) -> Result<Action, String> {
         "labelkeep" => Action::LabelKeep,
         "labelmap" => Action::LabelMap,
         "hashmod" => {
-            md5_tail("").ok_or("'hashmod' requires MD5, which OpenSSL's settings disable")?;
             let modulus = modulus.parse().ok().filter(|modulus| *modulus > 0_u64);
             Action::HashMod(modulus.ok_or("'hashmod' requires a positive integer as 'modulus'")?)
         }
@@ -194,9 +190,9 @@ fn action(name: &str, modulus: &str) -> Result<Action, String> {
 }
 
 /// The last eight bytes of the MD5 digest, from which Prometheus computes `hashmod`.
-fn md5_tail(text: &str) -> Option<u64> {
-    let digest = hash(MessageDigest::md5(), text.as_bytes()).ok()?;
-    digest.last_chunk().copied().map(u64::from_be_bytes)
+fn md5_tail(text: &str) -> u64 {
+    let digest = Md5::digest(text.as_bytes());
+    u64::from_be_bytes(digest[8..].try_into().expect("MD5 has 16 bytes"))
 }
 
 /// Go maps one character to one character, so `ß` does not become `SS`.
