@@ -40,6 +40,8 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
         ]),
         false => Ok(()),
     };
+    // CI runs these with the system's OpenSSL.
+    let vendored_tls = release(&["--package", "roundsman-probes"]);
     let rabbitmq = rabbitmq();
     let seeded = release(&["-p", "roundsman-sim", "-p", "roundsman-membership"]);
     // A seed of the labs costs a hundred times as much as one of the simulator.
@@ -56,7 +58,11 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
     let seeded = seeded.and(process::run(labs.env("ROUNDSMAN_SEEDS", "20")));
     let specs = specs::run(&specs::Options::long()).map(|_| ());
     let advisories = crate::check::deny(&["advisories"], false);
-    let tests = seeded.and(ignored).and(faults).and(rabbitmq);
+    let tests = seeded
+        .and(ignored)
+        .and(faults)
+        .and(vendored_tls)
+        .and(rabbitmq);
     let tests = tests.and(crate::kubernetes::run());
     tests.and(specs).and(advisories).and(crate::check::docs())
 }

@@ -54,7 +54,7 @@ pub(crate) fn run_all(strict: bool) -> Result<()> {
     };
     // The build needs only protoc, so the other tools are installed while it runs.
     // It includes programs that no test runs, because CI builds with clippy as the compiler.
-    let mut build = command(&["build", "--all-targets"]);
+    let mut build = command(&["build", "--lib", "--bins", "--tests", "--examples"]);
     let is_built = steps.run("build and tools", || {
         thread::scope(|scope| {
             scope.spawn(|| tools::install(&TOOLS));

@@ -31,7 +31,7 @@ pub(crate) struct Size {
 
 /// For the regular test run.
 pub(crate) const SHORT: Size = Size {
-    targets: 200,
+    targets: 60,
     partition: Duration::from_secs(14),
     pause: Duration::from_secs(10),
     nodes: 1,

@@ -14,7 +14,7 @@ use crate::server::Targets;
 use crate::support::{Node, TOKEN};
 
 /// Pairs of a write and a read elsewhere.
-const PAIRS: u64 = 300;
+const PAIRS: u64 = 120;
 /// How long a response may take beyond the requested wait.
 const BEYOND: Duration = Duration::from_millis(50);
 

@@ -45,6 +45,7 @@ fn deleted_and_redefined_targets_leave_no_sink_with_an_untrue_word() {
 }
 
 #[test]
+#[ignore = "over 5 s of CPU time; part of the campaign"]
 fn who_tells_before_it_is_written_down_leaves_an_end_untold() {
     is_caught(
         Defect::TellsBeforeWriting,
@@ -68,6 +69,7 @@ fn senders_without_an_order_tell_twice() {
 }
 
 #[test]
+#[ignore = "over 5 s of CPU time; part of the campaign"]
 fn who_reaches_no_sink_must_leave_it_to_others() {
     is_caught(Defect::NobodyStepsIn, Kind::Crashes, Told::LastWordIsTrue);
 }

@@ -154,6 +154,7 @@ fn whoever_is_spoken_to_where_it_was_before_misses_an_outage() {
 }
 
 #[test]
+#[ignore = "over 5 s of CPU time; part of the campaign"]
 fn an_old_file_that_overrules_at_boot_brings_back_what_was_replaced() {
     is_caught(
         Defect::BootOverrules,
@@ -174,6 +175,7 @@ fn a_later_write_taken_for_all_before_it_is_an_older_answer() {
 }
 
 #[test]
+#[ignore = "over 5 s of CPU time; part of the campaign"]
 fn what_has_come_but_is_not_shown_yet_is_an_older_answer() {
     is_caught(
         Defect::SeenBeforeShown,
@@ -184,6 +186,7 @@ fn what_has_come_but_is_not_shown_yet_is_an_older_answer() {
 }
 
 #[test]
+#[ignore = "over 5 s of CPU time; part of the campaign"]
 fn who_does_not_ask_again_misses_an_outage() {
     is_caught(
         Defect::AsksOnce,

@@ -51,6 +51,7 @@ fn claiming_what_is_not_on_disk_is_seen() {
 }
 
 #[test]
+#[ignore = "over 5 s of CPU time; part of the campaign"]
 fn writing_on_under_a_rolled_back_origin_is_seen() {
     is_caught_by::<KEEPS_ORIGIN>(Promise::FreshOriginAfterRollback);
 }

@@ -46,6 +46,7 @@ fn a_lone_change_is_sent_at_most_twelve_times_by_each_node() {
 }
 
 #[test]
+#[ignore = "over 5 s of CPU time; part of the campaign"]
 fn a_hundred_thousand_changes_at_once_are_known_everywhere_within_three_seconds() {
     for is_spread in [false, true] {
         let flood = flood(0, 5, 100_000, is_spread);

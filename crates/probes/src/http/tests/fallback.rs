@@ -239,12 +239,12 @@ fn small_dh_groups_and_sha1_are_supported_but_anonymous_and_null_suites_are_not(
         http.tls.verify = false;
         run_http(http)
     };
-    for suite in [
-        "DHE-RSA-AES128-SHA",
-        "DHE-RSA-AES256-GCM-SHA384",
-        "ECDHE-RSA-AES128-SHA",
-    ] {
-        assert_fallback(&check(suite), "TLS 1.2");
+    assert_fallback(&check("ECDHE-RSA-AES128-SHA"), "TLS 1.2");
+    // A system library may have no DHE suites. Releases and the campaign use the vendored one.
+    if option_env!("OPENSSL_NO_VENDOR").is_none() {
+        for suite in ["DHE-RSA-AES128-SHA", "DHE-RSA-AES256-GCM-SHA384"] {
+            assert_fallback(&check(suite), "TLS 1.2");
+        }
     }
     assert_failed(&check("aNULL:eNULL"), Reason::TlsHandshake, "cipher suites");
 }

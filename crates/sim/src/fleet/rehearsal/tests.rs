@@ -193,6 +193,7 @@ fn a_pair_of_which_one_is_gone_shows_every_outage_and_invents_none() {
 
 /// Seen to panic while giving a target away took its definition from a probe for another node.
 #[test]
+#[ignore = "over 5 s of CPU time; part of the campaign"]
 fn a_probe_for_another_node_outlasts_the_own_duty() {
     for seed in 0..30 {
         let rehearsal = Rehearsal {
@@ -299,6 +300,7 @@ fn of_the_readme(seed: u64, minutes: u64) -> Rehearsal {
 }
 
 #[test]
+#[ignore = "over 5 s of CPU time; part of the campaign"]
 fn a_thousand_targets_keep_their_promises_while_they_begin_and_when_a_node_is_back() {
     for seed in [1, 3] {
         assert_eq!(rehearse(&of_the_readme(seed, 4)).broken, [], "seed {seed}");
