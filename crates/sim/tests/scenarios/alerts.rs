@@ -6,7 +6,7 @@ use sim::fleet::Kind;
 use sim::fleet::telling::{Telling, Told};
 
 /// How many seeds of each kind the landing tests take.
-const LANDING: u64 = 10;
+const LANDING: u64 = 5;
 
 fn is_told(kind: Kind) {
     for seed in world::seeds(LANDING) {

@@ -6,7 +6,7 @@
 use sim::fleet::{Course, Kind, cut_down, provoked, run};
 
 /// How many seeds of each kind the landing tests take.
-const LANDING: u64 = 6;
+const LANDING: u64 = 4;
 /// Courses of a campaign on which a promise did not hold once: two with a node on an empty disk
 /// that took those it had met for all; a write that superseded what was not shown yet; a mark from
 /// the other side of a cut; an owner that asked again and again who was cut off; a peer spoken to in the

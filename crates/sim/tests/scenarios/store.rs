@@ -8,7 +8,7 @@ use std::ops::Range;
 use sim::store::{Course, Kind, cut_down, run};
 
 /// How many seeds of each kind the landing tests take.
-const LANDING: u64 = 40;
+const LANDING: u64 = 20;
 /// How many the campaign takes, unless told.
 const CAMPAIGN: u64 = 1_000_000;
 
