@@ -43,7 +43,14 @@ pub(crate) fn run(seeds: u64) -> Result<()> {
     // CI runs these with the system's OpenSSL.
     let vendored_tls = release(&["--package", "roundsman-probes"]);
     let rabbitmq = rabbitmq();
-    let seeded = release(&["-p", "roundsman-sim", "-p", "roundsman-membership"]);
+    let seeded = release(&[
+        "-p",
+        "roundsman-sim",
+        "-p",
+        "roundsman-sim-protocols",
+        "-p",
+        "roundsman-membership",
+    ]);
     // A seed of the labs costs a hundred times as much as one of the simulator.
     let mut labs = cargo(&[
         "test",

@@ -28,7 +28,7 @@ const CONFIG: &str = "roundsman-config";
 const IMPORT: &str = "roundsman-import";
 
 /// Each workspace package, with the workspace packages that it may import.
-const ARROWS: [(&str, &[&str]); 28] = [
+const ARROWS: [(&str, &[&str]); 29] = [
     (TESTKIT, &[]),
     (BASE, &[]),
     (WORLD, &[BASE]),
@@ -67,11 +67,11 @@ const ARROWS: [(&str, &[&str]); 28] = [
             CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
         ],
     ),
+    ("roundsman-sim", &[HEALTH, LINKS, WORLD, BASE]),
     (
-        "roundsman-sim",
+        "roundsman-sim-protocols",
         &[
             HEALTH,
-            LINKS,
             "roundsman-membership",
             "roundsman-store",
             WORLD,
@@ -91,6 +91,7 @@ const ARROWS: [(&str, &[&str]); 28] = [
             READER,
             "roundsman-agent",
             "roundsman-sim",
+            "roundsman-sim-protocols",
             HEALTH,
             WORLD,
             BASE,
@@ -108,6 +109,7 @@ const ARROWS: [(&str, &[&str]); 28] = [
             "roundsman-agent",
             HEALTH,
             "roundsman-sim",
+            "roundsman-sim-protocols",
             "roundsman-membership",
             "roundsman-store",
             "roundsman-ownership",
@@ -163,7 +165,7 @@ const CORES: [&str; 7] = [
 const CORES_MAY_USE: [&str; 1] = ["thiserror"];
 
 /// Directories that need identical `clippy.toml` files: clippy reads only the nearest one.
-const PURE_FOLDERS: [&str; 8] = [
+const PURE_FOLDERS: [&str; 9] = [
     "crates/base",
     "crates/world",
     "crates/membership",
@@ -172,6 +174,7 @@ const PURE_FOLDERS: [&str; 8] = [
     "crates/links",
     "crates/health",
     "crates/sim",
+    "crates/sim-protocols",
 ];
 
 /// Fails if a crate has a dependency that its layer does not allow.

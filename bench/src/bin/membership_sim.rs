@@ -6,7 +6,7 @@
 
 use base::Duration;
 use clap::Parser;
-use sim::membership::reports::{
+use sim_protocols::membership::reports::{
     Spans, crash_known_to_all, description_spread, heals_after, idle, joined_by_all, stalls,
 };
 use world::Link;

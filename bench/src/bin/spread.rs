@@ -1,14 +1,14 @@
 //! How fast and at what cost changes spread between stores, beside the goals.
 //!
 //! All times are simulated and the same on every machine: links of a local network that lose 10 %
-//! of all datagrams, disks that take up to 8 ms. See `sim::store::reports`.
+//! of all datagrams, disks that take up to 8 ms. See `sim_protocols::store::reports`.
 #![expect(clippy::print_stdout, reason = "a tool for people")]
 
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
-use sim::store::reports::{self, Visible};
+use sim_protocols::store::reports::{self, Visible};
 
 /// Prints the table of the spread of changes.
 #[derive(Debug, Parser)]

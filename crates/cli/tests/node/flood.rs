@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::Way;
-use sim::strangers;
+use sim_protocols::strangers;
 use transport::traffic::Traffic;
 use transport::{Keyring, Settings, Transport};
 

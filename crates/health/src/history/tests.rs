@@ -1,4 +1,4 @@
-//! One node and its file, and pairs of nodes. Larger clusters are in `sim::history`.
+//! One node and its file, and pairs of nodes. Larger clusters are in `sim_protocols::history`.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

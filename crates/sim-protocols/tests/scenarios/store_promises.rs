@@ -2,11 +2,11 @@
 //!
 //! The faults of the store proper are in `store_defects.rs`.
 
-use sim::store::plain::{
+use sim_protocols::store::plain::{
     CLAIMS_EARLY, COLLAPSES_ONE, CONFIRMS_ALONE, CUTS_VALUES, DELETES_WITHOUT_DOTS,
     IGNORES_CONTEXT, KEEPS_ORIGIN, Plain, REUSES_DOTS, SOUND, STOPS_LISTENING, TRUNCATES,
 };
-use sim::store::{Course, Kind, Promise, run_of};
+use sim_protocols::store::{Course, Kind, Promise, run_of};
 
 /// The seeds of each kind that a fault may take to be caught.
 const SEEDS: u64 = 100;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use ::store::{Config, Defect};
 use base::{Duration, Rng, Time};
-use sim::store::{Call, Course, Kind, Promise, run};
+use sim_protocols::store::{Call, Course, Kind, Promise, run};
 use world::{DiskAfter, Fault, Host, Plan};
 
 /// The seeds that a planted defect may take to be caught.

@@ -5,8 +5,8 @@
 use std::path::PathBuf;
 use std::{env, fs, io};
 
-use sim::membership::EdgeDefect;
-use sim::spec_trace;
+use sim_protocols::membership::EdgeDefect;
+use sim_protocols::spec_trace;
 use store::Defect as Rule;
 
 /// Rules of the store whose breaking shows in what nodes show.

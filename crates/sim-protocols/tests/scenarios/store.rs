@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use sim::store::{Course, Kind, cut_down, run};
+use sim_protocols::store::{Course, Kind, cut_down, run};
 
 /// How many seeds of each kind the landing tests take.
 const LANDING: u64 = 20;

@@ -2,7 +2,7 @@
 
 use base::Duration;
 use health::history::Defect;
-use sim::history::{Fault, Invariant, run};
+use sim_protocols::history::{Fault, Invariant, run};
 
 #[test]
 fn history_survives_replacement_crashes_wrong_clocks_full_disks_and_damage() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ::membership::{Member, Meta, State};
 use base::{Duration, NodeId, Time};
-use sim::membership::{Call, Observation, Peer};
+use sim_protocols::membership::{Call, Observation, Peer};
 use world::{DiskAfter, Fault, Happened, Host, Link, Plan, Step, World};
 
 const MINUTE: Duration = Duration::from_secs(60);

@@ -3,7 +3,7 @@
 //! `cargo xtask bench spread` prints the figures beside the goals.
 
 use base::Duration;
-use sim::store::reports::{flood, idle, load, lone, visible};
+use sim_protocols::store::reports::{flood, idle, load, lone, visible};
 
 const SECOND: Duration = Duration::from_secs(1);
 

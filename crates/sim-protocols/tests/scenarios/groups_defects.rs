@@ -4,7 +4,7 @@
 
 use base::{Duration, Time};
 use rebalanser::protocol::Defect;
-use sim::groups::{Course, Deed, Kind, Promise, run};
+use sim_protocols::groups::{Course, Deed, Kind, Promise, run};
 use world::{DiskAfter, Fault, Host, Link};
 
 /// How many seeds a planted defect may survive.

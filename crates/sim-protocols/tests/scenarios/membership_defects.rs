@@ -2,7 +2,7 @@
 
 use ::membership::Defect;
 use base::{Duration, Time};
-use sim::membership::{EdgeDefect, Promise, Storm, Trouble, run};
+use sim_protocols::membership::{EdgeDefect, Promise, Storm, Trouble, run};
 use world::{DiskAfter, Fault, Host, Link};
 
 /// The seeds that a planted defect may take to be caught.

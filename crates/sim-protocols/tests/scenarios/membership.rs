@@ -5,8 +5,8 @@
 use std::ops::Range;
 
 use base::Duration;
-use sim::membership::reports::{heals_after, joined_by_all, stalls};
-use sim::membership::{Storm, least, run};
+use sim_protocols::membership::reports::{heals_after, joined_by_all, stalls};
+use sim_protocols::membership::{Storm, least, run};
 use world::Link;
 
 /// How many worlds a landing takes; a campaign asks for more.

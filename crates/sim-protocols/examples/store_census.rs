@@ -1,12 +1,12 @@
 //! What the courses of each kind reach, and which promises break on how many seeds.
 //!
-//! `cargo run -p roundsman-sim --example store_census -- 500 [first seed]`, or with
+//! `cargo run -p roundsman-sim-protocols --example store_census -- 500 [first seed]`, or with
 //! `show Deletes 17` one broken course, cut down, with its trace.
 #![expect(clippy::print_stdout, reason = "a tool for people")]
 
 use std::collections::BTreeMap;
 
-use sim::store::{Course, Kind, cut_down, run};
+use sim_protocols::store::{Course, Kind, cut_down, run};
 
 fn main() {
     let mut arguments = std::env::args().skip(1).peekable();

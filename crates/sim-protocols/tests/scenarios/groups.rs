@@ -1,7 +1,7 @@
 //! Every promise of rebalanser holds for every seed; `ROUNDSMAN_SEEDS` raises their number, and `ROUNDSMAN_FIRST_SEED` lets
 //! a run of hours be made in parts.
 
-use sim::groups::{Broken, Course, least, run};
+use sim_protocols::groups::{Broken, Course, least, run};
 
 /// Runs every second seed, so that two tests share the work.
 fn promises_hold(part: u64) {
