@@ -100,6 +100,8 @@ pub enum Defect {
     OfflineSiteDecides,
     /// The other zones write statuses for a target whose zones have no live node.
     MaskIsStored,
+    /// A target that every node has yielded has no owner until a yield expires.
+    EveryNodeYields,
 }
 
 impl Defect {

@@ -62,6 +62,8 @@ pub(crate) struct AcceptedWatermark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
     pub(crate) three: [u16; 3],
+    /// No eligible node can probe the target. Its owner keeps trying, but no watermark covers it.
+    pub(crate) is_fallback: bool,
     /// The epoch of the last change of owner, interval or foreign status.
     pub(crate) epoch: u32,
     /// When a status from before the owner's restart arrived, in tenths of a second, rounded up.
@@ -84,6 +86,7 @@ impl Default for Owned {
     fn default() -> Self {
         Self {
             three: [NOBODY; 3],
+            is_fallback: false,
             epoch: 0,
             since: 0,
         }
@@ -197,7 +200,7 @@ impl Fleet {
         let spread = if is_mine { Duration::ZERO } else { SPREAD };
         let agrees = watermark.at >= Time(u64::from(owned.since) * TENTH) + spread;
         let holds = owned.epoch <= watermark.epoch && agrees && !watermark.except.contains(&hash);
-        holds.then_some(watermark)
+        (holds && !owned.is_fallback).then_some(watermark)
     }
 }
 

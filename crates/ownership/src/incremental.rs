@@ -34,7 +34,7 @@ pub enum Input {
     /// A target is gone.
     Undefined(Slot),
     /// A member says whether it can't probe a target (`true`), for lack of a secret or a way.
-    /// Forgotten when either is gone.
+    /// It is skipped unless no eligible member is able. Forgotten when either is gone.
     Unable(Slot, Arc<str>, bool),
     /// Only members of these zones may own the target; `None` lifts the restriction. Give it
     /// before [`Input::Defined`], so that no other member owns the target even briefly.
@@ -44,7 +44,7 @@ pub enum Input {
 /// What follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// The first three of a target are others now, or the same in another order.
+    /// The first three of a target, their order or [`Change::is_fallback`] have changed.
     Changed(Change),
 }
 
@@ -57,6 +57,8 @@ pub struct Change {
     pub before: Vec<Arc<str>>,
     /// From now on; empty when the target is gone or nobody can have it.
     pub after: Vec<Arc<str>>,
+    /// Every eligible member is unable to probe the target, so `after` consists of such members.
+    pub is_fallback: bool,
 }
 
 type Three = [u16; TOP];
@@ -74,6 +76,7 @@ struct Target {
     key: KeyHash,
     three: Three,
     is_live: bool,
+    is_fallback: bool,
 }
 
 /// The best draws so far, the best first.
@@ -114,7 +117,7 @@ pub struct Ownership {
     /// Members that can't probe a target.
     unable: BTreeMap<(Slot, u16), ()>,
     restricted: BTreeMap<Slot, Zones>,
-    changed: VecDeque<(Slot, Three, Three)>,
+    changed: VecDeque<(Slot, Three, Three, bool)>,
     /// How many members stand in each zone.
     zones: BTreeMap<Arc<str>, usize>,
     /// What is being scored; kept for its room.
@@ -145,10 +148,10 @@ impl Ownership {
         }
     }
 
-    /// What follows; drain until `None`. Changes wait without bound: 16 bytes each, and at most
+    /// What follows; drain until `None`. Changes wait without bound: 20 bytes each, and at most
     /// one per target for each input.
     pub fn poll(&mut self) -> Option<Output> {
-        let Some((slot, before, after)) = self.changed.pop_front() else {
+        let Some((slot, before, after, is_fallback)) = self.changed.pop_front() else {
             // A member has come or gone and moved many: the room is given back.
             self.changed.shrink_to(64);
             return None;
@@ -157,6 +160,7 @@ impl Ownership {
             slot,
             before: self.names(before),
             after: self.names(after),
+            is_fallback,
         }))
     }
 
@@ -261,7 +265,7 @@ impl Ownership {
             if !target.is_live {
                 continue;
             }
-            if self.restricted.contains_key(&slot_at(index)) {
+            if target.is_fallback || self.restricted.contains_key(&slot_at(index)) {
                 self.score(index);
                 continue;
             }
@@ -373,6 +377,7 @@ impl Ownership {
             key,
             three: [NOBODY; TOP],
             is_live: false,
+            is_fallback: false,
         };
         if self.targets.len() <= slot.index() {
             if self.targets.capacity() <= slot.index() {
@@ -396,7 +401,7 @@ impl Ownership {
             return;
         };
         target.is_live = false;
-        self.set(slot.index(), [NOBODY; TOP]);
+        self.set(slot.index(), [NOBODY; TOP], false);
         self.forget_unable(slot);
         self.restricted.remove(&slot);
     }
@@ -460,7 +465,7 @@ impl Ownership {
         for &at in held.chain(newcomers.iter().filter(|at| !three.contains(at))) {
             self.race(key, at, &mut best);
         }
-        self.set(index, best.three());
+        self.set(index, best.three(), false);
     }
 
     /// The best draws of all for a target.
@@ -529,24 +534,30 @@ impl Ownership {
         })
     }
 
-    /// Computes a target's three from nothing.
+    /// Computes a target's three from nothing. Unable members count only if no other is eligible.
     fn score(&mut self, index: usize) {
+        let slot = slot_at(index);
+        let mut unable = self.unable.range((slot, 0)..=(slot, u16::MAX));
+        let is_any_unable = unable.next().is_some();
+        let able = self.best_three(index, is_any_unable);
+        if is_any_unable && able[0] == NOBODY {
+            let unable = self.best_three(index, false);
+            self.set(index, unable, unable[0] != NOBODY);
+        } else {
+            self.set(index, able, false);
+        }
+    }
+
+    fn best_three(&mut self, index: usize, skips_unable: bool) -> Three {
         let key = self.targets[index].key;
         let slot = slot_at(index);
-        let is_any_unable = self
-            .unable
-            .range((slot, 0)..=(slot, u16::MAX))
-            .next()
-            .is_some();
         let zones = self.restricted.get(&slot);
         let is_able = |at: u16| {
             self.members[usize::from(at)].member.is_eligible(zones)
-                && (!is_any_unable || !self.unable.contains_key(&(slot, at)))
+                && (!skips_unable || !self.unable.contains_key(&(slot, at)))
         };
         if self.zones.len() <= 1 {
-            let three = self.race_all(key, is_able);
-            self.set(index, three);
-            return;
+            return self.race_all(key, is_able);
         }
         let mut scores = std::mem::take(&mut self.scratch);
         scores.clear();
@@ -560,7 +571,7 @@ impl Ownership {
             three[place] = self.next(&scores, &three[..place]);
         }
         self.scratch = scores;
-        self.set(index, three);
+        three
     }
 
     /// Who comes after `taken`: the usable first, and of these one from a zone that has none yet.
@@ -584,9 +595,11 @@ impl Ownership {
         best.map_or(NOBODY, |best| best.4)
     }
 
-    fn set(&mut self, index: usize, after: Three) {
-        let before = std::mem::replace(&mut self.targets[index].three, after);
-        if before == after {
+    fn set(&mut self, index: usize, after: Three, is_fallback: bool) {
+        let target = &mut self.targets[index];
+        let before = std::mem::replace(&mut target.three, after);
+        let was_fallback = std::mem::replace(&mut target.is_fallback, is_fallback);
+        if (before, was_fallback) == (after, is_fallback) {
             return;
         }
         for (at, by) in [(before[0], -1), (after[0], 1)] {
@@ -596,6 +609,6 @@ impl Ownership {
             }
         }
         let slot = slot_at(index);
-        self.changed.push_back((slot, before, after));
+        self.changed.push_back((slot, before, after, is_fallback));
     }
 }

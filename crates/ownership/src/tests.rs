@@ -276,17 +276,12 @@ impl Plain {
     fn compare(&self, kept: &Ownership) -> Result<(), TestCaseError> {
         let mut owned: BTreeMap<Arc<str>, u32> = BTreeMap::new();
         for slot in (0..40).map(Slot) {
-            let able: Vec<Member> = self
-                .members
-                .values()
-                .filter(|m| !self.unable.contains(&(slot, Arc::clone(&m.name))))
-                .filter(|m| {
-                    self.restricted
-                        .get(&slot)
-                        .is_none_or(|zones| zones.contains(&m.zone))
-                })
-                .cloned()
-                .collect();
+            let zones = self.restricted.get(&slot);
+            let members = self.members.values().cloned();
+            let (unable, able): (Vec<Member>, Vec<Member>) = members
+                .filter(|m| zones.is_none_or(|zones| zones.contains(&m.zone)))
+                .partition(|m| self.unable.contains(&(slot, Arc::clone(&m.name))));
+            let able = if able.is_empty() { unable } else { able };
             let mut expected = Vec::new();
             if let Some(key) = self.targets.get(&slot) {
                 let [t, other] = ["t", "other"].map(|name| format!("{name}{}", slot.0));
@@ -349,15 +344,25 @@ fn a_fifth_node_takes_a_fifth_and_nothing_else_moves() {
 }
 
 #[test]
-fn a_target_without_anybody_able_has_no_owner_and_gets_one_when_somebody_can() {
+fn a_target_that_no_member_can_probe_keeps_an_owner_until_an_able_one_joins() {
     let mut kept = Ownership::new();
     let mut tell = |input| kept.handle(Time::ZERO, input);
     tell(Input::Joined(Member::new("a")));
     tell(Input::Defined(Slot(0), KeyHash::of("web")));
     tell(Input::Unable(Slot(0), "a".into(), true));
-    assert_eq!(kept.owners(Slot(0)).count(), 0);
-    kept.handle(Time::ZERO, Input::Unable(Slot(0), "a".into(), false));
-    assert!(kept.is_owner(Slot(0), "a"));
+    tell(Input::Joined(Member::new("b")));
+    tell(Input::Left("b".into()));
+    tell(Input::Unable(Slot(0), "a".into(), false));
+    let changes = std::iter::from_fn(|| kept.poll());
+    let changes = changes.map(|Output::Changed(it)| (it.after.join(" "), it.is_fallback));
+    let expected = [
+        ("a", false),
+        ("a", true),
+        ("b", false),
+        ("a", true),
+        ("a", false),
+    ];
+    assert!(changes.eq(expected.map(|(name, is_fallback)| (name.to_owned(), is_fallback))));
 }
 
 #[test]
@@ -381,6 +386,11 @@ fn who_could_not_probe_a_target_can_have_another_that_takes_its_slot() {
     kept.handle(Time::ZERO, Input::Joined(Member::new("alice")));
     kept.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("web")));
     kept.handle(Time::ZERO, Input::Unable(Slot(0), "alice".into(), true));
+    let bob = Member {
+        standing: Standing::Draining,
+        ..Member::new("bob")
+    };
+    kept.handle(Time::ZERO, Input::Joined(bob));
     kept.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("web")));
     assert!(!kept.is_owner(Slot(0), "alice"), "the same target again");
     kept.handle(Time::ZERO, Input::Defined(Slot(0), KeyHash::of("db")));

@@ -50,7 +50,7 @@ pub(super) enum Role {
     Owner,
     /// It was this node's until a moment ago; the new owner may not know it yet.
     HandingOver,
-    /// Its owner is suspected, and this node is next.
+    /// The owner is suspected and this node is next, or this node retries a target that it yielded.
     ActiveStandby,
 }
 

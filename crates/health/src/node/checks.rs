@@ -189,6 +189,8 @@ impl Node {
                 return;
             }
         };
+        self.end_yield_if_able(probed.slot);
+        let active = &mut self.active[probed.slot.index()];
         let before = active.counters;
         let held = std::mem::take(&mut active.held);
         if !passed && held > 0 && self.uplink.gives_back(&probed, reason) {

@@ -122,6 +122,9 @@ impl Node {
             return;
         }
         let (interval, began, stamp) = (active.interval, active.last_start, active.stamp);
+        if self.staging.owned(slot).is_fallback {
+            return;
+        }
         if self.verdicts.awaited.contains(&slot) {
             // The watermark would vouch for a status that is not shown yet.
             return;
@@ -581,7 +584,7 @@ impl Node {
     fn uncover_if_foreign(&mut self, slot: Slot, entry: &StatusEntry, origin: Origin) {
         let now = self.now;
         let epoch = self.recount(slot);
-        let is_paused = self.row(slot).is_paused();
+        let is_watermarked = self.is_watermarked(slot);
         let is_this_life = self.cluster.writes_as(&entry.by, origin);
         let mut owned = self.staging.owned(slot);
         let is_owners =
@@ -595,7 +598,7 @@ impl Node {
         }
         self.staging.own(slot, owned);
         let active = &mut self.active[slot.index()];
-        if active.role == Role::Owner && !is_paused {
+        if active.role == Role::Owner && is_watermarked {
             let stamp = std::mem::take(&mut active.stamp);
             let rounds = &mut self.cluster.rounds;
             rounds.unsettle(now, slot, active.interval, stamp);

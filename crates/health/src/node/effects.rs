@@ -263,7 +263,7 @@ impl Node {
         self.publish_alert_state();
         self.publish_watermarks();
         self.flush_notices();
-        self.yield_no_longer();
+        self.expire_yields();
         self.speak_for_older();
         self.probe_while_isolated();
         self.finish_retirements();

@@ -57,14 +57,26 @@ impl Node {
         let slot = change.slot;
         let is_live = self.is_live(slot);
         let mut three = [NOBODY; 3];
-        for (place, name) in three.iter_mut().zip(&change.after) {
-            *place = self.cluster.assignments.place(name);
+        if !(change.is_fallback && Defect::EveryNodeYields.is_in(self.config.defect)) {
+            for (place, name) in three.iter_mut().zip(&change.after) {
+                *place = self.cluster.assignments.place(name);
+            }
+        }
+        let before = self.staging.owned(slot);
+        let is_owner = self.active[slot.index()].role == Role::Owner;
+        let changes_rounds = is_owner && before.is_fallback != change.is_fallback;
+        if changes_rounds {
+            self.leave_rounds(slot);
         }
         let owned = Owned {
             three,
-            ..self.staging.owned(slot)
+            is_fallback: change.is_fallback,
+            ..before
         };
         self.staging.own(slot, owned);
+        if changes_rounds {
+            self.own_again(slot);
+        }
         self.count_assignment(slot);
         if is_live {
             self.mask(slot);
@@ -77,13 +89,14 @@ impl Node {
         }
     }
 
-    /// Whether this node checks the target or is among its first two owners. In a large cluster
-    /// this filters out nearly all changes.
+    /// Whether this node checks the target, must retry it, or is among its first two owners. In a
+    /// large cluster this filters out nearly all changes.
     fn is_concerned(&mut self, slot: Slot) -> bool {
         let me = Arc::clone(&self.cluster.name);
         let me = self.cluster.assignments.place(&me);
         let [first, second, _] = self.staging.owned(slot).three;
-        first == me || second == me || self.active[slot.index()].role != Role::None
+        let is_checked = self.active[slot.index()].role != Role::None;
+        first == me || second == me || is_checked || self.must_retry(slot)
     }
 
     /// A planted defect: targets of the dead are nobody's.
@@ -136,7 +149,8 @@ impl Node {
         let is_active_standby = second == me
             && suspects
                 .iter()
-                .any(|name| self.cluster.assignments.place(name) == first);
+                .any(|name| self.cluster.assignments.place(name) == first)
+            || self.must_retry(slot);
         let role = self.active[slot.index()].role;
         let interval = self.active[slot.index()].interval;
         match role {
@@ -243,7 +257,7 @@ impl Node {
         let row = self.rows.get(slot)?;
         let place = self.staging.owned(slot).three[0];
         let (interval, _) = row.pace();
-        let of = (!row.is_paused()).then_some((place, interval));
+        let of = self.is_watermarked(slot).then_some((place, interval));
         let assignments = &mut self.cluster.assignments;
         let owner = assignments.names().get(usize::from(place));
         let is_blunt = Defect::WatermarkHoldsAtOnce.is_in(self.config.defect);
@@ -259,14 +273,28 @@ impl Node {
         assignments.count(now, slot, row.name(), None, 0);
     }
 
+    /// Whether the target belongs in its owner's watermark. One that no node can probe would hold
+    /// the watermark back, and older releases assign it to nobody.
+    pub(super) fn is_watermarked(&self, slot: Slot) -> bool {
+        !self.row(slot).is_paused() && !self.staging.owned(slot).is_fallback
+    }
+
     /// Enters an owned target into the watermark rounds as not yet checked.
     pub(super) fn own_again(&mut self, slot: Slot) {
         let now = self.now;
         let interval = self.active[slot.index()].interval;
         self.active[slot.index()].stamp = Stamp::default();
-        let is_paused = self.row(slot).is_paused();
-        if !is_paused {
+        if self.is_watermarked(slot) {
             self.cluster.rounds.join(now, slot, interval);
+        }
+    }
+
+    fn leave_rounds(&mut self, slot: Slot) {
+        let ActiveCheck {
+            interval, stamp, ..
+        } = self.active[slot.index()];
+        if self.is_watermarked(slot) {
+            self.cluster.rounds.leave(self.now, slot, interval, stamp);
         }
     }
 
@@ -355,14 +383,7 @@ impl Node {
 
     /// What only an owner keeps of a target is dropped.
     pub(super) fn disown(&mut self, slot: Slot) {
-        let ActiveCheck {
-            interval, stamp, ..
-        } = self.active[slot.index()];
-        let now = self.now;
-        let is_paused = self.row(slot).is_paused();
-        if !is_paused {
-            self.cluster.rounds.leave(now, slot, interval, stamp);
-        }
+        self.leave_rounds(slot);
         self.cluster.vote_rounds.drop(slot);
         self.verdicts.outvoted.remove(&slot);
         self.verdicts.awaited.remove(&slot);
@@ -414,6 +435,7 @@ impl Node {
                     && (is_overdue || !active.counters.is_at_rest())
                     && active.counters.state != State::Paused
                     && !behind.contains(slot)
+                    && self.is_watermarked(*slot)
             };
             let hanging = self.active.iter().filter(hangs);
             let mut slots: Vec<Slot> = hanging.map(|(slot, _)| slot).collect();

@@ -9,9 +9,7 @@ use std::sync::Arc;
 use base::Wall;
 
 use super::Node;
-use crate::cluster::{
-    Cluster, Kind, Known, Notice, definition_key, kind_of, status_key, unable_key,
-};
+use crate::cluster::{Cluster, Kind, Known, Notice, definition_key, kind_of, status_key};
 use crate::definition::{self, Definition, Source};
 use crate::input::{Event, Key, Record, Write};
 use crate::record;
@@ -174,7 +172,8 @@ impl Node {
                 Some(Kind::Reading(node)) => self.reading_stored(node, &key),
                 Some(Kind::Unable(node, target)) => {
                     self.unable_stored(&node, &target, &key);
-                    self.able_again(&node, &target);
+                    // The restart may have fixed the cause.
+                    self.try_again(&target);
                 }
                 Some(Kind::Pause(selector)) => self.pause_stored(selector),
                 Some(Kind::Gone(node)) => self.gone_stored(node, &key),
@@ -195,14 +194,6 @@ impl Node {
             }
         }
         self.set_all(Source::Api, &api);
-    }
-
-    /// Takes back a target that this node had yielded; the restart may have fixed the cause.
-    fn able_again(&mut self, node: &Arc<str>, target: &Arc<str>) {
-        if *node == self.cluster.name {
-            let key = unable_key(node, target);
-            self.cluster.write(self.now, key, None);
-        }
     }
 
     /// Applies `paused` once all definitions are known. Any earlier, an API definition that the

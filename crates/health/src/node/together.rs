@@ -31,6 +31,7 @@ mod told;
 mod unheard;
 mod versions;
 mod watermarks;
+mod yielding;
 mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,18 +1,20 @@
 //! A node yields a target to the next in its order if it cannot probe it or keeps being outvoted.
 //!
-//! It records that in the store, and ownership on every node then skips it for that target.
+//! It records that in the store, and ownership on every node then skips it for that target. Yielding
+//! only distributes load: if every eligible node has yielded, the first still owns the target and the
+//! others check it as active standbys, until one of them gets a conclusive result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
+use ownership::Standing;
 
-use super::Node;
+use super::{Defect, Node};
 use crate::cluster::unable_key;
 
-/// How long a target stays yielded, and the minimum if no other node can take it.
+/// How long a target stays yielded while another node checks it.
 const YIELD: Duration = Duration::from_mins(10);
-const YIELD_LEAST: Duration = Duration::from_secs(10);
 
 /// Why a node leaves a target of its own to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +23,8 @@ pub(super) enum Unable {
     CannotProbe,
     /// Only this node sees it fail.
     Outvoted,
+    /// This process did not write the entry: it predates a lost disk, or a peer wrote it.
+    Inherited,
 }
 
 /// Who can't probe what.
@@ -48,9 +52,15 @@ impl Node {
         if nodes.is_empty() {
             self.yielding.unable.remove(target);
         }
-        if !is_unable && *node == self.cluster.name {
-            // A peer deletes the entry if this node is forgotten by mistake; allow yielding again.
-            self.yielding.yielded.remove(target);
+        if *node == self.cluster.name {
+            // Peers write and delete this node's entries too, so the store has the last word.
+            let yielded = &mut self.yielding.yielded;
+            if is_unable {
+                let entry = yielded.entry(Arc::clone(target));
+                entry.or_insert((now, Unable::Inherited));
+            } else {
+                yielded.remove(target);
+            }
         }
         if let Some(entry) = self.catalogue.get(target, &self.rows) {
             let slot = entry.slot;
@@ -59,7 +69,8 @@ impl Node {
         }
     }
 
-    /// Re-applies a returning member's yields, which ownership dropped when the member left.
+    /// Re-applies a returning member's yields, which ownership dropped when the member left, and
+    /// starts or stops retries, which depend on whether it is draining.
     pub(super) fn seated(&mut self, name: &Arc<str>) {
         let now = self.now;
         let concerned = self
@@ -72,6 +83,43 @@ impl Node {
         for slot in slots {
             let unable = ownership::Input::Unable(slot, Arc::clone(name), true);
             self.cluster.own_target(now, unable);
+        }
+        let yielded = self.yielding.yielded.keys();
+        let slots = yielded.filter_map(|target| Some(self.known(target)?.slot));
+        for slot in slots.collect::<Vec<_>>() {
+            if self.cluster.ownership.is_owner(slot, name) {
+                self.update_role(slot, None);
+            }
+        }
+    }
+
+    /// Whether this node has yielded the target but cannot rely on its owner, who is unable too or
+    /// is draining. A node that is still joining, or is isolated, counts as draining.
+    pub(super) fn must_retry(&self, slot: Slot) -> bool {
+        let is_draining = |owner: &ownership::Member| owner.standing == Standing::Draining;
+        let yielded = &self.yielding.yielded;
+        !yielded.is_empty()
+            && yielded.contains_key(self.row(slot).name())
+            && (self.staging.owned(slot).is_fallback
+                || self
+                    .cluster
+                    .ownership
+                    .owners(slot)
+                    .next()
+                    .is_some_and(is_draining))
+            && !Defect::EveryNodeYields.is_in(self.config.defect)
+    }
+
+    /// Takes a yielded target back after a conclusive result. An outvoted node had such results all
+    /// along, so it does this only if no other node checks the target.
+    pub(super) fn end_yield_if_able(&mut self, slot: Slot) {
+        if self.yielding.yielded.is_empty() || Defect::EveryNodeYields.is_in(self.config.defect) {
+            return;
+        }
+        let name = self.row(slot).title();
+        let why = self.yielding.yielded.get(&name).map(|(_, why)| *why);
+        if why == Some(Unable::CannotProbe) || self.must_retry(slot) {
+            self.try_again(&name);
         }
     }
 
@@ -102,35 +150,20 @@ impl Node {
     /// missing.
     pub(super) fn try_all_again(&mut self) {
         let yielded = self.yielding.yielded.iter();
-        let cannot = yielded.filter(|(_, (_, why))| *why == Unable::CannotProbe);
+        let cannot = yielded.filter(|(_, (_, why))| *why != Unable::Outvoted);
         let names: Vec<Arc<str>> = cannot.map(|(name, _)| Arc::clone(name)).collect();
         for name in names {
             self.try_again(&name);
         }
     }
 
-    /// What was yielded for a time is taken back; sooner where nobody has it now, because all
-    /// others have yielded it, too, or are gone.
-    pub(super) fn yield_no_longer(&mut self) {
-        let now = self.now;
-        let is_over = |name: &Arc<str>, (since, why): (Time, Unable)| {
-            let is_free = || {
-                let entry = self.catalogue.get(name, &self.rows);
-                let mut owners = entry.map(|entry| self.cluster.ownership.owners(entry.slot));
-                owners
-                    .as_mut()
-                    .is_some_and(|owners| owners.next().is_none())
-            };
-            let span = now.since(since);
-            span >= YIELD || why == Unable::Outvoted && span >= YIELD_LEAST && is_free()
-        };
+    /// Takes back the targets that were yielded [`YIELD`] ago.
+    pub(super) fn expire_yields(&mut self) {
         let yielded = self.yielding.yielded.iter();
-        let over = yielded.filter(|(name, what)| is_over(name, **what));
-        let names: Vec<Arc<str>> = over.map(|(name, _)| Arc::clone(name)).collect();
+        let expired = yielded.filter(|(_, (since, _))| self.now.since(*since) >= YIELD);
+        let names: Vec<Arc<str>> = expired.map(|(name, _)| Arc::clone(name)).collect();
         for name in names {
-            self.yielding.yielded.remove(&name);
-            let key = unable_key(&self.cluster.name, &name);
-            self.cluster.write(now, key, None);
+            self.try_again(&name);
         }
     }
 }

@@ -60,47 +60,26 @@ fn a_check_that_ends_after_its_target_was_paused_counts_in_no_round() {
 }
 
 #[test]
-fn a_target_that_nobody_can_probe_is_tried_again_when_it_is_defined_anew() {
-    for deletes in [false, true] {
+fn a_yielded_target_is_taken_back_when_it_is_redefined_or_the_config_is_reloaded() {
+    for step in ["change", "delete", "reload"] {
         let mut scene = Scene::new(3, 6);
         scene.run(10);
-        scene.everybody_sees("t5", Finding::Inconclusive(Doubt::Unable));
+        let owner = scene.owner_host("t5");
+        scene.sees(owner, "t5", Finding::Inconclusive(Doubt::Unable));
         scene.run(10);
-        assert_eq!(scene.owner(0, "t5"), "");
-        scene.everybody_sees("t5", Finding::Passed);
-        if deletes {
-            let whole = scene.file.clone();
-            let without = whole.iter().filter(|d| &*d.name != "t5");
-            let without = without.cloned().collect();
-            load(&mut scene, 0, without);
+        assert_ne!(scene.owner_host("t5"), owner);
+        scene.sees(owner, "t5", Finding::Passed);
+        let mut file = scene.file.clone();
+        if step == "change" {
+            file = with(&scene, "t5", elsewhere);
+        } else if step == "delete" {
+            load(&mut scene, owner, file[..5].to_vec());
             scene.run(5);
-            load(&mut scene, 0, whole);
-        } else {
-            let changed = with(&scene, "t5", elsewhere);
-            load(&mut scene, 0, changed);
         }
-        let from = scene.now();
+        load(&mut scene, owner, file);
         scene.run(5);
-        assert!(
-            scene.probes_of("t5", from, scene.now()) >= 3,
-            "deletes {deletes}"
-        );
+        assert_eq!(scene.owner_host("t5"), owner, "{step}");
     }
-}
-
-/// The secret or the file that it lacked is there now.
-#[test]
-fn a_target_that_nobody_can_probe_is_tried_again_by_whoever_reads_its_config_again() {
-    let mut scene = Scene::new(3, 6);
-    scene.run(10);
-    scene.everybody_sees("t5", Finding::Inconclusive(Doubt::Unable));
-    scene.run(10);
-    assert_eq!(scene.owner(0, "t5"), "");
-    scene.sees(1, "t5", Finding::Passed);
-    let same = scene.file.clone();
-    load(&mut scene, 1, same);
-    scene.run(3);
-    assert_eq!(scene.owner(0, "t5"), "n1");
 }
 
 /// Broken by: the second has the number of the first, and leaves out what was so before both.

@@ -83,6 +83,7 @@ pub(super) struct Agent {
     /// The newest wire version that it speaks.
     pub(super) wire: u8,
     pub(super) zone: &'static str,
+    pub(super) defect: Option<Defect>,
 }
 
 pub(super) struct Scene {
@@ -194,6 +195,7 @@ impl Scene {
         let config = Config {
             cluster,
             fresh_origin: Origin(seed),
+            defect: self.hosts[at].defect,
             ..Config::default()
         };
         let node = Node::new(config).expect("the config is well");
