@@ -10,6 +10,7 @@ mod assignments;
 mod choice;
 mod config;
 mod files;
+mod first_sync;
 mod freshness;
 mod greeting;
 mod keys;
@@ -61,6 +62,7 @@ pub use wire::{WIRE, WIRE_OLDEST};
 use crate::defect::Defect;
 use crate::definition::{Source, Zones};
 use crate::fleet::{Accusation, Seat};
+use first_sync::{FirstSync, Sources};
 use members::SEEK_EVERY;
 #[cfg(not(test))]
 use packet::pack;
@@ -100,6 +102,10 @@ pub(crate) struct Cluster {
     now: Time,
     began: Option<Time>,
     is_ready: bool,
+    /// The node is configured to run without peers.
+    is_alone: bool,
+    /// The peers of the first sync, while it runs.
+    sources: Sources,
     is_draining: bool,
     /// This node cannot reach targets that its peers can, and has given its own away.
     is_isolated: bool,
@@ -182,6 +188,11 @@ impl Cluster {
             ..config.store(me)
         };
         let store = Store::new(store, records)?;
+        let remembered = known.others.values();
+        let sources = remembered
+            .filter(|_| known.first_sync == FirstSync::Running)
+            .map(|other| (Arc::clone(&other.name), first_sync::Source::Serving))
+            .collect();
         let mut cluster = Self {
             me,
             name: Arc::clone(&config.name),
@@ -204,6 +215,8 @@ impl Cluster {
             now: Time::ZERO,
             began: None,
             is_ready: false,
+            is_alone: config.is_alone,
+            sources,
             is_draining: false,
             is_isolated: false,
             wanted: None,
@@ -318,6 +331,7 @@ impl Cluster {
         if !self.is_welcome(sender, from, &sections) {
             return;
         }
+        self.note_contact();
         self.peer_versions.understood(from);
         if self.membership.member(sender).is_none() {
             // A new node is at this address, and may run another release than the previous one.
@@ -611,7 +625,7 @@ impl Cluster {
     /// Whether this node is the first live member by name, which does the work that only one node
     /// should do.
     pub(crate) fn is_first(&self) -> bool {
-        self.is_ready && self.rank() == 0
+        self.is_ready && !self.is_syncing() && self.rank() == 0
     }
 
     /// Live members whose newest wire version is below `wire`.

@@ -102,6 +102,8 @@ pub enum Defect {
     MaskIsStored,
     /// A target that every node has yielded has no owner until a yield expires.
     EveryNodeYields,
+    /// A new node chooses a config without waiting until its first sync is on disk and applied.
+    ChoosesBeforeSync,
 }
 
 impl Defect {

@@ -35,6 +35,8 @@ pub(crate) struct Peer {
     pub(crate) claims: Claims,
     /// This node has caught up with the peer at least once since it became live.
     pub(crate) is_met: bool,
+    /// The last flush that may contain a part of that first sync.
+    met_in: FlushId,
     sending: Option<Box<Sending>>,
     receiving: Option<Receiving>,
 }
@@ -286,9 +288,35 @@ impl Store {
     }
 
     pub(crate) fn met(&mut self, from: NodeId) {
-        if let Some(peer) = self.peers.get_mut(&from) {
+        if let Some(peer) = self.peers.get_mut(&from).filter(|peer| !peer.is_met) {
+            let is_open = !self.batch.learned.is_empty() || !self.batch.writes.is_empty();
             peer.is_met = true;
+            peer.met_in = FlushId(self.flush + u64::from(is_open));
         }
+    }
+
+    /// Whether this node has caught up with a live peer, and all of that is on disk and was
+    /// reported as [`Output::Changed`].
+    #[must_use]
+    pub fn has_synced(&self, id: NodeId) -> bool {
+        let unwritten = self.at_disk.front().map(|(flush, _)| *flush);
+        let peer = self.peers.get(&id).filter(|peer| peer.is_met);
+        peer.is_some_and(|peer| unwritten.is_none_or(|flush| flush > peer.met_in))
+    }
+
+    /// Whether the first exchange with some live peer has been requested and is not on disk yet.
+    #[must_use]
+    pub fn is_catching_up(&self) -> bool {
+        self.peers.iter().any(|(id, peer)| {
+            let has_begun = peer.is_met || peer.receiving.is_some();
+            has_begun && self.is_live(*id) && !self.has_synced(*id)
+        })
+    }
+
+    /// Directs the next regular pull to this peer.
+    pub fn pull_next_from(&mut self, id: NodeId) {
+        self.turns.retain(|other| *other != id);
+        self.turns.push(id);
     }
 
     /// This node's claims, built once and shared by all peers that report `hash`.

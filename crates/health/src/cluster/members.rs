@@ -15,7 +15,7 @@ use crate::defect::Defect;
 use crate::fleet::Accusation;
 
 /// A node that should join others goes on alone after this, if nobody answers.
-const ALONE_AFTER: Duration = Duration::from_secs(5);
+pub(super) const ALONE_AFTER: Duration = Duration::from_secs(5);
 /// How often to contact members remembered on disk but not seen since boot. This is how a node that
 /// booted during a partition notices its end.
 pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
@@ -162,6 +162,7 @@ impl Cluster {
         self.now = now;
         self.drain();
         ids.extend(self.peers.forget(name));
+        self.stop_waiting_for(Some(name));
         self.count_members();
         self.effects.push_back(Effect::Members);
         ids
@@ -182,15 +183,25 @@ impl Cluster {
     }
 
     /// Starts accepting targets once the store has synced with a peer, or no peer has turned up.
+    /// The first sync of a data directory has stricter rules: see `first_sync.rs`.
     pub(super) fn become_ready(&mut self) {
-        if self.is_ready {
+        if self.is_ready || self.is_syncing() {
             return;
         }
         let began = self.began.expect("the first tick has been");
-        let has_met = self.membership.living() > 1 && self.store.has_met();
+        let has_met = if Defect::ChoosesBeforeSync.is_in(self.defect) {
+            self.store.has_met()
+        } else {
+            self.living_members().any(|m| self.store.has_synced(m.id))
+        };
         let is_alone = self.now.since(began) >= ALONE_AFTER && self.membership.living() == 1;
         if has_met || is_alone || !self.has_company {
-            self.is_ready = true;
+            self.set_ready();
+        }
+    }
+
+    pub(super) fn set_ready(&mut self) {
+        if !std::mem::replace(&mut self.is_ready, true) {
             self.describe();
             self.drain();
             self.effects.push_back(Effect::Ready);
@@ -258,6 +269,7 @@ impl Cluster {
             let former = self.former.entry(Arc::clone(&member.name));
             former.or_insert(member.address);
         }
+        self.note_source(member);
         let change = self.peers.changed(self.now, member);
         if let Some(before) = change.moved_from
             && self.places.get(&before) == Some(&member.id)

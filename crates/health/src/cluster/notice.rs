@@ -31,6 +31,8 @@ pub(crate) enum Effect {
     Tell(NodeId, Tell),
     /// A peer sent a history message.
     History(NodeId, Vec<u8>),
+    /// The first sync has begun or ended.
+    FirstSync,
     /// This member is alive; its yielded targets must be passed to ownership again.
     Seated(Arc<str>),
     /// This member is suspected (`true`), or not any more.

@@ -10,6 +10,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, NodeId, Time};
 use membership::{Incarnation, Member, Membership, State};
 
+use super::first_sync::FirstSync;
 use super::zones::zone_of;
 
 /// What the disk remembers of the members.
@@ -27,6 +28,7 @@ pub(crate) struct Known {
     pub(crate) met: BTreeSet<SocketAddr>,
     /// This data directory has never seen another member.
     pub(crate) met_nobody: bool,
+    pub(crate) first_sync: FirstSync,
 }
 
 /// A member as remembered on disk.
@@ -49,6 +51,7 @@ impl Known {
             aside: BTreeMap::new(),
             met: BTreeSet::new(),
             met_nobody: true,
+            first_sync: FirstSync::NoContact,
         }
     }
 
@@ -98,7 +101,7 @@ impl Known {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut known = Self::nobody(NodeId(0));
-        known.met_nobody = false;
+        (known.met_nobody, known.first_sync) = (false, FirstSync::Done);
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => known.me = NodeId(field.number()?),
@@ -116,7 +119,10 @@ impl Known {
                         zone,
                     });
                 }
-                4 => known.met_nobody = true,
+                // Older releases write only this field, not 7 and 8, which follow it.
+                4 => (known.met_nobody, known.first_sync) = (true, FirstSync::NoContact),
+                7 => known.first_sync = FirstSync::NoContact,
+                8 => known.first_sync = FirstSync::Running,
                 5 => {
                     let (id, other) = remembered(&mut field)?;
                     known.former.insert(id, other);
@@ -187,6 +193,7 @@ pub(super) struct Peers {
     aside: BTreeMap<NodeId, Other>,
     met: BTreeSet<SocketAddr>,
     met_nobody: bool,
+    pub(super) first_sync: FirstSync,
     told: (Vec<NodeId>, Vec<NodeId>),
 }
 
@@ -206,6 +213,7 @@ impl Peers {
             given_up: BTreeMap::new(),
             aside: known.aside,
             met: known.met,
+            first_sync: known.first_sync,
             told: (Vec::new(), Vec::new()),
         }
     }
@@ -484,6 +492,11 @@ impl Peers {
         });
         if self.met_nobody {
             w.field_bytes(4, &[]);
+        }
+        match self.first_sync {
+            FirstSync::NoContact => w.field_bytes(7, &[]),
+            FirstSync::Running => w.field_bytes(8, &[]),
+            FirstSync::Done => {}
         }
         let former = self.former.iter().map(|(id, other)| (5, *id, other));
         for (tag, id, other) in others

@@ -48,13 +48,17 @@ pub(crate) struct Manifest {
 pub(crate) struct Root {
     /// Random; 0 where a release before this one wrote.
     pub(crate) id: u64,
-    /// When its first file took effect, in milliseconds of the wall clock.
+    /// When its first file took effect, in milliseconds of the wall clock. See [`Root::PROVISIONAL`].
     pub(crate) since: u64,
     /// The member count. It stays 0 during the first minute, unless an operator reloads a file.
     pub(crate) size: u64,
 }
 
 impl Root {
+    /// Set in `since` while the cluster is one node that has never reached its configured peers.
+    /// It then ranks as newer than any established cluster, also in older releases.
+    pub(crate) const PROVISIONAL: u64 = 1 << 62;
+
     /// Whether the cluster is too new to have an established config.
     pub(crate) const fn is_young(&self, now: u64) -> bool {
         self.id != 0 && self.size == 0 && now.saturating_sub(self.since) < YOUNG

@@ -706,7 +706,8 @@ impl Node {
 
     pub(super) fn sweep_statuses(&mut self) {
         let now = self.now;
-        if self.verdicts.undefined.is_empty() || !self.cluster.is_first() {
+        let cluster = &self.cluster;
+        if self.verdicts.undefined.is_empty() || !cluster.is_first() || cluster.is_store_partial() {
             return;
         }
         let due: BTreeMap<Arc<str>, Time> = self

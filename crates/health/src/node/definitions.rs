@@ -211,7 +211,9 @@ impl Node {
             .file
             .as_ref()
             .is_some_and(|mine| mine.sum == sum);
-        if revisions.is_complete() || revisions.manifest().revision == 0 || !has_it {
+        let needs_repair = has_it && !revisions.is_complete() && revisions.manifest().revision > 0;
+        // Unexpected entries may belong to a winning revision whose manifest is still on its way.
+        if !needs_repair || self.cluster.is_store_partial() {
             self.revisions.repair_at = None;
             return;
         }

@@ -76,6 +76,10 @@ impl Node {
         self.end_handovers();
         if !self.cluster.is_sole {
             self.apply_revision();
+            if now >= self.housekeeping_at {
+                self.cluster.advance_first_sync();
+                self.carry_all();
+            }
             self.weigh_files();
         }
         self.settle_sections();
@@ -141,6 +145,12 @@ impl Node {
                 self.readers.are_seats_old = true;
                 self.readers.is_old = true;
                 self.flushes.are_members_old = true;
+                self.files_changed();
+            }
+            Effect::FirstSync => {
+                // Committed no later than the peer's first entries, so a restart resumes waiting.
+                self.flushes.are_members_old = true;
+                self.remember_the_members();
                 self.files_changed();
             }
             Effect::Watermarks => self.readers.is_old = true,

@@ -2,8 +2,9 @@
 //!
 //! A file has parts: the targets, and each other shared section. A reload writes changed parts at
 //! once. At boot they wait for `cluster/choice.rs` to pick a file, and the nodes that have it write
-//! it, staggered by name. The file's checksums are committed together with the revision, so a crash
-//! leaves both or neither. Does not know how a revision takes effect (`definitions.rs`).
+//! it, staggered by name. A new node does neither before its first sync (`cluster/first_sync.rs`).
+//! The file's checksums are committed together with the revision, so a crash leaves both or neither.
+//! Does not know how a revision takes effect (`definitions.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +28,7 @@ const TELL_AFTER: Duration = Duration::from_secs(5);
 const WANT_AGAIN: Duration = Duration::from_secs(5);
 /// How long the member count must be stable before it is recorded in the manifest.
 const SETTLED: Duration = Duration::from_secs(60);
-/// The shorter wait for collapsing sibling manifests or assigning a cluster id.
+/// The shorter wait for collapsing sibling manifests, or recording a cluster's id or first size.
 const COLLAPSE: Duration = Duration::from_secs(3);
 /// How many earlier versions of a section are published. An edit that is applied by a restart
 /// writes no revision, so only these link the file to the revision in effect.
@@ -42,6 +43,8 @@ pub(super) struct OwnFile {
     targets: Option<Targets>,
     /// When this node will write each part, unless another node does so first.
     due: BTreeMap<Arc<str>, Time>,
+    /// Parts that were reloaded before this node could publish them.
+    deferred: BTreeMap<Arc<str>, Cause>,
     look_at: Time,
     wanted: Option<Time>,
     /// The time of the oldest status, if this node ran alone before. Such a node has an established
@@ -116,6 +119,9 @@ impl Node {
         if cause == Cause::Wanted {
             return self.see_again(&said, targets);
         }
+        if cause == Cause::Forced {
+            self.cluster.stop_waiting_for(None);
+        }
         let is_behind = |part: &&Arc<str>| cause == Cause::Changed && self.is_behind(part);
         let behind: Vec<Arc<str>> = said.keys().filter(is_behind).cloned().collect();
         let mut news = self.compare(&said);
@@ -139,7 +145,11 @@ impl Node {
         self.own_file.targets = targets;
         self.write_reading();
         for part in parts {
-            self.write_part(&part, (!is_boot).then_some(cause));
+            if is_boot || self.cluster.may_publish() {
+                self.write_part(&part, (!is_boot).then_some(cause));
+            } else if self.own_file.deferred.get(&part) != Some(&Cause::Forced) {
+                self.own_file.deferred.insert(part, cause);
+            }
         }
         self.files_changed();
         if !is_boot {
@@ -232,8 +242,12 @@ impl Node {
         said.is_some_and(|said| said.is_in(&self.manifest(part)))
     }
 
-    /// Whether the revision in effect came from another version than this node's file.
+    /// Whether the revision in effect came, or may have come, from another version than this node's
+    /// file.
     fn is_behind(&self, part: &str) -> bool {
+        if !self.cluster.may_publish() && !self.is_in_effect(part) {
+            return true;
+        }
         let manifest = self.manifest(part);
         match self.own_file.reading.parts.get(part) {
             Some(said) => manifest.revision > 0 && !said.is_in(&manifest),
@@ -271,6 +285,15 @@ impl Node {
             return;
         }
         self.own_file.look_at = now + LOOK_EVERY;
+        if !self.cluster.may_publish() {
+            return;
+        }
+        for (part, cause) in std::mem::take(&mut self.own_file.deferred) {
+            let is_in_file = self.own_file.reading.parts.contains_key(&part);
+            if is_in_file && (cause == Cause::Forced || !self.is_in_effect(&part)) {
+                self.write_part(&part, Some(cause));
+            }
+        }
         let parts: Vec<Arc<str>> = self.own_file.reading.parts.keys().cloned().collect();
         for part in parts {
             self.weigh(&part);
@@ -443,6 +466,12 @@ impl Node {
         if !next.root.is_young(wall) {
             next.root.size = self.cluster.membership.living() as u64;
         }
+        let comes_of_age = manifest.root.size == 0 && next.root.size > 0;
+        if comes_of_age && self.cluster.awaits_contact() {
+            next.root.since |= Root::PROVISIONAL;
+        } else if next.root.size > 1 {
+            next.root.since &= !Root::PROVISIONAL;
+        }
         if next.root == manifest.root && siblings < 2 {
             self.own_file.description = None;
             return;
@@ -451,13 +480,20 @@ impl Node {
             Some((same, since)) if same.root.size == next.root.size => *since,
             _ => now,
         };
-        let is_urgent = siblings > 1 || manifest.root.id == 0;
+        let is_urgent = siblings > 1 || manifest.root.id == 0 || comes_of_age;
         let patience = if is_urgent { COLLAPSE } else { SETTLED };
         if now.since(since) < patience {
             self.own_file.description = Some((next, since));
             return;
         }
         self.own_file.description = None;
+        // A peer's manifest may be in the store but not yet on disk; this write would supersede it.
+        let described = manifest.clone();
+        self.manifest_stored(TARGETS, &key);
+        let newest = self.cluster.revisions.manifest();
+        if newest.outranks(&described) {
+            return;
+        }
         self.cluster.write(now, key, Some(next.encode()));
         self.cluster.revisions.hear(now, next);
     }

@@ -223,7 +223,9 @@ impl Node {
         self.sections.due = self.now + EVALUATE_EVERY;
         if !self.cluster.is_sole && self.cluster.is_ready() {
             self.write_reading();
-            self.end_deleted_sections();
+            if self.cluster.may_publish() {
+                self.end_deleted_sections();
+            }
         }
         let mut used = BTreeSet::new();
         for (name, mut part) in std::mem::take(&mut self.sections.parts) {
@@ -262,7 +264,7 @@ impl Node {
     ) -> Option<Section> {
         let own = self.own_sum(part);
         let mut section = Section {
-            is_complete: true,
+            is_complete: !self.cluster.is_syncing(),
             ..Section::default()
         };
         let unusable = self.own_file.reading.unusable.clone();

@@ -79,6 +79,8 @@ pub(super) struct Agent {
     pub(super) skew_ms: i64,
     /// It knows no address until it is given [`Input::Join`].
     pub(super) joins_by_name: bool,
+    /// Its join list is empty.
+    pub(super) is_seed: bool,
     pub(super) forget_unlisted_after: Option<Duration>,
     /// The newest wire version that it speaks.
     pub(super) wire: u8,
@@ -171,7 +173,7 @@ impl Scene {
         self.hosts[at].names.clear();
         self.hosts[at].sections.clear();
         let seed = at as u64 * 1_000 + self.world.life(host(at)) + 1;
-        let others = (0..self.hosts.len()).filter(|other| *other != at);
+        let others = (0..self.hosts.len()).filter(|other| *other != at && !self.hosts[at].is_seed);
         let seeks = self.hosts[at].joins_by_name;
         let cluster = ClusterConfig {
             is_alone: false,

@@ -1,0 +1,208 @@
+//! Decides when a new data directory has seen enough of the cluster to choose a config.
+//!
+//! Until then a missing or incomplete manifest says nothing, so the node must neither publish a
+//! revision nor delete what looks unused. Only a node that no peer has ever contacted may give up
+//! waiting after a timeout. Start reading at [`Cluster::advance_first_sync`]. Does not know which
+//! file is chosen (`choice.rs`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use membership::{Member, Standing};
+
+use super::members::ALONE_AFTER;
+use super::{Cluster, Effect};
+use crate::defect::Defect;
+use crate::file::TARGETS;
+
+/// How many live peers a node compares its store with before it concludes that none has a config.
+const SOURCES_MAX: usize = 5;
+
+/// The progress of a data directory's first sync; it survives a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FirstSync {
+    /// No peer has delivered anything.
+    NoContact,
+    Running,
+    Done,
+}
+
+/// What is known of a peer during the first sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    /// It has never been seen to accept targets, so it may be new too.
+    Starting,
+    /// It may have a config.
+    Serving,
+    /// Everything that it had is on this node's disk.
+    Synced,
+}
+
+/// The peers by name. They stay here when membership forgets them after a timeout.
+pub(super) type Sources = BTreeMap<Arc<str>, Source>;
+
+impl Cluster {
+    fn first_sync(&self) -> FirstSync {
+        if self.is_alone || Defect::ChoosesBeforeSync.is_in(self.defect) {
+            return FirstSync::Done;
+        }
+        self.peers.first_sync
+    }
+
+    /// Whether this node has had contact with a peer, and has not finished its first sync.
+    pub(crate) fn is_syncing(&self) -> bool {
+        self.first_sync() == FirstSync::Running
+    }
+
+    /// Whether this node expects peers and has never had contact with one.
+    pub(crate) fn awaits_contact(&self) -> bool {
+        self.has_company && self.first_sync() == FirstSync::NoContact
+    }
+
+    /// Whether this node may publish a revision.
+    pub(crate) fn may_publish(&self) -> bool {
+        !self.is_syncing() && (self.is_ready || !self.awaits_contact())
+    }
+
+    /// Whether the store may hold only a part of a peer's data, such as entries without their
+    /// manifest. That also happens when two clusters merge.
+    pub(crate) fn is_store_partial(&self) -> bool {
+        self.is_syncing()
+            || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
+    }
+
+    fn set_first_sync(&mut self, next: FirstSync) {
+        self.peers.first_sync = next;
+        if next != FirstSync::Running {
+            self.sources.clear();
+        }
+        self.effects.push_back(Effect::FirstSync);
+    }
+
+    /// A peer's packet is about to be processed.
+    pub(super) fn note_contact(&mut self) {
+        if self.first_sync() == FirstSync::NoContact {
+            self.set_first_sync(FirstSync::Running);
+        }
+    }
+
+    pub(super) fn note_source(&mut self, member: &Member) {
+        if self.is_syncing() && member.name != self.name {
+            let is_starting = member.meta.standing == Standing::Draining
+                && member.state != membership::State::Left;
+            let seen = if is_starting {
+                Source::Starting
+            } else {
+                Source::Serving
+            };
+            let source = self.sources.entry(Arc::clone(&member.name)).or_insert(seen);
+            *source = seen.max(*source);
+        }
+    }
+
+    /// On an operator's request, stops waiting for the absent peer of this name, or for all.
+    pub(crate) fn stop_waiting_for(&mut self, name: Option<&str>) {
+        if !self.is_syncing() {
+            return;
+        }
+        let peers = &self.peers;
+        self.sources.retain(|source, _| {
+            peers.living(source).is_some() || name.is_some_and(|name| **source != *name)
+        });
+        if self.sources.is_empty() {
+            self.set_first_sync(FirstSync::NoContact);
+        }
+    }
+
+    /// Ends the first sync if it is complete. Call it only after the node has applied all effects.
+    pub(crate) fn advance_first_sync(&mut self) {
+        if !self.is_syncing() {
+            return;
+        }
+        let has_live_sources = self.sync_with_live_sources();
+        if self.revisions.has_news() {
+            return;
+        }
+        let has_waited = self.now.since(self.began()) >= ALONE_AFTER;
+        let is_alone = self.membership.living() == 1;
+        let has_synced = self.sources.values().any(|it| *it == Source::Synced);
+        // Two new nodes may find each other before the cluster responds to either.
+        let has_all = has_live_sources
+            && has_synced
+            && (self.has_config() || !self.lacks_source() && (self.unmet.is_empty() || has_waited));
+        if has_all || self.has_established_config() {
+            self.set_first_sync(FirstSync::Done);
+            self.set_ready();
+        } else if is_alone && self.has_own_config() {
+            // The peer is gone and has left nothing behind; this node had chosen before it came.
+            self.set_first_sync(FirstSync::NoContact);
+        } else if has_live_sources && has_waited && self.revisions.manifest().revision > 0 {
+            // Check the targets that have arrived while waiting for the rest.
+            self.set_ready();
+        }
+    }
+
+    /// Records finished syncs, and returns whether those live peers that are the most likely to
+    /// have a config are among them.
+    fn sync_with_live_sources(&mut self) -> bool {
+        let peers = self.living_members().filter(|member| member.id != self.me);
+        let mut peers: Vec<Member> = peers.cloned().collect();
+        for peer in peers.iter().filter(|peer| self.store.has_synced(peer.id)) {
+            self.sources.insert(Arc::clone(&peer.name), Source::Synced);
+        }
+        // An incarnation starts as the time of the boot.
+        peers.sort_by_key(|peer| (peer.meta.standing == Standing::Draining, peer.incarnation));
+        let is_pending = |peer: &&Member| self.sources.get(&peer.name) != Some(&Source::Synced);
+        let pending = peers.iter().take(SOURCES_MAX).find(is_pending);
+        if let Some(peer) = pending.filter(|_| peers.len() > SOURCES_MAX) {
+            // In a large cluster its regular turn may be minutes away.
+            self.store.pull_next_from(peer.id);
+        }
+        pending.is_none()
+    }
+
+    /// Whether a peer that may have a config, or the rest of one, went away before the sync.
+    fn lacks_source(&self) -> bool {
+        self.sources.iter().any(|(name, source)| {
+            let is_needed = match source {
+                Source::Starting => !self.revisions.is_complete(),
+                Source::Serving => true,
+                Source::Synced => false,
+            };
+            is_needed && self.living(name).is_none()
+        })
+    }
+
+    /// Whether the store has a whole revision, and the checksums of a file that keeps it in effect.
+    fn has_config(&self) -> bool {
+        let manifest = self.revisions.manifest();
+        let mut files = self.readings.values();
+        let has_no_targets = manifest.revision == 0 && manifest.root.id != 0;
+        self.revisions.is_complete()
+            && (has_no_targets
+                || files.any(|file| file.parts.get(TARGETS).is_some_and(|it| it.is_in(manifest))))
+    }
+
+    /// Whether a serving member of an established cluster has delivered its config. No other peer
+    /// is needed then, so one that is unreachable from here does not hold this node up.
+    fn has_established_config(&self) -> bool {
+        let has_delivered = |peer: &Member| {
+            peer.meta.standing == Standing::Usable
+                && self.sources.get(&peer.name) == Some(&Source::Synced)
+        };
+        self.revisions.manifest().root.size > 1
+            && self.has_config()
+            && self.living_members().any(has_delivered)
+    }
+
+    /// Whether the store has exactly the targets that this node published from its present file.
+    fn has_own_config(&self) -> bool {
+        let manifest = self.revisions.manifest();
+        let file = self.readings.get(&self.me);
+        let is_own = match file.and_then(|file| file.parts.get(TARGETS)) {
+            Some(targets) => manifest.by == self.name && targets.is_in(manifest),
+            None => manifest.revision == 0 && self.is_ready,
+        };
+        is_own && self.revisions.is_complete()
+    }
+}
