@@ -46,6 +46,7 @@ use shortage::Shortage;
 
 pub(crate) use auto_reload::AutoReload;
 pub(crate) use dispatcher::Dispatcher;
+pub(crate) use reload::Loader;
 pub(crate) use requests::Queue;
 pub(crate) use sections::LocalFile;
 pub(crate) use shortage::Capacity;
@@ -116,6 +117,7 @@ pub(crate) struct Driver {
     waiting: BTreeMap<Request, Reply>,
     last_request: Request,
     config_path: Option<PathBuf>,
+    loader: Loader,
     auto_reload: Option<AutoReload>,
     dispatcher: Dispatcher,
     sections: Sections,
@@ -172,6 +174,7 @@ pub(crate) struct Parts {
     pub(crate) dispatcher: Dispatcher,
     pub(crate) local: LocalFile,
     pub(crate) config_path: Option<PathBuf>,
+    pub(crate) loader: Loader,
     pub(crate) auto_reload: Option<AutoReload>,
     pub(crate) fixed: RestartSettings,
     pub(crate) capacity: Capacity,
@@ -204,6 +207,7 @@ impl Driver {
             waiting: BTreeMap::new(),
             last_request: Request(0),
             config_path: parts.config_path,
+            loader: parts.loader,
             auto_reload: parts.auto_reload,
             dispatcher: parts.dispatcher,
             sections: Sections::default(),

@@ -139,9 +139,6 @@ pub struct Settings {
 
 impl Settings {
     pub(crate) fn of(config: &Config) -> Self {
-        for warning in config.probe_modules.iter().flat_map(|it| &it.warnings) {
-            tracing::warn!(event = "probe_module_warning", "{warning}");
-        }
         let api = &config.api;
         Self {
             token: api.token.clone(),
@@ -386,6 +383,21 @@ impl NodeHandle {
             true => String::new(),
             false => format!("/{path}"),
         }
+    }
+
+    /// Logs the warnings that `validate` prints for `config`, and keeps them for the response to a
+    /// reload. This visits every target, so a running driver must not call it.
+    pub(crate) fn report_config_warnings(&self, config: &Config) {
+        let modules = config.probe_modules.iter().flat_map(|it| &it.warnings);
+        let mut warnings: Vec<String> = modules.map(ToString::to_string).collect();
+        for warning in &warnings {
+            tracing::warn!(event = "probe_module_warning", "{warning}");
+        }
+        for warning in config.warnings(self.clock.wall()) {
+            tracing::warn!(event = "config_warning", "{warning}");
+            warnings.push(warning);
+        }
+        self.applied.config_warnings.store(Arc::new(warnings));
     }
 
     /// Reloads the config file. On any error, the previous config stays in effect. With

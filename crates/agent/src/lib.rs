@@ -16,4 +16,4 @@ pub mod storage;
 pub mod telemetry;
 pub mod web;
 
-pub use run::{DATA_DIR, EarlySignals, RunError, RunOptions, check, run};
+pub use run::{DATA_DIR, EarlySignals, RunError, RunOptions, check, check_complete, run};

@@ -19,7 +19,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 
 use base::Duration;
 use config::Config;
-use config_reader::error::ConfigError;
+use config_reader::error::{ConfigError, Position};
 use config_reader::watch::Inputs;
 use net::clock::Clock;
 use thiserror::Error;
@@ -27,7 +27,7 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use transport::Address;
 
-use crate::driver::{Message, Queue};
+use crate::driver::{Loader, Message, Queue};
 use crate::handle::joining::Joining;
 use crate::handle::{Identity, NodeHandle, QUEUE_CAPACITY, Settings};
 use crate::storage::disk::OpenError;
@@ -90,12 +90,8 @@ pub enum RunError {
     #[error("{0}; set another name with --node")]
     Name(String),
     /// The cluster port would be reachable without authentication (exit status 2).
-    #[error(
-        "cluster.listen is {0}, but there is no cluster key: create one with `roundsman \
-             keygen` and set cluster.key_file, or use a loopback address such as \
-             127.0.0.1:7718"
-    )]
-    Open(Address),
+    #[error("{0}")]
+    Open(String),
     /// Cluster settings are given without a cluster address (exit status 2).
     #[error(
         "joining a cluster requires cluster.listen (or --cluster-listen): set it to this \
@@ -320,6 +316,25 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
         config.node.name = name.as_str().into();
     }
     check(&config)?;
+    check_complete(&config)?;
+    Ok(config)
+}
+
+/// Loads the config for a reload, by the same rules as at startup.
+fn loader(options: RunOptions) -> Loader {
+    Arc::new(move |path| {
+        with_options(config::load(path)?, &options).map_err(|error| {
+            let file = path.display().to_string();
+            vec![ConfigError::new(file, Position::START, error.to_string())]
+        })
+    })
+}
+
+/// Checks for missing cluster settings, which command-line options may supply.
+///
+/// # Errors
+/// If `run` would reject the config without further options.
+pub fn check_complete(config: &Config) -> Result<(), RunError> {
     let cluster = &config.cluster;
     if cluster.listen.is_none() && (!cluster.join.is_empty() || cluster.advertise.is_some()) {
         return Err(RunError::MissingListen);
@@ -328,7 +343,7 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
     if cluster.forget_unlisted_after.is_some() && !has_name {
         return Err(RunError::MissingJoinName);
     }
-    Ok(config)
+    Ok(())
 }
 
 /// Validates the cluster settings that do not depend on command-line options.
@@ -336,14 +351,8 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
 /// # Errors
 /// If `run` would reject them.
 pub fn check(config: &Config) -> Result<(), RunError> {
-    let cluster = &config.cluster;
-    if let Some(listen) = &cluster.listen
-        && cluster.keyring.is_plain()
-        && !listen.is_loopback()
-    {
-        return Err(RunError::Open(listen.clone()));
-    }
-    match cluster.listen {
+    config.cluster.check_key().map_err(RunError::Open)?;
+    match config.cluster.listen {
         Some(_) => config::check_cluster_node(&config.node).map_err(RunError::Name),
         None => Ok(()),
     }

@@ -19,7 +19,7 @@ const CHECK_FAILS: u8 = 4;
 const VALUE_MAX: usize = 200;
 
 pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
-    let files = config::read_nonempty(&options.config).map_err(Failure::Config)?;
+    let files = config::read(&options.config).map_err(Failure::Config)?;
     let body = files
         .iter()
         .map(|(name, text)| json!({ "name": name, "text": text }));

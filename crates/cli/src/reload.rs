@@ -28,6 +28,9 @@ pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<(), Failu
     items(&diff["sections"]).iter().for_each(print_section);
     counts.push(format!("{} unchanged", count(&diff["unchanged"])));
     out::print_line(format!("reloaded: {}", counts.join(", ")));
+    for warning in items(&diff["warnings"]).iter().filter_map(Value::as_str) {
+        out::eprint_line(format!("warning: {}", plain(warning)));
+    }
     Ok(())
 }
 

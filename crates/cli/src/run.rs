@@ -44,7 +44,7 @@ fn failure(error: RunError) -> Failure {
 pub(crate) fn validate(path: &Path, no_secrets: bool) -> Result<(), Failure> {
     let loaded = match no_secrets {
         true => config::load_without_secrets(path),
-        false => config::load_nonempty(path).map(|config| PartialConfig {
+        false => config::load(path).map(|config| PartialConfig {
             config,
             unchecked: Vec::new(),
         }),
@@ -62,8 +62,15 @@ pub(crate) fn validate(path: &Path, no_secrets: bool) -> Result<(), Failure> {
         }
     }
     out::print_line(format!("{}: valid, {targets}", path.display()));
-    match loaded.warnings(net::clock::Clock::start().wall()) {
-        Some(warnings) => warnings.iter().for_each(out::print_line),
+    if let Err(error) = agent::check_complete(config) {
+        out::print_line(format!("`run` needs command-line options for this file: {error}"));
+    }
+    let now = net::clock::Clock::start().wall();
+    match loaded.warnings(now) {
+        Some(warnings) => {
+            let lines = warnings.into_iter().chain(config.next_windows(now));
+            lines.for_each(out::print_line);
+        }
         None => out::print_line(
             "not checked: routing, dependencies and maintenance times, which depend on variables",
         ),

@@ -54,7 +54,6 @@ pub(crate) fn parse_with<'a>(
         builder.parse_file(file);
     }
     builder.check_cluster_names();
-    builder.config.is_blank = builder.seen.is_empty();
     let has_targets = builder.seen.iter().any(|(name, ..)| *name == "targets");
     builder.config.targets_written = has_targets.then_some(builder.written);
     match builder.errors.is_empty() {
@@ -110,7 +109,7 @@ const SECTIONS: [&str; 11] = [
     "targets",
 ];
 /// Top-level keys with this prefix are ignored, so that they can hold anchors.
-const EXTENSION_PREFIX: &str = "x-";
+pub(crate) const EXTENSION_PREFIX: &str = "x-";
 const LATER_SECTIONS: [&str; 2] = ["state", "revision"];
 
 impl<'a> Builder<'a> {

@@ -1,19 +1,75 @@
-//! Reads a config that is split over the `.yaml` and `.yml` files of a directory.
+//! Reads a config from a file, or from the `.yaml` and `.yml` files of a directory.
+//!
+//! Every command gets its files from [`read`], so all of them reject the same ones.
 
 use std::path::{Path, PathBuf};
 
+use config_reader::error::Errors;
 use config_reader::source::{list, read_named};
-use config_reader::{ConfigError, Position};
+use config_reader::yaml::{Container, Reader, SyntaxError};
+use config_reader::{ConfigError, Position, decode};
+
+use crate::builder::EXTENSION_PREFIX;
 
 /// The maximum number of config files in a directory.
 const FILES_MAX: usize = 10_000;
 
+const EMPTY_FILE_ERROR: &str = "the file is empty; to remove all targets, set `targets: []`";
+
 /// The name and text of the file at `path`, or of each config file in that directory. A file with
 /// `defaults` comes first, because the targets of all files inherit them.
-pub(crate) fn read(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
-    if !path.is_dir() {
-        return Ok(vec![read_named(path)?]);
+///
+/// # Errors
+/// One for each file that is unreadable or, if there is none, for each that is empty.
+pub fn read(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
+    let files = match path.is_dir() {
+        true => read_directory(path)?,
+        false => vec![read_named(path)?],
+    };
+    reject_empty(&files)?;
+    Ok(files)
+}
+
+/// Rejects files without a section, such as those with only comments. Such a file is probably being
+/// written or was lost, and loading it would delete its targets and their history.
+///
+/// # Errors
+/// One for each such file.
+pub fn reject_empty(files: &[(String, String)]) -> Result<(), Vec<ConfigError>> {
+    // The parser reports syntax errors.
+    let empty = files.iter().filter(|(_, text)| is_empty(text).unwrap_or(false));
+    let error = |file: &str| ConfigError::new(file, Position::START, EMPTY_FILE_ERROR);
+    let errors: Vec<ConfigError> = empty.map(|(file, _)| error(file)).collect();
+    match errors.is_empty() {
+        true => Ok(()),
+        false => Err(errors),
     }
+}
+
+/// Reads only as far as the first section.
+fn is_empty(text: &str) -> Result<bool, SyntaxError> {
+    let Some(mut reader) = Reader::open(text)? else {
+        return Ok(true);
+    };
+    let ignored = &mut Errors::default();
+    match reader.enter(ignored)?.0 {
+        Container::List => return Ok(false),
+        Container::Other if !decode::is_empty(&reader.node(ignored)?) => return Ok(false),
+        Container::Other => {}
+        Container::Map => {
+            while !reader.ends()? {
+                let key = reader.key(ignored)?;
+                if !key.is_some_and(|key| key.text.starts_with(EXTENSION_PREFIX)) {
+                    return Ok(false);
+                }
+                reader.skip()?;
+            }
+        }
+    }
+    reader.close().map(|()| true)
+}
+
+fn read_directory(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
     let mut texts = Vec::new();
     let mut errors = Vec::new();
     for file in files(path)? {

@@ -28,7 +28,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use config_reader::{ConfigError, Position, Secret, process_env};
+use config_reader::{ConfigError, Secret, process_env};
 use discovery::config::Discovery;
 use health::{Cause, Definition, Targets};
 use ipnet::IpNet;
@@ -41,6 +41,7 @@ use tls::ServerTls;
 
 pub use api_access::ReadCredentials;
 pub use config_reader::values::check_node_name;
+pub use directory::{read, reject_empty};
 pub use outline::Outline;
 pub use schema::schema;
 pub use sections::{check_cluster_node, host_name};
@@ -77,8 +78,6 @@ pub struct Config {
     /// An order-independent hash of the unexpanded `defaults`, `discover` and `targets`, or `None`
     /// if the file has no `targets` section.
     pub targets_written: Option<u64>,
-    /// Whether the file has no sections.
-    pub is_blank: bool,
 }
 
 /// The identity and capabilities of a node.
@@ -150,6 +149,23 @@ pub struct Cluster {
     pub label: Box<str>,
 }
 
+impl Cluster {
+    /// Checks that a cluster port that other machines can reach has a key.
+    ///
+    /// # Errors
+    /// A message with the remedy.
+    pub fn check_key(&self) -> Result<(), String> {
+        match &self.listen {
+            Some(listen) if self.keyring.is_plain() && !listen.is_loopback() => Err(format!(
+                "cluster.listen is {listen}, but there is no cluster key: create one with \
+                 `roundsman keygen` and set cluster.key_file, or use a loopback address such as \
+                 127.0.0.1:7718"
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
 impl Api {
     /// The default listen address.
     pub const LISTEN: SocketAddr =
@@ -185,7 +201,6 @@ impl Default for Config {
             outline: Outline::default(),
             targets: Vec::new(),
             targets_written: None,
-            is_blank: true,
         }
     }
 }
@@ -204,7 +219,7 @@ impl Config {
         }
     }
 
-    /// Warnings about likely errors, and the next start times of the maintenance windows.
+    /// Warnings about likely errors. `validate`, `run` and `reload` all report them.
     #[must_use]
     pub fn warnings(&self, now: base::Wall) -> Vec<String> {
         let lists = self.discover.as_deref();
@@ -213,37 +228,20 @@ impl Config {
         warnings.extend(tokens::warning(&self.api));
         warnings
     }
+
+    /// One line for each maintenance window, with its next start times.
+    #[must_use]
+    pub fn next_windows(&self, now: base::Wall) -> Vec<String> {
+        lint::next_windows(&self.alerting, now)
+    }
 }
 
 /// Loads a file, or all files of a directory, with the environment of this process.
 ///
-/// An unreadable file is reported as an error at 1:1.
+/// An unreadable or empty file is reported as an error at 1:1.
 pub fn load(path: &Path) -> Result<Config, Vec<ConfigError>> {
-    let files = directory::read(path)?;
-    parse_all(&borrowed(&files), &process_env, &|| {})
+    parse_all(&borrowed(&read(path)?), &process_env, &|| {})
 }
-
-/// Like [`load`], but rejects an empty file. It is probably being written, and loading it would
-/// remove its targets.
-pub fn load_nonempty(path: &Path) -> Result<Config, Vec<ConfigError>> {
-    parse_all(&borrowed(&read_nonempty(path)?), &process_env, &|| {})
-}
-
-/// The names and texts of the files that [`load_nonempty`] parses.
-pub fn read_nonempty(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
-    let files = directory::read(path)?;
-    let blank = files.iter().filter(|(_, text)| text.trim().is_empty());
-    let errors =
-        blank.map(|(file, _)| ConfigError::new(&**file, Position::START, EMPTY_FILE_ERROR));
-    let errors: Vec<ConfigError> = errors.collect();
-    if !errors.is_empty() {
-        return Err(errors);
-    }
-    Ok(files)
-}
-
-/// The error for an empty file.
-pub const EMPTY_FILE_ERROR: &str = "the file is empty; to remove all targets, set `targets: []`";
 
 /// Parses `text`, which errors refer to as `file`. Empty text yields the default config.
 ///

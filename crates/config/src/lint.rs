@@ -1,4 +1,4 @@
-//! The warnings that `roundsman validate` prints for a valid config.
+//! The warnings for a valid config.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use probes::Probe;
 /// The maximum number of items that a warning lists.
 const LISTED_MAX: usize = 10;
 
-/// Warnings about likely errors, and the next start times of the maintenance windows.
+/// Warnings about likely errors.
 pub(crate) fn warnings(
     alerting: &Alerting,
     targets: &[Arc<Definition>],
@@ -42,21 +42,21 @@ pub(crate) fn warnings(
         warnings.extend(ineffective(alerting, targets));
     }
     for window in &alerting.windows {
-        let next = window.next(now, 3);
-        let opens: Vec<String> = next
-            .iter()
-            .map(|(open, _)| window.format_time(*open))
-            .collect();
-        warnings.push(match opens.is_empty() {
-            true => format!("maintenance window '{}' never starts", window.name),
-            false => format!(
-                "maintenance window '{}' next starts at {}",
-                window.name,
-                opens.join(", ")
-            ),
-        });
+        if window.next(now, 1).is_empty() {
+            warnings.push(format!("maintenance window '{}' never starts", window.name));
+        }
     }
     warnings
+}
+
+pub(crate) fn next_windows(alerting: &Alerting, now: base::Wall) -> Vec<String> {
+    let lines = alerting.windows.iter().filter_map(|window| {
+        let next = window.next(now, 3).into_iter();
+        let starts: Vec<String> = next.map(|(open, _)| window.format_time(open)).collect();
+        let (name, starts) = (&window.name, starts.join(", "));
+        (!starts.is_empty()).then(|| format!("maintenance window '{name}' next starts at {starts}"))
+    });
+    lines.collect()
 }
 
 /// Released versions accept this combination, so it cannot be an error.

@@ -7,7 +7,7 @@ use config_reader::{ConfigError, Decoder, Env};
 use transport::Address;
 
 use crate::builder::parse_with;
-use crate::{Config, borrowed, read_nonempty};
+use crate::{Config, borrowed, read};
 
 /// A config that is valid for some values of the inputs that were not read.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub struct PartialConfig {
 /// Validates a file or directory. It reads no variables and, except for `probe_modules` if that
 /// file exists, no other files.
 pub fn load_without_secrets(path: &Path) -> Result<PartialConfig, Vec<ConfigError>> {
-    PartialConfig::parse(&read_nonempty(path)?, &|_| None, &exists)
+    PartialConfig::parse(&read(path)?, &|_| None, &exists)
 }
 
 /// Like [`load_without_secrets`], for `text`, which errors refer to as `file`.

@@ -49,15 +49,12 @@ impl AutoReload {
         if !watch.follow(&inputs, is_automatic) && is_automatic {
             return None;
         }
-        if let Ok(config) = &loaded {
+        if loaded.is_ok() {
             let errors = watch.truncated(&inputs);
             if is_automatic && !errors.is_empty() {
                 return Some(Err(errors));
             }
-            // The driver rejects a blank file.
-            if !config.is_blank {
-                watch.accept(inputs);
-            }
+            watch.accept(inputs);
         }
         Some(loaded)
     }

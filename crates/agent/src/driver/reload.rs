@@ -3,15 +3,20 @@
 //! A separate thread reads the file and returns it in [`Message::Reloaded`]. An invalid or empty
 //! file changes nothing.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::sync::Arc;
 
 use config::Config;
 use config_reader::error::ConfigError;
-use health::{Cause, Diff, Input, Source};
+use health::{Cause, Diff, Input};
 use transport::Keyring;
 
 use super::{Driver, LocalFile, Message, guard};
 use crate::handle::Settings;
+
+/// Loads and validates the config at a path, with the command-line options applied.
+pub(crate) type Loader = Arc<dyn Fn(&Path) -> Result<Config, Vec<ConfigError>> + Send + Sync>;
 
 impl Driver {
     /// Reads the config file on a separate thread, so that a large file delays no check.
@@ -40,20 +45,23 @@ impl Driver {
         };
         let queue = self.queue.clone();
         let shared = Arc::clone(&self.shared);
+        let (loader, handle) = (Arc::clone(&self.loader), Arc::clone(&self.handle));
         let is_automatic = self.cause == Some(Cause::Changed);
         // A read that applies nothing must not hide a change.
         let is_applied = self.cause != Some(Cause::Wanted);
         let auto_reload = self.auto_reload.clone().filter(|_| is_applied);
         let reader = std::thread::Builder::new().name("reload".into());
         let read = move || {
-            // The driver must get a result even after a panic. An intentionally empty config may
-            // stay empty.
-            let read = || match path.is_dir() {
-                true => config::load_nonempty(&path),
-                false => config::load(&path),
+            let read = || {
+                let config = loader(&path)?;
+                if is_applied {
+                    handle.report_config_warnings(&config);
+                }
+                Ok(config)
             };
+            // The driver must get a result even after a panic.
             let load = || {
-                let loaded = std::panic::catch_unwind(read);
+                let loaded = catch_unwind(AssertUnwindSafe(read));
                 loaded.unwrap_or_else(|_| Err(vec![file_error(&path, READER_PANICKED)]))
             };
             let loaded = match auto_reload {
@@ -128,18 +136,12 @@ impl Driver {
         }
     }
 
-    /// Rejects a blank file, which is probably being written or was lost, and a file with targets
-    /// that an older member cannot decode.
+    /// Rejects a file with targets that an older member cannot decode.
     fn acceptable(
         &self,
         outcome: Result<Box<Config>, Vec<ConfigError>>,
     ) -> Result<Box<Config>, Vec<ConfigError>> {
-        let mut rows = self.node.view().rows(None);
-        let has_some = rows.any(|row| row.source == Source::File);
         match (&self.config_path, outcome) {
-            (Some(path), Ok(config)) if config.is_blank && has_some => {
-                Err(vec![file_error(path, config::EMPTY_FILE_ERROR)])
-            }
             (Some(path), Ok(config)) if let Some(error) = self.too_new(&config.targets) => {
                 Err(vec![file_error(path, &error)])
             }
@@ -232,7 +234,7 @@ impl Driver {
 const READER_PANICKED: &str = "internal error while reading the config; please report this";
 
 /// An error that concerns the whole file.
-fn file_error(path: &std::path::Path, message: &str) -> ConfigError {
+fn file_error(path: &Path, message: &str) -> ConfigError {
     ConfigError {
         file: path.display().to_string().into(),
         line: 1,

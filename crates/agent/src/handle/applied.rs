@@ -20,6 +20,8 @@ pub(crate) struct Applied {
     pub(crate) items: ArcSwap<BTreeMap<ItemKey, Availability>>,
     pub(crate) lists: ArcSwap<Lists>,
     pub(crate) running: ArcSwap<Running>,
+    /// The warnings about the config file that was loaded last.
+    pub(crate) config_warnings: ArcSwap<Vec<String>>,
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
 }
 

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use transport::{OwnAddress, Transport};
 
 use super::limits::Limits;
-use super::{RunError, RunOptions, address, cannot_start, join, join_failures, recorded};
+use super::{RunError, RunOptions, address, cannot_start, join, join_failures, loader, recorded};
 use crate::driver::{
     AutoReload, Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts,
 };
@@ -49,6 +49,7 @@ impl Boot {
             self.config.discover = whole.discover;
             self.config.shared = whole.shared;
         }
+        self.handle.report_config_warnings(&self.config);
         let address = self.handle.identity.address;
         let data_dir = self.options.data_dir();
         let opened = disk::open(&data_dir)?;
@@ -168,6 +169,7 @@ impl Boot {
             dispatcher,
             local: LocalFile::of(&self.config),
             config_path: self.options.config.clone(),
+            loader: loader(self.options.clone()),
             auto_reload: auto_reload.map_err(cannot_start("the auto-reload thread"))?,
             fixed: self.fixed(),
             capacity: Capacity {

@@ -18,6 +18,7 @@ mod flood;
 mod history;
 mod kubernetes;
 mod lists;
+mod loading;
 mod notices;
 mod outages;
 mod outside;

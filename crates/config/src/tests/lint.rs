@@ -63,7 +63,8 @@ targets:
         "no sink is notified when these targets are down: b"
     );
     let opens = "maintenance window 'backups' next starts at Sun 2026-09-27 03:00 Europe/Berlin, ";
-    assert!(warnings[1].starts_with(opens), "{warnings:?}");
+    let windows = config.next_windows(Wall(1_790_000_000_000));
+    assert!(windows[0].starts_with(opens), "{windows:?}");
 }
 
 #[test]

@@ -139,7 +139,8 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
             .as_ref()
             .is_some_and(|it| *it.file == *path)
     };
-    let new = match PartialConfig::parse(files, &env, &is_own) {
+    let parsed = config::reject_empty(files).and_then(|()| PartialConfig::parse(files, &env, &is_own));
+    let new = match parsed {
         Ok(new) => new,
         Err(errors) => {
             report.errors = errors.iter().map(ValidationError::of).collect();
@@ -148,6 +149,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     };
     let (config, view) = (&new.config, handle.view.load_full());
     let mut errors = Vec::new();
+    let mut refusal = too_new(&view, &config.targets);
     if is_for_another_member(&running, &view, config) {
         report.notes.push(format!(
             "the file belongs to node '{}', so only the cluster-wide sections were compared",
@@ -156,10 +158,11 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     } else {
         errors.extend(new.unchecked.iter().filter_map(unavailable));
         report.local_sections(handle, &running, config);
+        // A command-line option may override the file's address.
+        if running.fixed.listen.is_some() {
+            refusal = config.cluster.check_key().err().or(refusal);
+        }
     }
-    let is_lost = config.is_blank && view.rows(None).any(|row| row.source == Source::File);
-    let blank = is_lost.then(|| config::EMPTY_FILE_ERROR.to_owned());
-    let refusal = blank.or_else(|| too_new(&view, &config.targets));
     errors.extend(refusal.map(|why| ConfigError::new(&*files[0].0, Position::START, why)));
     report.errors = errors.iter().map(ValidationError::of).collect();
 

@@ -197,6 +197,7 @@ pub(super) async fn reload(
         "changed": names(&diff.changed),
         "removed": names(&diff.removed),
         "unchanged": diff.unchanged,
+        "warnings": **app.handle.applied.config_warnings.load(),
     });
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }

@@ -1,0 +1,128 @@
+//! `run`, `reload`, `validate` and `diff` accept and reject the same files, with the same messages.
+
+use std::fs;
+use std::path::Path;
+use std::process::Output;
+
+use crate::support::Node;
+
+const TARGET: &str = "targets: [{ name: a, tcp: '127.0.0.1:1', paused: true }]\n";
+const EMPTY: &str = "the file is empty";
+
+/// File contents, and a part of their error.
+const INVALID: [(&str, &str); 12] = [
+    ("", EMPTY),
+    (" \n\t\r\n", EMPTY),
+    ("# Generated, do not edit.\n", EMPTY),
+    ("\u{feff}", EMPTY),
+    ("---\n", EMPTY),
+    ("\u{feff}---\n# header\n...\n", EMPTY),
+    ("null\n", EMPTY),
+    ("{}\n", EMPTY),
+    ("x-web: &web { interval: 5s }\nx-copy: *web\n", EMPTY),
+    ("targets:\n", "must be a list"),
+    ("targets: [{ name: b, tpc: 'b:1' }]\n", "did you mean 'tcp'"),
+    ("cluster: { listen: '192.0.2.1:7718' }\n", "no cluster key"),
+];
+
+fn stderr(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// Asserts that all commands reject the node's config with the error of `validate`.
+fn assert_rejected(node: &Node, expected: &str) {
+    let path = node.config().display().to_string();
+    let validate = node.ask(&["validate", &path]);
+    let errors = stderr(&validate);
+    assert_eq!(validate.status.code(), Some(2), "{expected}: {validate:?}");
+    assert!(errors.contains(expected), "{expected}: {errors}");
+    // A node that accepted the file would fail too, but because the data directory is in use.
+    let run = node.command().output().expect("the command runs");
+    assert_eq!((run.status.code(), stderr(&run)), (Some(2), errors.clone()));
+    for (command, status) in [(&["reload"][..], 1), (&["diff", &path], 2)] {
+        let output = node.ask(command);
+        let text = stderr(&output) + &String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(status), "{command:?}: {text}");
+        for error in errors.lines() {
+            let error = error.trim_start_matches("roundsman: ");
+            assert!(text.contains(error), "{command:?}: {text} lacks {error}");
+        }
+    }
+    assert_eq!(node.count("total"), 1, "{expected}");
+}
+
+fn write(path: &Path, text: &str) {
+    fs::write(path, text).expect("a writable directory");
+}
+
+#[test]
+fn all_commands_reject_the_same_files() {
+    let node = Node::start(TARGET);
+    for (text, expected) in INVALID {
+        write(&node.config(), text);
+        assert_rejected(&node, expected);
+    }
+    fs::remove_file(node.config()).unwrap();
+    assert_rejected(&node, "cannot read the file");
+}
+
+#[test]
+fn all_commands_reject_the_same_directories() {
+    let mut node = Node::prepare(&[], &[], "");
+    let (directory, settings) = (node.config(), fs::read_to_string(node.config()).unwrap());
+    fs::remove_file(&directory).unwrap();
+    fs::create_dir(&directory).unwrap();
+    let [first, second] = ["node.yaml", "targets.yaml"].map(|name| directory.join(name));
+    write(&first, &settings);
+    write(&second, TARGET);
+    node.spawn();
+    node.wait_ready();
+    for (text, expected) in INVALID {
+        write(&second, text);
+        assert_rejected(&node, expected);
+    }
+    fs::remove_file(first).and(fs::remove_file(second)).unwrap();
+    assert_rejected(&node, "has no .yaml or .yml file");
+}
+
+#[test]
+fn a_restart_with_an_emptied_file_keeps_the_targets_and_an_empty_list_removes_them() {
+    let mut node = Node::start("targets: [{ name: a, tcp: '127.0.0.1:1', fall: 1 }]\n");
+    node.wait("a is down", || node.state("a") == "down");
+    let since = node.get("/v1/targets/a")["since"].clone();
+    let config = fs::read_to_string(node.config()).unwrap();
+    node.signal("TERM");
+    node.wait_end();
+    write(&node.config(), "");
+    node.spawn();
+    node.wait("the file is rejected", || node.log().contains(EMPTY));
+    assert_eq!(node.wait_end(), Some(2));
+    write(&node.config(), &config);
+    node.spawn();
+    node.wait_ready();
+    assert_eq!(node.get("/v1/targets/a")["since"], since);
+    node.kill();
+    node.write_config("targets: []\n");
+    node.spawn();
+    node.wait_ready();
+    assert_eq!(node.count("total"), 0);
+}
+
+#[test]
+fn all_commands_report_the_same_warnings() {
+    let sink = "alerts: [{ name: db, exec: 'true', match: { team: db } }]\n";
+    let node = Node::start(&format!("{sink}{TARGET}"));
+    let validate = node.ask(&["validate", &node.config().display().to_string()]);
+    let printed = String::from_utf8(validate.stdout).unwrap();
+    let warnings: Vec<&str> = printed.lines().skip(1).collect();
+    assert_eq!(warnings.len(), 2, "{printed}");
+    let is_logged = |times| {
+        let log = node.log();
+        warnings.iter().all(|it| log.matches(it).count() == times)
+    };
+    node.wait("startup logs the warnings", || is_logged(1));
+    let reload = stderr(&node.ask(&["reload"]));
+    let reported = reload.lines().filter_map(|it| it.strip_prefix("warning: "));
+    assert_eq!(reported.collect::<Vec<_>>(), warnings);
+    node.wait("the reload logs the warnings", || is_logged(2));
+}
