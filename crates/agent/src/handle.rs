@@ -18,6 +18,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
+use config::public_paths::base_url;
 use config::status_page::StatusPage;
 use config::tls::ServerTls;
 use config::{Config, Metrics, ReadCredentials, Token};
@@ -359,7 +360,7 @@ impl NodeHandle {
     #[must_use]
     pub fn page(&self) -> Arc<str> {
         if let Some(url) = &self.settings.load().url {
-            return Arc::clone(url);
+            return base_url(url).into();
         }
         let address = self.identity.address;
         let scheme = match self.settings.load().secured {
@@ -376,7 +377,7 @@ impl NodeHandle {
     #[must_use]
     pub fn prefix(&self) -> String {
         let settings = self.settings.load();
-        let url = settings.url.as_deref().unwrap_or_default();
+        let url = base_url(settings.url.as_deref().unwrap_or_default());
         let rest = url.split_once("://").map_or("", |(_, rest)| rest);
         let path = rest.split_once('/').map_or("", |(_, path)| path);
         match path.is_empty() {

@@ -66,7 +66,10 @@ async fn not_found(viewer: ui::Viewer, request: Request) -> Response {
     if accepts_html(&request) {
         return ui::not_found(&viewer, "This page does not exist.");
     }
-    let path = request.uri().path();
+    no_route(request.uri().path())
+}
+
+fn no_route(path: &str) -> Response {
     Problem::not_found(format!("no route matches '{path}'; see /openapi.json")).into_response()
 }
 

@@ -13,6 +13,7 @@ mod directory;
 pub mod fuzz;
 mod lint;
 mod outline;
+pub mod public_paths;
 mod schema;
 mod sections;
 pub mod shared;
@@ -226,6 +227,7 @@ impl Config {
         let has_lists = lists.is_some_and(|lists| !lists.is_empty());
         let mut warnings = lint::warnings(&self.alerting, &self.targets, has_lists, now);
         warnings.extend(tokens::warning(&self.api));
+        warnings.extend(self.api.url.as_deref().and_then(public_paths::warning));
         warnings
     }
 

@@ -1,5 +1,6 @@
 //! Accepts HTTP connections, limits their number, times out slow clients and shuts down gracefully.
 
+mod prefix;
 mod write_timeout;
 
 use std::convert::Infallible;
@@ -7,9 +8,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::http::{Request, StatusCode, Uri};
+use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use base::Duration;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -19,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
-use super::router_with;
+use super::{no_route, router_with};
 use crate::handle::NodeHandle;
 use write_timeout::WriteTimeout;
 
@@ -135,8 +137,13 @@ async fn serve_http<S>(
 {
     let known = Arc::clone(&handle);
     let permit = Arc::new(permit);
-    let service = service_fn(move |request| {
-        let request = strip_prefix(&known.prefix(), request);
+    let service = service_fn(move |mut request: Request<Incoming>| -> Responding {
+        let Some(uri) = prefix::route(&known.prefix(), request.uri()) else {
+            // The web UI's 404 page would reveal the node's name and the number of outages.
+            let response = no_route(request.uri().path());
+            return Box::pin(async { Ok(super::harden(response).await) });
+        };
+        *request.uri_mut() = uri;
         let is_heartbeat = request.uri().path().starts_with("/v1/push/");
         let mut response: Responding = Box::pin(router.clone().oneshot(request));
         if is_heartbeat {
@@ -173,42 +180,3 @@ fn detach(response: Responding, permit: Arc<OwnedSemaphorePermit>) -> Responding
     Box::pin(async move { task.await.unwrap_or_else(failed) })
 }
 
-/// Removes the external URL's path prefix, unless the proxy has already done so.
-fn strip_prefix<B>(prefix: &str, mut request: Request<B>) -> Request<B> {
-    if let Some(uri) = shortened(prefix, request.uri()) {
-        *request.uri_mut() = uri;
-    }
-    request
-}
-
-fn shortened(prefix: &str, uri: &Uri) -> Option<Uri> {
-    let path = uri.path_and_query()?.as_str();
-    let rest = path.strip_prefix(prefix).filter(|_| !prefix.is_empty())?;
-    match rest.chars().next() {
-        Some('/') => rest.parse().ok(),
-        None | Some('?') => format!("/{rest}").parse().ok(),
-        Some(_) => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_prefix_is_taken_off_where_a_proxy_left_it() {
-        let short = |prefix, path: &str| {
-            let uri = shortened(prefix, &path.parse().expect("a path"));
-            uri.map(|uri| uri.to_string())
-        };
-        assert_eq!(
-            short("/up", "/up/v1/targets?q=a"),
-            Some("/v1/targets?q=a".to_owned())
-        );
-        assert_eq!(short("/up", "/up?q=a"), Some("/?q=a".to_owned()));
-        assert_eq!(short("/up", "/up"), Some("/".to_owned()));
-        assert_eq!(short("/up", "/upper"), None);
-        assert_eq!(short("/up", "/v1/targets"), None);
-        assert_eq!(short("", "/v1/targets"), None);
-    }
-}

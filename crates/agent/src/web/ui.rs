@@ -39,6 +39,7 @@ use crate::web::api::{AppState, Problem};
 
 pub(crate) use assets::is_asset;
 pub(crate) use form::Form;
+pub(crate) use public::{FEED, LOGO};
 pub(crate) use sign_in::refused;
 pub(crate) use viewer::Viewer;
 

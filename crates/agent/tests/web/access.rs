@@ -83,7 +83,7 @@ async fn serve(handle: Arc<NodeHandle>) -> std::net::SocketAddr {
 
 async fn said(address: std::net::SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("it listens");
-    let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\naccept: text/html\r\nconnection: close\r\n\r\n");
     stream
         .write_all(request.as_bytes())
         .await
@@ -109,6 +109,46 @@ async fn behind_a_proxy_every_link_leads_through_it() {
     }
     assert!(said(address, "/up/v1/summary").await.contains("\"up\""));
     assert!(said(address, "/upper").await.starts_with("HTTP/1.1 404"));
+}
+
+#[tokio::test]
+async fn no_external_url_makes_a_public_path_reach_a_private_route() {
+    // The path of `api.url`, and the prefix that remains of it.
+    for (path, prefix) in [
+        ("", ""),
+        ("/up", "/up"),
+        ("/status", ""),
+        ("/status/x", ""),
+        ("/static", ""),
+        ("/%73tatus", ""),
+        ("//status", ""),
+        ("/a/status", "/a"),
+        ("/v1/push", "/v1"),
+    ] {
+        let url = format!("https://www.example{path}");
+        let address = serve(with(|settings| settings.url = Some(url.into()))).await;
+        for page in ["/status", "/status/"] {
+            let page = said(address, &format!("{prefix}{page}")).await;
+            assert!(page.contains("class=\"public"), "{path}: {page}");
+        }
+        let feed = said(address, &format!("{prefix}/status/feed.atom")).await;
+        let link = format!("href=\"https://www.example{prefix}/status\"");
+        assert!(feed.contains(&link), "{path}: {feed}");
+
+        let mut public = vec!["/status", "/static", "//status", "/%73tatus", "/status/x"];
+        public.extend(["/v1/push", "/status/..%2Fstatus", "/targets/..%2Fstatus"]);
+        public.extend((path != prefix).then_some(path));
+        for public in public {
+            for private in ["", "/", "/v1/summary", "/metrics", "/x", "//metrics"] {
+                let response = said(address, &format!("{public}{private}")).await;
+                // Every private response names the node or its metrics.
+                let is_private = response.contains("alice") || response.contains("# TYPE");
+                assert!(!is_private, "{path}: {public}{private}: {response}");
+            }
+        }
+        let overview = said(address, &format!("{prefix}/")).await;
+        assert!(overview.contains("alice"), "{path}: {overview}");
+    }
 }
 
 #[tokio::test]

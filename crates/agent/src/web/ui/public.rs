@@ -28,8 +28,8 @@ use crate::web::api::{App, Problem};
 use month::Months;
 use page::Page;
 
-pub(super) const FEED: &str = "/status/feed.atom";
-pub(super) const LOGO: &str = "/status/logo";
+pub(crate) const FEED: &str = "/status/feed.atom";
+pub(crate) const LOGO: &str = "/status/logo";
 
 /// How long a rendering is reused, per target on the node.
 const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(100);

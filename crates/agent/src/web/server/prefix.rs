@@ -1,0 +1,74 @@
+//! Removes the path prefix of `api.url` from requests, unless the proxy has already done so.
+//!
+//! A proxy may forward only the public paths, and the node may have no other protection. A request
+//! that such a proxy would forward therefore reaches a public route or none, whatever the prefix.
+
+use axum::http::Uri;
+use config::public_paths::{is_public, segments};
+
+use crate::web::ui;
+
+/// The URI for the router, or `None` for a public path without a public route.
+pub(super) fn route(prefix: &str, uri: &Uri) -> Option<Uri> {
+    let short = shortened(prefix, uri);
+    let path = segments(uri.path());
+    let below_prefix = path.strip_prefix(&segments(prefix)[..]);
+    if !is_public(&path) && !below_prefix.is_some_and(is_public) {
+        return short.or_else(|| Some(uri.clone()));
+    }
+    public_route(uri).or_else(|| public_route(&short?))
+}
+
+/// Unlike a proxy, the router matches the path as it is written.
+fn public_route(uri: &Uri) -> Option<Uri> {
+    let path = uri.path();
+    let segments: Vec<&str> = path.split('/').skip(1).collect();
+    let exists = match segments[..] {
+        ["status"] | ["status", ""] => return Some(Uri::from_static("/status")),
+        ["status", ..] => [ui::FEED, ui::LOGO].contains(&path),
+        ["static", ..] => ui::is_asset(path),
+        ["v1", "push", name] | ["v1", "targets", name, "badge.svg"] => !name.is_empty(),
+        ["v1", ..] => false,
+        _ => is_public(&segments),
+    };
+    exists.then(|| uri.clone())
+}
+
+fn shortened(prefix: &str, uri: &Uri) -> Option<Uri> {
+    let path = uri.path_and_query()?.as_str();
+    let rest = path.strip_prefix(prefix).filter(|_| !prefix.is_empty())?;
+    match rest.chars().next() {
+        Some('/') => rest.parse().ok(),
+        None | Some('?') => format!("/{rest}").parse().ok(),
+        Some(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_prefix_is_removed_unless_a_public_path_would_become_private() {
+        for (prefix, path, expected) in [
+            ("/up", "/up/v1/targets?q=a", Some("/v1/targets?q=a")),
+            ("/up", "/up?q=a", Some("/?q=a")),
+            ("/up", "/up", Some("/")),
+            ("/up", "/upper", Some("/upper")),
+            ("/up", "/v1/targets", Some("/v1/targets")),
+            ("/up", "/up/status/logo?v=1", Some("/status/logo?v=1")),
+            ("/up", "/up/v1/push/a%2Fb", Some("/v1/push/a%2Fb")),
+            ("/up", "/up/targets/..%2Fstatus", None),
+            ("/v1", "/v1/push/job", Some("/v1/push/job")),
+            ("/status", "/status/metrics", None),
+            (
+                "/v1/targets",
+                "/v1/targets/targets/badge.svg",
+                Some("/v1/targets/targets/badge.svg"),
+            ),
+        ] {
+            let uri = route(prefix, &path.parse().unwrap()).map(|uri| uri.to_string());
+            assert_eq!(uri.as_deref(), expected, "{prefix} {path}");
+        }
+    }
+}
