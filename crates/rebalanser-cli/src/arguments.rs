@@ -193,7 +193,8 @@ pub(crate) enum Operate {
         place: Place,
         /// The member's name
         member: String,
-        /// Do not check for heartbeats first
+        /// Do not wait for the member's lease to expire. If the member is still working, its
+        /// resources get a second owner
         #[arg(long)]
         force: bool,
     },

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use rebalanser::{Group, Strategy};
+use rebalanser::{Forgotten, Group, Strategy};
 use registry::{Error, Refusal};
 use serde_json::{Value, json};
 
@@ -82,29 +82,34 @@ async fn remove(place: &Place, resources: &[String]) -> Result<Done, Failure> {
 
 async fn forget(place: &Place, member: &str, force: bool) -> Result<Done, Failure> {
     let group = group(place)?;
-    if !force && is_beating(&group, member).await.map_err(explain)? {
-        return Err(Failure::other(format!(
+    let forgotten = match force {
+        false => forget_when_expired(&group, member).await.map_err(explain)?,
+        true if group.declare_gone(member).await.map_err(explain)? => Forgotten::Removed,
+        true => Forgotten::NoSuchMember,
+    };
+    match forgotten {
+        Forgotten::Removed => {
+            let text = format!("{member} was removed; other members take over its resources");
+            Ok((text, json!({ "member": member, "gone": true })))
+        }
+        Forgotten::Alive => Err(Failure::other(format!(
             "{member} is alive, and removing it would let other members start resources \
                  that it still uses; stop it, or use `rebalanser drain`"
-        )));
+        ))),
+        Forgotten::NoSuchMember => Err(no_member(place, member)),
     }
-    if !group.declare_gone(member).await.map_err(explain)? {
-        return Err(no_member(place, member));
-    }
-    let text = format!("{member} was removed; other members take over its resources");
-    Ok((text, json!({ "member": member, "gone": true })))
 }
 
-/// Reports a long wait, which can last half the member's TTL.
-async fn is_beating(group: &Group, member: &str) -> Result<bool, Error> {
-    let mut listening = std::pin::pin!(group.is_beating(member));
-    if let Ok(result) = tokio::time::timeout(Duration::from_millis(1_500), &mut listening).await {
+/// Reports a long wait, which can last the member's TTL.
+async fn forget_when_expired(group: &Group, member: &str) -> Result<Forgotten, Error> {
+    let mut waiting = std::pin::pin!(group.forget(member));
+    if let Ok(result) = tokio::time::timeout(Duration::from_millis(1_500), &mut waiting).await {
         return result;
     }
     out::complain(out::plain(&format!(
-        "waiting up to half the TTL of {member} for a heartbeat; --force skips this check"
+        "waiting up to the TTL of {member} for a heartbeat; --force skips this check"
     )));
-    listening.await
+    waiting.await
 }
 
 async fn set_strategy(place: &Place, strategy: Strategy) -> Result<Done, Failure> {

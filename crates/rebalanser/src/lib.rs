@@ -77,6 +77,7 @@ mod work;
 
 pub use events::{Event, Events};
 pub use group::{Group, Member};
+pub use operator::Forgotten;
 pub use protocol::{Config, ConfigError, Ending, Silence, Strategy};
 pub use registry;
 pub use statistics::{Monitor, Statistics};

@@ -22,6 +22,25 @@ const WAIT_FOR_ANY: Duration = Duration::from_secs(30);
 /// The interval at which heartbeats are polled.
 const LOOK: Duration = Duration::from_millis(200);
 
+/// The result of [`Group::forget`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub enum Forgotten {
+    /// The member is no longer in the group.
+    Removed,
+    /// The member sent a heartbeat, and nothing was changed.
+    Alive,
+    /// The group has no member of that name.
+    NoSuchMember,
+}
+
+/// What became of a member's lease while its heartbeat was watched.
+enum Lease {
+    Renewed,
+    /// The member cannot be working while these conditions hold.
+    Expired(Vec<Compare>),
+}
+
 impl Group {
     fn keys(&self) -> Keys {
         Keys::new(&self.name)
@@ -63,7 +82,7 @@ impl Group {
             let stands = |life: &Life, at: Revision| now.get(life).is_some_and(|(is, _)| *is == at);
             let still = first.iter().filter(|(life, (at, _))| stands(life, *at));
             let still: Vec<_> = still
-                .map(|(life, (at, beat))| (beat, verdict_after(&view, *life, *at, beat)))
+                .map(|(life, (at, beat))| (beat, expires_within(&view, *life, *at, beat) / 2))
                 .collect();
             let somebody_lives = still.len() < first.len();
             let missed = still.iter();
@@ -84,29 +103,37 @@ impl Group {
         }
     }
 
-    /// Returns whether the member sends a heartbeat within half its TTL. Check this before you call
-    /// [`Self::declare_gone`].
+    /// Returns whether the member sends a heartbeat within its TTL. If not, its lease has expired.
+    ///
+    /// The member may resume right after this call, so use [`Self::forget`] to remove it.
     pub async fn is_beating(&self, member: &str) -> Result<bool, Error> {
-        let view = self.view().await?;
+        let lease = self.watch_lease(&self.view().await?, member).await?;
+        Ok(matches!(lease, Lease::Renewed))
+    }
+
+    /// Waits until the member renews its lease, or until the lease must have expired.
+    ///
+    /// A member that is cut off works for up to one TTL after it sent its last heartbeat, which may
+    /// have been just before the first read.
+    async fn watch_lease(&self, view: &View, member: &str) -> Result<Lease, Error> {
         let Some(life) = view.cards.get(member).and_then(|card| card.value.life) else {
-            return Ok(false);
+            return Ok(Lease::Expired(Vec::new()));
         };
-        let Some((first, beat)) = self.beats().await?.remove(&life) else {
-            return Ok(false);
-        };
-        let until = Instant::now() + verdict_after(&view, life, first, &beat);
-        while Instant::now() < until {
-            sleep(LOOK).await;
-            if self
-                .beats()
-                .await?
-                .get(&life)
-                .is_some_and(|(now, _)| *now != first)
-            {
-                return Ok(true);
+        let key = self.keys().beat(life);
+        let mut first = None;
+        while let Some((revision, beat)) = self.beats().await?.remove(&life) {
+            let end = Instant::now() + expires_within(view, life, revision, &beat);
+            let (first, end) = *first.get_or_insert((revision, end));
+            if revision != first {
+                return Ok(Lease::Renewed);
             }
+            if Instant::now() >= end {
+                return Ok(Lease::Expired(vec![Compare::Unchanged(key, revision)]));
+            }
+            sleep(LOOK).await;
         }
-        Ok(false)
+        // The member has left or was evicted.
+        Ok(Lease::Expired(vec![Compare::Absent(key)]))
     }
 
     async fn beats(&self) -> Result<BTreeMap<Life, (Revision, Beat)>, Error> {
@@ -248,21 +275,47 @@ impl Group {
         Ok(true)
     }
 
-    /// Removes a silent member, even one with [`Silence::Wait`], so that others take over its
-    /// resources.
+    /// Removes a member once its lease has expired, so that others take over its resources.
     ///
-    /// The caller must ensure that the member's work has stopped. Returns `false` if there is no
-    /// such member.
+    /// Waits for up to the member's TTL, and changes nothing if a heartbeat arrives. A process that
+    /// is paused, or whose work ignores the request to stop, can outlast its lease. For a member
+    /// with [`Silence::Wait`], the caller must rule that out.
+    pub async fn forget(&self, member: &str) -> Result<Forgotten, Error> {
+        for attempt in 0..TRIES {
+            let view = self.view().await?;
+            let Some((revision, card, changes)) = self.removal(&view, member) else {
+                return Ok(match attempt {
+                    0 => Forgotten::NoSuchMember,
+                    _ => Forgotten::Removed,
+                });
+            };
+            let Lease::Expired(mut compares) = self.watch_lease(&view, member).await? else {
+                return Ok(Forgotten::Alive);
+            };
+            compares.push(Compare::Unchanged(card, revision));
+            let op = Op::Write { compares, changes };
+            if let Reply::Written(_) = self.registry.submit(op).await? {
+                return Ok(Forgotten::Removed);
+            }
+        }
+        Err(conflict())
+    }
+
+    /// Removes a member immediately, even if it is alive. [`Self::forget`] waits for its lease.
+    ///
+    /// The caller must ensure that the member's work has stopped, or its resources get a second
+    /// owner. Returns `false` if there is no such member.
     pub async fn declare_gone(&self, member: &str) -> Result<bool, Error> {
-        let keys = self.keys();
+        self.alter(|view| self.removal(view, member)).await
+    }
+
+    /// The revision and key of a member's record, and the changes that remove the member.
+    fn removal(&self, view: &View, member: &str) -> Option<(Revision, Key, Vec<Change>)> {
+        let (keys, card) = (self.keys(), view.cards.get(member)?);
         let place = keys.at(&Place::Card(member.into()));
-        self.alter(|view| {
-            let card = view.cards.get(member)?;
-            let beat = card.value.life.map(|life| Change::Delete(keys.beat(life)));
-            let changes = beat.into_iter().chain([Change::Delete(place.clone())]);
-            Some((card.revision, place.clone(), changes.collect()))
-        })
-        .await
+        let beat = card.value.life.map(|life| Change::Delete(keys.beat(life)));
+        let changes = beat.into_iter().chain([Change::Delete(place.clone())]);
+        Some((card.revision, place, changes.collect()))
     }
 
     /// Returns the plan that the coordinator would compute now, without applying it.
@@ -298,19 +351,23 @@ impl Group {
                 return Ok(true);
             }
         }
-        Err(Error::Unknown(format!(
-            "the write conflicted with concurrent changes to the group {TRIES} times; try \
-                 again"
-        )))
+        Err(conflict())
     }
 }
 
-/// How long a heartbeat must stay at `revision` until its member counts as silent.
-fn verdict_after(view: &View, life: Life, revision: Revision, beat: &Beat) -> Duration {
+/// How long a heartbeat must stay at `revision` until its member's lease has expired. The group
+/// records a silence only after it has lasted a whole TTL.
+fn expires_within(view: &View, life: Life, revision: Revision, beat: &Beat) -> Duration {
     match view.silent.get(&life) {
         Some(mark) if mark.value.beat == revision.0 => Duration::ZERO,
-        _ => Duration::from_millis(beat.ttl_ms) / 2,
+        _ => Duration::from_millis(beat.ttl_ms),
     }
+}
+
+fn conflict() -> Error {
+    Error::Unknown(format!(
+        "the write conflicted with concurrent changes to the group {TRIES} times; try again"
+    ))
 }
 
 fn odd(reply: &Reply) -> Error {

@@ -111,3 +111,19 @@ fn the_wait_for_a_heartbeat_ends_with_the_timeout_of_drain_and_is_reported_by_fo
     assert!(output.status.success());
     assert!(String::from_utf8_lossy(&output.stderr).contains("for a heartbeat"));
 }
+
+#[test]
+fn forget_waits_until_a_silent_members_commands_have_ended() {
+    let place = Place::new();
+    place.says(&["add", "q1"]);
+    let command = ["sh", "-c", super::COMMAND, "worker", "{resource}"];
+    let ann = place.member("ann", &["--silence", "wait", "--ttl", "8s"], &command);
+    place.wait("ann works", || place.read("starts").contains("ann"));
+    let _ben = place.worker("ben");
+    place.wait_for_members(2);
+    // The command keeps running until its guard sees the lease expire, as if ann were cut off.
+    ann.signal(Signal::STOP);
+    place.says(&["forget", "ann"]);
+    place.wait("ben works", || place.read("starts").contains("ben"));
+    place.assert_no_doubles();
+}

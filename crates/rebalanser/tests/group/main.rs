@@ -2,6 +2,7 @@
 
 mod blocked;
 mod churn;
+mod forget;
 mod interface;
 
 use std::collections::{BTreeMap, BTreeSet};
