@@ -2,6 +2,8 @@
 //!
 //! Every response has a time limit and a size limit, except for the event stream and backups.
 
+mod resolver;
+
 use std::fs;
 use std::io::{self, BufReader};
 use std::time::Duration;
@@ -13,6 +15,7 @@ use thiserror::Error;
 use ureq::http::{Response, StatusCode};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::typestate::WithoutBody;
+use ureq::unversioned::transport::DefaultConnector;
 use ureq::{Agent, Body, BodyReader, RequestBuilder};
 
 use crate::arguments::NodeAddress;
@@ -88,7 +91,7 @@ impl Client {
             let text = "this command acts on a single node; specify exactly one URL with --api";
             return Err(Failure::Input(text.to_owned()));
         }
-        let http = Agent::config_builder()
+        let config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
             .proxy(None)
@@ -97,8 +100,8 @@ impl Client {
             .timeout_connect(Some(Duration::from_secs(5)))
             .timeout_recv_response(Some(Duration::from_secs(15)))
             .timeout_per_read(Some(Duration::from_secs(60)))
-            .build()
-            .new_agent();
+            .build();
+        let http = Agent::with_parts(config, DefaultConnector::default(), resolver::OwnResolver);
         let first = bases.first().cloned();
         let mut client = Self {
             http,

@@ -63,7 +63,9 @@ pub(crate) fn validate(path: &Path, no_secrets: bool) -> Result<(), Failure> {
     }
     out::print_line(format!("{}: valid, {targets}", path.display()));
     if let Err(error) = agent::check_complete(config) {
-        out::print_line(format!("`run` needs command-line options for this file: {error}"));
+        out::print_line(format!(
+            "`run` needs command-line options for this file: {error}"
+        ));
     }
     let now = net::clock::Clock::start().wall();
     match loaded.warnings(now) {

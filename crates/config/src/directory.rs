@@ -37,7 +37,9 @@ pub fn read(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
 /// One for each such file.
 pub fn reject_empty(files: &[(String, String)]) -> Result<(), Vec<ConfigError>> {
     // The parser reports syntax errors.
-    let empty = files.iter().filter(|(_, text)| is_empty(text).unwrap_or(false));
+    let empty = files
+        .iter()
+        .filter(|(_, text)| is_empty(text).unwrap_or(false));
     let error = |file: &str| ConfigError::new(file, Position::START, EMPTY_FILE_ERROR);
     let errors: Vec<ConfigError> = empty.map(|(file, _)| error(file)).collect();
     match errors.is_empty() {

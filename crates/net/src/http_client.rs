@@ -29,6 +29,7 @@ use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
+use crate::resolver::lookup_host;
 use crate::{lock, tls};
 
 pub use route::{Proxy, Route};
@@ -37,7 +38,7 @@ pub use route::{Proxy, Route};
 const RESPONSE_MAX: usize = 16 << 10;
 /// The timeout per address, which leaves time for the next one.
 const CONNECT: Duration = Duration::from_secs(3);
-/// The timeout of a lookup, after which the last known addresses are used.
+/// How long a lookup may take before the last known addresses are used, if there are any.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a sink has for the body of its response. A body that never ends does not undo a 200.
 const BODY_WAIT: Duration = Duration::from_secs(3);
@@ -116,7 +117,14 @@ impl HttpClient {
         if is_told {
             return Ok((stream, request));
         }
-        let stream = route::tunnel(proxy, stream, url.clone()).await?;
+        let mut destination = url.clone();
+        // Unlike with `socks5h`, the client resolves the name.
+        if proxy.uri().scheme_str() == Some("socks5") {
+            let found = self.resolve(url.host_str().unwrap_or_default(), 0).await?;
+            let replaced = destination.set_ip_host(found[0].ip());
+            replaced.map_err(|()| "the URL has no host")?;
+        }
+        let stream = route::tunnel(proxy, stream, destination).await?;
         Ok((self.secured(url, stream, route).await?, request))
     }
 
@@ -178,21 +186,20 @@ impl HttpClient {
         Err(last)
     }
 
-    async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let found =
-            tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host((host, port))).await;
-        let why = match found {
-            Ok(Ok(addresses)) => {
-                let addresses: Vec<SocketAddr> = addresses.collect();
-                lock(&self.known).insert((host.to_owned(), port), addresses.clone());
-                return Ok(addresses);
-            }
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "the name server did not respond".to_owned(),
+    /// The addresses of `host`, or the last known ones if the lookup fails; at least one.
+    pub async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+        let key = (host.to_owned(), port);
+        let known = lock(&self.known).get(&key).cloned();
+        let lookup = lookup_host(host, port);
+        let found = match known {
+            None => (lookup.await).map_err(|why| format!("cannot resolve '{host}': {why}"))?,
+            Some(known) => match tokio::time::timeout(RESOLVE_TIMEOUT, lookup).await {
+                Ok(Ok(found)) => found,
+                _ => return Ok(known),
+            },
         };
-        let known = lock(&self.known).get(&(host.to_owned(), port)).cloned();
-        known.ok_or_else(|| format!("cannot resolve '{host}': {why}"))
+        lock(&self.known).insert(key, found.clone());
+        Ok(found)
     }
 }
 

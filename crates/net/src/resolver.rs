@@ -9,6 +9,7 @@ pub mod exchange;
 #[cfg(any(test, feature = "testing"))]
 pub mod fake;
 mod history;
+mod lookup;
 pub mod query;
 mod servers;
 mod system;
@@ -29,6 +30,7 @@ use history::LookupHistory;
 use servers::LookupError;
 use system::{Stamp, SystemConfig};
 
+pub use lookup::{lookup_host, lookup_host_blocking};
 pub(super) use system::Files;
 
 /// How often the files are checked for changes.

@@ -81,7 +81,7 @@ impl Monitor {
             // `:9090` means all interfaces, as in Prometheus' own flags.
             Some(Ok(port)) => std::net::TcpListener::bind(("::", port))
                 .or_else(|_| std::net::TcpListener::bind(("0.0.0.0", port)))?,
-            _ => std::net::TcpListener::bind(address)?,
+            _ => std::net::TcpListener::bind(&registry::lookup_host(address)?[..])?,
         };
         listener.set_nonblocking(true)?;
         info!(event = "http_listening", address = %listener.local_addr()?, "serving /healthz, /readyz and /metrics");

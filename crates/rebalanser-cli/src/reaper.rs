@@ -1,6 +1,6 @@
 //! Starts child processes and collects the exit status of every child, including orphans that PID 1 adopts.
 //!
-//! This is the only place in `run` and `serve` that waits for a process. `tokio::process` must not be used beside it,
+//! This is the only place in `run` and `serve` that needs an exit status. `tokio::process` must not be used beside it,
 //! because each would take the other's exit statuses.
 
 use std::collections::BTreeMap;

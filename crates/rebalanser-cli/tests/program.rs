@@ -551,3 +551,31 @@ fn a_password_is_never_shown() {
         assert!(!said.contains("secret"), "{said}");
     }
 }
+
+#[test]
+fn host_names_load_no_nss_module() {
+    if !testkit::enter_foreign_name_service() {
+        return;
+    }
+    for name in ["in-hosts", "in-dns", "nss-only"] {
+        let [address, http] =
+            [(); 2].map(|()| format!("{name}:{}", testkit::free_address().port()));
+        let folder = TempDir::new().expect("a folder");
+        let serve = program()
+            .args(["serve", "--listen", &address, "--http", &http, "--data"])
+            .arg(folder.path().join("registry"))
+            .stderr(log(folder.path(), "serve"))
+            .spawn();
+        let mut place = Place {
+            registry: format!("log://{address}"),
+            serve: Process(serve.expect("the program")),
+            folder,
+        };
+        place.wait("it responds", || place.ask(&["add", "a"]).status.success());
+        // `run` reaps all children, including `getent`.
+        let _ann = place.member("ann", &[], &["sleep", "300"]);
+        place.wait_for_members(1);
+        place.registry = "log://unknown:1".to_owned();
+        assert!(place.fails(&["status"]).contains("name not found"));
+    }
+}

@@ -35,6 +35,7 @@ mod history;
 mod identity;
 #[cfg(feature = "log")]
 pub mod log;
+mod lookup;
 mod memory;
 #[cfg(any(feature = "etcd", feature = "log", feature = "zookeeper"))]
 #[expect(
@@ -70,6 +71,7 @@ pub use error::{Error, Refusal};
 pub use etcd::Etcd;
 pub use history::History;
 pub use identity::Identity;
+pub use lookup::lookup_host;
 pub use memory::Memory;
 pub use op::{Change, Compare, Entry, Event, Key, Op, Reply, Revision, Value};
 pub use state::State;

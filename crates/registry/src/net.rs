@@ -5,7 +5,7 @@
 //! result. Start reading at [`resolve`] and [`connect`].
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -130,7 +130,7 @@ fn name(server: &str) -> Arc<Name> {
             names.remove(&oldest);
         }
     }
-    let name = Name::new(server, |server| Ok(server.to_socket_addrs()?.collect()));
+    let name = Name::new(server, crate::lookup_host);
     names.insert(server.to_owned(), name.clone());
     name
 }

@@ -3,12 +3,16 @@
 //! Rust's test runners cannot skip a test at run time, so a test that returns early looks like a
 //! pass. Such a test must call [`skip`]: `cargo xtask test` counts these calls, and CI fails on them.
 
+mod name_service;
+
 use std::env;
 use std::fs::File;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::Command;
+
+pub use name_service::enter_foreign_name_service;
 
 /// Set for the process that [`enter_network`] starts.
 const INSIDE: &str = "ROUNDSMAN_TEST_INSIDE";
@@ -76,12 +80,17 @@ pub fn free_address() -> SocketAddr {
 /// If the inner run fails.
 #[must_use]
 pub fn enter_network() -> bool {
+    enter(|_| {})
+}
+
+/// Like [`enter_network`], and lets `prepare` change the command. Mounts are private too.
+fn enter(prepare: impl FnOnce(&mut Command)) -> bool {
     if env::var_os(INSIDE).is_some() {
         return true;
     }
     let unshare = || {
         let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--net", "sh", "-c"]);
+        command.args(["--map-root-user", "--net", "--mount", "sh", "-c"]);
         command.arg(r#"ip link set lo up && exec "$0" "$@""#);
         command
     };
@@ -92,7 +101,9 @@ pub fn enter_network() -> bool {
     }
     let thread = std::thread::current();
     let test = thread.name().expect("a test's thread has the test's name");
-    let output = unshare()
+    let mut command = unshare();
+    prepare(&mut command);
+    let output = command
         .arg(env::current_exe().expect("the test has a path"))
         .args(["--exact", test, "--include-ignored", "--nocapture"])
         .env(INSIDE, "1")

@@ -1,7 +1,7 @@
 //! Cluster addresses as `HOST:PORT`, resolved again on each use.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 /// The most addresses that one lookup returns.
@@ -77,22 +77,18 @@ impl Address {
 
     /// Resolves the host to at most `FOUND_MAX` distinct socket addresses, and at least one.
     ///
-    /// Blocks on the system resolver. Call it before each attempt, because DNS records change.
+    /// Blocks, so it must not run in an asynchronous task. Call it before each attempt, because DNS records change.
     ///
     /// # Errors
     /// The resolver's message.
     pub fn resolve(&self) -> Result<Vec<SocketAddr>, String> {
-        let results = (&*self.host, self.port).to_socket_addrs();
         let mut found = Vec::new();
-        for one in results.map_err(|error| error.to_string())? {
+        for one in net::resolver::lookup_host_blocking(&self.host, self.port)? {
             if !found.contains(&one) && found.len() < FOUND_MAX {
                 found.push(one);
             }
         }
-        match found.is_empty() {
-            true => Err("the name has no address".to_owned()),
-            false => Ok(found),
-        }
+        Ok(found)
     }
 }
 

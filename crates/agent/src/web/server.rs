@@ -179,4 +179,3 @@ fn detach(response: Responding, permit: Arc<OwnedSemaphorePermit>) -> Responding
     let failed = |_| Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response());
     Box::pin(async move { task.await.unwrap_or_else(failed) })
 }
-

@@ -75,10 +75,10 @@ pub(crate) fn routes() -> Vec<(&'static str, MethodRouter<Arc<AppState>>)> {
             get(public::show).layer(Extension(public::PublicPage::default())),
         ),
         (
-            public::FEED,
+            FEED,
             get(public::atom).layer(Extension(public::PublicFeed::default())),
         ),
-        (public::LOGO, get(public::logo)),
+        (LOGO, get(public::logo)),
         ("/static/{file}", get(assets::serve)),
     ]
 }

@@ -83,7 +83,8 @@ async fn serve(handle: Arc<NodeHandle>) -> std::net::SocketAddr {
 
 async fn said(address: std::net::SocketAddr, path: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("it listens");
-    let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\naccept: text/html\r\nconnection: close\r\n\r\n");
+    let request =
+        format!("GET {path} HTTP/1.1\r\nhost: x\r\naccept: text/html\r\nconnection: close\r\n\r\n");
     stream
         .write_all(request.as_bytes())
         .await

@@ -19,6 +19,7 @@ mod history;
 mod kubernetes;
 mod lists;
 mod loading;
+mod names;
 mod notices;
 mod outages;
 mod outside;

@@ -144,9 +144,8 @@ pub(crate) async fn tunnel(
             let opened = tunnel.oneshot(place).await;
             opened.map_err(|error| error.to_string())
         }
-        Some(scheme @ ("socks5" | "socks5h")) => {
-            let is_looked_up_here = scheme == "socks5";
-            let mut socks = SocksV5::new(way, connected).local_dns(is_looked_up_here);
+        Some("socks5" | "socks5h") => {
+            let mut socks = SocksV5::new(way, connected);
             if let Some((user, password)) = proxy.raw_auth() {
                 socks = socks.with_auth(user.to_owned(), password.to_owned());
             }

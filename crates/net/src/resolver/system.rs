@@ -82,6 +82,8 @@ pub(crate) struct SystemConfig {
     pub(crate) uses_dns: bool,
     /// Whether name servers take precedence over the hosts file.
     pub(crate) is_dns_first: bool,
+    /// Whether `nsswitch.conf` lists a service that only the C library can use.
+    pub(crate) has_modules: bool,
     /// No file was missed because of a transient error.
     pub(crate) is_complete: bool,
 }
@@ -135,8 +137,9 @@ impl SystemConfig {
             let local = SocketAddr::from((Ipv4Addr::LOCALHOST, files.port));
             servers.push(Server::new(local));
         }
-        let (uses_hosts, uses_dns, is_dns_first) =
-            order(&files.text("nsswitch.conf", &mut is_complete));
+        let switch = files.text("nsswitch.conf", &mut is_complete);
+        let services = services(&switch);
+        let (uses_hosts, uses_dns, is_dns_first) = order(&services);
         let hosts = if uses_hosts {
             hosts(&files.text("hosts", &mut is_complete))
         } else {
@@ -154,6 +157,7 @@ impl SystemConfig {
             by_tcp: config.use_vc,
             uses_dns,
             is_dns_first,
+            has_modules: services.iter().any(|it| !matches!(*it, "files" | "dns")),
             is_complete,
         }
     }
@@ -173,6 +177,7 @@ impl SystemConfig {
             uses_dns: true,
             is_complete: true,
             is_dns_first: false,
+            has_modules: false,
         }
     }
 
@@ -273,17 +278,20 @@ fn hosts(text: &str) -> HashMap<Box<str>, Vec<SocketAddr>> {
     hosts
 }
 
-/// Whether the hosts file is used, whether name servers are used, and whether they come first.
-fn order(switch: &str) -> (bool, bool, bool) {
+/// The services for host names, without actions such as `[NOTFOUND=return]`.
+fn services(switch: &str) -> Vec<&str> {
     let lines = switch.lines().map(|line| line.split('#').next());
     let mut lines = lines.flatten().map(str::trim);
-    let Some(services) = lines.find_map(|line| line.strip_prefix("hosts:")) else {
-        return (true, true, false);
-    };
-    let place = |wanted: &[&str]| {
-        let mut words = services.split_whitespace();
-        words.position(|word| wanted.contains(&word))
-    };
+    let line = lines.find_map(|line| line.strip_prefix("hosts:"));
+    let words = line.unwrap_or("files dns").split_whitespace();
+    words
+        .filter(|word| !word.contains(['[', '=', ']']))
+        .collect()
+}
+
+/// Whether the hosts file is used, whether name servers are used, and whether they come first.
+fn order(services: &[&str]) -> (bool, bool, bool) {
+    let place = |wanted: &[&str]| services.iter().position(|it| wanted.contains(it));
     let (files, servers) = (place(&["files"]), place(&["dns", "resolve"]));
     let is_reversed = matches!((files, servers), (Some(files), Some(servers)) if servers < files);
     (files.is_some(), servers.is_some(), is_reversed)
@@ -352,6 +360,7 @@ mod tests {
     #[test]
     fn nsswitch_selects_and_orders_the_sources() {
         let fedora = "passwd: files\nhosts: files myhostname resolve [!UNAVAIL=return] dns\n";
+        let order = |switch| order(&services(switch));
         assert_eq!(order(fedora), (true, true, false));
         assert_eq!(order("hosts:\tdns files\n"), (true, true, true));
         assert_eq!(order("hosts: files # dns\n"), (true, false, false));

@@ -2,6 +2,8 @@
 //!
 //! The server accepts or refuses each recipient separately (RFC 5321, 3.3).
 
+use std::net::SocketAddr;
+
 use base::{Duration, hash64};
 use config_reader::decode::Decoder;
 use config_reader::error::quote;
@@ -120,15 +122,21 @@ impl SinkKind for Mail {
     /// Sends a message to the recipients that do not have it yet.
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let Delivery {
-            message, origin, ..
+            message,
+            origin,
+            client,
         } = delivery;
         let mail = match self.compose(message, origin) {
             Ok(mail) => mail.formatted(),
             Err(error) => return Answer::Rejected(error.to_string().into()),
         };
+        let server = match client.resolve(&self.host, self.port).await {
+            Ok(addresses) => addresses,
+            Err(why) => return Answer::Refused(why.into()),
+        };
         let tls = (self.encryption != Encryption::None).then(|| self.parameters());
         let opened = match tls.transpose() {
-            Ok(tls) => self.open(tls).await,
+            Ok(tls) => self.open(&server, tls).await,
             Err(why) => return Answer::Refused(why.into()),
         };
         let mut connection = match opened {
@@ -170,9 +178,12 @@ impl Mail {
     }
 
     /// Connects, encrypts and logs in.
-    async fn open(&self, mut tls: Option<TlsParameters>) -> Result<AsyncSmtpConnection, Error> {
+    async fn open(
+        &self,
+        server: &[SocketAddr],
+        mut tls: Option<TlsParameters>,
+    ) -> Result<AsyncSmtpConnection, Error> {
         let name = ClientId::Domain(self.client_name());
-        let server = (self.host.trim_matches(['[', ']']), self.port);
         let implicit = tls.take_if(|_| self.encryption == Encryption::Tls);
         let mut connection =
             AsyncSmtpConnection::connect_tokio1(server, Some(self.timeout), &name, implicit, None)

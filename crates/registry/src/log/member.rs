@@ -88,7 +88,8 @@ impl Member {
 
     async fn start_with(settings: Settings, tls: Option<Tls>) -> Result<Self, StartError> {
         let cannot_listen = |error| StartError::Listen(settings.listen.clone(), error);
-        let socket = TcpListener::bind(&settings.listen).await;
+        let addresses = crate::net::resolve(&settings.listen).await;
+        let socket = TcpListener::bind(&addresses.map_err(cannot_listen)?[..]).await;
         let socket = socket.map_err(cannot_listen)?;
         let address = socket.local_addr().map_err(cannot_listen)?;
         if address.ip().is_unspecified() && settings.join.is_empty() {

@@ -139,7 +139,8 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
             .as_ref()
             .is_some_and(|it| *it.file == *path)
     };
-    let parsed = config::reject_empty(files).and_then(|()| PartialConfig::parse(files, &env, &is_own));
+    let parsed =
+        config::reject_empty(files).and_then(|()| PartialConfig::parse(files, &env, &is_own));
     let new = match parsed {
         Ok(new) => new,
         Err(errors) => {
