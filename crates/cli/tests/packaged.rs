@@ -10,7 +10,7 @@ fn packaging(name: &str) -> PathBuf {
 }
 
 fn roundsman(arguments: &[&str]) -> std::process::Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_roundsman"));
+    let mut command = Command::new(testkit::roundsman!());
     command.args(arguments).output().expect("it runs")
 }
 

@@ -45,7 +45,7 @@ impl Node {
         let address = testkit::free_address();
         std::fs::write(&config, text).expect("a config");
         let log = std::fs::File::create(directory.path().join("log")).expect("a log");
-        let child = Command::new(env!("CARGO_BIN_EXE_roundsman"))
+        let child = Command::new(testkit::roundsman!())
             .arg("run")
             .arg(&config)
             .arg("--data-dir")

@@ -137,7 +137,7 @@ impl Stage {
     fn new() -> Option<Self> {
         let folder = tempfile::tempdir().expect("a directory");
         let at = |path: &str| folder.path().join(path);
-        let binary = env!("CARGO_BIN_EXE_roundsman");
+        let binary = testkit::roundsman!();
         for made in ["bin", "target/release"] {
             fs::create_dir_all(at(made)).expect("a directory");
             symlink(binary, at(made).join("roundsman")).expect("a link");
@@ -365,7 +365,7 @@ fn documented_simulation_holds_its_invariants_with_ten_more_seeds() {
     for words in printed {
         for seed in 2..=11 {
             let seed = seed.to_string();
-            let mut simulate = Command::new(env!("CARGO_BIN_EXE_roundsman"));
+            let mut simulate = Command::new(testkit::roundsman!());
             let simulate = simulate
                 .arg("simulate")
                 .args(&words)

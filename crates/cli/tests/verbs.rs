@@ -97,7 +97,7 @@ fn listing(arguments: &[&str], list: &str) -> std::process::Output {
 }
 
 fn owners_of(arguments: &[&str]) -> std::process::Child {
-    std::process::Command::new(env!("CARGO_BIN_EXE_roundsman"))
+    std::process::Command::new(testkit::roundsman!())
         .args(["owners", "--members"])
         .args(arguments)
         .stdin(std::process::Stdio::piped())
@@ -642,7 +642,7 @@ fn a_reader_that_goes_away_is_no_error() {
             "-c",
             "\"$0\" completions bash | head -n 1 >/dev/null; exit 0",
         ])
-        .arg(env!("CARGO_BIN_EXE_roundsman"))
+        .arg(testkit::roundsman!())
         .output()
         .expect("sh starts");
     assert_eq!(String::from_utf8_lossy(&ended.stderr), "");

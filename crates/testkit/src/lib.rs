@@ -4,6 +4,7 @@
 //! pass. Such a test must call [`skip`]: `cargo xtask test` counts these calls, and CI fails on them.
 
 mod name_service;
+mod releases;
 
 use std::env;
 use std::fs::File;
@@ -13,9 +14,46 @@ use std::path::PathBuf;
 use std::process::Command;
 
 pub use name_service::enter_foreign_name_service;
+pub use releases::released;
 
 /// Set for the process that [`enter_network`] starts.
 const INSIDE: &str = "ROUNDSMAN_TEST_INSIDE";
+
+/// The path of the `roundsman` under test: `ROUNDSMAN_TEST_BINARY`, or the one that Cargo built.
+#[macro_export]
+macro_rules! roundsman {
+    () => {
+        $crate::under_test("ROUNDSMAN_TEST_BINARY", env!("CARGO_BIN_EXE_roundsman"))
+    };
+}
+
+/// The path of the `rebalanser` under test: `ROUNDSMAN_TEST_REBALANSER`, or the one that Cargo built.
+#[macro_export]
+macro_rules! rebalanser {
+    () => {
+        $crate::under_test(
+            "ROUNDSMAN_TEST_REBALANSER",
+            env!("CARGO_BIN_EXE_rebalanser"),
+        )
+    };
+}
+
+/// Returns the path in `variable`, or else `built`. Tests call it through [`roundsman!`] and
+/// [`rebalanser!`], because Cargo provides `built` only while it compiles a test.
+///
+/// # Panics
+/// If the variable is not the absolute path of a file.
+#[must_use]
+pub fn under_test(variable: &str, built: &'static str) -> &'static str {
+    let Some(path) = env::var_os(variable).map(PathBuf::from) else {
+        return built;
+    };
+    assert!(
+        path.is_absolute() && path.is_file(),
+        "{variable} is {path:?}; expected the absolute path of a program"
+    );
+    path.display().to_string().leak()
+}
 
 /// Records that the current test did not run, for example because it "needs chromium".
 pub fn skip(reason: &str) {

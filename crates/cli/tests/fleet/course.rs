@@ -48,7 +48,7 @@ pub(crate) const LONG: Size = Size {
 /// A target that started failing, and when.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outage {
-    target: usize,
+    pub(crate) target: usize,
     from: Instant,
 }
 
@@ -70,9 +70,13 @@ pub(crate) struct Course {
 
 impl Course {
     pub(crate) fn start(title: &str, ground: Ground, size: Size, more: &[&str]) -> Self {
+        Self::over(title, Fleet::start(ground, size.targets, more), size)
+    }
+
+    /// Starts to observe a running fleet.
+    pub(crate) fn over(title: &str, fleet: Fleet, size: Size) -> Self {
         let machine = Machine::watch();
         let mut report = Report::default();
-        let fleet = Fleet::start(ground, size.targets, more);
         report.part(&format!(
             "{title}: 5 nodes, {} targets, one of 16 ill, every {INTERVAL:?}",
             size.targets
@@ -158,10 +162,14 @@ impl Course {
             let target = answer.expect("it runs").1;
             owner.is_none_or(|owner| target["owner"] == format!("n{owner}"))
         };
-        let mut fallen = self.fallen.lock().expect("nobody panics");
+        let fallen = self.fallen.lock().expect("nobody panics").clone();
         let mut well = (0..self.size.targets).filter(|nth| !is_ill(*nth) && !fallen.contains(nth));
-        let target = well.find(is_owned).expect("everybody owns some");
-        fallen.insert(target);
+        self.fail(well.find(is_owned).expect("everybody owns some"))
+    }
+
+    /// Makes this healthy target fail.
+    pub(crate) fn fail(&self, target: usize) -> Outage {
+        self.fallen.lock().expect("nobody panics").insert(target);
         self.fleet.targets.set(target, Mood::Ill);
         Outage {
             target,
@@ -169,9 +177,15 @@ impl Course {
         }
     }
 
-    /// Requires all `nodes` to report the failure within the deadline plus `more`: as down, or as
-    /// unknown without a majority. Then restores the target.
+    /// Like [`Self::seen`], and then restores the target.
     pub(crate) fn shown(&mut self, what: &str, outage: Outage, nodes: &[usize], more: Duration) {
+        self.seen(what, outage, nodes, more);
+        self.fleet.targets.set(outage.target, Mood::Well);
+    }
+
+    /// Requires all `nodes` to report the failure within the deadline plus `more`: as down, or as
+    /// unknown without a majority.
+    pub(crate) fn seen(&mut self, what: &str, outage: Outage, nodes: &[usize], more: Duration) {
         let Outage { target, from } = outage;
         let path = format!("/v1/targets/t{target}");
         for &nth in nodes {
@@ -188,7 +202,6 @@ impl Course {
         let still = self.machine.stood_still(from, Instant::now());
         let what = format!("{what}: an outage is shown after");
         self.report.span(&what, SHOWN + more, took, still);
-        self.fleet.targets.set(target, Mood::Well);
     }
 
     /// Waits until a node sees exactly these members alive, which proves that the fault took

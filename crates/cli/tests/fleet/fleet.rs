@@ -36,6 +36,8 @@ pub(crate) struct Fleet {
     pub(crate) ground: Ground,
     pub(crate) targets: Targets,
     pub(crate) nodes: Vec<Node>,
+    /// The program with which nodes are started.
+    pub(crate) program: String,
     directory: Option<TempDir>,
 }
 
@@ -48,6 +50,17 @@ impl Fleet {
     /// Starts five nodes with `more` arguments of `run`, and waits until all agree on `count`
     /// targets; as many again can be made through the API.
     pub(crate) fn start(ground: Ground, count: usize, more: &[&str]) -> Self {
+        Self::start_with(testkit::roundsman!(), "", ground, count, more)
+    }
+
+    /// The same with another program, and with `extra` sections in the config.
+    pub(crate) fn start_with(
+        program: &str,
+        extra: &str,
+        ground: Ground,
+        count: usize,
+        more: &[&str],
+    ) -> Self {
         let targets = Targets::start(ground.targets, count * 2);
         for nth in 0..count {
             if let Some((_, mood)) = ILL.iter().find(|(of, _)| *of == nth % 100) {
@@ -58,11 +71,12 @@ impl Fleet {
         let path = directory.path().to_owned();
         keygen(&path);
         let nodes = (0..NODES).map(|nth| {
-            let config = config(&ground, &targets, nth, count, &path);
+            let config = config(&ground, &targets, nth, count, &path) + extra;
             Node::new(nth, ground.address(nth, 7717), &path, &config)
         });
         let mut fleet = Self {
             nodes: nodes.collect(),
+            program: program.to_owned(),
             ground,
             targets,
             directory: Some(directory),
@@ -75,7 +89,7 @@ impl Fleet {
     }
 
     pub(crate) fn start_one(&mut self, nth: usize, more: &[&str]) {
-        let command = self.ground.command(nth, env!("CARGO_BIN_EXE_roundsman"));
+        let command = self.ground.command(nth, &self.program);
         self.nodes[nth].start(command, more);
     }
 
@@ -163,7 +177,7 @@ impl Drop for Fleet {
 }
 
 pub(crate) fn keygen(directory: &Path) {
-    let binary = env!("CARGO_BIN_EXE_roundsman");
+    let binary = testkit::roundsman!();
     let key = Command::new(binary).arg("keygen").output();
     let key = key.expect("the binary runs").stdout;
     std::fs::write(directory.join("key"), key).expect("a key file");

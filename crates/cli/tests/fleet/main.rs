@@ -4,7 +4,7 @@
 //! requirement with its measurement. The bounds are product guarantees rather than speed
 //! measurements, and are extended by the machine's own stalls (`machine.rs`). Start reading at
 //! `course.rs`; the faults are in `loopback.rs`, `cuts.rs` and `versions.rs`. `sites.rs` spreads
-//! the nodes over three sites.
+//! the nodes over three sites, and `upgrade.rs` starts from the programs of earlier releases.
 
 mod course;
 mod cuts;
@@ -18,6 +18,7 @@ mod report;
 mod sites;
 mod storm;
 mod targets;
+mod upgrade;
 mod versions;
 mod watch;
 mod webhook;

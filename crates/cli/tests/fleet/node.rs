@@ -60,6 +60,12 @@ impl Door {
         read(answer)
     }
 
+    pub(crate) fn post(&self, path: &str, body: &Value) -> Option<(u16, Value)> {
+        let request = self.agent.post(self.url(path));
+        let request = request.header("Authorization", format!("Bearer {TOKEN}"));
+        read(request.send_json(body).ok()?)
+    }
+
     pub(crate) fn delete(&self, name: &str) -> Option<u16> {
         let answer = self
             .agent
@@ -103,6 +109,13 @@ impl Node {
             directory,
             child: None,
         }
+    }
+
+    /// Appends to the config file, for the next start.
+    pub(crate) fn extend_config(&self, extra: &str) {
+        let file = self.directory.join("roundsman.yaml");
+        let config = std::fs::read_to_string(&file).expect("a config");
+        std::fs::write(file, config + extra).expect("a config");
     }
 
     /// Starts the node with `command`, which runs the binary in the node's network.

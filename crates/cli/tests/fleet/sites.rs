@@ -107,7 +107,7 @@ impl Cluster {
                 key.display(),
             );
             let mut node = Node::new(nth.into(), api, directory, &config);
-            node.start(internet.site(site).command(env!("CARGO_BIN_EXE_roundsman")), &[]);
+            node.start(internet.site(site).command(testkit::roundsman!()), &[]);
             node
         });
         let mut cluster = Self {

@@ -1,4 +1,4 @@
-//! A rolling upgrade from the previous wire version, and the way back.
+//! A rolling upgrade from the oldest wire version, and the way back. `upgrade.rs` uses real releases.
 
 use std::time::{Duration, Instant};
 
@@ -7,8 +7,8 @@ use crate::fleet::INTERVAL;
 use crate::ground::{Ground, NODES};
 use crate::loopback::BEAT;
 
-/// The wire version of the previous release.
-const PREVIOUS: [&str; 2] = ["--wire-version", "1"];
+/// The oldest wire version that this build supports.
+const OLDEST: [&str; 2] = ["--wire-version", "1"];
 
 /// Drains each node in turn and restarts it as another release.
 fn replace_all(course: &mut Course, what: &str, more: &[&str], rest: Duration) {
@@ -26,10 +26,10 @@ fn replace_all(course: &mut Course, what: &str, more: &[&str], rest: Duration) {
 }
 
 fn up_and_back(size: Size, rest: Duration) {
-    let mut course = Course::start("versions", Ground::loopback(), size, &PREVIOUS);
+    let mut course = Course::start("versions", Ground::loopback(), size, &OLDEST);
     replace_all(&mut course, "upgraded", &[], rest);
     if size.nodes == NODES {
-        replace_all(&mut course, "taken back", &PREVIOUS, rest);
+        replace_all(&mut course, "taken back", &OLDEST, rest);
     }
     for node in &course.fleet.nodes {
         let log = node.log();
@@ -54,7 +54,7 @@ fn long_upgrade_and_back() {
 #[test]
 fn a_version_that_this_build_does_not_speak_is_refused() {
     for version in ["0", "9", "x"] {
-        let output = std::process::Command::new(env!("CARGO_BIN_EXE_roundsman"))
+        let output = std::process::Command::new(testkit::roundsman!())
             .args(["run", "--wire-version", version])
             .output()
             .expect("the binary runs");

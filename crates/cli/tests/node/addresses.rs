@@ -52,7 +52,7 @@ fn in_containers(script: &str) {
     let output = Command::new("unshare")
         .args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-ec"])
         .arg([CONTAINERS, script].concat())
-        .env("BIN", env!("CARGO_BIN_EXE_roundsman"))
+        .env("BIN", testkit::roundsman!())
         .env(
             "COMPOSE",
             concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/compose"),

@@ -254,7 +254,7 @@ fn a_second_live_node_under_one_name_ends_with_both_addresses() {
 #[test]
 fn nodes_with_another_key_or_label_are_not_heard() {
     let key = |node: &str| {
-        let keygen = std::process::Command::new(env!("CARGO_BIN_EXE_roundsman"))
+        let keygen = std::process::Command::new(testkit::roundsman!())
             .arg("keygen")
             .output()
             .expect("it runs");

@@ -38,7 +38,7 @@ fn states(document: &[u8]) -> Option<Vec<(String, String)>> {
 
 #[test]
 fn the_quickstart_shows_the_same_on_page_status_and_api() {
-    let binary = env!("CARGO_BIN_EXE_roundsman");
+    let binary = testkit::roundsman!();
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/quickstart.yaml");
     let directory = tempfile::tempdir().expect("a directory");
     // The example uses the default port, which may be taken on this machine.

@@ -320,7 +320,7 @@ defaults: {{ interval: 1s, fall: 1, confirm: 0 }}
         )
     };
     let run = |arguments: &str| {
-        let output = Command::new(env!("CARGO_BIN_EXE_roundsman"))
+        let output = Command::new(testkit::roundsman!())
             .args(["--log", "trace"])
             .args(arguments.split(' '))
             .envs(variables.clone())

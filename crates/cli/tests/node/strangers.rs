@@ -13,9 +13,7 @@ use crate::server::Targets;
 use crate::support::{Node, TOKEN, free_address};
 
 fn keygen() -> String {
-    let keygen = Command::new(env!("CARGO_BIN_EXE_roundsman"))
-        .arg("keygen")
-        .output();
+    let keygen = Command::new(testkit::roundsman!()).arg("keygen").output();
     String::from_utf8(keygen.expect("it runs").stdout).expect("text")
 }
 

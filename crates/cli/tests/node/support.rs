@@ -79,7 +79,7 @@ impl Node {
 
     /// The command that runs this node.
     pub(crate) fn command(&self) -> Command {
-        let binary = env!("CARGO_BIN_EXE_roundsman");
+        let binary = testkit::roundsman!();
         let mut command = match self.prefix.split_first() {
             Some((program, arguments)) => {
                 let mut command = Command::new(program);
@@ -248,7 +248,7 @@ impl Node {
 
     /// Runs another subcommand against this node.
     pub(crate) fn ask(&self, arguments: &[&str]) -> std::process::Output {
-        Command::new(env!("CARGO_BIN_EXE_roundsman"))
+        Command::new(testkit::roundsman!())
             .args(arguments)
             .env("ROUNDSMAN_API", format!("http://{}", self.address))
             .env("ROUNDSMAN_TOKEN", TOKEN)

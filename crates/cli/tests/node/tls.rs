@@ -53,7 +53,7 @@ fn the_fallback_is_reported_by_check_metrics_and_explain_on_every_node() {
     let file = folder.path().join("check.yaml");
     std::fs::write(&file, &config).unwrap();
     let check = |flags: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_roundsman"));
+        let mut command = Command::new(testkit::roundsman!());
         let output = command
             .arg("check")
             .arg(&file)

@@ -14,9 +14,7 @@ use serde_json::{Value, json};
 use super::{blocks, pages, root};
 
 static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
-    let output = Command::new(env!("CARGO_BIN_EXE_roundsman"))
-        .arg("schema")
-        .output();
+    let output = Command::new(testkit::roundsman!()).arg("schema").output();
     serde_json::from_slice(&output.expect("the binary runs").stdout).expect("JSON")
 });
 static VALIDATOR: LazyLock<Validator> =

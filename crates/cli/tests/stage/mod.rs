@@ -28,7 +28,7 @@ pub(crate) fn roundsman(arguments: &[&str]) -> Ended {
 
 /// The same with environment variables.
 pub(crate) fn roundsman_with(arguments: &[&str], variables: &[(&str, &str)]) -> Ended {
-    let output = Command::new(env!("CARGO_BIN_EXE_roundsman"))
+    let output = Command::new(testkit::roundsman!())
         .args(arguments)
         .env_remove("ROUNDSMAN_API")
         .env_remove("ROUNDSMAN_TOKEN")

@@ -16,8 +16,6 @@ use crate::judge::{self, COMMAND, Judge};
 use crate::network::{Host, Network, OBSERVER};
 use crate::process::{Process, log};
 
-/// The program under test.
-pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_rebalanser");
 const RESOURCES: usize = 9;
 pub(crate) const MAX_MEMBERS: u8 = 4;
 

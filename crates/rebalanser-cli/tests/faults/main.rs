@@ -22,7 +22,7 @@ mod partition;
 mod process;
 mod upgrade;
 
-use cluster::{Cluster, Kind, PROGRAM};
+use cluster::{Cluster, Kind};
 use fault::Fault;
 use partition::Direction::{Both, Inbound, Outbound};
 
@@ -54,7 +54,7 @@ fn survive(kind: Kind, seed: u64, faults: impl FnOnce(&mut Cluster) -> Vec<Fault
     if !kind.is_installed() || !testkit::enter_network() {
         return;
     }
-    let cluster = Cluster::start(kind, seed, PROGRAM.as_ref());
+    let cluster = Cluster::start(kind, seed, testkit::rebalanser!().as_ref());
     let mut cluster = cluster.expect("the cluster starts");
     for fault in faults(&mut cluster) {
         let began = std::time::Instant::now();

@@ -3,15 +3,14 @@
 //! After every replaced process, both versions remove and add resources. The names are reused, so
 //! the judge also compares the tokens from before a removal with those after it.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::fs;
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 
-use crate::cluster::{Cluster, Kind, PROGRAM};
+use crate::cluster::{Cluster, Kind};
 use crate::fault::Fault;
 
 /// The release that must be able to upgrade to this version.
@@ -41,7 +40,9 @@ fn a_rolling_upgrade_of_members_first_keeps_exclusion_and_service() {
 #[expect(clippy::print_stderr, reason = "the summary of a manual run")]
 fn upgrade(steps: &[Step]) -> Result<()> {
     // The build may need the network, so it comes first.
-    let (old, new) = (released_program()?, Path::new(PROGRAM));
+    let cache = env!("CARGO_TARGET_TMPDIR");
+    let old = testkit::released(cache, RELEASE, "rebalanser-cli", "rebalanser");
+    let new = Path::new(testkit::rebalanser!());
     ensure!(fs::read(&old)? != fs::read(new)?, "both programs are equal");
     if !Kind::Log.is_installed() || !testkit::enter_network() {
         return Ok(());
@@ -83,31 +84,4 @@ fn churn(cluster: &mut Cluster, round: usize, [remover, adder]: [&Path; 2]) {
     names.push(format!("added {round}"));
     cluster.add(adder, &names);
     cluster.wait_until_balanced();
-}
-
-/// Returns `ROUNDSMAN_TEST_RELEASED_REBALANSER`, or builds the release from the Git history.
-fn released_program() -> Result<PathBuf> {
-    if let Some(program) = std::env::var_os("ROUNDSMAN_TEST_RELEASED_REBALANSER") {
-        return Ok(program.into());
-    }
-    let sources = Path::new(env!("CARGO_TARGET_TMPDIR")).join(RELEASE);
-    fs::create_dir_all(&sources)?;
-    let lock = File::create(sources.with_extension("lock"))?;
-    lock.lock()?;
-    let program = sources.join("target/debug/rebalanser");
-    if !program.exists() {
-        let script = r#"git -C "$1/../.." archive "$2" | tar -x
-            cargo build --locked --package rebalanser-cli --target-dir target"#;
-        let status = Command::new("bash")
-            .args(["-eo", "pipefail", "-c", script, "build"])
-            .args([env!("CARGO_MANIFEST_DIR"), RELEASE])
-            .current_dir(&sources)
-            .status()?;
-        ensure!(
-            status.success(),
-            "cannot build commit {RELEASE}; fetch the full Git history, or set \
-             ROUNDSMAN_TEST_RELEASED_REBALANSER to that version's program"
-        );
-    }
-    Ok(program)
 }

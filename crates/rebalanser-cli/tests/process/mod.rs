@@ -28,7 +28,7 @@ impl Process {
 }
 
 pub(crate) fn program() -> Command {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_rebalanser"));
+    let mut program = Command::new(testkit::rebalanser!());
     program.stdin(Stdio::null()).env("NO_COLOR", "1");
     program
 }
