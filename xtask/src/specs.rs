@@ -67,7 +67,7 @@ impl Options {
 }
 
 /// The number of traces that are recorded and checked for each state machine.
-const SEEDS: u64 = 1;
+const SEEDS: u64 = 4;
 /// The same with the larger constants.
 const SEEDS_LONG: u64 = 50;
 /// The maximum number of parallel checks. Each uses up to 1 GB.

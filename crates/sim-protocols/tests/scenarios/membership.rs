@@ -10,7 +10,7 @@ use sim_protocols::membership::{Storm, least, run};
 use world::Link;
 
 /// How many worlds a landing takes; a campaign asks for more.
-const LANDING: u64 = 100;
+const LANDING: u64 = 200;
 
 fn promises_hold(seeds: Range<u64>, draw: impl Fn(u64) -> Storm) {
     let (mut whole, all) = (0, seeds.end - seeds.start);

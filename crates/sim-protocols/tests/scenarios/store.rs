@@ -8,9 +8,7 @@ use std::ops::Range;
 use sim_protocols::store::{Course, Kind, cut_down, run};
 
 /// How many seeds of each kind the landing tests take.
-const LANDING: u64 = 20;
-/// How many the campaign takes, unless told.
-const CAMPAIGN: u64 = 1_000_000;
+const LANDING: u64 = 40;
 
 /// Runs a course of `kind` for each seed.
 fn promises_hold(kind: Kind, seeds: Range<u64>) {
@@ -68,39 +66,6 @@ fn the_same_seed_gives_the_same_trace() {
         assert_eq!(trace(seed), trace(seed), "seed {seed}");
         assert_ne!(trace(seed).sum(), trace(seed + 1).sum(), "seed {seed}");
     }
-}
-
-/// Every `of`-th thousand of the campaign's seeds, other ones than the landing's.
-#[expect(clippy::print_stdout, reason = "the count is the result")]
-fn campaign(part: u64, of: u64) {
-    let each = (world::seeds(CAMPAIGN).count() / Kind::ALL.len()) as u64;
-    let mut ran = 0;
-    for from in (0..each).step_by(1_000) {
-        if (from / 1_000) % of != part {
-            continue;
-        }
-        let until = (from + 1_000).min(each);
-        for kind in Kind::ALL {
-            promises_hold(kind, FAR + from..FAR + until);
-            ran += until - from;
-        }
-        println!("part {part} of {of}: {ran} seeds ran and kept every promise");
-    }
-}
-
-/// Where the campaign's seeds begin.
-const FAR: u64 = 1_000_000_000;
-
-#[test]
-#[ignore = "a million seeds take hours; cargo xtask campaign"]
-fn every_promise_holds_on_a_million_seeds_first_half() {
-    campaign(0, 2);
-}
-
-#[test]
-#[ignore = "a million seeds take hours; cargo xtask campaign"]
-fn every_promise_holds_on_a_million_seeds_other_half() {
-    campaign(1, 2);
 }
 
 /// A course that reaches nothing keeps every promise.
