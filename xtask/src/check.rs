@@ -2,13 +2,14 @@
 
 use std::process::Command;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use crate::process::{cargo, root, run};
 use crate::steps::Steps;
+use crate::tools::on_workspace;
 use crate::{floors, names, reasons, tools};
 
-const CLIPPY: [&str; 3] = ["clippy", "--workspace", "--all-targets"];
+const CLIPPY: [&str; 2] = ["clippy", "--all-targets"];
 
 /// Runs every static check. With `strict`, a check that cannot run is a failure. `quick`
 /// leaves out clippy and rustdoc, which compile the workspace.
@@ -19,6 +20,11 @@ pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
     steps.run("reasons", reasons::run);
     steps.run("names", names::run);
     if !quick {
+        steps.run("protoc", || {
+            let has_protoc = tools::install_protoc();
+            ensure!(has_protoc || !strict, "the etcd registry needs protoc");
+            Ok(())
+        });
         steps.run("clippy", || run(&mut clippy()));
         steps.run("docs", docs);
     }
@@ -28,14 +34,14 @@ pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
 }
 
 fn clippy() -> Command {
-    let mut clippy = cargo(&CLIPPY);
+    let mut clippy = on_workspace(&CLIPPY);
     clippy.args(["--", "-D", "warnings"]);
     clippy
 }
 
-/// Builds the API docs with warnings as errors. CI leaves this to the campaign.
-pub(crate) fn docs() -> Result<()> {
-    run(cargo(&["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "-Dwarnings"))
+/// Builds the API docs with warnings as errors.
+fn docs() -> Result<()> {
+    run(on_workspace(&["doc", "--no-deps"]).env("RUSTDOCFLAGS", "-Dwarnings"))
 }
 
 /// Runs these checks of cargo-deny.
@@ -61,6 +67,6 @@ pub(crate) fn deny(checks: &[&str], strict: bool) -> Result<()> {
 
 /// Formats the code and applies clippy's automatic fixes.
 pub(crate) fn fix() -> Result<()> {
-    run(cargo(&CLIPPY).args(["--fix", "--allow-dirty", "--allow-staged"]))?;
+    run(on_workspace(&CLIPPY).args(["--fix", "--allow-dirty", "--allow-staged"]))?;
     run(&mut cargo(&["fmt", "--all"]))
 }

@@ -51,7 +51,10 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     fs::create_dir_all(&dist)?;
     let given = [&options.program, &options.rebalanser];
     if given.iter().all(|program| program.is_none()) {
-        build(&dist)?;
+        let built = build()?;
+        for Product { name, .. } in PRODUCTS {
+            put(&built.join(name), &dist.join(name), 0o755)?;
+        }
     }
     let version = Version::current()?;
     let trials = [trial::roundsman, trial::rebalanser];
@@ -111,15 +114,9 @@ impl Version {
     }
 }
 
-/// Builds the static binaries.
-fn build(dist: &Path) -> Result<()> {
-    for tool in tools::TOOLS
-        .iter()
-        .filter(|tool| tool.name.starts_with("protoc"))
-    {
-        tools::install(std::slice::from_ref(tool));
-    }
-    if !tools::has("protoc") {
+/// Builds the static binaries, and returns their directory.
+pub(crate) fn build() -> Result<PathBuf> {
+    if !tools::install_protoc() {
         bail!("the etcd client needs protoc: apt-get install protobuf-compiler libprotobuf-dev");
     }
     let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
@@ -142,12 +139,9 @@ fn build(dist: &Path) -> Result<()> {
     for Product { package, .. } in PRODUCTS {
         build.args(["--package", package]);
     }
-    run(&mut build)?;
-    let built = target_directory()?.join(host).join("release");
-    for Product { name, .. } in PRODUCTS {
-        put(&built.join(name), &dist.join(name), 0o755)?;
-    }
-    Ok(())
+    // Releases always contain the vendored OpenSSL.
+    run(build.env_remove("OPENSSL_NO_VENDOR"))?;
+    Ok(target_directory()?.join(host).join("release"))
 }
 
 fn target_directory() -> Result<PathBuf> {

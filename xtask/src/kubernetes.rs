@@ -8,8 +8,9 @@ mod release;
 
 use anyhow::Result;
 
-/// Runs every test, each with an API server of its own.
+/// Runs every test against the release build, each with an API server of its own.
 pub(crate) fn run() -> Result<()> {
+    let program = crate::dist::build()?.join("roundsman");
     // The chart comes last, because programs cannot be installed inside its network namespace.
-    discovery::run().and(chart::run())
+    discovery::run(&program).and(chart::run(&program))
 }

@@ -17,10 +17,13 @@ mod kubernetes;
 #[cfg(test)]
 mod log_events;
 mod names;
+mod packaged;
 mod process;
 mod reasons;
+mod simulations;
 mod specs;
 mod steps;
+mod tally;
 mod test;
 mod timeline;
 mod tools;
@@ -61,12 +64,12 @@ enum Command {
         #[arg(long, conflicts_with = "quick")]
         strict: bool,
     },
-    /// Run the long, normally ignored tests in release mode with many seeds
-    Campaign {
-        /// Number of seeds for each seeded test
-        #[arg(long, default_value_t = 100_000)]
-        seeds: u64,
-    },
+    /// Run a representative set of tests against the programs in target/dist
+    Packaged,
+    /// Run the seeded tests in an optimized build, with fixed seeds (about ten minutes)
+    Simulations,
+    /// Rotate through the long test suites with fresh seeds, resuming where the last run stopped
+    Campaign(campaign::Options),
     /// Run only the campaign's tests against a real Kubernetes API server from conda-forge
     Kubernetes,
     /// The part of `kubernetes` that runs in a private network namespace
@@ -114,7 +117,9 @@ fn perform(command: Command) -> anyhow::Result<()> {
         Command::Floors => floors::run(),
         Command::Test { quick: true, .. } => test::run_quick(),
         Command::Test { strict, .. } => test::run_all(strict),
-        Command::Campaign { seeds } => campaign::run(seeds),
+        Command::Packaged => packaged::run_selected(),
+        Command::Simulations => simulations::run_all(),
+        Command::Campaign(options) => campaign::run(&options),
         Command::Kubernetes => kubernetes::run(),
         Command::IsolatedChart { program } => kubernetes::chart::run_isolated(&program),
         Command::Fuzz { seconds, targets } => fuzz::run_all(seconds, &targets),

@@ -1,5 +1,6 @@
 //! Runs other programs at the root of the workspace.
 
+use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -91,6 +92,26 @@ fn echo(from: impl Read) -> Vec<String> {
         bytes.clear();
     }
     lines
+}
+
+/// Renders a cargo command and the variables that it sets, for pasting into a shell.
+pub(crate) fn shell_line(command: &Command) -> String {
+    let quoted = |word: &OsStr| {
+        let word = word.to_string_lossy();
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_/.,=".contains(c);
+        match word.chars().all(is_plain) {
+            true => word.into_owned(),
+            false => format!("'{}'", word.replace('\'', r"'\''")),
+        }
+    };
+    let set = command
+        .get_envs()
+        .filter_map(|(key, value)| Some((key, value?)));
+    let set = set.map(|(key, value)| format!("{}={}", key.display(), quoted(value)));
+    let words = set
+        .chain(["cargo".to_owned()])
+        .chain(command.get_args().map(quoted));
+    words.collect::<Vec<_>>().join(" ")
 }
 
 fn line(command: &Command) -> String {

@@ -145,14 +145,20 @@ impl Tool {
     }
 }
 
+/// Installs the tools that the build of the etcd client needs, and returns whether they are present.
+pub(crate) fn install_protoc() -> bool {
+    install(TOOLS.iter().filter(|tool| tool.name.starts_with("protoc")));
+    has("protoc")
+}
+
 /// Whether all tools whose names have this prefix are installed.
-pub(crate) fn has(name: &str) -> bool {
+fn has(name: &str) -> bool {
     let mut named = TOOLS.iter().filter(|tool| tool.name.starts_with(name));
     named.all(|tool| tool.path().is_some())
 }
 
 /// The Cargo features that enable every registry.
-pub(crate) const REGISTRIES: &str = "rebalanser-registry/log,rebalanser-registry/etcd,\
+const REGISTRIES: &str = "rebalanser-registry/log,rebalanser-registry/etcd,\
     rebalanser-registry/zookeeper,rebalanser-cli/etcd,rebalanser-cli/zookeeper";
 
 /// A cargo command for the whole workspace, with etcd and ZooKeeper where `protoc` is there to build
@@ -239,7 +245,7 @@ fn apt(arguments: &[&str]) -> Command {
     command
 }
 
-fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     Command::new("id")
         .arg("-u")
         .output()

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::api_server::{ApiServer, wait_until};
 use super::pod::{GATEWAY, Pod, create_network};
 use super::release::{NAME, NAMESPACE, Release, items, text};
-use crate::process::{self, cargo, read};
+use crate::process::{self, read};
 
 /// The namespaces, and a substitute for the Prometheus Operator's resource that accepts any fields.
 const SETUP: &str = "
@@ -36,10 +36,8 @@ spec:
       schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }
 ";
 
-/// Builds the program, and calls [`run_isolated`] in a new network namespace. Needs root.
-pub(super) fn run() -> Result<()> {
-    process::run(&mut cargo(&["build", "--package", "roundsman"]))?;
-    let metadata = cargo_metadata::MetadataCommand::new().no_deps().exec()?;
+/// Calls [`run_isolated`] in a new network namespace. Needs root.
+pub(super) fn run(program: &Path) -> Result<()> {
     let mut isolated = Command::new("unshare");
     isolated.args([
         "--net",
@@ -48,7 +46,7 @@ pub(super) fn run() -> Result<()> {
         "ip link set lo up && exec \"$0\" \"$@\"",
     ]);
     isolated.arg(std::env::current_exe()?).arg("isolated-chart");
-    process::run(isolated.arg(metadata.target_directory.join("debug/roundsman")))
+    process::run(isolated.arg(program))
 }
 
 pub(crate) fn run_isolated(program: &Path) -> Result<()> {

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::api_server::{ApiServer, Daemon, free_ports, wait_until};
-use crate::process::{self, cargo, read, root};
+use crate::process::read;
 use crate::tools::conda_environment;
 
 /// Prefixes of the labels that were added after Prometheus 2.34. Unit tests cover them.
@@ -37,15 +37,18 @@ const ANNOTATED: [&str; 4] = [
 /// The labels of each target, including `source` and `address`.
 type Targets = BTreeSet<BTreeMap<String, String>>;
 
-pub(super) fn run() -> Result<()> {
-    process::run(&mut cargo(&["build", "--package", "roundsman"]))?;
+pub(super) fn run(program: &Path) -> Result<()> {
     let old = ["kubernetes-server=1.24", "kubernetes-client=1.34", "etcd"];
     let old = ApiServer::start_from(conda_environment("kubernetes-1.24", &old)?)?;
-    compare(old, &["service", "endpointslice", "pod", "ingress"])?;
-    compare(ApiServer::start()?, &["service", "pod", "ingress"])
+    compare(
+        program,
+        old,
+        &["service", "endpointslice", "pod", "ingress"],
+    )?;
+    compare(program, ApiServer::start()?, &["service", "pod", "ingress"])
 }
 
-fn compare(mut server: ApiServer, roles: &[&str]) -> Result<()> {
+fn compare(program: &Path, mut server: ApiServer, roles: &[&str]) -> Result<()> {
     let kubectl = |server: &ApiServer, line: &str, last: &[&str]| {
         read(
             server
@@ -81,7 +84,7 @@ fn compare(mut server: ApiServer, roles: &[&str]) -> Result<()> {
         "selected",
         json!({ "role": "service", "namespaces": namespaces, "selectors": selectors }),
     ));
-    let pair = Pair::start(account, server.port, &sources)?;
+    let pair = Pair::start(program, account, server.port, &sources)?;
 
     pair.wait_until_equal("after the first list", |all| {
         sources
@@ -141,7 +144,12 @@ struct Pair {
 }
 
 impl Pair {
-    fn start(account: &Path, api_port: u16, sources: &[(&str, Value)]) -> Result<Self> {
+    fn start(
+        program: &Path,
+        account: &Path,
+        api_port: u16,
+        sources: &[(&str, Value)],
+    ) -> Result<Self> {
         let ports = free_ports()?;
         let identity = [
             "__address__",
@@ -169,12 +177,7 @@ impl Pair {
         let theirs = json!({ "scrape_configs": jobs.collect::<Value>() });
         fs::write(account.join("prometheus.yml"), theirs.to_string())?;
 
-        let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-        let mut node = in_pod(
-            &root().join(target).join("debug/roundsman"),
-            account,
-            api_port,
-        );
+        let mut node = in_pod(program, account, api_port);
         node.args(["run", "roundsman.yaml", "--data-dir=node", "--log=warn"])
             .arg(format!("--listen=127.0.0.1:{}", ports[0]));
         let programs = conda_environment("prometheus", &["prometheus=2.34"])?;

@@ -1,0 +1,53 @@
+//! Runs the seeded tests in an optimized build, with more seeds than `cargo xtask test`.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::process::{cargo, run};
+use crate::steps::Steps;
+use crate::tally::Tally;
+
+/// The packages with seeded tests, and the factor on each test's default number of seeds. Together
+/// they should take about ten minutes on two cores. A slice of the campaign uses the same factors.
+pub(crate) const SCALES: [(&str, u64); 3] = [
+    ("roundsman-sim", 10),
+    ("roundsman-sim-protocols", 10),
+    ("roundsman-membership", 5),
+];
+
+/// Runs the tests of every package, starting at seed 0.
+pub(crate) fn run_all() -> Result<()> {
+    let (mut steps, mut tally) = (Steps::default(), Tally::start()?);
+    if steps.run("build", || run(nextest("run").arg("--no-run"))) {
+        for (package, _) in SCALES {
+            let mut tests = seeded(package, 0);
+            tests.args(["-E", &format!("package(={package})")]);
+            steps.run(package, || tally.count(tests));
+        }
+    }
+    tally.finish(steps, true)
+}
+
+/// A nextest command for the optimized build. It always builds all packages, because another
+/// selection would have other features and be compiled again.
+pub(crate) fn nextest(verb: &str) -> Command {
+    let mut command = cargo(&["nextest", verb, "--tests"]);
+    command.args(["--cargo-profile", "simulation", "--profile", "long"]);
+    for (package, _) in SCALES {
+        command.args(["-p", package]);
+    }
+    command
+}
+
+/// Runs tests with the number of seeds for `package`. The caller adds a filter.
+pub(crate) fn seeded(package: &str, first_seed: u64) -> Command {
+    let row = SCALES.iter().find(|(name, _)| *name == package);
+    let scale = row.map_or(1, |(_, scale)| *scale);
+    let mut command = nextest("run");
+    command
+        .env("ROUNDSMAN_FIRST_SEED", first_seed.to_string())
+        .env("ROUNDSMAN_SEED_SCALE", scale.to_string())
+        .env_remove("ROUNDSMAN_SEEDS");
+    command
+}
