@@ -17,7 +17,7 @@ use crate::tools::{self, TOOLS, on_workspace};
 const SELECTED: [(&str, &str); 4] = [
     (
         "roundsman::node",
-        "^(addresses|alerts|backup|cluster|crash|quickstart|sinks|tls)::",
+        "^(addresses|alerts|backup|cluster|crash|names|quickstart|sinks|tls)::",
     ),
     ("roundsman::fleet", "^(loopback|versions)::"),
     ("roundsman::packaged", "work_as_they_are"),

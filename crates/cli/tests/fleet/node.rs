@@ -111,7 +111,7 @@ impl Node {
         }
     }
 
-    /// Appends to the config file, for the next start.
+    /// Appends to the config file, for the next start or reload.
     pub(crate) fn extend_config(&self, extra: &str) {
         let file = self.directory.join("roundsman.yaml");
         let config = std::fs::read_to_string(&file).expect("a config");
@@ -186,6 +186,7 @@ impl Node {
         let pid = rustix::process::Pid::from_child(child);
         let signal = match name {
             "TERM" => rustix::process::Signal::TERM,
+            "HUP" => rustix::process::Signal::HUP,
             "STOP" => rustix::process::Signal::STOP,
             "CONT" => rustix::process::Signal::CONT,
             other => unreachable!("{other} is not used"),

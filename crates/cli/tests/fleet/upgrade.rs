@@ -24,12 +24,12 @@ const SILENCED: usize = SHORT.targets - 1;
 fn from_7853938_which_has_no_alerts() {
     let mut upgrade = Upgrade::start("7853938", false);
     let past = upgrade.record_an_outage();
-    upgrade.replace_all("upgraded");
+    upgrade.replace_all();
     // New config keys can be used only after all nodes are upgraded.
     for node in &upgrade.course.fleet.nodes {
         node.extend_config(&upgrade.sink);
+        node.signal("HUP");
     }
-    upgrade.replace_all("restarted with a sink");
     upgrade.expect_alerts();
     upgrade.record_an_outage();
     upgrade.end(&past);
@@ -53,7 +53,7 @@ fn upgrade_with_alerts(commit: &str) {
     let silence = upgrade.silence();
     let past = upgrade.record_an_outage();
     upgrade.course.fail(SILENCED);
-    upgrade.replace_all("upgraded");
+    upgrade.replace_all();
     let lost = upgrade.on_each_node("/api/v2/silences", |silences| {
         let mut silences = silences.as_array().into_iter().flatten();
         silences.any(|it| it["id"] == silence && it["status"]["state"] == "active")
@@ -206,10 +206,10 @@ impl Upgrade {
     }
 
     /// Replaces each node with today's program, just after one of its targets has started to fail.
-    fn replace_all(&mut self, what: &str) {
+    fn replace_all(&mut self) {
         self.course.fleet.program = testkit::roundsman!().to_owned();
         for nth in 0..NODES {
-            let what = format!("n{nth} {what}");
+            let what = format!("n{nth} upgraded");
             let others: Vec<usize> = (0..NODES).filter(|other| *other != nth).collect();
             let from = Instant::now();
             let outage = self.course.outage(Some(nth));
