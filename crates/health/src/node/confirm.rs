@@ -21,7 +21,6 @@ use crate::definition;
 use crate::definition::Source;
 use crate::fleet::Vote;
 use crate::fleet::Votes;
-use crate::input::Event;
 use crate::outcome::{Finding, Reason};
 use crate::row::Row;
 use crate::status::{State, Status};
@@ -55,6 +54,8 @@ pub(super) struct Verdicts {
     told_lacking: Option<Time>,
     /// Statuses without a definition, since when.
     pub(super) undefined: BTreeMap<Arc<str>, Time>,
+    /// For statuses without a definition whose events were emitted: the time of the last one.
+    pub(super) emitted: BTreeMap<Arc<str>, Wall>,
     /// Statuses in an older release's format, kept during boot until their targets are defined.
     pub(super) earlier: BTreeMap<Arc<str>, Status>,
 }
@@ -626,17 +627,7 @@ impl Node {
 
     fn show_status(&mut self, row: &Row, entry: &StatusEntry, bytes: (Arc<[u8]>, usize)) {
         let seen = row.transition();
-        let newest = entry.status.transition;
-        for transition in entry.status.recent.iter().filter(|t| t.number > seen) {
-            let transition = *transition;
-            let (detail, sole_voter) = (entry.status.detail.clone(), entry.sole_voter().cloned());
-            self.emit_event(Event {
-                target: row.title(),
-                transition,
-                detail: detail.filter(|_| transition.number == newest),
-                seen_only_by: sole_voter.filter(|_| transition.number == newest),
-            });
-        }
+        self.emit_transitions(&row.title(), entry, |it| it.number > seen);
         self.counts.remove(row.state());
         self.counts.add(entry.status.state);
         self.place(row.with_entry(bytes, entry.status.state));
@@ -701,6 +692,7 @@ impl Node {
                 .or_insert(now);
         } else {
             self.verdicts.undefined.remove(name);
+            self.verdicts.emitted.remove(name);
         }
     }
 

@@ -205,6 +205,13 @@ impl Node {
             }
             self.drop_counters_of_the_gone();
             self.verdicts.earlier.clear();
+            let names = self.cluster.names_with_status();
+            let undefined = names.filter(|name| self.known(name).is_none());
+            for name in undefined.collect::<Vec<_>>() {
+                if let Some(entry) = self.held_status(&name).0 {
+                    self.mark_emitted(name, &entry.status);
+                }
+            }
         }
     }
 }

@@ -231,6 +231,7 @@ impl Node {
         let fresh = Row::new(slot, kept, origin, &status, &None);
         // The store may already hold a status, from a peer or from before a restart.
         let row = self.as_stored(&name, self.with_pauses(fresh));
+        self.emit_early_transitions(&name, &row);
         self.counts.add(row.state());
         self.place(row);
         self.enter_order(slot, &name);
@@ -331,6 +332,9 @@ impl Node {
         self.leave_assignment(slot);
         let row = self.rows.set(slot, None).expect("a live slot has a row");
         self.close_outage(&row);
+        if self.cluster.store.get(&status_key(row.name())).is_some() {
+            self.mark_emitted(row.title(), &row.status());
+        }
         self.drop_counters(row.name());
         self.staging.change(slot, None);
         self.alerting.lose(row.name());

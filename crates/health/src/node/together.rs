@@ -9,6 +9,7 @@ mod alerted;
 mod announcements;
 mod asked;
 mod courses;
+mod events;
 mod first_sync;
 mod forgotten;
 mod handed;

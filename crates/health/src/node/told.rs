@@ -16,10 +16,14 @@ use crate::outcome::Reason;
 use crate::record;
 use crate::row::Row;
 use crate::status::{State, Status, Transition};
+use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
 /// How many events are kept.
 const KEPT: u64 = 8_192;
+/// How far before its boot a new node's events begin, in milliseconds. This covers nodes that start
+/// together, without reporting an established cluster's history as news.
+const BEFORE_BOOT_MS: i64 = 60_000;
 
 /// Where an event lies in the ring.
 const fn place(seq: u64) -> Key {
@@ -52,6 +56,45 @@ impl Node {
         open.writes
             .push(Write::Set(key, record::encode_event(&event)));
         open.events.push(event);
+    }
+
+    /// Emits those of a status's recent transitions that are new to this node.
+    pub(super) fn emit_transitions(
+        &mut self,
+        name: &Arc<str>,
+        entry: &StatusEntry,
+        is_new: impl Fn(&Transition) -> bool,
+    ) {
+        for &transition in entry.status.recent.iter().filter(|it| is_new(it)) {
+            let is_newest = transition.number == entry.status.transition;
+            self.emit_event(Event {
+                target: Arc::clone(name),
+                transition,
+                detail: entry.status.detail.clone().filter(|_| is_newest),
+                seen_only_by: entry.sole_voter().filter(|_| is_newest).cloned(),
+            });
+        }
+    }
+
+    /// Emits the transitions of a status that arrived before its target's definition took effect.
+    pub(super) fn emit_early_transitions(&mut self, name: &Arc<str>, row: &Row) {
+        let emitted = self.verdicts.emitted.remove(name);
+        // `replay_events` has covered the statuses that were on disk.
+        if self.is_booting || row.transition() == 0 {
+            return;
+        }
+        let boot = self.clock.wall(self.cluster.began());
+        let start = Wall(boot.0.saturating_sub(BEFORE_BOOT_MS));
+        let after = emitted.max(self.cluster.is_syncing().then_some(start));
+        self.emit_transitions(name, &row.entry(), |it| Some(it.at) > after);
+    }
+
+    /// Keeps the transitions of an undefined target from being emitted again if it is defined
+    /// before its status is deleted.
+    pub(super) fn mark_emitted(&mut self, name: Arc<str>, status: &Status) {
+        if let Some(last) = status.recent.iter().map(|it| it.at).max() {
+            self.verdicts.emitted.insert(name, last);
+        }
     }
 
     /// Emits a closing event if the target is deleted or replaced during an outage.
