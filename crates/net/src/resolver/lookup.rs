@@ -11,9 +11,11 @@ use std::process::Stdio;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use hickory_proto::op::Query;
+use hickory_proto::rr::{Name, RecordType};
 use tokio::time::timeout;
 
-use super::servers::{self, Answer, LookupError};
+use super::servers::{Answer, LookupError, Trust, query_in_order};
 use super::system::{SystemConfig, parse_ip};
 use super::{Resolver, resolve_locally};
 use crate::Family;
@@ -93,11 +95,17 @@ async fn both_families(
     name: &str,
     until: Instant,
 ) -> Result<Vec<SocketAddr>, LookupError> {
-    let query = async |v6| match servers::query(system, name, v6, until).await? {
-        (Answer::Addresses(list), _) => Ok(list.into_vec()),
-        _ => Ok::<_, LookupError>(Vec::new()),
+    let Ok(name) = Name::from_ascii(name) else {
+        return Ok(Vec::new());
     };
-    let (mut v4, mut v6) = (pin!(query(false)), pin!(query(true)));
+    let query = async |kind| {
+        let question = Query::query(name.clone(), kind);
+        match query_in_order(system, &question, Trust::AnyServer, until).await? {
+            (Answer::Addresses(list), _) => Ok(list.into_vec()),
+            _ => Ok::<_, LookupError>(Vec::new()),
+        }
+    };
+    let (mut v4, mut v6) = (pin!(query(RecordType::A)), pin!(query(RecordType::AAAA)));
     let (first, other) = tokio::select! {
         first = &mut v4 => (first, v6),
         first = &mut v6 => (first, v4),
@@ -155,5 +163,18 @@ mod tests {
         assert_eq!(lookup("db").await, "[10.0.0.2:0]");
         assert_eq!(lookup("mail").await, "[10.0.0.9:0]");
         assert_eq!(lookup("web").await, "name not found");
+    }
+
+    #[tokio::test]
+    async fn the_search_continues_while_the_first_name_server_is_down() {
+        let dns = FakeDns::new(2);
+        let servers = "nameserver 127.0.0.1\nnameserver 127.0.0.2\n";
+        dns.write("resolv.conf", &format!("search a.test b.test\n{servers}"));
+        for name in ["db.a.test.", "db.b.test."] {
+            dns.set(0, name, Behavior::Silence);
+        }
+        dns.set(1, "db.b.test.", give(&["10.0.0.1"]));
+        let found = dns.names().lookup("db").await;
+        assert_eq!(format!("{found:?}"), "Ok([10.0.0.1:0])");
     }
 }

@@ -1,7 +1,7 @@
 //! Queries the name servers one at a time, in order, within the timeout of one check.
 //!
 //! NXDOMAIN is trusted only if no earlier server timed out or failed, because a secondary server
-//! often lacks the internal zones.
+//! often lacks the internal zones. A check must not fail for that reason.
 
 use std::io;
 use std::net::SocketAddr;
@@ -60,7 +60,8 @@ pub(crate) async fn query(
         let Ok(parsed) = Name::from_ascii(&full) else {
             continue;
         };
-        match query_in_order(system, &Query::query(parsed, kind), until).await {
+        let question = Query::query(parsed, kind);
+        match query_in_order(system, &question, Trust::FirstServer, until).await {
             Ok((answer @ Answer::Addresses(_), seconds)) => return Ok((answer, seconds)),
             Ok((Answer::NoAddress, seconds)) => best = Some((Answer::NoAddress, seconds)),
             Ok((Answer::NoName, seconds)) => best = best.or(Some((Answer::NoName, seconds))),
@@ -81,9 +82,19 @@ pub(crate) async fn query(
     }
 }
 
-async fn query_in_order(
+/// Whose negative response ends a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trust {
+    /// That of the first server that is not dead.
+    FirstServer,
+    /// That of any server, as in the C library.
+    AnyServer,
+}
+
+pub(super) async fn query_in_order(
     system: &SystemConfig,
     question: &Query,
+    trust: Trust,
     until: Instant,
 ) -> Result<Found, LookupError> {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
@@ -114,7 +125,7 @@ async fn query_in_order(
                 Ok((Answer::Addresses(addresses), seconds)) => {
                     return Ok((Answer::Addresses(addresses), seconds));
                 }
-                Ok(found) if !may_know_more => return Ok(found),
+                Ok(found) if !may_know_more || trust == Trust::AnyServer => return Ok(found),
                 Ok(_) => "returned no address".to_owned(),
                 Err(ServerFailure::Error(words)) => {
                     (is_answered, may_know_more) = (true, true);
