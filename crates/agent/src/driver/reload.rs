@@ -200,6 +200,14 @@ impl Driver {
 
     pub(super) fn loaded(&mut self, mut diff: Diff) {
         self.warn_about_other_zones();
+        if let count @ 1.. = self.node.targets_missing() {
+            tracing::warn!(
+                event = "targets_missing",
+                count,
+                "the config has no `targets` key, so the previous targets are not checked; restore \
+                 them, or set `targets: []` to delete their history"
+            );
+        }
         diff.sections = self.sections.changes();
         self.is_reloading = false;
         let meters = &self.handle.meters;

@@ -126,3 +126,28 @@ fn all_commands_report_the_same_warnings() {
     assert_eq!(reported.collect::<Vec<_>>(), warnings);
     node.wait("the reload logs the warnings", || is_logged(2));
 }
+
+#[test]
+fn a_restart_with_a_file_that_has_lost_its_targets_warns_and_keeps_their_history() {
+    const FILE: &str = "targets: [{ name: a, tcp: '127.0.0.1:1', fall: 1 }]\n";
+    let mut node = Node::start(FILE);
+    node.wait("a is down", || node.state("a") == "down");
+    let since = node.get("/v1/targets/a")["since"].clone();
+    for is_removed in [false, true] {
+        node.signal("TERM");
+        node.wait_end();
+        node.write_config("");
+        node.spawn();
+        node.wait_ready();
+        node.wait("it warns", || node.log().contains("no `targets` key"));
+        for text in ["targets: []\n", FILE]
+            .iter()
+            .skip(usize::from(!is_removed))
+        {
+            node.write_config(text);
+            assert!(node.ask(&["reload"]).status.success());
+        }
+        let is_kept = node.get("/v1/targets/a")["since"] == since;
+        assert_eq!(is_kept, !is_removed);
+    }
+}

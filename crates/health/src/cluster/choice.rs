@@ -36,6 +36,8 @@ pub(crate) struct Scene<'a> {
     /// The revision in effect.
     pub(crate) manifest: &'a Manifest,
     pub(crate) living: &'a [Voice],
+    /// The files of those living nodes that have had another version before.
+    pub(crate) edits: &'a [Said],
     pub(crate) absent: &'a [Absent],
     /// More than half of all members are alive, so this is not the minority side of a partition.
     pub(crate) is_majority: bool,
@@ -63,8 +65,16 @@ pub(crate) fn choose(scene: &Scene<'_>) -> Option<Said> {
         return None;
     }
     // Only files changed after this revision can replace it; older ones have already lost.
-    let news = said.iter().map(|said| said.since);
-    let news = news.filter(|since| *since > manifest.revision).max()?;
+    let is_news = |said: &&Said| said.since > manifest.revision;
+    let supports = |said: &Said| is_news(&said) && said.is_same(&most);
+    // A node that joins looks like a new container of a rollout, until the last node is replaced.
+    let is_rolled_out = said
+        .iter()
+        .all(|said| is_news(&said) || said.is_same(&most));
+    if !(scene.edits.iter().any(supports) || is_rolled_out && said.iter().any(supports)) {
+        return None;
+    }
+    let news = said.iter().filter(is_news).map(|said| said.since).max()?;
     let may_come_back = |absent: &Absent| {
         let is_recent = scene.now.saturating_sub(absent.since) < BACK_SOON;
         absent.said.is_in(manifest) && is_recent && absent.since > news
@@ -117,6 +127,7 @@ mod tests {
         let scene = Scene {
             manifest: &manifest(age),
             living: &living,
+            edits: &[],
             absent,
             is_majority,
             now: MADE + HOUR,
@@ -177,6 +188,7 @@ mod tests {
             let scene = Scene {
                 manifest: &manifest(HOUR),
                 living: &[new, other],
+                edits: &[],
                 absent: &[],
                 is_majority: true,
                 now: MADE + HOUR,

@@ -24,11 +24,17 @@ const fn lives(member: &Member) -> bool {
 impl Cluster {
     /// What is to take effect of a part instead of this revision of it, if anything.
     pub(crate) fn chosen(&self, part: &str, manifest: &Manifest, now: u64) -> Option<Said> {
-        let living = self.membership.members().filter(|member| lives(member));
-        let living: Vec<Voice> = living.map(|member| self.voice(member.id, part)).collect();
+        let members = || self.membership.members().filter(|member| lives(member));
+        let living: Vec<Voice> = members().map(|it| self.voice(it.id, part)).collect();
+        let files = members().filter_map(|member| self.readings.get(&member.id));
+        let edited = files.filter(|file| !file.previous(part).is_empty());
+        let edits: Vec<Said> = edited
+            .filter_map(|it| it.parts.get(part).copied())
+            .collect();
         choose(&Scene {
             manifest,
             living: &living,
+            edits: &edits,
             absent: &self.absent(part, now),
             is_majority: self.is_majority(),
             now,

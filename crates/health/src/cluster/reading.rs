@@ -49,7 +49,7 @@ pub(crate) struct Reading {
     pub(crate) parts: BTreeMap<Arc<str>, Said>,
     /// The node's release publishes and applies sections other than the targets.
     pub(crate) shares_sections: bool,
-    /// Per section, the sums that it had before its last edits, newest first.
+    /// Per part, the sums that it had before its last edits, newest first.
     pub(crate) previous: BTreeMap<Arc<str>, Vec<u64>>,
     /// The ids of the section items that the node cannot use.
     pub(crate) unusable: BTreeSet<u64>,

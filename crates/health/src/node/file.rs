@@ -30,7 +30,7 @@ const WANT_AGAIN: Duration = Duration::from_secs(5);
 const SETTLED: Duration = Duration::from_secs(60);
 /// The shorter wait for collapsing sibling manifests, or recording a cluster's id or first size.
 const COLLAPSE: Duration = Duration::from_secs(3);
-/// How many earlier versions of a section are published. An edit that is applied by a restart
+/// How many earlier versions of a part are published. An edit that is applied by a restart
 /// writes no revision, so only these link the file to the revision in effect.
 const EDITS_KEPT: usize = 16;
 
@@ -50,6 +50,8 @@ pub(super) struct OwnFile {
     /// The time of the oldest status, if this node ran alone before. Such a node has an established
     /// config to keep.
     past: Option<Wall>,
+    /// How many stored statuses of a sole node wait for a file with targets to define them.
+    pub(super) missing: usize,
     /// Per part: whether the log last called it in effect, and since when that has been wrong.
     told: BTreeMap<Arc<str>, (bool, Option<Time>)>,
     /// A pending update of the manifest's cluster identity, and since when it has been stable.
@@ -72,6 +74,13 @@ impl Node {
     pub fn targets_written(&self) -> Option<u64> {
         let manifest = self.cluster.revisions.manifest();
         (!self.cluster.is_sole && manifest.revision > 0).then_some(manifest.written)
+    }
+
+    /// How many targets are not checked, because a standalone node has started with a file that has
+    /// no `targets` key. Their history is kept until a file has that key.
+    #[must_use]
+    pub const fn targets_missing(&self) -> usize {
+        self.own_file.missing
     }
 
     /// The newest revision of a part that was heard of.
@@ -182,7 +191,7 @@ impl Node {
             // A section that an older release did not publish is no successor of another node's.
             previous.extend(is_upgrade.then_some(sum));
             previous.truncate(EDITS_KEPT);
-            if !previous.is_empty() && **part != *TARGETS {
+            if !previous.is_empty() {
                 reading.previous.insert(Arc::clone(part), previous);
             }
             let last = old.parts.get(part);
@@ -375,7 +384,18 @@ impl Node {
             // An explicit reload ends the first minute, in which the majority's file would win.
             next.root.size = self.cluster.membership.living() as u64;
         }
+        self.mark_provisional(before.root, &mut next.root);
         next
+    }
+
+    /// A node that establishes a config before it has reached its configured peers must not
+    /// outrank the cluster that it is about to join.
+    fn mark_provisional(&self, before: Root, next: &mut Root) {
+        if before.size == 0 && next.size > 0 && self.cluster.awaits_contact() {
+            next.since |= Root::PROVISIONAL;
+        } else if next.size > 1 {
+            next.since &= !Root::PROVISIONAL;
+        }
     }
 
     /// Applies a changed manifest from the store, choosing among siblings.
@@ -467,14 +487,10 @@ impl Node {
             next.root.size = self.cluster.membership.living() as u64;
         }
         let comes_of_age = manifest.root.size == 0 && next.root.size > 0;
-        if comes_of_age && self.cluster.awaits_contact() {
-            next.root.since |= Root::PROVISIONAL;
-        } else if next.root.size > 1 {
-            next.root.since &= !Root::PROVISIONAL;
-        }
+        self.mark_provisional(manifest.root, &mut next.root);
         if next.root == manifest.root && siblings < 2 {
             self.own_file.description = None;
-            return;
+            return self.describe_sections(next.root);
         }
         let since = match &self.own_file.description {
             Some((same, since)) if same.root.size == next.root.size => *since,
@@ -496,5 +512,28 @@ impl Node {
         }
         self.cluster.write(now, key, Some(next.encode()));
         self.cluster.revisions.hear(now, next);
+    }
+
+    /// Copies the cluster's size and age into the manifests of the sections, so that the cluster
+    /// that keeps its targets in a merge keeps its sections too.
+    fn describe_sections(&mut self, cluster: Root) {
+        if cluster.size == 0 || self.cluster.is_store_partial() {
+            return;
+        }
+        let wall = self.wall_ms();
+        let is_outdated = |Manifest { root, .. }: &Manifest| {
+            let differs = (root.size, root.since) != (cluster.size, cluster.since);
+            root.id != 0 && !root.is_young(wall) && differs
+        };
+        let parts = self.sections.manifests().filter(|(_, it)| is_outdated(it));
+        for part in Vec::from_iter(parts.map(|(part, _)| part.to_owned())) {
+            let key = manifest_key(&part);
+            // A peer's manifest may be in the store but not yet on disk.
+            self.manifest_stored(&part, &key);
+            let mut next = self.manifest(&part);
+            (next.root.size, next.root.since) = (cluster.size, cluster.since);
+            self.cluster.write(self.now, key, Some(next.encode()));
+            self.sections.receive(self.now, &part, next);
+        }
     }
 }

@@ -35,13 +35,18 @@ impl Node {
     /// Loads a file on a sole node: it takes effect at once and is not copied to the store.
     pub(super) fn load_at_once(&mut self, targets: Option<Targets>) {
         let (is_boot, written) = (self.is_booting, self.cluster.store.version());
-        let diff = match targets {
+        let diff = match &targets {
             Some(targets) => self.load_targets(&targets.definitions),
             // A file without a targets part leaves the targets unchanged.
             None => self.nothing_changed(),
         };
-        if is_boot {
-            self.drop_statuses_of_the_gone();
+        if is_boot || self.own_file.missing > 0 {
+            let mut gone = self.undefined_statuses();
+            // The file may be truncated, so only a list of targets deletes any history.
+            if targets.is_some() {
+                self.drop_statuses(std::mem::take(&mut gone));
+            }
+            self.own_file.missing = gone.len();
         }
         self.end_boot();
         // Run the effects first, so that the load is reported only after its `paused` statuses are
@@ -88,12 +93,15 @@ impl Node {
         diff
     }
 
-    /// Deletes statuses without a definition. A sole node need not wait for one to arrive.
-    fn drop_statuses_of_the_gone(&mut self) {
+    fn undefined_statuses(&self) -> BTreeSet<Arc<str>> {
         let held = self.cluster.names_with_status();
         let names = held.chain(self.verdicts.earlier.keys().cloned());
-        let gone = names.filter(|name| self.known(name).is_none());
-        for name in gone.collect::<BTreeSet<_>>() {
+        names.filter(|name| self.known(name).is_none()).collect()
+    }
+
+    /// Deletes statuses without a definition. A sole node need not wait for one to arrive.
+    fn drop_statuses(&mut self, names: BTreeSet<Arc<str>>) {
+        for name in names {
             let held = self.held_status(&name).0.map(|entry| entry.status);
             let status = held.or_else(|| self.verdicts.earlier.remove(&name));
             if let Some(status) = status.filter(Status::is_outage) {

@@ -233,3 +233,46 @@ fn a_new_cluster_starts_although_some_peers_are_missing() {
         }
     }
 }
+
+#[test]
+fn new_nodes_that_replace_the_author_of_the_config_do_not_change_it() {
+    for (new, old) in [(1, 2), (2, 2), (1, 3)] {
+        let mut scene = established(new, old, None);
+        // The other nodes have not read the edited file.
+        scene.file.push(target("added", 0));
+        scene.reload(new, Cause::Asked);
+        scene.run(5);
+        scene.kill(new);
+        scene.run(20);
+        (0..new).for_each(|at| boot_with(&mut scene, at, sample()));
+        scene.run(700);
+        for at in scene.running() {
+            assert_eq!(shown(&scene, at), TARGETS + 1, "n{at} of {new} and {old}");
+        }
+    }
+}
+
+#[test]
+fn a_restart_with_an_edit_takes_effect_although_another_node_keeps_an_old_file() {
+    let mut scene = established(0, 2, None);
+    scene.file.push(target("added", 0));
+    scene.reload(0, Cause::Asked);
+    scene.run(5);
+    boot_with(&mut scene, 0, sample());
+    scene.run(20);
+    assert_eq!([shown(&scene, 0), shown(&scene, 1)], [1, 1]);
+}
+
+#[test]
+fn an_older_standalone_node_adopts_the_config_of_the_single_node_that_it_joins() {
+    let mut scene = hosts(2, None);
+    scene.hosts[0].is_standalone = true;
+    scene.hosts.iter_mut().for_each(|it| it.is_seed = true);
+    boot_with(&mut scene, 0, sample());
+    scene.run(10);
+    boot_with(&mut scene, 1, real_file());
+    scene.run(75);
+    (scene.hosts[0].is_standalone, scene.hosts[0].is_seed) = (false, false);
+    boot_with(&mut scene, 0, sample());
+    assert_config_is_kept(&mut scene, 1);
+}

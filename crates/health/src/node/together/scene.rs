@@ -79,6 +79,8 @@ pub(super) struct Agent {
     pub(super) skew_ms: i64,
     /// It knows no address until it is given [`Input::Join`].
     pub(super) joins_by_name: bool,
+    /// It runs without a cluster address.
+    pub(super) is_standalone: bool,
     /// Its join list is empty.
     pub(super) is_seed: bool,
     pub(super) forget_unlisted_after: Option<Duration>,
@@ -176,7 +178,7 @@ impl Scene {
         let others = (0..self.hosts.len()).filter(|other| *other != at && !self.hosts[at].is_seed);
         let seeks = self.hosts[at].joins_by_name;
         let cluster = ClusterConfig {
-            is_alone: false,
+            is_alone: self.hosts[at].is_standalone,
             name: format!("n{at}").into(),
             address: self.world.address(host(at)),
             zone: self.hosts[at].zone.into(),

@@ -218,3 +218,23 @@ fn all_nodes_know_which_live_nodes_can_use_an_item() {
     scene.run(30);
     assert!(section(&scene, 1).unwrap().nodes_for(&item).is_empty());
 }
+
+#[test]
+fn a_node_that_ran_alone_does_not_replace_the_items_of_the_cluster_that_it_joins() {
+    for reloads in [false, true] {
+        let mut scene = Scene::with_agents(3, Vec::new(), |_, agent| write(agent, "a=0"));
+        (0..3).for_each(|at| scene.kill(at));
+        (0..3).for_each(|at| scene.disk(at).wipe());
+        (1..3).for_each(|other| scene.sever(0, other));
+        scene.run(1);
+        restart(&mut scene, 0, "a=sample");
+        (1..3).for_each(|at| restart(&mut scene, at, "a=1"));
+        if reloads {
+            reload(&mut scene, 0, "a=edited");
+        }
+        scene.run(80);
+        scene.heal();
+        scene.run(30);
+        assert_applies(&scene, "a=1");
+    }
+}
