@@ -49,6 +49,12 @@ use replication::Replication;
 use running::Running;
 use shelf::Shelf;
 
+/// The key of a target's history.
+#[must_use]
+pub fn name_of(target: &str) -> u64 {
+    base::hash64(target.as_bytes())
+}
+
 /// What happens to a node's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {

@@ -52,12 +52,12 @@ impl Driver {
                     .transitions_to(event.transition.to)
                     .add(1);
                 notices::transition(&event);
-                self.record_transition(&event);
+                self.history.recorder.transition(&event);
                 self.handle.events.push(event);
             }
             Output::ZoneEvent(event) => {
                 notices::transition(&event);
-                self.record_transition(&event);
+                self.history.recorder.transition(&event);
             }
             Output::Overall(slot, finding) => {
                 self.record_check(slot, self.handle.clock.wall(), finding, Duration::ZERO);
@@ -68,11 +68,12 @@ impl Driver {
                     .restore(version.origin, version.seq, events)
             }
             Output::Define(slot, definition, source) => {
-                self.record_definition(slot, &definition);
+                let recorder = &mut self.history.recorder;
+                recorder.define(slot, &definition, self.cluster.is_some());
                 self.define(slot, definition, source);
             }
             Output::Undefine(slot) => {
-                self.history.forget(slot);
+                self.history.recorder.undefine(slot);
                 self.undefine(slot);
                 self.handle.statistics.forget(slot);
                 self.workers.forget(slot);

@@ -16,9 +16,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
-use health::history::{
-    Note, Past, Question, Replicas, Ring, STALLED, Slice, Tally, mark_partial, reconcile,
-};
+pub(crate) use health::history::name_of;
+use health::history::{Note, Past, Question, Replicas, Ring, STALLED, Slice, Tally};
 use health::{Row, View};
 use net::clock::Clock;
 
@@ -156,15 +155,6 @@ impl HistoryHandle {
     ) -> HistoryResponse {
         let mut all = HistoryResponse::default();
         let now = self.inbox.get().map(|inbox| inbox.clock.wall());
-        // Three dead nodes may have held all copies of a target.
-        let may_be_lost = view.fleet().is_some_and(|fleet| {
-            fleet
-                .members
-                .iter()
-                .filter(|seat| seat.state == "dead" && !fleet.lives(&seat.name))
-                .count()
-                >= 3
-        });
         let replicas = Replicas::new(view);
         for rows in rows.chunks(Question::targets_max(&slices)) {
             // A node that timed out is skipped in later batches, so it costs only one timeout.
@@ -193,27 +183,7 @@ impl HistoryHandle {
             let mut pasts = batch.pasts.into_iter();
             for row in rows {
                 let mut past = pasts.next().unwrap_or_default();
-                // A disconnected site may be recording results that have not arrived yet.
-                let is_unreachable = row.has_no_live_node()
-                    || view.fleet().is_some()
-                        && row.locations().is_some()
-                        && view.owners(row.slot).next().is_none();
-                if may_be_lost
-                    || is_unreachable
-                    || replicas
-                        .of(row)
-                        .chain([me])
-                        .any(|node| all.silent.contains(node))
-                {
-                    mark_partial(&mut past, &slices);
-                }
-                // Without any history, the outages alone would read as 0 %.
-                if let Some(now) = now.filter(|_| !is_unreachable && !all.silent.contains(me)) {
-                    let status = row.status();
-                    slices
-                        .iter()
-                        .for_each(|slice| reconcile(&mut past, *slice, &status.recent, now));
-                }
+                replicas.complete((row, &mut past), &slices, (me, &all.silent), now);
                 all.pasts.push(past);
             }
         }
@@ -228,12 +198,6 @@ impl HistoryHandle {
             .ok()?;
         Some(Arc::unwrap_or_clone(response))
     }
-}
-
-/// The hash that identifies a target in the history.
-#[must_use]
-pub(crate) fn name_of(target: &str) -> u64 {
-    base::hash64(target.as_bytes())
 }
 
 /// The periods that cover the last `over`.

@@ -5,8 +5,10 @@
 
 use std::sync::Arc;
 
+use base::Wall;
 use ownership::{Member, Standing, TOP, order};
 
+use super::{Layout, Past, Slice, mark_partial, name_of, reconcile};
 use crate::{Locations, Row, View};
 
 /// The replicas of the targets in one view.
@@ -15,6 +17,8 @@ pub struct Replicas<'a> {
     view: &'a View,
     /// The live members that can decode a target with `from`.
     members: Vec<Member>,
+    /// Enough nodes are dead to have held all copies of a target.
+    may_be_lost: bool,
 }
 
 impl<'a> Replicas<'a> {
@@ -42,6 +46,11 @@ impl<'a> Replicas<'a> {
         Self {
             view,
             members: members.collect(),
+            may_be_lost: view.fleet().is_some_and(|fleet| {
+                let seats = fleet.members.iter();
+                let dead = seats.filter(|seat| seat.state == "dead" && !fleet.lives(&seat.name));
+                dead.count() >= TOP
+            }),
         }
     }
 
@@ -61,5 +70,46 @@ impl<'a> Replicas<'a> {
             .chain(outside)
             .chain(owners)
             .take(TOP)
+    }
+
+    /// The members and replicas for the history of node `me`. `is_checking` is false until the
+    /// node has loaded its targets.
+    #[must_use]
+    pub fn layout(&self, me: &str, is_checking: bool) -> Layout {
+        let fleet = self.view.fleet();
+        let seats = fleet.into_iter().flat_map(|fleet| fleet.members.iter());
+        let live = seats.filter(|seat| matches!(seat.state, "alive" | "suspect"));
+        let peers = live.map(|seat| Arc::clone(&seat.name)).collect();
+        let is_joined = is_checking && fleet.is_none_or(|fleet| fleet.is_ready);
+        let rows = self.view.all_rows();
+        let targets = rows.map(|row| (name_of(row.name()), self.of(row)));
+        Layout::new(me, peers, is_joined, targets)
+    }
+
+    /// Marks the data that is missing from what node `me` has read of a target, and checks it
+    /// against the outages in the target's status. `silent` are the nodes that did not respond.
+    pub fn complete(
+        &self,
+        (row, past): (&Row, &mut Past),
+        slices: &[Slice],
+        (me, silent): (&Arc<str>, &[Arc<str>]),
+        now: Option<Wall>,
+    ) {
+        // A disconnected site may be recording results that have not arrived yet.
+        let is_unreachable = row.has_no_live_node()
+            || self.view.fleet().is_some()
+                && row.locations().is_some()
+                && self.view.owners(row.slot).next().is_none();
+        let mut asked = self.of(row).chain([me]);
+        if self.may_be_lost || is_unreachable || asked.any(|node| silent.contains(node)) {
+            mark_partial(past, slices);
+        }
+        // Without any history, the outages alone would read as 0 %.
+        if let Some(now) = now.filter(|_| !is_unreachable && !silent.contains(me)) {
+            let status = row.status();
+            for slice in slices {
+                reconcile(past, *slice, &status.recent, now);
+            }
+        }
     }
 }

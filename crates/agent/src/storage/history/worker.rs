@@ -9,10 +9,10 @@ use std::thread::JoinHandle;
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
 use health::View;
-use health::history::{History, Input, Layout, Output, Question, Replicas, Tally};
+use health::history::{History, Input, Output, Question, Replicas, Tally};
 
 use super::inbox::{Command, Inbox, Readers};
-use super::{FILE, HistoryResponse, NodeContext, Post, Progress, file, name_of};
+use super::{FILE, HistoryResponse, NodeContext, Post, Progress, file};
 
 /// How often the file is synced. Only a power failure can lose what was written since.
 const SYNC_EVERY: Duration = Duration::from_mins(1);
@@ -166,18 +166,7 @@ impl Worker {
         self.laid_out = (Arc::downgrade(&view), is_checking);
         let rows = view.all_rows().count();
         self.layout_at = self.now + LAYOUT_EVERY + LAYOUT_EACH * rows as u32;
-        let seats = view
-            .fleet()
-            .into_iter()
-            .flat_map(|fleet| fleet.members.iter());
-        let live = seats.filter(|seat| matches!(seat.state, "alive" | "suspect"));
-        let peers = live.map(|seat| Arc::clone(&seat.name)).collect();
-        let is_joined = is_checking && view.fleet().is_none_or(|fleet| fleet.is_ready);
-        let replicas = Replicas::new(&view);
-        let targets = view
-            .all_rows()
-            .map(|row| (name_of(row.name()), replicas.of(row)));
-        self.feed(Input::Layout(Layout::new(me, peers, is_joined, targets)));
+        self.feed(Input::Layout(Replicas::new(&view).layout(me, is_checking)));
         true
     }
 

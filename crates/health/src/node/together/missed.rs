@@ -3,7 +3,7 @@
 
 use super::*;
 
-/// What a death may cost beside one interval: the promise of the simulator's judge.
+/// How long a node's death may delay a check, beyond one interval.
 const DETECTION: Duration = Duration::from_secs(8);
 
 fn every(seconds: u64, targets: usize) -> Vec<Arc<Definition>> {

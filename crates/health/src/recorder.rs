@@ -1,0 +1,145 @@
+//! Turns a node's outputs into [`Note`]s for the uptime history.
+//!
+//! The agent and the simulator share it, so both count the same time as up and as down. Does not
+//! know when notes are passed on, or which maintenance windows are open.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Slot, Wall};
+
+use crate::history::{Note, Seen, Terms, name_of};
+use crate::{Definition, Event, Finding, Node, Reason, Row, Seat, State};
+
+const APDEX_THRESHOLD: Duration = Duration::from_millis(500);
+/// How late a result may be before the time since the previous one counts as unobserved.
+const LATE: Duration = Duration::from_secs(5);
+
+/// The notes that were collected since the last [`Recorder::take`].
+#[derive(Debug, Default)]
+pub struct Recorder {
+    notes: Vec<Note>,
+    is_urgent: bool,
+    /// The members as last seen. Owners change together with them.
+    members: Arc<[Seat]>,
+    /// In a cluster: whether the history takes this node for a slot's owner, and how long a state
+    /// that it inherits is valid.
+    owned: BTreeMap<Slot, (bool, Duration)>,
+    /// Slots whose owner may have changed.
+    moved: BTreeSet<Slot>,
+}
+
+/// An unconfirmed outage counts as downtime, because users of the target experience it.
+const fn counted(state: State, is_outage: bool) -> State {
+    match is_outage {
+        true => State::Down,
+        false => state,
+    }
+}
+
+impl Recorder {
+    /// Handles [`crate::Output::Define`].
+    pub fn define(&mut self, slot: Slot, definition: &Definition, is_clustered: bool) {
+        let alerting = definition.alerting.as_deref();
+        let until_next = definition.interval + definition.timeout + LATE;
+        let terms = Terms {
+            name: name_of(&definition.name),
+            // A result is valid until it would be reported as stale.
+            good_for: definition.interval + until_next,
+            content: match definition.is_overall() {
+                true => Duration::ZERO,
+                false => alerting.and_then(|a| a.latency).unwrap_or(APDEX_THRESHOLD),
+            },
+        };
+        self.notes.push(Note::Terms(slot, terms));
+        if is_clustered {
+            self.owned.entry(slot).or_default().1 = until_next;
+            self.moved.insert(slot);
+        }
+    }
+
+    /// Handles [`crate::Output::Undefine`].
+    pub fn undefine(&mut self, slot: Slot) {
+        self.owned.remove(&slot);
+        self.moved.remove(&slot);
+        self.notes.push(Note::Gone(slot));
+    }
+
+    /// Records a change of state.
+    pub fn transition(&mut self, event: &Event) {
+        let transition = event.transition;
+        let to = counted(transition.to, transition.reason == Reason::Unconfirmed);
+        let name = name_of(&event.target);
+        self.notes.push(Note::Turned(name, transition.at, to));
+        // An outage that readers can see must survive a crash.
+        self.is_urgent = true;
+    }
+
+    /// Records a check's time, result and latency. Only the owner's results count towards uptime.
+    pub fn check(
+        &mut self,
+        node: &Node,
+        slot: Slot,
+        (at, finding, took): (Wall, Finding, Duration),
+        is_maintained: impl FnOnce(&Row) -> bool,
+    ) {
+        if !node.owns(slot) {
+            return self.notes.push(Note::Left(slot));
+        }
+        let Some(row) = node.view().row(slot) else {
+            return;
+        };
+        let seen = Seen {
+            at,
+            state: counted(row.state(), row.is_outage()),
+            passed: (finding == Finding::Passed).then_some(took),
+            counts: !matches!(finding, Finding::Inconclusive(_)) && !is_maintained(row),
+        };
+        self.notes.push(Note::Seen(slot, seen));
+    }
+
+    /// Moves recording together with ownership, without waiting for a check that may be hours away.
+    pub fn follow_owners(&mut self, node: &Node, now: Wall, is_maintained: impl Fn(&Row) -> bool) {
+        let view = node.view();
+        let members = view.fleet().map(|fleet| &fleet.members);
+        if let Some(members) = members.filter(|it| !Arc::ptr_eq(it, &self.members)) {
+            (self.members, self.is_urgent) = (Arc::clone(members), true);
+            let owned = self.owned.iter();
+            let moved = owned.filter(|(slot, (was, _))| node.owns(**slot) != *was);
+            self.moved.extend(moved.map(|(slot, _)| *slot));
+        }
+        for slot in std::mem::take(&mut self.moved) {
+            // A target that is not in the view yet is looked at again with the next members.
+            let (Some(row), Some((was, span))) = (view.row(slot), self.owned.get_mut(&slot)) else {
+                continue;
+            };
+            let is_owner = node.owns(slot);
+            if std::mem::replace(was, is_owner) != is_owner {
+                self.notes.push(match is_owner && !is_maintained(row) {
+                    true => Note::Trusted(slot, now, counted(row.state(), row.is_outage()), *span),
+                    false => Note::Left(slot),
+                });
+            }
+        }
+    }
+
+    /// Whether the notes must be passed on at once: one is urgent, or there are at least `limit`.
+    #[must_use]
+    pub const fn is_due(&self, limit: usize) -> bool {
+        self.is_urgent || self.notes.len() >= limit
+    }
+
+    /// Removes and returns the notes.
+    pub fn take(&mut self) -> Vec<Note> {
+        self.is_urgent = false;
+        std::mem::take(&mut self.notes)
+    }
+
+    /// Takes back notes that the history could not accept, and drops their results.
+    pub fn put_back(&mut self, mut refused: Vec<Note>) {
+        // Without these, a target would not be recorded at all.
+        refused.retain(|note| matches!(note, Note::Terms(..) | Note::Gone(_)));
+        refused.push(Note::Dropped);
+        self.notes = refused;
+    }
+}
