@@ -14,8 +14,8 @@ use crate::tools::{self, TOOLS, on_workspace};
 /// The quick tests, which need no other program or process: unit tests, transcripts and the
 /// simulator's invariants. The labs and the slow tests of the simulator itself are excluded.
 const QUICK: &str = "(kind(lib) | kind(bin) | binary(transcripts) | \
-    (package(/^roundsman-sim/) & test(/^(lone|fleet|membership|groups|store)::/))) \
-    - package(roundsman-maelstrom) - test(the_same_seed) - test(unaware_of_its_own_stalls)";
+    (package(/^roundsman-sim/) & test(/^(generated|membership|groups|store)::/))) \
+    - package(roundsman-maelstrom) - test(the_same_s) - test(bulk_) - test(unaware_of_its_own_stalls)";
 /// The number of seeds for each invariant in a quick run.
 const QUICK_SEEDS: &str = "20";
 

@@ -13,12 +13,11 @@ mod story;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, bail};
 
-use crate::process::{root, run as run_command};
+use crate::process::cargo;
 use line::Line;
 
 /// The logs to read and the filters to apply.
@@ -38,61 +37,53 @@ pub(crate) struct Options {
     /// Include debug and trace lines, such as single checks
     #[arg(long)]
     all: bool,
-    /// Run this simulator scenario instead of reading files, for example `Cuts:7`
-    #[arg(long, value_name = "KIND:SEED", conflicts_with = "files")]
-    course: Option<String>,
+    /// Run this simulator scenario instead of reading files, for example `mixed:7` or `FILE:NAME`
+    #[arg(
+        long,
+        alias = "course",
+        value_name = "GENERATOR:SEED",
+        conflicts_with = "files"
+    )]
+    scenario: Option<String>,
     /// Plant this defect, for example `VotesIgnored`, and report the first wrong step
-    #[arg(long, value_name = "NAME", requires = "course")]
+    #[arg(long, value_name = "NAME", requires = "scenario")]
     mutation: Option<String>,
 }
 
 /// Prints the timeline.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    let Some(course) = &options.course else {
+    let Some(scenario) = &options.scenario else {
         if options.files.is_empty() {
-            bail!("specify log files, or a simulator run with --course KIND:SEED");
+            bail!("specify log files, or a simulator run with --scenario GENERATOR:SEED");
         }
         return print(&read(&options.files)?, options);
     };
-    let directory = simulate(course, options.mutation.as_deref())?;
-    let sound = read(&logs_in(&directory.join("sound"))?)?;
-    if options.mutation.is_none() {
+    let sound = simulate(scenario, None)?;
+    let Some(defect) = &options.mutation else {
         return print(&sound, options);
-    }
-    let broken = read(&logs_in(&directory.join("broken"))?)?;
+    };
+    let broken = simulate(scenario, Some(defect))?;
     print(&broken, options)?;
     println!("{}", story::first_wrong(&broken, &sound));
     Ok(())
 }
 
-/// Runs the simulator and returns the directory with its logs.
-fn simulate(course: &str, mutation: Option<&str>) -> Result<PathBuf> {
-    let place = format!(
-        "{}-{}",
-        course.replace(':', "-"),
-        mutation.unwrap_or("sound")
-    );
-    let directory = root().join("target/timeline").join(place);
-    if directory.exists() {
-        std::fs::remove_dir_all(&directory)?;
-    }
-    let mut command = Command::new(env!("CARGO"));
-    command
-        .args([
-            "run",
-            "--quiet",
-            "-p",
-            "roundsman-sim",
-            "--example",
-            "fleet_log",
-            "--",
-        ])
-        .arg(course)
-        .arg(&directory)
-        .args(mutation)
-        .current_dir(root());
-    run_command(&mut command)?;
-    Ok(directory)
+/// Runs the simulator, which prints each log line after the name of its node.
+fn simulate(scenario: &str, defect: Option<&str>) -> Result<Vec<Line>> {
+    let mut command = cargo(&[
+        "run",
+        "--quiet",
+        "-p",
+        "roundsman-sim",
+        "--example",
+        "explore",
+        "--",
+    ]);
+    let output = crate::process::read(command.args(["logs", scenario]).args(defect))?;
+    let lines = output.lines().filter_map(|line| line.split_once(' '));
+    Ok(lines
+        .flat_map(|(node, json)| line::read(node, json))
+        .collect())
 }
 
 fn logs_in(directory: &Path) -> Result<Vec<PathBuf>> {

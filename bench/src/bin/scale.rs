@@ -1,46 +1,51 @@
-//! How far a fleet goes: memory per target, idle traffic, and whole runs, beside the goals.
+//! Measures large clusters against their goals: memory per target, idle traffic, and whole runs.
 //!
-//! Whole nodes in the simulator, in one thread. Traffic and spans are simulated and the same on
-//! every machine; memory and wall time are this machine's. See `sim::fleet::scale`.
-#![expect(clippy::print_stdout, reason = "a tool for people")]
+//! The nodes run in [`sim::Cluster`], in one thread. Traffic and simulated times are the same on
+//! every machine; memory and wall time depend on this one.
+#![expect(clippy::print_stdout, reason = "the figures are the result")]
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use base::Time;
 use clap::{Parser, ValueEnum};
-use sim::fleet::scale::{Crowd, Size, Traffic};
-use world::Host;
+use rustix::time::{ClockId, clock_gettime};
+use sim::scenario::{Action, FOREVER, Names, Step};
+use sim::{Cluster, Record, Scenario, State};
 
-/// Memory, idle traffic and whole runs of large fleets.
+/// Measures memory, idle traffic and whole runs of large clusters.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Only these parts
+    /// Run only these parts
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Fleets whose idle traffic is measured: nodes x targets
+    /// Clusters whose idle traffic is measured, as NODESxTARGETS
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "10x1000,10x100000,100x1000,100x10000,1000x1000,1000x10000"
     )]
     idle: Vec<String>,
-    /// Fleets that run to the end: nodes x targets
+    /// Clusters that run through outages and a node failure, as NODESxTARGETS
     #[arg(long, value_delimiter = ',', default_value = "100x100000,1000x10000")]
     runs: Vec<String>,
-    /// Targets of the fifty nodes whose memory is measured; and once more twice as many
+    /// Measure the memory of 50 nodes with this many targets, and with twice as many
     #[arg(long, default_value_t = 20_000)]
     memory: u32,
     /// Seconds between two checks of a target
     #[arg(long, default_value_t = 10)]
     interval: u64,
-    /// Definitions with names of 40 characters, labels and expectations
+    /// Seconds within which a whole run must converge; its outages start then
+    #[arg(long, default_value_t = 120)]
+    warmup: u64,
+    /// Use names of about 40 characters, a label and a long URL
     #[arg(long)]
     rich: bool,
-    /// All randomness comes from here
+    /// The source of all randomness
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Says where a large fleet is after each simulated second
+    /// Print progress after each simulated second
     #[arg(long)]
     verbose: bool,
 }
@@ -48,256 +53,350 @@ struct Arguments {
 /// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Bytes on a node per target
+    /// Bytes per target on a node
     Memory,
-    /// Bytes per second that a node sends while nothing happens
+    /// Bytes per second that an idle node sends
     Idle,
-    /// From boot to the end, with outages and a death
+    /// Startup, outages, a node failure and recovery
     Runs,
 }
 
-/// What the agent's seal and head, UDP and IP add to a packet (docs/internals/wire.md).
-const ENVELOPE: u64 = 71 + 8 + 20;
+/// What encryption and the agent's, UDP and IP headers add to a packet (docs/internals/wire.md).
+const OVERHEAD: u64 = 71 + 8 + 20;
 const SECOND: Duration = Duration::from_secs(1);
-/// How long a calm fleet is listened to.
-const LISTEN: Duration = Duration::from_secs(30);
+const GIB: f64 = (1 << 30) as f64;
+/// The variable from which glibc's allocator reads its settings at startup.
+const TUNABLES: &str = "GLIBC_TUNABLES";
+/// Caches more small blocks and keeps large ones, which makes a run of 1,000 nodes a fifth faster.
+const FOR_MANY_NODES: &str = "glibc.malloc.tcache_count=2000:glibc.malloc.mmap_threshold=1073741824:glibc.malloc.trim_threshold=4294967296";
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let wants = |part| arguments.only.is_empty() || arguments.only.contains(&part);
-    if std::env::var_os(TUNABLES).is_none() {
-        println!("| what | goal | figure |");
-        println!("|---|---|---|");
+    let is_child = std::env::var_os(TUNABLES).is_some();
+    if !is_child {
+        println!("| what | goal | figure |\n|---|---|---|");
     }
     if wants(Part::Memory) {
         memory(&arguments)?;
     }
-    if wants(Part::Idle) {
-        for text in &arguments.idle {
-            idle(size(text, &arguments)?)?;
+    for size in arguments.idle.iter().filter(|_| wants(Part::Idle)) {
+        idle(Setup::parse(size, &arguments)?)?;
+    }
+    for size in arguments.runs.iter().filter(|_| wants(Part::Runs)) {
+        if is_child {
+            run(Setup::parse(size, &arguments)?)?;
+        } else {
+            run_in_child(size, &arguments)?;
         }
     }
-    if wants(Part::Runs) {
-        for text in &arguments.runs {
-            let size = size(text, &arguments)?;
-            if std::env::var_os(TUNABLES).is_some() {
-                run(size, arguments.verbose)?;
-            } else {
-                run_apart(text, &arguments)?;
+    Ok(())
+}
+
+/// Gives a run its own peak memory and allocator settings.
+fn run_in_child(size: &str, arguments: &Arguments) -> Result<()> {
+    let mut command = std::process::Command::new(std::env::current_exe()?);
+    command.args(["--only", "runs", "--runs", size]);
+    command.arg(format!("--interval={}", arguments.interval));
+    command.arg(format!("--warmup={}", arguments.warmup));
+    command.arg(format!("--seed={}", arguments.seed));
+    command.args(arguments.rich.then_some("--rich"));
+    command.args(arguments.verbose.then_some("--verbose"));
+    let status = command.env(TUNABLES, FOR_MANY_NODES).status()?;
+    ensure!(status.success(), "{size}: {status}");
+    Ok(())
+}
+
+/// The size and settings of one cluster.
+#[derive(Clone, Copy, Debug)]
+struct Setup<'a> {
+    nodes: u32,
+    targets: u32,
+    arguments: &'a Arguments,
+}
+
+impl<'a> Setup<'a> {
+    fn parse(size: &str, arguments: &'a Arguments) -> Result<Self> {
+        let parts = size.split_once('x');
+        let (nodes, targets) = parts.context("expected NODESxTARGETS, such as 10x1000")?;
+        let (nodes, targets) = (nodes.parse()?, targets.parse()?);
+        ensure!(nodes > 0 && targets > 0, "{size}: a count is zero");
+        Ok(Self {
+            nodes,
+            targets,
+            arguments,
+        })
+    }
+
+    /// All nodes start at once, with every target in their config files.
+    fn scenario(self) -> Result<Scenario> {
+        let (nodes, targets) = (self.nodes, self.targets);
+        let (seed, interval) = (self.arguments.seed, self.arguments.interval);
+        let target = if self.arguments.rich {
+            "frontend.shop.eu-central.cloud1.host team=payments path=60"
+        } else {
+            "host"
+        };
+        let text = format!(
+            "seed {seed}
+             detail minimal
+             node n count={nodes} join=n1,n2,n3,n4,n5
+             target {target} count={targets} interval={interval}s timeout={}s",
+            interval.min(2)
+        );
+        Ok(text.parse()?)
+    }
+
+    /// Runs until every node shows every target in the same state, and returns the time. A
+    /// hundredth of the rows may be stale: in a large cluster, some node always misses an update.
+    fn converge(self, cluster: &mut Cluster, limit: Duration) -> Result<Duration> {
+        let tolerated = u64::from(self.nodes) * u64::from(self.targets) / 100;
+        loop {
+            let elapsed = cluster.now().since(Time::ZERO);
+            ensure!(elapsed < limit, "not converged after {limit:?}");
+            self.run_until(cluster, limit.min(elapsed + SECOND * 10));
+            let views = Views::of(cluster, self.targets);
+            self.print_progress(cluster, &format!("{views:?}"));
+            if views.complete == self.nodes && views.stale <= tolerated && views.differing == 0 {
+                return Ok(cluster.now().since(Time::ZERO));
             }
         }
     }
-    Ok(())
+
+    fn run_until(self, cluster: &mut Cluster, end: Duration) {
+        while cluster.now() < Time::ZERO + end {
+            cluster.run_until(cluster.now() + SECOND);
+            if self.arguments.verbose {
+                self.print_progress(cluster, "");
+            }
+        }
+    }
+
+    #[expect(clippy::print_stderr, reason = "large clusters take minutes")]
+    fn print_progress(self, cluster: &Cluster, details: &str) {
+        eprintln!(
+            "{}x{}: {} s, {} s of CPU, {:.1} GiB {details}",
+            self.nodes,
+            self.targets,
+            cluster.now().since(Time::ZERO).as_secs(),
+            clock_gettime(ClockId::ProcessCPUTime).tv_sec,
+            process_memory("VmRSS:").unwrap_or(0.0) / GIB
+        );
+    }
 }
 
-/// Where the C library's allocator looks for its settings, when a process starts.
-const TUNABLES: &str = "GLIBC_TUNABLES";
-/// A thousand nodes in one process take turns with thousands of small pieces each: with more of
-/// them kept ready, and large ones not given back each time, a run takes a fifth less time.
-const FOR_MANY_NODES: &str = "glibc.malloc.tcache_count=2000:glibc.malloc.mmap_threshold=1073741824:glibc.malloc.trim_threshold=4294967296";
-
-/// One run in a process of its own: its peak of memory is its own, and so is its allocator.
-fn run_apart(text: &str, arguments: &Arguments) -> Result<()> {
-    let [interval, seed] = [arguments.interval, arguments.seed].map(|n| n.to_string());
-    let mut command = std::process::Command::new(std::env::current_exe()?);
-    command.args(["--only", "runs", "--runs", text]);
-    command.args(["--interval", &interval, "--seed", &seed]);
-    command.args(arguments.verbose.then_some("--verbose"));
-    let status = command.env(TUNABLES, FOR_MANY_NODES).status()?;
-    ensure!(status.success(), "{text}: {status}");
-    Ok(())
+/// A summary of what the running nodes show.
+#[derive(Debug, Default)]
+struct Views {
+    /// Nodes that show a status for every target.
+    complete: u32,
+    /// Stale rows on all nodes.
+    stale: u64,
+    /// Nodes that disagree with the first node about some target.
+    differing: u32,
 }
 
-fn size(text: &str, arguments: &Arguments) -> Result<Size> {
-    let (nodes, targets) = text
-        .split_once('x')
-        .context("nodes x targets, as 10x1000")?;
-    Ok(Size {
-        nodes: nodes.parse()?,
-        targets: targets.parse()?,
-        interval: Duration::from_secs(arguments.interval),
-        seed: arguments.seed,
-        is_rich: arguments.rich,
-    })
+impl Views {
+    fn of(cluster: &Cluster, targets: u32) -> Self {
+        let (mut views, mut first) = (Self::default(), None);
+        for (_, view, now) in cluster.views() {
+            let rows = || view.rows(None);
+            let is_stale = |row: &_| view.freshness(row, now).is_none_or(|it| it.is_stale);
+            views.stale += rows().filter(|row| is_stale(row)).count() as u64;
+            let known = rows().filter(|row| row.transition() > 0).count();
+            views.complete += u32::from(known == targets as usize);
+            let states: Vec<_> = rows().map(|row| (row.transition(), row.state())).collect();
+            views.differing += u32::from(*first.get_or_insert_with(|| states.clone()) != states);
+        }
+        views
+    }
 }
 
-/// Memory of fifty whole nodes at two sizes; the difference is what their targets take.
+/// Measures 50 nodes at two sizes. The difference is what the additional targets take.
 fn memory(arguments: &Arguments) -> Result<()> {
-    const NODES: u32 = 50;
-    let mut sizes = Vec::new();
-    for targets in [arguments.memory, 2 * arguments.memory] {
-        let before = resident()?;
-        let size = Size {
-            nodes: NODES,
-            targets,
-            interval: Duration::from_secs(arguments.interval),
-            seed: arguments.seed,
-            is_rich: arguments.rich,
-        };
-        let mut crowd = Crowd::new(size, false);
-        settle(&mut crowd, size, false)?;
-        let after = resident()?;
-        sizes.push((after - before, crowd.definition_bytes()));
-        if sizes.len() == 1 {
-            // Kept, so that the second finds no room that the first has left.
-            std::mem::forget(crowd);
-        }
-    }
-    let more = f64::from(arguments.memory) * f64::from(NODES);
-    let each = (sizes[1].0 - sizes[0].0) as f64 / more;
-    let (own, target) = sizes[0].1;
+    let setup = |targets| Setup::parse(&format!("50x{targets}"), arguments);
+    let measure = |setup: Setup<'_>| {
+        let before = process_memory("VmRSS:")?;
+        let mut cluster = Cluster::new(&setup.scenario()?).without_shared_files();
+        setup.converge(&mut cluster, Duration::from_mins(10))?;
+        // The next cluster must not reuse this one's memory.
+        std::mem::forget(cluster);
+        anyhow::Ok(process_memory("VmRSS:")? - before)
+    };
+    let small = setup(arguments.memory)?;
+    let (few, many) = (measure(small)?, measure(setup(2 * small.targets)?)?);
+    let each = (many - few) / f64::from(small.targets) / f64::from(small.nodes);
+
+    let target = &small.scenario()?.targets[0];
+    let name = format!("{}{}", target.name, small.targets);
+    let definition = sim::definition(&name.as_str().into(), target, 0);
+    let encoded = health::encode_definition(&definition).len() as f64;
+    // The definition and its name each have two reference counts.
+    let inline = 4 * size_of::<usize>() + size_of_val(&definition);
+    let parsed = (inline + name.len() + definition.probe.bytes().len()) as f64;
     row(
-        "memory on a node per target, of fifty nodes (one in fifty is its own)",
-        "≤ 400 bytes beside the definition's own",
+        "memory per target on one of 50 nodes, which owns a fiftieth of them",
+        "≤ 400 bytes beside the definition",
         &format!(
-            "{each:.0} bytes in all; {:.0} beside the {own:.0} as encoded, {:.0} beside these and the {target:.0} of the definition itself",
-            each - own,
-            each - own - target
+            "{each:.0} bytes in all; {:.0} beside the encoded definition ({encoded:.0}), {:.0} beside that and the parsed one ({parsed:.0})",
+            each - encoded,
+            each - encoded - parsed
         ),
     );
     Ok(())
 }
 
-/// Boots a fleet and waits until every node shows every target alike, and fresh but for one in a
-/// hundred: in a large fleet some mark has always missed some node.
-fn settle(crowd: &mut Crowd, size: Size, verbose: bool) -> Result<Duration> {
-    for _ in 0..60 {
-        pass(crowd, size, 10, verbose);
-        let look = crowd.look();
-        eprint_progress(size, crowd, &format!("{look:?}"));
-        let few = u64::from(size.nodes) * u64::from(size.targets) / 100;
-        let is_calm = look.complete == size.nodes && look.stale <= few && look.differing == 0;
-        if is_calm {
-            return Ok(crowd.now().since(Time::ZERO));
+/// What all nodes have sent: datagrams, stream messages and bytes, and the bytes by protocol.
+fn traffic(record: &Record) -> ([u64; 3], BTreeMap<&'static str, u64>) {
+    let (mut totals, mut kinds) = ([0; 3], BTreeMap::new());
+    for node in &record.nodes {
+        totals[0] += node.sent.datagrams;
+        totals[1] += node.sent.streams;
+        totals[2] += node.sent.total();
+        for (kind, bytes) in &node.sent_by_kind {
+            *kinds.entry(*kind).or_default() += bytes;
         }
     }
-    anyhow::bail!("{size:?} has not settled within ten minutes")
+    (totals, kinds)
 }
 
-/// So many seconds pass.
-fn pass(crowd: &mut Crowd, size: Size, seconds: u32, verbose: bool) {
-    for _ in 0..seconds {
-        crowd.until(crowd.now() + SECOND);
-        if verbose {
-            eprint_progress(size, crowd, "");
-        }
-    }
-}
+fn idle(setup: Setup<'_>) -> Result<()> {
+    const WINDOW: Duration = Duration::from_secs(30);
+    let (nodes, targets) = (setup.nodes, setup.targets);
+    let mut cluster = Cluster::new(&setup.scenario()?);
+    // The last changes are still gossiped for some seconds.
+    let start = setup.converge(&mut cluster, Duration::from_mins(10))? + SECOND * 30;
+    setup.run_until(&mut cluster, start);
+    let before = traffic(cluster.record());
+    setup.run_until(&mut cluster, start + WINDOW);
+    let after = traffic(cluster.record());
 
-fn idle(size: Size) -> Result<()> {
-    let mut crowd = Crowd::new(size, true);
-    settle(&mut crowd, size, false)?;
-    // What was new at the end goes round for some seconds.
-    crowd.until(crowd.now() + SECOND * 30);
-    let before = crowd.traffic();
-    crowd.until(crowd.now() + LISTEN);
-    let traffic = crowd.traffic().since(&before);
-    row(
-        &format!(
-            "idle, {} nodes, {} targets: sent by node",
-            size.nodes, size.targets
-        ),
-        &format!("≤ {} kB/s", goal_of(size.nodes)),
-        &shown(&traffic, size.nodes),
-    );
-    Ok(())
-}
-
-const fn goal_of(nodes: u32) -> u32 {
-    match nodes {
+    let rate = |count: u64| count as f64 / f64::from(nodes) / WINDOW.as_secs_f64();
+    let [datagrams, streams, bytes] = [0, 1, 2].map(|it| after.0[it] - before.0[it]);
+    let kinds = after.1.iter().map(|(kind, bytes)| {
+        let earlier = before.1.get(kind).unwrap_or(&0);
+        format!("{kind} {:.0}", rate(bytes - earlier))
+    });
+    let goal = match nodes {
         0..=10 => 2,
         11..=100 => 10,
         _ => 40,
-    }
-}
-
-fn shown(traffic: &Traffic, nodes: u32) -> String {
-    let each = |bytes: u64| bytes as f64 / f64::from(nodes) / LISTEN.as_secs_f64();
-    let wire = traffic.bytes + (traffic.datagrams + traffic.streams) * ENVELOPE;
-    let kinds: Vec<String> = traffic
-        .kinds
-        .iter()
-        .map(|(kind, bytes)| format!("{kind} {:.0}", each(*bytes)))
-        .collect();
-    format!(
-        "{:.0} bytes/s with seal, UDP and IP; {:.0} without ({}); {:.1} datagrams/s, {:.2} messages/s by stream",
-        each(wire),
-        each(traffic.bytes),
-        kinds.join(", "),
-        each(traffic.datagrams),
-        each(traffic.streams)
-    )
-}
-
-/// Boot, calm, outages, a death, recovery, the end.
-fn run(size: Size, verbose: bool) -> Result<()> {
-    let begin = Instant::now();
-    let busy = || rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime).tv_sec;
-    let mut crowd = Crowd::new(size, true);
-    let settled = settle(&mut crowd, size, verbose)?;
-    let boot = begin.elapsed();
-    crowd.watch_gaps();
-    let out = 20.min(size.targets);
-    for n in 0..out {
-        crowd.outage(n * (size.targets / out), SECOND * 90);
-    }
-    pass(&mut crowd, size, 30, verbose);
-    let owned = crowd.kill(Host(size.nodes - 1));
-    pass(&mut crowd, size, 150, verbose);
-    let (look, figures) = (crowd.look(), crowd.figures());
-    let simulated = crowd.now().since(Time::ZERO);
-    let wall = begin.elapsed();
-    let rest = (wall - boot).as_secs_f64() / (simulated - settled).as_secs_f64() * 60.0;
-    let name = format!("{} nodes × {} targets", size.nodes, size.targets);
+    };
     row(
-        &format!("{name}: {} simulated seconds", simulated.as_secs()),
-        "run to the end",
+        &format!("idle, {nodes} nodes, {targets} targets: sent per node"),
+        &format!("≤ {goal} kB/s"),
         &format!(
-            "{:.0} s in all, {} s of a core; settled at {} s after {:.0} s; then {rest:.0} s per simulated minute; peak memory {:.1} GiB",
-            wall.as_secs_f64(),
-            busy(),
-            settled.as_secs(),
-            boot.as_secs_f64(),
-            peak()? as f64 / f64::from(1 << 30)
+            "{:.0} bytes/s with encryption, UDP and IP; {:.0} without ({}); {:.1} datagrams/s, {:.2} stream messages/s",
+            rate(bytes + (datagrams + streams) * OVERHEAD),
+            rate(bytes),
+            kinds.collect::<Vec<_>>().join(", "),
+            rate(datagrams),
+            rate(streams)
         ),
     );
-    let bound = size.interval * 3 + Duration::from_secs(2) * 2 + Duration::from_secs(2);
+    Ok(())
+}
+
+/// After the warmup, 20 targets fail for 90 s. The last node is killed 30 s into their outage.
+fn run(setup: Setup<'_>) -> Result<()> {
+    let (nodes, targets) = (setup.nodes, setup.targets);
+    let start = Duration::from_secs(setup.arguments.warmup);
+    let [kill, recovery, end] = [30, 90, 180].map(|seconds| start + SECOND * seconds);
+    let outages = 20.min(targets);
+    let failing: Vec<u32> = (0..outages).map(|it| it * (targets / outages)).collect();
+    let mut scenario = setup.scenario()?;
+    let target = scenario.targets[0].clone();
+    let names = failing
+        .iter()
+        .map(|it| format!("{}{}", target.name, it + 1));
+    scenario.steps = vec![
+        Step::new(
+            (start, recovery),
+            Action::Refuse,
+            &names.collect::<Names>().0,
+        ),
+        Step::new((kill, FOREVER), Action::Kill, &format!("n{nodes}")),
+    ];
+
+    let begin = Instant::now();
+    let mut cluster = Cluster::new(&scenario);
+    let converged = setup.converge(&mut cluster, start);
+    let converged = converged.context("the outages would start too early; raise --warmup")?;
+    let startup = begin.elapsed();
+    setup.run_until(&mut cluster, end);
+    let (wall, name) = (
+        begin.elapsed(),
+        format!("{nodes} nodes × {targets} targets"),
+    );
     row(
-        &format!("{name}: {out} outages, `down` on every node"),
+        &format!("{name}: {} simulated seconds", end.as_secs()),
+        "runs to the end",
+        &format!(
+            "{:.0} s in all, {} s of CPU; converged at {} s after {:.0} s; then {:.0} s per simulated minute; peak memory {:.1} GiB",
+            wall.as_secs_f64(),
+            clock_gettime(ClockId::ProcessCPUTime).tv_sec,
+            converged.as_secs(),
+            startup.as_secs_f64(),
+            (wall - startup).div_duration_f64(end - converged) * 60.0,
+            process_memory("VmHWM:")? / GIB
+        ),
+    );
+
+    let record = cluster.record();
+    let [start, kill, recovery] = [start, kill, recovery].map(|it| Time::ZERO + it);
+    let events = record.nodes.iter().flat_map(|node| &node.events);
+    let (downs, false_alarms): (Vec<&sim::Event>, Vec<_>) = events
+        .filter(|it| it.to == Some(State::Down))
+        .partition(|it| {
+            (start..recovery).contains(&it.at) && failing.contains(&(it.target as u32))
+        });
+    let slowest = downs.iter().map(|it| it.at.since(start)).max();
+    let bound = target.interval * 3 + target.timeout * 2 + SECOND * 2;
+    row(
+        &format!("{name}: {outages} outages, `down` on every node"),
         &format!("≤ {} s", bound.as_secs()),
         &format!(
-            "{:.1} s, seen {} times (at least {} if each node saw each; the one that died saw some)",
-            figures.seen_down.as_secs_f64(),
-            figures.pairs_down,
-            u64::from(out) * u64::from(size.nodes - 1)
+            "{:.1} s; {} events (the surviving nodes must have {})",
+            slowest.unwrap_or_default().as_secs_f64(),
+            downs.len(),
+            outages * (nodes - 1)
         ),
     );
+
+    let (mut owned, mut unchecked, mut gap) = (0, 0, Duration::ZERO);
+    for probes in &record.probes {
+        let checks = probes.iter().filter(|it| !it.is_vote);
+        let last = checks.clone().rfind(|it| it.at <= kill);
+        owned += u32::from(last.is_some_and(|it| u32::from(it.node) == nodes - 1));
+        unchecked += u32::from(checks.clone().next().is_none());
+        // A target that is never checked again has a gap until the end.
+        let times = checks.map(|it| it.at).chain([cluster.now()]);
+        let pairs = times.clone().zip(times.skip(1)).filter(|it| it.1 > start);
+        gap = pairs.map(|(a, b)| b.since(a)).fold(gap, Duration::max);
+    }
     row(
-        &format!("{name}: a node with {owned} targets dies"),
+        &format!("{name}: a node with {owned} targets is killed"),
         "detection + grace + one interval",
-        &format!(
-            "longest gap between two checks {:.1} s",
-            figures.gap.as_secs_f64()
-        ),
+        &format!("longest gap between two checks {:.1} s", gap.as_secs_f64()),
     );
+
+    let Views {
+        differing, stale, ..
+    } = Views::of(&cluster, targets);
+    let probes = record.probes.iter().flatten();
+    let votes = probes.clone().filter(|it| it.is_vote).count();
     row(
         &format!("{name}: at the end"),
         "0, 0, 0, 0",
         &format!(
-            "{} false alarms, {} never checked, {} nodes differ, {} stale; {} checks, {} opinions",
-            figures.false_alarms,
-            crowd.unchecked(),
-            look.differing,
-            look.stale,
-            figures.checks,
-            figures.opinions
+            "{} false alarms, {unchecked} never checked, {differing} nodes differ, {stale} stale; {} checks, {votes} votes",
+            false_alarms.len(),
+            probes.count() - votes
         ),
     );
-    ensure!(figures.false_alarms == 0, "false alarms");
-    ensure!(
-        look.differing == 0 && crowd.unchecked() == 0,
-        "nodes differ at the end"
-    );
+    ensure!(false_alarms.is_empty(), "there were false alarms");
+    ensure!(differing == 0, "the nodes disagree at the end");
+    ensure!(unchecked == 0, "some targets were never checked");
     Ok(())
 }
 
@@ -305,33 +404,10 @@ fn row(what: &str, goal: &str, figure: &str) {
     println!("| {what} | {goal} | {figure} |");
 }
 
-/// Large fleets take a while: where they are goes to standard error.
-#[expect(clippy::print_stderr, reason = "a tool for people")]
-fn eprint_progress(size: Size, crowd: &Crowd, what: &str) {
-    let cpu = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    eprintln!(
-        "{}x{}: {} s, {} s of a core, {:.1} GiB {what}",
-        size.nodes,
-        size.targets,
-        crowd.now().since(Time::ZERO).as_secs(),
-        cpu.tv_sec,
-        resident().unwrap_or(0) as f64 / f64::from(1 << 30)
-    );
-}
-
-/// Bytes of memory in use.
-fn resident() -> Result<i64> {
-    status("VmRSS:")
-}
-
-/// The most that was ever in use.
-fn peak() -> Result<i64> {
-    status("VmHWM:")
-}
-
-fn status(field: &str) -> Result<i64> {
+/// A field of `/proc/self/status`, in bytes.
+fn process_memory(field: &str) -> Result<f64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix(field));
     let kib = line.with_context(|| format!("no {field}"))?;
-    Ok(kib.trim().trim_end_matches(" kB").parse::<i64>()? * 1_024)
+    Ok(kib.trim().trim_end_matches(" kB").parse::<f64>()? * 1_024.0)
 }

@@ -1,9 +1,10 @@
 //! `simulate`: runs a cluster in the simulator.
 //!
-//! `scenario.rs` converts the arguments to a [`sim::fleet::rehearsal::Rehearsal`]. `report.rs`
+//! `scenario.rs` converts the arguments to a [`sim::forecast::Simulation`]. `report.rs`
 //! formats the results as text and `document.rs` as JSON. `zones.rs` does all three for `--zone`.
 
 mod document;
+mod invariants;
 mod report;
 mod scenario;
 mod spans;
@@ -12,32 +13,21 @@ mod zones;
 
 use std::process::ExitCode;
 
-use sim::fleet::rehearsal::rehearse;
-
 use crate::arguments::Simulate;
 use crate::failure::Failure;
 use crate::out;
 
 /// Runs the simulation and prints the report. The exit status is 1 if an invariant was violated.
 pub(crate) fn simulate(simulate: &Simulate) -> Result<ExitCode, Failure> {
-    let rehearsal = scenario::rehearsal(simulate).map_err(Failure::Input)?;
-    if !simulate.zone.is_empty() {
-        let scenario = zones::scenario(simulate, &rehearsal).map_err(Failure::Input)?;
-        let report = sim::fleet::sites::run(&scenario, false);
-        if simulate.json {
-            out::json(&zones::document(&scenario, &report));
-        } else {
-            let lines = zones::lines(&scenario, &report, out::prose_columns());
-            lines.iter().for_each(out::print_line);
-        }
-        return Ok(ExitCode::from(u8::from(!report.violations.is_empty())));
+    let mut simulation = scenario::simulation(simulate).map_err(Failure::Input)?;
+    simulation.zones = zones::zones(simulate, &simulation).map_err(Failure::Input)?;
+    let (forecast, columns) = (simulation.run(), out::prose_columns());
+    let print = |lines: Vec<String>| lines.iter().for_each(out::print_line);
+    match (&simulation.zones, simulate.json) {
+        (None, true) => out::json(&document::document(&simulation, &forecast)),
+        (None, false) => print(report::lines(&simulation, &forecast, columns)),
+        (Some(zones), true) => out::json(&zones::document(&simulation, zones, &forecast)),
+        (Some(zones), false) => print(zones::lines(&simulation, zones, &forecast, columns)),
     }
-    let forecast = rehearse(&rehearsal);
-    if simulate.json {
-        out::json(&document::document(&rehearsal, &forecast));
-    } else {
-        let lines = report::lines(&rehearsal, &forecast, out::prose_columns());
-        lines.iter().for_each(out::print_line);
-    }
-    Ok(ExitCode::from(u8::from(!forecast.broken.is_empty())))
+    Ok(ExitCode::from(u8::from(!forecast.violations.is_empty())))
 }

@@ -1,18 +1,67 @@
-//! The product's pure cores in the simulated [`world`], and the promises that they must keep.
+//! Runs whole nodes in a simulated world, and judges them by what users can observe.
 //!
-//! | module | subject |
+//! | Module | Job |
 //! |---|---|
-//! | [`lone`] | one node on a machine in trouble: schedule, verdicts, disk |
-//! | [`fleet`] | whole nodes in a cluster; also what `roundsman simulate` runs |
-//! | [`jobs`] | heartbeats and warnings under restarts, disk faults and wrong clocks |
+//! | [`scenario`] | A deployment and what happens to it, as data and as text |
+//! | [`generators`] | Draw scenarios from seeds |
+//! | [`Cluster`] | Runs a scenario, and writes a [`Record`] of what was observable |
+//! | [`checkers`] | Find violations of the [`Invariant`]s in a record |
+//! | [`known`], [`minimize`] | Recognize known failures; reduce a failing scenario |
+//! | [`forecast`] | The scenario and the measurements of `roundsman simulate` |
 //!
-//! A run is a pure function of its seed, which draws the faults. Promises are checked after every
-//! step, and a failing run is cut down to the faults that it needs. Start reading at [`lone::run`].
-//! Does not know sockets, real time or how a probe is made.
+//! A run is a pure function of its scenario. Start reading at [`run`].
 
-pub mod fleet;
-pub mod jobs;
-pub mod lone;
-mod target;
+pub mod checkers;
+mod cluster;
+mod environment;
+pub mod forecast;
+pub mod generators;
+pub mod known;
+mod minimize;
+mod record;
+pub mod scenario;
+mod spans;
 
-pub use target::{Mood, Server};
+pub use checkers::{Invariant, Violation};
+pub use cluster::{Cluster, Defect, EdgeDefect, definition};
+pub use environment::{Effect, Environment, Path, Server};
+pub use minimize::minimize;
+pub use record::*;
+pub use scenario::Scenario;
+pub use spans::{NEVER, Series, Spans};
+
+/// A finished run.
+#[derive(Debug)]
+pub struct Run {
+    /// The scenario.
+    pub env: Environment,
+    /// What was observed.
+    pub record: Record,
+    /// The violated invariants, earliest first.
+    pub violations: Vec<Violation>,
+}
+
+/// Runs a scenario with an optional planted bug, and checks every invariant.
+#[must_use]
+pub fn run(scenario: &Scenario, defect: Option<Defect>) -> Run {
+    let observe = |it: &Scenario| {
+        (
+            Environment::new(it),
+            Cluster::new(it).with_defect(defect).run(),
+        )
+    };
+    let (env, record) = observe(scenario);
+    let mut violations = checkers::check(&env, &record);
+    if let Some((other_env, other)) = checkers::without_unrelated(scenario).as_ref().map(observe) {
+        violations.extend(checkers::check_independence(
+            (&env, &record),
+            (&other_env, &other),
+        ));
+        violations.sort_by_key(|it| it.at);
+    }
+    Run {
+        env,
+        record,
+        violations,
+    }
+}

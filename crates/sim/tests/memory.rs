@@ -8,7 +8,7 @@ use std::alloc::System;
 use std::time::Duration;
 
 use base::Time;
-use sim::fleet::scale::{Crowd, Size};
+use sim::{Cluster, Scenario};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
 #[global_allocator]
@@ -29,43 +29,43 @@ fn held() -> (usize, usize) {
     )
 }
 
-/// What a fleet of this size holds once it is calm, in bytes with what the allocator adds.
-fn fleet(size: Size) -> f64 {
+/// Plain targets, or ones with names of 40 characters, a label and a longer URL.
+fn scenario(nodes: u32, targets: u32, is_rich: bool) -> Scenario {
+    let target = match is_rich {
+        true => "frontend.shop.eu-central.cloud1.host team=payments path=60",
+        false => "host",
+    };
+    let text = format!(
+        "seed 1\ndetail minimal\nnode n count={nodes} join=n1,n2,n3,n4,n5\ntarget {target} count={targets} interval=10s"
+    );
+    text.parse().expect("a valid scenario")
+}
+
+/// What a cluster holds once it has settled, in bytes with what the allocator adds.
+fn cluster(nodes: u32, targets: u32, is_rich: bool) -> f64 {
     let before = held();
-    let mut crowd = Crowd::new(size, false);
-    crowd.until(Time::ZERO + Duration::from_secs(60));
-    let look = crowd.look();
-    assert_eq!((look.complete, look.differing), (size.nodes, 0), "{look:?}");
+    let mut cluster = Cluster::new(&scenario(nodes, targets, is_rich)).without_shared_files();
+    cluster.run_until(Time::ZERO + Duration::from_secs(60));
+    assert!(
+        cluster
+            .views()
+            .all(|(_, view, _)| view.counts().up == targets as usize)
+    );
     let after = held();
     (after.0 - before.0) as f64 + (after.1 - before.1) as f64 * PIECE
 }
 
 /// Bytes for each of as many targets more, on each node: one target in `nodes` is its own.
 fn more(targets: u32, nodes: u32, is_rich: bool) -> f64 {
-    let size = Size {
-        nodes,
-        targets,
-        interval: Duration::from_secs(10),
-        seed: 1,
-        is_rich,
-    };
-    let few = fleet(size);
-    let many = fleet(Size {
-        targets: 2 * targets,
-        ..size
-    });
+    let few = cluster(nodes, targets, is_rich);
+    let many = cluster(nodes, 2 * targets, is_rich);
     (many - few) / f64::from(targets * nodes)
 }
 
 fn definition_bytes(is_rich: bool) -> f64 {
-    let size = Size {
-        nodes: 1,
-        targets: 1_000,
-        interval: Duration::from_secs(10),
-        seed: 1,
-        is_rich,
-    };
-    Crowd::new(size, true).definition_bytes().0
+    let target = &scenario(1, 1, is_rich).targets[0];
+    let definition = sim::definition(&format!("{}1000", target.name).into(), target, 0);
+    health::encode_definition(&definition).len() as f64
 }
 
 /// Bytes per target that a node does not own, beside its definition's. Of 12 and of 24 nodes one

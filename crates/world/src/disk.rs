@@ -62,12 +62,6 @@ impl Disk {
         self.settle(Time(u64::MAX))
     }
 
-    /// Whether no transaction is under way.
-    #[must_use]
-    pub fn is_idle(&self) -> bool {
-        self.pending.is_empty()
-    }
-
     /// What is on disk under a key.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {

@@ -21,7 +21,7 @@ mod world;
 pub use agenda::Agenda;
 pub use broken::Broken;
 pub use disk::{Disk, Write};
-pub use faults::{DiskAfter, Fault, Mix, Place, Plan};
+pub use faults::{DiskAfter, Fault, Mix, Plan};
 pub use network::{Arrival, Bytes, Link, Network};
 pub use node::{Boot, Effect, Happened, Node, Step};
 pub use seeds::{fewer_seeds, seeds};

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use base::Time;
 
-use crate::{Disk, Place};
+use crate::Disk;
 
 pub(crate) struct Machine<N> {
     pub(crate) node: Option<N>,
@@ -19,8 +19,6 @@ pub(crate) struct Machine<N> {
     pub(crate) address: SocketAddr,
     /// How often it has moved to a fresh address.
     pub(crate) moves: u8,
-    /// Where it will be from its next start on.
-    pub(crate) moves_to: Option<Place>,
     pub(crate) disk: Disk,
     /// The world's time at which it will be woken; stale wakes are ignored.
     pub(crate) wake: Option<Time>,
@@ -40,7 +38,6 @@ impl<N> Machine<N> {
             skew_ms: 0,
             address,
             moves: 0,
-            moves_to: None,
             disk: Disk::default(),
             wake: None,
             paused_until: Time::ZERO,

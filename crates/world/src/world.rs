@@ -128,12 +128,6 @@ impl<N: Node> World<N> {
         self.machines[host.index()].life
     }
 
-    /// Until when a host's process stands still; in the past if it doesn't.
-    #[must_use]
-    pub fn paused_until(&self, host: Host) -> Time {
-        self.machines[host.index()].paused_until
-    }
-
     /// A host's disk; what is still under way is not on it.
     #[must_use]
     pub fn disk(&self, host: Host) -> &Disk {
@@ -152,28 +146,14 @@ impl<N: Node> World<N> {
         self.book.get(&address).copied()
     }
 
-    /// A moment on a host's own clock, as the world's.
-    #[must_use]
-    pub fn world_time(&self, host: Host, local: Time) -> Time {
-        self.machines[host.index()].world_time(local)
-    }
-
     /// A host's own clock now.
-    #[must_use]
-    pub fn local_time(&self, host: Host) -> Time {
+    fn local_time(&self, host: Host) -> Time {
         self.machines[host.index()].local_time(self.now)
     }
 
     /// Starts a host's process at a moment, if it doesn't run then.
     pub fn boot_at(&mut self, at: Time, host: Host) {
         self.agenda.push(at, Event::Boot(host));
-    }
-
-    /// From now on no disk keeps anything: for worlds so large that nobody shall come back.
-    pub fn forget_disks(&mut self) {
-        for machine in &mut self.machines {
-            machine.disk.forgets = true;
-        }
     }
 
     /// Asks something of a node at a moment; nothing when it doesn't run then.
@@ -393,9 +373,6 @@ impl<N: Node> World<N> {
         let now = self.now;
         if self.machines.get(host.index())?.node.is_some() {
             return None;
-        }
-        if let Some(place) = self.machines[host.index()].moves_to.take() {
-            self.resettle(host, place);
         }
         let address = self.address(host);
         let machine = &mut self.machines[host.index()];

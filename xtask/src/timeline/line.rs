@@ -5,8 +5,8 @@ use std::time::UNIX_EPOCH;
 
 use serde_json::{Map, Value};
 
-/// The events of released versions and of the simulator, which log no `event` field, by message.
-const LEGACY_EVENTS: [(&str, &str); 20] = [
+/// The events of released versions, which log no `event` field, by message.
+const LEGACY_EVENTS: [(&str, &str); 19] = [
     ("running", "node_started"),
     ("member", "member_state_changed"),
     ("does not answer", "member_unresponsive"),
@@ -19,7 +19,6 @@ const LEGACY_EVENTS: [(&str, &str); 20] = [
     ("stale", "results_stale"),
     ("fresh again", "results_fresh"),
     ("promises", "watermark_advanced"),
-    ("a promise is broken", "invariant_violated"),
     ("fault", "fault_injected"),
     ("joins", "member_joining"),
     ("started", "command_started"),
@@ -175,11 +174,11 @@ impl Line {
             "watermark_advanced" => {
                 "{interval_ms} ms checks are at most {age_ms} ms old, except {except}"
             }
-            "invariant_violated" => "VIOLATED {promise}: {how}",
+            "invariant_violated" => "VIOLATED {invariant}: {how}",
             "work_started" => "works on {resource}, token {token}",
             "work_stopping" => "must stop {resource}: {why}",
             "work_ended" => "has stopped {resource}",
-            "fault_injected" => "{what}",
+            "fault_injected" | "simulated" => "{what}",
             _ => "",
         };
         // Every second part is the name of a field.

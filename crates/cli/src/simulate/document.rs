@@ -4,21 +4,21 @@ use std::time::Duration;
 
 use base::Time;
 use serde_json::{Value, json};
-use sim::fleet::Promise;
-use sim::fleet::rehearsal::{Breach, Fate, Forecast, Healed, Rehearsal, Share, Spread};
+use sim::forecast::{Fate, Forecast, Healed, Share, Simulation, Spread, Summary};
 use world::Host;
 
+use super::invariants;
 use super::scenario::command;
 use super::traffic::Traffic;
 
-pub(super) fn document(rehearsal: &Rehearsal, forecast: &Forecast) -> Value {
+pub(super) fn document(simulation: &Simulation, forecast: &Forecast) -> Value {
     let bounds = forecast.bounds;
     json!({
-        "kept": forecast.broken.is_empty(),
-        "broken": each(&forecast.broken, breach),
-        "seed": rehearsal.seed,
-        "command": command(rehearsal),
-        "fleet": fleet(rehearsal),
+        "kept": forecast.violations.is_empty(),
+        "broken": each(&forecast.violations, violation),
+        "seed": simulation.seed,
+        "command": command(simulation),
+        "fleet": fleet(simulation),
         "bounds": {
             "outage_ms": ms(bounds.outage),
             "recovery_ms": ms(bounds.recovery),
@@ -28,15 +28,15 @@ pub(super) fn document(rehearsal: &Rehearsal, forecast: &Forecast) -> Value {
             "checks_percent_of_due": bounds.checks_percent,
         },
         "outages": {
-            "planned": forecast.outages,
-            "shown": spread(forecast.shown),
-            "shown_near_faults": spread(forecast.shown_late),
+            "planned": simulation.outages(),
+            "shown": spread(forecast.shown[0]),
+            "shown_near_faults": spread(forecast.shown[1]),
             "ended_before_shown": forecast.unseen,
             "missed": forecast.missed,
         },
         "recoveries": {
-            "shown": spread(forecast.recovered),
-            "shown_near_faults": spread(forecast.recovered_late),
+            "shown": spread(forecast.recovered[0]),
+            "shown_near_faults": spread(forecast.recovered[1]),
         },
         "false_alarms": forecast.false_alarms,
         "down_written": forecast.downs,
@@ -52,18 +52,18 @@ fn each<T>(all: &[T], one: fn(&T) -> Value) -> Value {
     all.iter().map(one).collect()
 }
 
-fn fleet(rehearsal: &Rehearsal) -> Value {
+fn fleet(simulation: &Simulation) -> Value {
     json!({
-        "nodes": rehearsal.nodes,
-        "targets": rehearsal.targets,
-        "span_ms": ms(rehearsal.span),
-        "loss_permille": rehearsal.loss,
-        "outages": rehearsal.outages(),
-        "interval_ms": ms(rehearsal.interval),
-        "timeout_ms": ms(rehearsal.timeout),
-        "fall": rehearsal.rule.fall,
-        "rise": rehearsal.rule.rise,
-        "confirm": rehearsal.confirm,
+        "nodes": simulation.nodes,
+        "targets": simulation.targets,
+        "span_ms": ms(simulation.span),
+        "loss_permille": simulation.loss,
+        "outages": simulation.outages(),
+        "interval_ms": ms(simulation.interval),
+        "timeout_ms": ms(simulation.timeout),
+        "fall": simulation.rule.fall,
+        "rise": simulation.rule.rise,
+        "confirm": simulation.confirm,
     })
 }
 
@@ -86,8 +86,8 @@ fn checks(forecast: &Forecast) -> Value {
         .map(|(most, count)| json!({ "target": target(most), "started": count }));
     json!({
         "started": forecast.checks,
-        "due": forecast.due,
-        "due_each": forecast.due_each,
+        "due": forecast.due.0,
+        "due_each": forecast.due.1,
         "most": most,
         "longest_gap": gap,
     })
@@ -95,9 +95,9 @@ fn checks(forecast: &Forecast) -> Value {
 
 fn kill(fate: &Fate) -> Value {
     json!({
-        "node": name(fate.host),
-        "at_ms": at(fate.at),
-        "returned_ms": fate.returns.map(at),
+        "node": name(fate.kill.host),
+        "at_ms": at(fate.kill.at),
+        "returned_ms": fate.kill.returns.map(at),
         "held_for_dead_after_ms": fate.dead.map(ms),
         "targets": fate.targets,
         "taken_over": spread(fate.taken_over),
@@ -107,9 +107,9 @@ fn kill(fate: &Fate) -> Value {
 fn partition(healed: &Healed) -> Value {
     let side = |side: &Vec<Host>| side.iter().map(|host| name(*host)).collect::<Vec<_>>();
     json!({
-        "sides": healed.sides.iter().map(side).collect::<Vec<_>>(),
-        "from_ms": at(healed.from),
-        "until_ms": at(healed.until),
+        "sides": healed.partition.sides.iter().map(side).collect::<Vec<_>>(),
+        "from_ms": at(healed.partition.from),
+        "until_ms": at(healed.partition.until),
         "together_after_ms": healed.together.map(ms),
         "equal_after_ms": healed.equal.map(ms),
     })
@@ -121,7 +121,7 @@ fn node(share: &Share) -> Value {
         "name": name(share.host),
         "ran_ms": ms(share.ran),
         "checks": share.checks,
-        "opinions": share.opinions,
+        "opinions": share.votes,
         "sent_bytes_per_second": sent.bytes_per_second,
         "received_bytes_per_second": received.bytes_per_second,
         "datagrams_sent": share.sent.datagrams,
@@ -130,28 +130,15 @@ fn node(share: &Share) -> Value {
     })
 }
 
-fn breach(breach: &Breach) -> Value {
+fn violation(violation: &Summary) -> Value {
     json!({
-        "promise": promise(breach.promise),
-        "at_ms": at(breach.at),
-        "node": breach.host.map(name),
-        "target": breach.target,
-        "how": breach.how,
-        "count": breach.count,
+        "promise": invariants::code(violation.invariant),
+        "at_ms": at(violation.at),
+        "node": violation.host.map(name),
+        "target": violation.target,
+        "how": violation.message,
+        "count": violation.count,
     })
-}
-
-const fn promise(promise: Promise) -> &'static str {
-    match promise {
-        Promise::NoFalseAlarm => "no_false_alarm",
-        Promise::NoMissedOutage => "no_missed_outage",
-        Promise::NoneUnchecked => "none_unchecked",
-        Promise::Equal => "equal",
-        Promise::PlainOrder => "plain_order",
-        Promise::HonestAge => "honest_age",
-        Promise::NoBurst => "no_burst",
-        Promise::ReadYourWrites => "read_your_writes",
-    }
 }
 
 fn name(host: Host) -> String {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use base::Time;
-use sim::fleet::Promise;
-use sim::fleet::rehearsal::{Breach, Fate, Forecast, Healed, Rehearsal, Share, Spread};
+use sim::forecast::{Fate, Forecast, Healed, Share, Simulation, Spread, Summary};
 
+use super::invariants;
 use super::scenario::{command, percent, sides};
 use super::spans::{given, measured, moment, rate};
 use super::traffic::{Traffic, median_and_max};
@@ -14,20 +14,20 @@ use crate::table::{rows, thousands};
 const HEADINGS: [&str; 6] = ["DURATION", "COUNT", "MEDIAN", "P99", "MAX", "BOUND"];
 
 /// Formats the report. Lines fit in `columns`, except for the command that reproduces a violation.
-pub(super) fn lines(rehearsal: &Rehearsal, forecast: &Forecast, columns: usize) -> Vec<String> {
-    let mut lines = wrap(&scenario(rehearsal), columns);
+pub(super) fn lines(simulation: &Simulation, forecast: &Forecast, columns: usize) -> Vec<String> {
+    let mut lines = wrap(&scenario(simulation), columns);
     lines.push(String::new());
     lines.extend(rows(HEADINGS, &spans(forecast), columns));
     lines.push(String::new());
-    for text in counts(rehearsal, forecast) {
+    for text in counts(simulation, forecast) {
         lines.extend(wrap(&text, columns));
     }
     let mut happened: Vec<(Time, String)> = Vec::new();
     let kills = forecast.kills.iter();
-    happened.extend(kills.map(|fate| (fate.at, killed(fate, rehearsal))));
+    happened.extend(kills.map(|fate| (fate.kill.at, killed(fate, simulation))));
     let partitions = forecast.partitions.iter();
     let equal = forecast.bounds.equal;
-    happened.extend(partitions.map(|healed| (healed.from, partitioned(healed, equal))));
+    happened.extend(partitions.map(|healed| (healed.partition.from, partitioned(healed, equal))));
     happened.sort();
     if !happened.is_empty() {
         lines.push(String::new());
@@ -36,42 +36,42 @@ pub(super) fn lines(rehearsal: &Rehearsal, forecast: &Forecast, columns: usize) 
         lines.extend(wrap(&text, columns));
     }
     lines.push(String::new());
-    if rehearsal.nodes > 1 {
+    if simulation.nodes > 1 {
         lines.extend(wrap(&traffic(forecast), columns));
         lines.push(String::new());
     }
-    lines.extend(verdict(rehearsal, forecast, columns));
+    lines.extend(verdict(simulation, forecast, columns));
     lines
 }
 
-fn scenario(rehearsal: &Rehearsal) -> String {
-    let lost = match rehearsal.loss {
+fn scenario(simulation: &Simulation) -> String {
+    let lost = match simulation.loss {
         0 => String::new(),
         loss => format!(", {} % packet loss", percent(loss)),
     };
     format!(
         "{}, {} for {}, seed {}{lost}. Each target is checked every {}, timeout {}, fall {}, rise {}, \
          confirm {}. {}",
-        counted(u64::from(rehearsal.nodes), "node"),
-        counted(u64::from(rehearsal.targets), "target"),
-        given(rehearsal.span),
-        rehearsal.seed,
-        given(rehearsal.interval),
-        given(rehearsal.timeout),
-        rehearsal.rule.fall,
-        rehearsal.rule.rise,
-        rehearsal.confirm,
-        failing(rehearsal),
+        counted(u64::from(simulation.nodes), "node"),
+        counted(u64::from(simulation.targets), "target"),
+        given(simulation.span),
+        simulation.seed,
+        given(simulation.interval),
+        given(simulation.timeout),
+        simulation.rule.fall,
+        simulation.rule.rise,
+        simulation.confirm,
+        failing(simulation),
     )
 }
 
-fn failing(rehearsal: &Rehearsal) -> String {
-    match rehearsal.outages() {
-        0 if rehearsal.targets == 0 || rehearsal.outages == Some(0) => {
+fn failing(simulation: &Simulation) -> String {
+    match simulation.outages() {
+        0 if simulation.targets == 0 || simulation.outages == Some(0) => {
             "No target fails.".to_owned()
         }
         0 => {
-            let least = given(rehearsal.least_span_of_outages());
+            let least = given(simulation.least_span_of_outages());
             format!("No target fails: with this interval, outages require --for {least} or more.")
         }
         1 => "1 target fails once.".to_owned(),
@@ -84,17 +84,17 @@ fn spans(forecast: &Forecast) -> Vec<[String; 6]> {
     let mut spans = Vec::new();
     let mut add = |what, spread, bound| spans.push(row(what, spread, bound));
     let (outage, recovery) = (bounds.outage, bounds.recovery);
-    add("outage visible on all nodes", forecast.shown, outage);
+    add("outage visible on all nodes", forecast.shown[0], outage);
     add(
         "recovery visible on all nodes",
-        forecast.recovered,
+        forecast.recovered[0],
         recovery,
     );
     for (what, spread, bound) in [
-        ("outage near an injected fault", forecast.shown_late, outage),
+        ("outage near an injected fault", forecast.shown[1], outage),
         (
             "recovery near an injected fault",
-            forecast.recovered_late,
+            forecast.recovered[1],
             recovery,
         ),
     ] {
@@ -130,7 +130,7 @@ fn row(what: &str, spread: Spread, bound: Duration) -> [String; 6] {
     ]
 }
 
-fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
+fn counts(simulation: &Simulation, forecast: &Forecast) -> Vec<String> {
     let mut texts = vec![format!(
         "False alarms: {}. Outages missed: {}. Transitions to down: {}. Transitions to \
              unknown for lack of votes: {}.",
@@ -146,14 +146,14 @@ fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
         ));
     }
     let most = forecast.most.map(|(target, count)| {
-        let (due, percent) = (forecast.due_each, forecast.bounds.checks_percent);
+        let (due, percent) = (forecast.due.1, forecast.bounds.checks_percent);
         let allowed = due * percent / 100;
         format!(" The most frequently checked target (t{target}) had {count} checks of {due} scheduled; the limit without faults is {allowed}.")
     });
     texts.push(format!(
         "Checks: {} run, {} scheduled.{}",
         thousands(forecast.checks),
-        thousands(forecast.due),
+        thousands(forecast.due.0),
         most.unwrap_or_default()
     ));
     if let Some(gap) = forecast.gap {
@@ -164,8 +164,8 @@ fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
             gap.target
         ));
     }
-    if rehearsal.nodes > 1 {
-        let opinions: u64 = forecast.shares.iter().map(|share| share.opinions).sum();
+    if simulation.nodes > 1 {
+        let opinions: u64 = forecast.shares.iter().map(|share| share.votes).sum();
         texts.push(format!(
             "Nodes ran {} to confirm failures seen by other nodes.",
             counted(opinions, "probe")
@@ -174,13 +174,16 @@ fn counts(rehearsal: &Rehearsal, forecast: &Forecast) -> Vec<String> {
     texts
 }
 
-fn killed(fate: &Fate, rehearsal: &Rehearsal) -> String {
-    let at = given(fate.at.since(Time::ZERO));
-    let back = fate.returns.map_or("not restarted".to_owned(), |back| {
-        format!("restarted at {}", given(back.since(Time::ZERO)))
-    });
+fn killed(fate: &Fate, simulation: &Simulation) -> String {
+    let at = given(fate.kill.at.since(Time::ZERO));
+    let back = fate
+        .kill
+        .returns
+        .map_or("not restarted".to_owned(), |back| {
+            format!("restarted at {}", given(back.since(Time::ZERO)))
+        });
     let dead = match fate.dead {
-        _ if rehearsal.nodes == 1 => String::new(),
+        _ if simulation.nodes == 1 => String::new(),
         Some(dead) => format!(
             " All other nodes declared it dead within {}.",
             measured(dead)
@@ -209,7 +212,7 @@ fn killed(fate: &Fate, rehearsal: &Rehearsal) -> String {
     };
     format!(
         "{at}  n{} was killed and {back}.{dead}{targets}",
-        fate.host.0 + 1
+        fate.kill.host.0 + 1
     )
 }
 
@@ -222,9 +225,9 @@ fn partitioned(healed: &Healed, bound: Duration) -> String {
     };
     format!(
         "{}  {} were partitioned until {}. Membership converged: {}. Target states converged: {} (bound {}).",
-        at(healed.from),
-        sides(&healed.sides, " / "),
-        at(healed.until),
+        at(healed.partition.from),
+        sides(&healed.partition.sides, " / "),
+        at(healed.partition.until),
         after(healed.together),
         after(healed.equal),
         measured(bound),
@@ -260,46 +263,33 @@ fn traffic(forecast: &Forecast) -> String {
     )
 }
 
-fn verdict(rehearsal: &Rehearsal, forecast: &Forecast, columns: usize) -> Vec<String> {
-    if forecast.broken.is_empty() {
+fn verdict(simulation: &Simulation, forecast: &Forecast, columns: usize) -> Vec<String> {
+    if forecast.violations.is_empty() {
         return vec!["All invariants held.".to_owned()];
     }
     let mut lines = Vec::new();
-    for breach in &forecast.broken {
-        lines.extend(wrap(&broken(breach), columns));
+    for violation in &forecast.violations {
+        lines.extend(wrap(&broken(violation), columns));
     }
-    lines.push(format!("Seed {}. To reproduce:", rehearsal.seed));
-    lines.push(command(rehearsal));
+    lines.push(format!("Seed {}. To reproduce:", simulation.seed));
+    lines.push(command(simulation));
     lines
 }
 
-fn broken(breach: &Breach) -> String {
-    let at = moment(breach.at.since(Time::ZERO));
-    let on = breach
+fn broken(violation: &Summary) -> String {
+    let at = moment(violation.at.since(Time::ZERO));
+    let on = violation
         .host
         .map_or(String::new(), |host| format!(" on n{}", host.0 + 1));
-    let count = match breach.count {
+    let count = match violation.count {
         1 => String::new(),
         count => format!(" ({} times in total)", thousands(count)),
     };
-    let name = invariant(breach.promise);
+    let name = invariants::title(violation.invariant);
     format!(
         "INVARIANT VIOLATED at {at}{on}: {name}: {}{count}.",
-        breach.how
+        violation.message
     )
-}
-
-const fn invariant(promise: Promise) -> &'static str {
-    match promise {
-        Promise::NoFalseAlarm => "no false alarm",
-        Promise::NoMissedOutage => "every outage and recovery is detected in time",
-        Promise::NoneUnchecked => "no target goes unchecked",
-        Promise::Equal => "all nodes report the same state",
-        Promise::PlainOrder => "state transitions are in order",
-        Promise::HonestAge => "reported ages are accurate",
-        Promise::NoBurst => "no burst of checks",
-        Promise::ReadYourWrites => "a read is never older than the requested version",
-    }
 }
 
 pub(super) fn counted(count: u64, what: &str) -> String {

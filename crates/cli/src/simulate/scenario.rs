@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base::Time;
 use health::{Defect, Rule};
-use sim::fleet::rehearsal::{Kill, Partition, Rehearsal};
+use sim::forecast::{Kill, Partition, Simulation};
 use world::Host;
 
 use super::spans::given;
@@ -25,8 +25,8 @@ const DEFECTS: [(&str, Defect); 8] = [
 ];
 
 /// Validates the arguments and builds the scenario. An error is a single line.
-pub(super) fn rehearsal(arguments: &Simulate) -> Result<Rehearsal, String> {
-    let mut rehearsal = Rehearsal {
+pub(super) fn simulation(arguments: &Simulate) -> Result<Simulation, String> {
+    let mut simulation = Simulation {
         nodes: arguments.nodes,
         targets: arguments.targets,
         span: arguments.span,
@@ -44,48 +44,48 @@ pub(super) fn rehearsal(arguments: &Simulate) -> Result<Rehearsal, String> {
         },
         confirm: arguments.confirm,
         defect: arguments.mutation.as_deref().map(mutation).transpose()?,
-        ..Rehearsal::default()
+        ..Simulation::default()
     };
-    sizes(&rehearsal)?;
+    sizes(&simulation)?;
     for text in &arguments.kill {
         let kill =
-            kill(&rehearsal, text).map_err(|why| format!("--kill {}: {why}", plain(text)))?;
-        rehearsal.kills.push(kill);
+            kill(&simulation, text).map_err(|why| format!("--kill {}: {why}", plain(text)))?;
+        simulation.kills.push(kill);
     }
     for text in &arguments.partition {
-        let partition = partition(&rehearsal, text);
+        let partition = partition(&simulation, text);
         let partition = partition.map_err(|why| format!("--partition {}: {why}", plain(text)))?;
-        rehearsal.partitions.push(partition);
+        simulation.partitions.push(partition);
     }
-    in_order(&mut rehearsal)?;
-    outages(&rehearsal)?;
-    Ok(rehearsal)
+    in_order(&mut simulation)?;
+    outages(&simulation)?;
+    Ok(simulation)
 }
 
-fn sizes(rehearsal: &Rehearsal) -> Result<(), String> {
-    let Rehearsal { nodes, targets, .. } = rehearsal;
-    if !(1..=Rehearsal::NODES_MAX).contains(nodes) {
-        let most = Rehearsal::NODES_MAX;
+fn sizes(simulation: &Simulation) -> Result<(), String> {
+    let Simulation { nodes, targets, .. } = simulation;
+    if !(1..=Simulation::NODES_MAX).contains(nodes) {
+        let most = Simulation::NODES_MAX;
         return Err(format!("--nodes {nodes}: must be between 1 and {most}"));
     }
     let rows = u64::from(*nodes) * u64::from(*targets);
-    if rows > Rehearsal::ROWS_MAX {
-        let most = Rehearsal::ROWS_MAX / u64::from(*nodes);
+    if rows > Simulation::ROWS_MAX {
+        let most = Simulation::ROWS_MAX / u64::from(*nodes);
         return Err(format!(
             "--targets {targets}: the limit for {nodes} nodes is {}; reduce --targets or \
                  --nodes",
             thousands(most)
         ));
     }
-    let span = rehearsal.span;
+    let span = simulation.span;
     if span < Duration::from_secs(1) || span > SPAN_MAX {
         return Err(format!("--for {}: must be between 1s and 24h", given(span)));
     }
     let is_fine = |span: Duration| span.subsec_nanos().is_multiple_of(1_000_000);
     for (name, span) in [
         ("--for", span),
-        ("--interval", rehearsal.interval),
-        ("--timeout", rehearsal.timeout),
+        ("--interval", simulation.interval),
+        ("--timeout", simulation.timeout),
     ] {
         if !is_fine(span) {
             return Err(format!(
@@ -93,29 +93,29 @@ fn sizes(rehearsal: &Rehearsal) -> Result<(), String> {
             ));
         }
     }
-    rehearsal
+    simulation
         .check()
         .map_err(|fault| format!("--interval, --timeout, --fall, --rise: {fault}"))
 }
 
-fn outages(rehearsal: &Rehearsal) -> Result<(), String> {
-    let Some(outages) = rehearsal.outages.filter(|outages| *outages > 0) else {
+fn outages(simulation: &Simulation) -> Result<(), String> {
+    let Some(outages) = simulation.outages.filter(|outages| *outages > 0) else {
         return Ok(());
     };
-    let targets = rehearsal.targets;
+    let targets = simulation.targets;
     if outages > targets {
         return Err(format!(
             "--outages {outages}: must not exceed --targets ({targets}), because each \
                  target fails at most once"
         ));
     }
-    let least = rehearsal.least_span_of_outages();
-    if rehearsal.span < least {
+    let least = simulation.least_span_of_outages();
+    if simulation.span < least {
         return Err(format!(
             "--outages {outages}: with this interval, --for must be at least {} (got {}); \
              increase --for or reduce --interval",
             given(least),
-            given(rehearsal.span)
+            given(simulation.span)
         ));
     }
     Ok(())
@@ -158,21 +158,21 @@ fn mutation(name: &str) -> Result<Defect, String> {
         .ok_or_else(|| format!("--mutation {}: expected one of {}", plain(name), names()))
 }
 
-fn kill(rehearsal: &Rehearsal, text: &str) -> Result<Kill, String> {
+fn kill(simulation: &Simulation, text: &str) -> Result<Kill, String> {
     let form = "expected NODE@TIME or NODE@TIME-TIME, such as 2@60s or 2@60s-90s";
     let (node, times) = text.split_once('@').ok_or(form)?;
-    let host = host(rehearsal, node)?;
+    let host = host(simulation, node)?;
     let (from, back) = match times.split_once('-') {
         Some((from, back)) => (time(from)?, Some(time(back)?)),
         None => (time(times)?, None),
     };
-    within(rehearsal, from)?;
+    within(simulation, from)?;
     if from < Time(1_000_000) {
         return Err("the time must be at least 1s, because the nodes start at 0s".to_owned());
     }
     if let Some(back) = back {
         ends_after(from, back)?;
-        within(rehearsal, back)?;
+        within(simulation, back)?;
     }
     Ok(Kill {
         host,
@@ -181,15 +181,15 @@ fn kill(rehearsal: &Rehearsal, text: &str) -> Result<Kill, String> {
     })
 }
 
-fn partition(rehearsal: &Rehearsal, text: &str) -> Result<Partition, String> {
+fn partition(simulation: &Simulation, text: &str) -> Result<Partition, String> {
     let form = "expected NODES/NODES@TIME-TIME, such as 1,2/3-5@60s-120s";
     let (nodes, times) = text.split_once('@').ok_or(form)?;
     let (from, until) = times.split_once('-').ok_or(form)?;
     let (from, until) = (time(from)?, time(until)?);
     ends_after(from, until)?;
-    within(rehearsal, from)?;
-    within(rehearsal, until)?;
-    let sides = nodes.split('/').map(|side| hosts(rehearsal, side));
+    within(simulation, from)?;
+    within(simulation, until)?;
+    let sides = nodes.split('/').map(|side| hosts(simulation, side));
     let mut sides: Vec<Vec<Host>> = sides.collect::<Result<_, _>>()?;
     let mut seen = Vec::new();
     for host in sides.iter().flatten() {
@@ -198,7 +198,9 @@ fn partition(rehearsal: &Rehearsal, text: &str) -> Result<Partition, String> {
         }
         seen.push(*host);
     }
-    let others = (0..rehearsal.nodes).map(Host).filter(|h| !seen.contains(h));
+    let others = (0..simulation.nodes)
+        .map(Host)
+        .filter(|h| !seen.contains(h));
     let others: Vec<Host> = others.collect();
     match (sides.len(), others.first()) {
         (1, Some(_)) => sides.push(others),
@@ -220,11 +222,11 @@ fn partition(rehearsal: &Rehearsal, text: &str) -> Result<Partition, String> {
 }
 
 /// `1,n2,4-6`.
-pub(super) fn hosts(rehearsal: &Rehearsal, side: &str) -> Result<Vec<Host>, String> {
+pub(super) fn hosts(simulation: &Simulation, side: &str) -> Result<Vec<Host>, String> {
     let mut hosts = Vec::new();
     for part in side.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last) = (host(rehearsal, first)?, host(rehearsal, last)?);
+        let (first, last) = (host(simulation, first)?, host(simulation, last)?);
         if last < first {
             return Err(format!(
                 "invalid range {part}; the lower number must come first"
@@ -236,11 +238,11 @@ pub(super) fn hosts(rehearsal: &Rehearsal, side: &str) -> Result<Vec<Host>, Stri
 }
 
 /// Parses a node number or name.
-fn host(rehearsal: &Rehearsal, text: &str) -> Result<Host, String> {
+fn host(simulation: &Simulation, text: &str) -> Result<Host, String> {
     let number = text.strip_prefix('n').unwrap_or(text).parse::<u32>();
-    let number = number.ok().filter(|n| (1..=rehearsal.nodes).contains(n));
+    let number = number.ok().filter(|n| (1..=simulation.nodes).contains(n));
     number.map(|number| Host(number - 1)).ok_or_else(|| {
-        let (text, last) = (plain(text), rehearsal.nodes);
+        let (text, last) = (plain(text), simulation.nodes);
         format!("unknown node '{text}'; the nodes are n1 to n{last} (see --nodes)")
     })
 }
@@ -260,13 +262,13 @@ pub(super) fn time(text: &str) -> Result<Time, String> {
     Ok(Time(micros))
 }
 
-pub(super) fn within(rehearsal: &Rehearsal, at: Time) -> Result<(), String> {
-    let end = Time::ZERO + rehearsal.span;
+pub(super) fn within(simulation: &Simulation, at: Time) -> Result<(), String> {
+    let end = Time::ZERO + simulation.span;
     if at >= end {
         return Err(format!(
             "the simulation ends at {}, so {} is too late; specify an earlier time or \
                  increase --for",
-            given(rehearsal.span),
+            given(simulation.span),
             given(at.since(Time::ZERO))
         ));
     }
@@ -285,12 +287,14 @@ pub(super) fn ends_after(from: Time, until: Time) -> Result<(), String> {
 }
 
 /// Sorts kills and partitions by time, and rejects overlapping ones.
-fn in_order(rehearsal: &mut Rehearsal) -> Result<(), String> {
-    rehearsal.kills.sort_by_key(|kill| (kill.at, kill.host));
-    rehearsal.partitions.sort_by_key(|partition| partition.from);
+fn in_order(simulation: &mut Simulation) -> Result<(), String> {
+    simulation.kills.sort_by_key(|kill| (kill.at, kill.host));
+    simulation
+        .partitions
+        .sort_by_key(|partition| partition.from);
     let format_time = |at: Time| given(at.since(Time::ZERO));
-    for (index, kill) in rehearsal.kills.iter().enumerate() {
-        let later = rehearsal.kills[index + 1..].iter();
+    for (index, kill) in simulation.kills.iter().enumerate() {
+        let later = simulation.kills[index + 1..].iter();
         let mut again = later.filter(|other| other.host == kill.host);
         let is_dead = |again: &&Kill| kill.returns.is_none_or(|back| again.at <= back);
         if let Some(again) = again.find(is_dead) {
@@ -301,7 +305,7 @@ fn in_order(rehearsal: &mut Rehearsal) -> Result<(), String> {
             ));
         }
     }
-    for pair in rehearsal.partitions.windows(2) {
+    for pair in simulation.partitions.windows(2) {
         if pair[1].from < pair[0].until {
             return Err(format!(
                 "--partition: partitions must not overlap (one ends at {}, the next starts at {}); \
@@ -344,38 +348,38 @@ pub(super) fn percent(thousandths: u64) -> String {
 }
 
 /// The command that reproduces the simulation.
-pub(super) fn command(rehearsal: &Rehearsal) -> String {
+pub(super) fn command(simulation: &Simulation) -> String {
     let at = |time: Time| given(time.since(Time::ZERO));
     let mut arguments = vec![
         "roundsman simulate".to_owned(),
-        format!("--nodes {}", rehearsal.nodes),
-        format!("--targets {}", rehearsal.targets),
-        format!("--for {}", given(rehearsal.span)),
-        format!("--seed {}", rehearsal.seed),
+        format!("--nodes {}", simulation.nodes),
+        format!("--targets {}", simulation.targets),
+        format!("--for {}", given(simulation.span)),
+        format!("--seed {}", simulation.seed),
     ];
-    if rehearsal.loss > 0 {
-        arguments.push(format!("--loss {}", percent(rehearsal.loss)));
+    if simulation.loss > 0 {
+        arguments.push(format!("--loss {}", percent(simulation.loss)));
     }
-    for kill in &rehearsal.kills {
+    for kill in &simulation.kills {
         let back = kill
             .returns
             .map_or(String::new(), |back| format!("-{}", at(back)));
         arguments.push(format!("--kill {}@{}{back}", kill.host.0 + 1, at(kill.at)));
     }
-    for partition in &rehearsal.partitions {
+    for partition in &simulation.partitions {
         let (from, until) = (at(partition.from), at(partition.until));
         let sides = sides(&partition.sides, "/");
         arguments.push(format!("--partition {sides}@{from}-{until}"));
     }
     arguments.extend([
-        format!("--outages {}", rehearsal.outages()),
-        format!("--interval {}", given(rehearsal.interval)),
-        format!("--timeout {}", given(rehearsal.timeout)),
-        format!("--fall {}", rehearsal.rule.fall),
-        format!("--rise {}", rehearsal.rule.rise),
-        format!("--confirm {}", rehearsal.confirm),
+        format!("--outages {}", simulation.outages()),
+        format!("--interval {}", given(simulation.interval)),
+        format!("--timeout {}", given(simulation.timeout)),
+        format!("--fall {}", simulation.rule.fall),
+        format!("--rise {}", simulation.rule.rise),
+        format!("--confirm {}", simulation.confirm),
     ]);
-    let mutation = DEFECTS.iter().find(|(_, m)| Some(*m) == rehearsal.defect);
+    let mutation = DEFECTS.iter().find(|(_, m)| Some(*m) == simulation.defect);
     arguments.extend(mutation.map(|(name, _)| format!("--mutation {name}")));
     arguments.join(" ")
 }

@@ -1,6 +1,6 @@
 //! Network traffic rates of simulated nodes.
 
-use sim::fleet::rehearsal::Share;
+use sim::forecast::Share;
 use transport::{DATAGRAM_EXTRA, MESSAGE_EXTRA};
 use world::Bytes;
 

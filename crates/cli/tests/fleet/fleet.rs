@@ -14,8 +14,7 @@ use crate::targets::{Mood, Targets};
 
 /// How often each target is checked.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
-/// The time to detect a dead node, plus its successor's grace period. The simulator uses the same
-/// bound.
+/// The time to detect a dead node, plus its successor's grace period.
 pub(crate) const DETECTION: Duration = Duration::from_secs(8);
 /// The same bound for bad links, where slow members are given more time.
 pub(crate) const ROUGH_DETECTION: Duration = Duration::from_secs(25);

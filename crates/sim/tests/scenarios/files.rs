@@ -1,7 +1,99 @@
-//! Which config file counts, and who a node is, on ordinary days: what operators do to files and
-//! nodes surprises nobody. The table in `docs/guides/cluster.md` has the same situations.
+//! Which config file is in effect after reloads, rollouts and replacements of nodes. The table in
+//! `docs/guides/cluster.md` has the same situations.
 
-use sim::fleet::rollout::Rollout;
+use crate::script::Script;
+
+/// Nodes, counted from 0, whose config file is a text in which every letter is a target.
+struct Rollout(Script);
+
+fn names(letters: &str) -> String {
+    letters
+        .chars()
+        .map(String::from)
+        .collect::<Vec<_>>()
+        .join(",")
+}
+
+impl Rollout {
+    /// No node runs at first.
+    fn new(seed: u64, hosts: u32) -> Self {
+        let targets = ('a'..='z').map(|it| format!("target {it} interval=1s api={}\n", it == 'z'));
+        let mut script = Script::new(&format!(
+            "seed {seed}\nnode n count={hosts}\n{}",
+            targets.collect::<String>()
+        ));
+        (1..=hosts).for_each(|node| script.begin(&format!("kill n{node}")));
+        Self(script)
+    }
+
+    fn on(&mut self, host: u32, action: &str, fields: &str) {
+        self.0.step(&format!("{action} n{} {fields}", host + 1));
+    }
+
+    fn start(&mut self, host: u32, file: &str) {
+        self.on(host, "deploy", &format!("targets={}", names(file)));
+        self.0.end(&format!("kill n{}", host + 1));
+        self.0.end(&format!("stop n{}", host + 1));
+    }
+
+    fn reload(&mut self, host: u32, file: &str) {
+        self.on(host, "reload", &format!("targets={}", names(file)));
+    }
+
+    fn kill(&mut self, host: u32) {
+        self.0.begin(&format!("kill n{}", host + 1));
+    }
+
+    fn stop(&mut self, host: u32) {
+        self.0.begin(&format!("stop n{}", host + 1));
+        self.run(4);
+        self.kill(host);
+    }
+
+    fn cut(&mut self, hosts: &[u32], seconds: u64) {
+        let names: Vec<String> = hosts.iter().map(|host| format!("n{}", host + 1)).collect();
+        self.0
+            .during(seconds, &format!("partition {}", names.join(",")));
+    }
+
+    const fn run(&mut self, seconds: u64) {
+        self.0.wait(seconds);
+    }
+
+    /// The targets that each running node lists.
+    fn lists(&self) -> Vec<(usize, String)> {
+        let cluster = self.0.cluster();
+        let list = |view: &health::View| view.rows(None).map(|row| row.name()).collect();
+        cluster
+            .views()
+            .map(|(node, view, _)| (node, list(view)))
+            .collect()
+    }
+
+    fn checked(&self, host: u32) -> String {
+        self.lists()
+            .into_iter()
+            .find(|it| it.0 == host as usize)
+            .unwrap_or_default()
+            .1
+    }
+
+    /// The targets that all running nodes list, if they agree.
+    fn all_check(&self) -> Result<String, Vec<(usize, String)>> {
+        let lists = self.lists();
+        let first = lists.first().map(|it| it.1.clone());
+        first
+            .filter(|first| lists.iter().all(|it| it.1 == *first))
+            .ok_or(lists)
+    }
+
+    /// How many members a node sees, and how many it knows of.
+    fn seen_of_known(&self, host: u32) -> Option<(usize, usize)> {
+        let cluster = self.0.cluster();
+        let (_, view, _) = cluster.views().find(|it| it.0 == host as usize)?;
+        Some(view.fleet()?.seen_of_known())
+    }
+}
 
 /// Older than the minute in which a cluster has nothing to keep.
 const SETTLED: u64 = 75;
@@ -30,7 +122,15 @@ fn a_file_that_is_reloaded_on_one_node_takes_effect_on_all_and_an_old_one_does_n
     (1..5).for_each(|host| fleet.reload(host, "ab"));
     fleet.run(15);
     all_check(&fleet, "abc");
-    assert_eq!(fleet.differing().len(), 4, "they were told");
+    let conflicts = fleet
+        .0
+        .cluster()
+        .record()
+        .nodes
+        .iter()
+        .map(|it| it.file_conflicts.len())
+        .collect::<Vec<_>>();
+    assert_eq!(conflicts, [0, 1, 1, 1, 1]);
     (1..5).for_each(|host| fleet.reload(host, "abc"));
     fleet.run(5);
     all_check(&fleet, "abc");
@@ -69,9 +169,9 @@ fn a_file_that_comes_with_new_images_takes_effect_with_the_last_node() {
         for host in 0..5 {
             all_check(&fleet, "ab");
             fleet.stop(host);
-            fleet.wipe(host);
+            fleet.on(host, "wipe", "");
             if is_renamed {
-                fleet.rename(host);
+                fleet.on(host, "rename", "");
             }
             fleet.start(host, "abc");
             fleet.run(10);
@@ -232,7 +332,7 @@ fn of_two_clusters_that_never_met_the_larger_keeps_its_file() {
         // However long it took, they find each other.
         fleet.run(100);
         all_check(&fleet, "lm");
-        assert_eq!(fleet.seen_of_known(0), (5, 5));
+        assert_eq!(fleet.seen_of_known(0), Some((5, 5)));
     }
 }
 
@@ -241,12 +341,12 @@ fn nodes_that_get_other_names_on_their_disks_are_nobody_more() {
     let mut fleet = cluster(100, 3, "ab");
     (0..3).for_each(|host| fleet.kill(host));
     for host in 0..3 {
-        fleet.rename(host);
+        fleet.on(host, "rename", "");
         fleet.start(host, "ab");
     }
     fleet.run(15);
     for host in 0..3 {
-        assert_eq!(fleet.seen_of_known(host), (3, 3), "on {host}");
+        assert_eq!(fleet.seen_of_known(host), Some((3, 3)), "on {host}");
     }
     all_check(&fleet, "ab");
 }
@@ -254,11 +354,11 @@ fn nodes_that_get_other_names_on_their_disks_are_nobody_more() {
 #[test]
 fn a_node_that_is_alone_from_now_on_keeps_all_and_brings_it_back() {
     let mut fleet = cluster(110, 3, "ab");
-    fleet.put(1, 'z');
+    fleet.0.step("put z by=n2");
     fleet.run(3);
     all_check(&fleet, "abz");
     (0..3).for_each(|host| fleet.stop(host));
-    fleet.set_alone(0, true);
+    fleet.0.begin("standalone n1");
     fleet.start(0, "ab");
     fleet.run(10);
     assert_eq!(fleet.checked(0), "abz");
@@ -271,9 +371,9 @@ fn a_node_that_is_alone_from_now_on_keeps_all_and_brings_it_back() {
     fleet.run(5);
     assert_eq!(fleet.checked(0), "az");
     fleet.stop(0);
-    fleet.set_alone(0, false);
+    fleet.0.end("standalone n1");
     (0..3).for_each(|host| fleet.start(host, "a"));
     fleet.run(20);
     all_check(&fleet, "az");
-    assert_eq!(fleet.seen_of_known(0), (3, 3));
+    assert_eq!(fleet.seen_of_known(0), Some((3, 3)));
 }

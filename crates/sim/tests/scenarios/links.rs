@@ -1,150 +1,111 @@
 //! Whole nodes behind NAT and firewalls, with blocked UDP, loss and long links.
 
-use sim::fleet::routed::Access::{Firewall, Legacy, Nat, NoUdp, NoUdpIn, NoUdpOut, Open, SmallMtu};
-use sim::fleet::routed::{Access, Change, EdgeDefect, Invariant, Scenario, Violation, run};
+use crate::script::holds;
 
-fn holds(scenario: impl Fn(u64) -> Scenario) {
-    for seed in world::seeds(2) {
-        let scenario = scenario(seed);
-        if let Err(violation) = run(&scenario, None) {
-            panic!("{violation:?} in {scenario:?}");
-        }
-    }
+/// One node per site, each with one of `accesses`. All join through the first two.
+fn sites(accesses: &str) -> String {
+    let site = |(nth, access)| {
+        format!("site s{nth} access={access} LINK\nnode n{nth} site=s{nth} join=n1,n2\n")
+    };
+    (1..).zip(accesses.split(' ')).map(site).collect()
 }
 
-fn flat(seed: u64, hosts: usize) -> Scenario {
-    Scenario {
-        loss: 0,
-        ..Scenario::new(seed, &vec![Open; hosts], &[])
-    }
-}
-
-fn failing_later(seed: u64, access: Access) -> Scenario {
-    Scenario::new(seed, &[Open; 3], &[(20, Change::Access(2, access))])
-}
-
-fn recovering(seed: u64) -> Scenario {
-    Scenario::new(seed, &[Open, Open, NoUdp], &[(20, Change::Access(2, Open))])
-}
-
-fn hub(seed: u64) -> Scenario {
-    Scenario::new(seed, &[Open, Nat, Nat], &[])
-}
-
-fn flushed(seed: u64) -> Scenario {
-    let changes = [(20, Change::Flush(2)), (35, Change::Flush(2))];
-    Scenario::new(seed, &[Open, Open, Nat], &changes)
-}
-
-fn twins(seed: u64) -> Scenario {
-    Scenario {
-        twin: Some(3),
-        ..Scenario::new(seed, &[Open, Open, Nat, Nat], &[(20, Change::Start(3))])
+/// Runs for a minute with round trips of 2 to 300 ms and up to 2% loss. Until the last seconds only
+/// the nodes' own traffic flows, so the routers must detect failures from that alone.
+#[track_caller]
+fn links_work(declarations: &str, steps: &str) {
+    for seed in world::seeds(3) {
+        let (delay, loss) = (
+            ["0.075s", "0.0005s", "0.0375s"][seed as usize % 3],
+            seed / 3 % 3 * 5,
+        );
+        let declarations = declarations.replace("LINK", &format!("delay={delay} loss={loss}"));
+        holds(&format!(
+            "seed {seed}\nend 75s\ndetail api\n{declarations}\ntarget t count=12\n{steps}\n61s.. ping *"
+        ));
     }
 }
 
 #[test]
 fn a_flat_network_opens_no_connection_and_probes_within_its_budget() {
-    holds(|seed| flat(seed, if seed % 3 == 1 { 14 } else { 4 }));
+    links_work(&sites("open open open open"), "");
+    links_work("node n count=14", "");
 }
 
 #[test]
 fn nodes_without_a_router_keep_using_udp() {
-    holds(|seed| Scenario::new(seed, &[Legacy, Open, Legacy, Open], &[]));
+    links_work(&sites("open open open open"), "0s.. older n1,n3 edition=1");
 }
 
 #[test]
 fn a_cluster_forms_without_udp() {
-    holds(|seed| Scenario::new(seed, &[NoUdp; 3], &[]));
+    links_work(&sites("no-udp no-udp no-udp"), "");
 }
 
 #[test]
 fn no_member_is_declared_dead_when_udp_fails_later() {
-    for access in [NoUdp, NoUdpIn, NoUdpOut, SmallMtu] {
-        holds(|seed| failing_later(seed, access));
+    for access in ["no-udp", "no-udp-in", "no-udp-out", "small-mtu"] {
+        links_work(
+            &sites("open open open"),
+            &format!("35s.. filter s3 access={access}"),
+        );
     }
-    let all = [0, 1, 2].map(|host| (20, Change::Access(host, NoUdp)));
-    holds(|seed| Scenario::new(seed, &[Open; 3], &all));
+    links_work(&sites("open open open"), "35s.. filter s* access=no-udp");
 }
 
 #[test]
 fn links_return_to_udp_when_it_recovers() {
-    holds(recovering);
+    links_work(&sites("open open no-udp"), "20s.. filter s3 access=open");
 }
 
 #[test]
 fn a_node_that_only_connects_outwards_is_a_full_member() {
-    holds(|seed| Scenario::new(seed, &[Open, Open, Firewall], &[]));
-    holds(|seed| Scenario::new(seed, &[Open, NoUdp, Nat], &[]));
+    links_work(&sites("open open firewall"), "");
+    links_work(&sites("open no-udp nat"), "");
 }
 
 #[test]
 fn a_connection_that_dies_silently_is_replaced_in_time() {
-    holds(flushed);
+    links_work(&sites("open open nat"), "20s flush s3\n35s flush s3");
 }
 
 #[test]
 fn sites_that_reach_only_a_hub_use_it_as_a_relay() {
-    holds(hub);
-    holds(|seed| Scenario::new(seed, &[Open, Firewall, Firewall, Nat], &[]));
+    links_work(&sites("open nat nat"), "");
+    links_work(&sites("open firewall firewall nat"), "");
 }
 
 #[test]
 fn a_second_hub_takes_over_the_relay() {
-    holds(|seed| {
-        let stopped = Change::Stop(usize::from(seed % 2 == 0));
-        Scenario::new(seed, &[Open, Open, Nat, Nat], &[(20, stopped)])
-    });
+    links_work(&sites("open open nat nat"), "20s.. blackout s1");
+    links_work(&sites("open open nat nat"), "20s.. blackout s2");
 }
 
 #[test]
 fn a_second_node_with_the_same_address_is_rejected_but_a_restarted_one_is_not() {
-    holds(twins);
-    let restart = [(20, Change::Stop(2)), (20, Change::Start(2))];
-    holds(|seed| Scenario::new(seed, &[Open, Open, Nat], &restart));
+    let twins = sites("open open nat nat").replace("node n4", "node n4 address_of=n3");
+    links_work(&twins, "0s..20s kill n4");
+    links_work(
+        &sites("open open nat"),
+        "20s..20.1s blackout s3\n20s wipe n3",
+    );
 }
 
 #[test]
 fn a_neighbour_that_listens_at_the_address_of_a_remote_member_does_not_replace_it() {
-    holds(|seed| Scenario {
-        shadows: vec![[3, 1, 2]],
-        ..Scenario::new(seed, &[Open, Nat, Nat, Nat], &[])
-    });
-    // Neither host 1 nor host 3 has a failure that would make it seek a relay to the other.
-    holds(|seed| Scenario {
-        shadows: vec![[3, 1, 2], [1, 3, 4]],
-        ..Scenario::new(seed, &[Open, Nat, Nat, Nat, Nat], &[])
-    });
+    let neighbour = "node n4 site=s3 join=n1 alias_of=n2\n";
+    links_work(&(sites("open nat nat") + neighbour), "");
+    // Neither n2 nor n3 has a failure that would make it seek a relay to the other.
+    links_work(
+        &(sites("open nat nat") + neighbour + "node n5 site=s2 join=n1 alias_of=n3"),
+        "",
+    );
 }
 
 #[test]
 fn a_hub_that_reaches_itself_at_the_address_of_a_member_does_not_reject_it() {
-    holds(|seed| Scenario {
-        shadows: vec![[0, 1, 0]],
-        ..hub(seed)
-    });
-}
-
-#[test]
-fn each_invariant_detects_a_defect() {
-    let cases = [
-        (EdgeDefect::NoRedial, flushed(1), Invariant::NoFalseDeath),
-        (EdgeDefect::NoRelay, hub(1), Invariant::Delivery),
-        (
-            EdgeDefect::NoPadding,
-            failing_later(1, SmallMtu),
-            Invariant::Delivery,
-        ),
-        (EdgeDefect::NoRecovery, recovering(1), Invariant::BestRoute),
-        (EdgeDefect::AlwaysProbe, flat(1, 4), Invariant::FlatCost),
-        (EdgeDefect::DoubleFrames, hub(1), Invariant::AtMostOnce),
-        (EdgeDefect::NoRejection, twins(1), Invariant::UniqueAddress),
-        (EdgeDefect::LogTwice, hub(1), Invariant::LoggedOnce),
-        (EdgeDefect::NoRelay, hub(1), Invariant::FullMember),
-    ];
-    for (defect, scenario, invariant) in cases {
-        let violations = run(&scenario, Some(defect)).expect_err("the defect is detected");
-        let is_detected = violations.iter().any(|Violation(it, _)| *it == invariant);
-        assert!(is_detected, "{defect:?}: {violations:?}");
-    }
+    links_work(
+        &sites("open nat nat").replace("node n1", "node n1 alias_of=n2"),
+        "",
+    );
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use base::{Duration, Time};
 
 use super::{Event, World};
-use crate::{DiskAfter, Fault, Happened, Host, Node, Place, Step};
+use crate::{DiskAfter, Fault, Happened, Host, Node, Step};
 
 impl<N: Node> World<N> {
     /// Lets a fault happen now.
@@ -46,9 +46,6 @@ impl<N: Node> World<N> {
             }
             Fault::BackUp(kept) => self.machines[kept.index()].disk.back_up(),
             Fault::Move(moved) => return self.relocate(moved),
-            Fault::Resettle(moved, place) => {
-                self.machines[moved.index()].moves_to = Some(place);
-            }
             Fault::Heal => {
                 self.network.heal();
                 // What was written to connections over the old links is lost with them.
@@ -91,20 +88,6 @@ impl<N: Node> World<N> {
             (DiskAfter::Wiped, _) => machine.disk.wipe(),
             (DiskAfter::RolledBack, _) => machine.disk.roll_back(),
             _ => {}
-        }
-    }
-
-    /// Two hosts change addresses, or the one gets a fresh one.
-    pub(super) fn resettle(&mut self, host: Host, place: Place) {
-        match place {
-            Place::Of(other) if other != host && self.machines[other.index()].node.is_none() => {
-                let (mine, theirs) = (self.address(host), self.address(other));
-                for (host, address) in [(host, theirs), (other, mine)] {
-                    self.machines[host.index()].address = address;
-                    self.book.insert(address, host);
-                }
-            }
-            Place::Of(_) | Place::Fresh => drop(self.refresh(host)),
         }
     }
 

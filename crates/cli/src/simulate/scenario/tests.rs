@@ -3,18 +3,18 @@ use clap::Parser;
 use super::*;
 use crate::arguments::{Arguments, Command};
 
-fn read(arguments: &[&str]) -> Result<Rehearsal, String> {
+fn read(arguments: &[&str]) -> Result<Simulation, String> {
     let arguments = [&["roundsman", "simulate"][..], arguments].concat();
     let arguments = Arguments::try_parse_from(arguments).map_err(|error| error.to_string())?;
     match arguments.command {
-        Command::Simulate(simulate) => rehearsal(&simulate),
+        Command::Simulate(simulate) => simulation(&simulate),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
 fn no_arguments_give_the_default_scenario() {
-    assert_eq!(read(&[]), Ok(Rehearsal::default()));
+    assert_eq!(read(&[]), Ok(Simulation::default()));
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn the_printed_command_reproduces_the_scenario() {
     let command = command(&first);
     let arguments: Vec<&str> = command.split(' ').skip(2).collect();
     let again = read(&arguments).unwrap();
-    let first = Rehearsal {
+    let first = Simulation {
         outages: Some(first.outages()),
         ..first
     };

@@ -1,0 +1,205 @@
+//! The oracle: decides from a scenario and its [`Record`] which invariants were violated.
+//!
+//! It knows only what a user knows, so nothing here may import the node or the cluster. Its time
+//! limits are those of the manual. `truth.rs` works out what really happened, and each other file
+//! checks a group of invariants.
+
+mod alerts;
+mod config;
+mod independence;
+mod links;
+mod pairing;
+mod schedule;
+mod states;
+mod streams;
+mod truth;
+
+use std::fmt;
+
+use base::Time;
+use serde::{Deserialize, Serialize};
+
+use crate::environment::Environment;
+use crate::record::Record;
+use crate::spans::Spans;
+pub(crate) use config::{CONVERGENCE, disagreement};
+pub use independence::{check_independence, without_unrelated};
+pub(crate) use truth::{Truth, recovery_time, verdict_time};
+
+/// A property of every run. T is a target's time to a verdict plus 60 s.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Invariant {
+    /// A: if a target fails, or no running node can check it, for T, every matching sink that a
+    /// running node reaches has an open alert that covers it.
+    NoSilence,
+    /// A: the dead man's switch is not called while such an alert is missing from any sink.
+    HonestSwitch,
+    /// B: no sink receives an alert about a problem that does not exist.
+    NoFalsePage,
+    /// B: a target's downtime does not grow while it passes for every node with a working path.
+    NoFalseDowntime,
+    /// C: a sink receives a recovery only after the problem with the same key.
+    RecoveryFollowsProblem,
+    /// C: a recovery needs a passed check or an operator's action.
+    RecoveryHasEvidence,
+    /// C: an alert ends within T of the recovery.
+    RecoveryIsSent,
+    /// C: a duplicate needs a fault of a node, the network or the sink.
+    NoDuplicate,
+    /// D: the public page shows "up" only if a check has passed recently.
+    NoFalseUp,
+    /// D: uptime with unchecked time is marked as partial.
+    HonestUptime,
+    /// E: an unrelated target or a short restart changes no notification about another subject.
+    Independence,
+    /// F: targets appear and disappear only as the operator specified.
+    OperatorOwnsConfig,
+    /// G: nodes send at most a fixed multiple of the changed bytes.
+    BoundedTraffic,
+    /// G: connected nodes soon show the same targets in the same states.
+    Convergence,
+
+    /// A sink receives only the targets that it matches and that are not silenced.
+    AlertsAreRouted,
+    /// An alert about a target with `each` names every failing zone.
+    ZonesAreNamed,
+    /// The API lists every silence until it ends, and no working sink as failing.
+    AlertStatusIsCurrent,
+    /// The API shows a target's true state within the time to a verdict.
+    TimelyState,
+    /// A target whose checks pass is not shown as stale.
+    NoFalseStale,
+    /// `down` needs failures from most of the voters, and a quorum.
+    NoFalseDown,
+    /// A healthy target does not change its state, and a standalone node follows `fall` and `rise`.
+    NoInventedTransition,
+    /// A reported check time is true.
+    HonestAge,
+    /// The event stream and the state history lose nothing, also in a restart.
+    CompleteHistory,
+    /// A read with a write's version token never returns older data.
+    ReadYourWrites,
+    /// The gap between two checks is at most an interval plus the time to detect a dead node.
+    NoneUnchecked,
+    /// Checks keep their schedule, and never come in a burst.
+    NoBurst,
+    /// Only current nodes in a target's zones probe it, and none while it is paused.
+    ProbesAreAllowed,
+    /// Connected nodes list each other as alive, and never declare each other dead.
+    NoFalseDeath,
+    /// Messages of every size arrive between connected nodes, and only once.
+    MessagesArriveOnce,
+    /// Each pair of nodes uses the most direct transport that works, and logs a fallback once.
+    BestRoute,
+    /// A flat network has no two-way connections, and a fixed budget of link probes.
+    FlatNetworkIsCheap,
+    /// Exactly the later of two nodes with one address is rejected.
+    UniqueAddress,
+    /// A node with nothing to do waits.
+    NoBusyLoop,
+}
+
+/// A time at which an invariant did not hold.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    /// The invariant.
+    pub invariant: Invariant,
+    /// When.
+    pub at: Time,
+    /// The node that it is about.
+    pub node: Option<usize>,
+    /// The target that it is about.
+    pub target: Option<usize>,
+    /// What was observed.
+    pub message: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{:?} at {}: {}",
+            self.invariant,
+            seconds(self.at),
+            self.message
+        )
+    }
+}
+
+fn seconds(at: Time) -> String {
+    format!("{:.1}s", at.0 as f64 / 1e6)
+}
+
+/// A checker adds the violations of some invariants.
+type Checker = fn(&Truth<'_>, &mut Violations);
+
+const CHECKERS: [Checker; 21] = [
+    alerts::no_silence,
+    alerts::no_false_page,
+    alerts::routing,
+    alerts::alert_status,
+    pairing::pairing,
+    states::no_false_up,
+    states::uptime,
+    states::timely_state,
+    states::no_false_stale,
+    states::no_false_down,
+    states::honest_age,
+    config::operator_owns_config,
+    config::replication,
+    config::read_your_writes,
+    streams::no_invented_transition,
+    streams::complete_history,
+    schedule::none_unchecked,
+    schedule::no_burst,
+    schedule::probes_are_allowed,
+    links::membership,
+    links::transport,
+];
+
+/// Checks every invariant but [`Invariant::Independence`], which compares two runs. Returns the
+/// violations in the order of time.
+#[must_use]
+pub fn check(env: &Environment, record: &Record) -> Vec<Violation> {
+    let (truth, mut violations) = (Truth::new(env, record), Violations(Vec::new()));
+    CHECKERS
+        .iter()
+        .for_each(|checker| checker(&truth, &mut violations));
+    let mut violations = violations.0;
+    // Spans that are still open at the end of the run extend beyond it.
+    violations.retain(|it| it.at <= env.end());
+    violations.sort_by_key(|it| (it.at, it.invariant));
+    violations
+}
+
+/// The node and the target that a violation is about.
+type About = (Option<usize>, Option<usize>);
+
+#[derive(Debug)]
+struct Violations(Vec<Violation>);
+
+impl Violations {
+    fn add(&mut self, invariant: Invariant, at: Time, (node, target): About, message: String) {
+        self.0.push(Violation {
+            invariant,
+            at,
+            node,
+            target,
+            message,
+        });
+    }
+
+    /// Adds a violation at the first of `times`, unless there is none.
+    fn forbid(
+        &mut self,
+        invariant: Invariant,
+        times: &Spans,
+        about: About,
+        message: impl FnOnce(Time) -> String,
+    ) {
+        if let Some(at) = times.first() {
+            self.add(invariant, at, about, message(at));
+        }
+    }
+}

@@ -1,0 +1,462 @@
+//! Which alerts a sink must have (invariant A), and which it must not receive (invariant B).
+
+use base::{Duration, Time};
+
+use super::pairing::{Incident, incidents};
+use super::truth::{SECOND, Truth, Verdict, stale_age};
+use super::{Invariant, Violations, seconds};
+use crate::environment::Path;
+use crate::record::{Alert, Notification, Response, State};
+use crate::scenario::{Action, Subject, Target};
+use crate::spans::Spans;
+
+pub(super) const TARGET_DOWN: &str = "TargetDown";
+pub(super) const NODE_DOWN: &str = "NodeDown";
+pub(super) const ZONE_UNREACHABLE: &str = "ZoneUnreachable";
+pub(super) const PARTIAL: &str = "TargetDownFromSomeZones";
+pub(super) const FLAPPING: &str = "TargetFlapping";
+/// The warnings that a step causes.
+pub(super) const WARNINGS: [(&str, Action); 2] = [
+    ("TargetSlow", Action::Slow),
+    ("CertificateEndsSoon", Action::Expiring),
+];
+/// T for nodes, zones and sinks.
+pub(super) const LIMIT: Duration = Duration::from_secs(70);
+
+impl Truth<'_> {
+    /// When a node runs, and a sink would accept its request.
+    pub(super) fn reaches(&self, node: usize, sink: usize) -> Spans {
+        let faults = [Action::SinkDown, Action::SinkHang, Action::Throttle];
+        self.when(Some((Subject::Sink, sink)), |moment, at| {
+            moment.sides[node].is_some()
+                && self.env.path_to_sink(node, sink, at) == Path::CLEAR
+                && self.env.meets(&faults, sink, node, at).is_none()
+        })
+    }
+
+    /// When a sink has any fault.
+    pub(super) fn sink_faults(&self, sink: usize) -> Spans {
+        let effects = self.env.effects_on(Subject::Sink, sink);
+        effects.map(|it| (it.from, it.until)).collect()
+    }
+
+    /// When a sink rejects the problems or the recoveries of a target.
+    pub(super) fn rejects(&self, action: Action, sink: usize, name: &str) -> Spans {
+        let effects = self.env.effects_on(Subject::Sink, sink);
+        let effects =
+            effects.filter(|it| it.step.action == action && it.step.targets.selects(name));
+        // The sender retries a rejected alert after up to five minutes.
+        effects
+            .map(|it| (it.from, it.until + SECOND * 300))
+            .collect()
+    }
+
+    pub(super) fn matches(&self, sink: usize, target: usize, edition: &Target) -> bool {
+        let sink = &self.env.scenario.sinks[sink];
+        !sink.alive
+            && sink.except != self.name(target)
+            && (sink.team.is_empty() || sink.team == edition.team)
+    }
+
+    /// Every alert that a sink received, with its request.
+    pub(super) fn alerts(&self) -> impl Iterator<Item = (&Notification, &Alert)> {
+        let requests = self.record.notifications.iter();
+        requests.flat_map(|request| request.alerts.iter().map(move |alert| (request, alert)))
+    }
+
+    /// The target that an alert is about.
+    pub(super) fn target_of(&self, alertname: &str, name: &str) -> Option<usize> {
+        let is_target = ![NODE_DOWN, ZONE_UNREACHABLE].contains(&alertname);
+        self.env.target(name).filter(|_| is_target)
+    }
+
+    /// When `sender` is connected with the node, or with some node of the zone, that an alert names.
+    pub(super) fn contact(&self, sender: usize, alertname: &str, name: &str) -> Spans {
+        let is_named = |node| match alertname {
+            NODE_DOWN => self.env.node(name) == Some(node),
+            _ => self.zone(node) == name,
+        };
+        self.when(None, |moment, _| moment.side(sender).any(is_named))
+    }
+}
+
+/// When a sink has an open alert with this `alertname` and a name that satisfies `is_named`.
+fn open(
+    incidents: &[Incident<'_>],
+    sink: usize,
+    alertname: &str,
+    is_named: impl Fn(&str) -> bool,
+) -> Spans {
+    let of_sink = incidents
+        .iter()
+        .filter(|it| it.sink == sink && it.alertname == alertname);
+    of_sink
+        .filter(|it| is_named(it.name))
+        .map(Incident::open)
+        .collect()
+}
+
+/// When a sink has an alert about a target, one of its zones, or a target that it depends on.
+fn covered(
+    truth: &Truth<'_>,
+    incidents: &[Incident<'_>],
+    sink: usize,
+    (target, edition): (usize, &Target),
+) -> Spans {
+    let mut causes = vec![target];
+    for at in 0..truth.env.targets.len() {
+        let Some(&cause) = causes.get(at) else { break };
+        let editions = truth.env.editions(cause);
+        let more = editions.flat_map(|it| truth.env.targets_named(&it.depends_on));
+        causes.extend(more.filter(|it| !causes.contains(it)).collect::<Vec<_>>());
+    }
+    let is_cause = |name: &str| causes[1..].iter().any(|&it| truth.name(it) == name);
+    let is_needed = |zone: &str| {
+        edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
+    };
+    open(incidents, sink, TARGET_DOWN, |name| name == truth.name(target))
+        // A dependent target has up to five minutes to recover after its cause.
+        | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
+        | &open(incidents, sink, ZONE_UNREACHABLE, is_needed)
+}
+
+pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
+    let incidents = incidents(truth);
+    let sinks = 0..truth.env.sink_sites.len();
+    // The alert about a deleted target may end just before the API stops listing the target.
+    let edits = Spans::after(super::states::edits(truth), SECOND);
+    for (target, edition) in truth.editions().filter(|_| !sinks.is_empty()) {
+        let (name, verdicts) = (truth.name(target), truth.verdicts(target, edition));
+        let can_pass = truth.when(Some((Subject::Target, target)), |moment, at| {
+            let mut nodes = moment
+                .running()
+                .filter(|&node| truth.is_eligible(edition, node, at));
+            nodes.any(|node| truth.sight(target, node, at).can_pass)
+        });
+        for sink in sinks
+            .clone()
+            .filter(|&sink| truth.matches(sink, target, edition))
+        {
+            let settings = &truth.env.scenario.sinks[sink];
+            let limit = truth.limit(target) + settings.after;
+            let excused = truth.spans(Action::Silence, target)
+                | &truth.rejects(Action::RejectProblems, sink, name);
+            let covered = covered(truth, &incidents, sink, (target, edition));
+            let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
+            // Of a target that flaps, only outages that last two minutes are notified.
+            let flapping = of(FLAPPING);
+            let missing = |due: &Spans| {
+                ((due.held(limit) - &flapping) | &due.held(limit + SECOND * 120))
+                    - &covered
+                    - &edits
+            };
+            let (mut anywhere, mut reported) = (Spans::default(), None);
+            for (node, _) in truth.nodes() {
+                let listed = (truth.lists(node, target, edition) & &truth.runs[node]) - &excused;
+                let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
+                let down = (sees(Verdict::Down) | &can_pass.complement()) & &listed;
+                let sends = truth.reaches(node, sink) & &listed;
+                let mut due = vec![("an outage", missing(&(down.clone() & &sends)))];
+                let partial = (sees(Verdict::Partial) & &sends).held(limit) - &covered;
+                due.push(("a failing zone", partial - &of(PARTIAL)));
+                for (alertname, action) in WARNINGS.into_iter().filter(|_| edition.warn) {
+                    let warned = truth.spans(action, target) & &sees(Verdict::Up) & &sends;
+                    due.push(("a warning", warned.held(limit) - &of(alertname)));
+                }
+                let first = due
+                    .iter()
+                    .filter_map(|(what, times)| Some((times.first()?, node, *what)))
+                    .min();
+                reported = reported.into_iter().chain(first).min();
+                anywhere = anywhere | &missing(&down);
+            }
+            if let Some((at, node, what)) = reported {
+                let (sink, sender) = (&settings.name, truth.node_name(node));
+                let message = format!(
+                    "{name} has had {what} for {limit:?}, but {sink} has no alert, although {sender} reaches it"
+                );
+                violations.add(
+                    Invariant::NoSilence,
+                    at,
+                    (Some(node), Some(target)),
+                    message,
+                );
+            }
+            if let Some(&at) = truth
+                .record
+                .alive_calls
+                .iter()
+                .find(|at| anywhere.contains(**at))
+            {
+                let message = format!(
+                    "the dead man's switch was called while {} had no alert about {name}",
+                    settings.name
+                );
+                violations.add(Invariant::HonestSwitch, at, (None, Some(target)), message);
+            }
+            failed_runs_are_notified(
+                truth,
+                (target, sink),
+                &(covered | &flapping | &excused),
+                violations,
+            );
+        }
+    }
+}
+
+/// A job's failure is an outage, even if a success follows at once.
+fn failed_runs_are_notified(
+    truth: &Truth<'_>,
+    (job, sink): (usize, usize),
+    covered: &Spans,
+    violations: &mut Violations,
+) {
+    let (settings, limit) = (truth.env.original(job), truth.limit(job));
+    if !settings.is_job() || !truth.env.scenario.sinks[sink].after.is_zero() {
+        return;
+    }
+    let troubled =
+        truth.disturbed.clone() | &truth.sink_faults(sink) | &truth.spans(Action::Pause, job);
+    let edits = truth.during(|it| matches!(it, Action::Reload | Action::Delete));
+    let excused = (troubled | &edits).recently(SECOND * 10) | covered;
+    for run in truth.record.probes[job]
+        .iter()
+        .filter(|it| it.response == Response::Bad)
+    {
+        if !excused.meets(run.at, run.at + limit)
+            && truth.reaches(run.node.into(), sink).contains(run.at)
+        {
+            let message = format!(
+                "the failure that {} reported at {} was not notified",
+                truth.name(job),
+                seconds(run.at)
+            );
+            return violations.add(
+                Invariant::NoSilence,
+                run.at + limit,
+                (None, Some(job)),
+                message,
+            );
+        }
+    }
+}
+
+pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
+    for (request, alert) in truth
+        .alerts()
+        .filter(|(_, it)| it.end.is_none() && it.alertname != FLAPPING)
+    {
+        let target = truth.target_of(alert.alertname, &alert.name);
+        let warning = WARNINGS.into_iter().find(|it| it.0 == alert.alertname);
+        let problem = match (target, warning) {
+            (Some(target), Some((_, action))) => truth.spans(action, target),
+            (Some(target), None) if alert.state == State::Unchecked => {
+                no_result(truth, request.node, target)
+            }
+            (Some(target), None) => truth.failing(target),
+            (None, _) => {
+                let contact = truth.contact(request.node, alert.alertname, &alert.name);
+                (truth.runs[request.node].clone() - &contact)
+                    | &truth.rough
+                    | &lost_by_others(truth, alert)
+            }
+        };
+        // A true alert may be late, if something kept it from being sent.
+        let limit = target.map_or(LIMIT, |it| truth.limit(it))
+            + truth.env.scenario.sinks[request.sink].after;
+        let silenced = target
+            .map(|it| truth.spans(Action::Silence, it))
+            .unwrap_or_default();
+        let delayed = truth.disturbed.clone() | &truth.sink_faults(request.sink) | &silenced;
+        // A warning ends only with a passed check.
+        let delayed = delayed
+            | &target
+                .filter(|_| warning.is_some())
+                .map(|it| truth.failing(it))
+                .unwrap_or_default();
+        if !problem
+            .recently(limit)
+            .extended_by(&delayed.recently(limit))
+            .contains(request.at)
+        {
+            let (
+                sink,
+                Alert {
+                    alertname,
+                    name,
+                    reason,
+                    ..
+                },
+            ) = (&truth.env.scenario.sinks[request.sink].name, alert);
+            let message = format!(
+                "{} sent {sink} a false {alertname} about {name} ({reason})",
+                truth.node_name(request.node)
+            );
+            violations.add(
+                Invariant::NoFalsePage,
+                request.at,
+                (Some(request.node), target),
+                message,
+            );
+        }
+    }
+}
+
+/// When the node or zone that an alert names is out of reach for some running node, or all stopped.
+fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
+    let contacts: Spans = truth
+        .nodes()
+        .map(|(node, _)| truth.contact(node, alert.alertname, &alert.name))
+        .collect();
+    contacts.complement()
+}
+
+/// When a node and those that it is connected with may be unable to get a result for a target.
+fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
+    let has_none =
+        |it: &Option<Verdict>| matches!(it, Some(Verdict::Unchecked | Verdict::Undefined));
+    let editions = truth.env.editions(target);
+    editions
+        .map(|edition| truth.verdicts(target, edition)[node].when(has_none))
+        .collect()
+}
+
+pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
+    for (request, alert) in truth.alerts().filter(|(_, it)| it.end.is_none()) {
+        let Some(target) = truth.target_of(alert.alertname, &alert.name) else {
+            continue;
+        };
+        let (sink, about) = (
+            &truth.env.scenario.sinks[request.sink].name,
+            (Some(request.node), Some(target)),
+        );
+        let is_matched = truth
+            .env
+            .editions(target)
+            .any(|it| truth.matches(request.sink, target, it));
+        let is_silenced = silences(truth).any(|(index, _, in_effect)| {
+            truth.record.writes[index].target == target && in_effect.contains(request.at)
+        });
+        if !is_matched || is_silenced {
+            let why = if is_matched {
+                "it is silenced"
+            } else {
+                "the sink does not match it"
+            };
+            let message = format!("{sink} was notified of {}, although {why}", alert.name);
+            violations.add(Invariant::AlertsAreRouted, request.at, about, message);
+        }
+        if let Some(zone) = unnamed_zone(truth, request, alert, target) {
+            let message = format!(
+                "{} also fails from {zone}, but is described as {:?}",
+                alert.name, alert.zones
+            );
+            violations.add(Invariant::ZonesAreNamed, request.at, about, message);
+        }
+    }
+}
+
+/// A zone from which a target has failed for as long as from any, but that an alert omits.
+fn unnamed_zone<'a>(
+    truth: &Truth<'a>,
+    request: &Notification,
+    alert: &Alert,
+    target: usize,
+) -> Option<&'a str> {
+    let edition = truth.env.original(target);
+    let failing = alert
+        .zones
+        .as_deref()?
+        .split("up from")
+        .next()
+        .unwrap_or_default();
+    let (since, _) = truth.failing(target).around(request.at)?;
+    let is_steady = truth.env.editions(target).count() == 1
+        && !(truth.disturbed.clone() | &truth.unsettled())
+            .meets(since - stale_age(edition), request.at);
+    let fails_throughout = |node: usize| {
+        let passes = truth.when(Some((Subject::Target, target)), |_, at| {
+            truth.sight(target, node, at).can_pass
+        });
+        !passes.meets(since, request.at)
+    };
+    let nodes = truth
+        .members(since)
+        .filter(|&node| is_steady && truth.is_eligible(edition, node, since));
+    let zones = nodes.clone().map(|node| truth.zone(node));
+    zones.filter(|zone| !failing.contains(zone)).find(|zone| {
+        nodes
+            .clone()
+            .filter(|&node| truth.zone(node) == *zone)
+            .all(fails_throughout)
+    })
+}
+
+/// The acknowledged silences as indexes in the writes, with the times at which all nodes must list
+/// them, and at which they must be in effect.
+fn silences<'a>(truth: &'a Truth<'_>) -> impl Iterator<Item = (usize, Spans, Spans)> + 'a {
+    let writes = truth.record.writes.iter().enumerate();
+    writes.filter_map(|(index, write)| {
+        let effect = &truth.env.effects[write.effect];
+        let from = write
+            .acknowledged
+            .filter(|_| effect.step.action == Action::Silence)?;
+        let span = Spans::from_iter([(from, effect.until - SECOND)]);
+        let known = (span & &truth.whole).held(SECOND * 15 + truth.transfer_time());
+        let has_wrong_clock = truth.during(|it| matches!(it, Action::Ahead | Action::Behind));
+        let is_kept = truth.survives(from) && !has_wrong_clock.contains(write.at);
+        is_kept.then(|| {
+            (
+                index,
+                known.clone(),
+                known - &has_wrong_clock.recently(SECOND * 2),
+            )
+        })
+    })
+}
+
+pub(super) fn alert_status(truth: &Truth<'_>, violations: &mut Violations) {
+    for (node, record) in truth.nodes() {
+        let name = truth.node_name(node);
+        for (index, known, _) in silences(truth) {
+            let missing = known - &record.silences.when(|listed| listed.contains(&index));
+            let message = |_: Time| format!("{name} does not list silence {index}");
+            violations.forbid(
+                Invariant::AlertStatusIsCurrent,
+                &missing,
+                (Some(node), None),
+                message,
+            );
+        }
+        for (sink, settings) in truth.env.scenario.sinks.iter().enumerate() {
+            let reached = truth.nodes().map(|(node, _)| truth.reaches(node, sink));
+            let works = (reached.collect::<Spans>() & &truth.whole) - &truth.disturbed;
+            let for_all = |it: &&crate::Effect| it.step.by.is_empty();
+            let faults = truth
+                .env
+                .effects_on(Subject::Sink, sink)
+                .filter(for_all)
+                .map(|it| {
+                    (
+                        it.from,
+                        it.until
+                            + SECOND * 300 * u32::from(it.step.action >= Action::RejectProblems),
+                    )
+                });
+            let wrong = (works - &faults.collect()).held(LIMIT)
+                & &record.failing_sinks.when(|it| it.contains(&sink));
+            let message = |_: Time| {
+                format!(
+                    "{name} shows {} as failing, although it works",
+                    settings.name
+                )
+            };
+            violations.forbid(
+                Invariant::AlertStatusIsCurrent,
+                &wrong,
+                (Some(node), None),
+                message,
+            );
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Invariant E: an unrelated target or a short restart changes no other notification.
+//!
+//! It compares a run with one that lacks everything marked as `unrelated`. Any change moves some
+//! check by a moment, so only facts that do not depend on timing are compared.
+
+use std::collections::BTreeSet;
+
+use base::{Duration, Time};
+
+use super::alerts::{FLAPPING, LIMIT};
+use super::pairing::incidents;
+use super::truth::Truth;
+use super::{Invariant, Violation, Violations};
+use crate::environment::Environment;
+use crate::record::Record;
+use crate::scenario::{Action, Scenario};
+use crate::spans::Spans;
+
+/// The scenario without its unrelated targets and steps; `None` if it has none.
+#[must_use]
+pub fn without_unrelated(scenario: &Scenario) -> Option<Scenario> {
+    let mut rest = scenario.clone();
+    rest.targets.retain(|it| !it.unrelated);
+    rest.steps.retain(|it| !it.unrelated);
+    (rest != *scenario).then_some(rest)
+}
+
+/// Compares the run of a scenario with that of its [`without_unrelated`].
+#[must_use]
+pub fn check_independence(
+    with: (&Environment, &Record),
+    without: (&Environment, &Record),
+) -> Vec<Violation> {
+    let truths = [with, without].map(|(env, record)| Truth::new(env, record));
+    let all = truths.each_ref().map(incidents);
+    let env = with.0;
+    let limit = (0..env.targets.len())
+        .map(|it| truths[0].limit(it))
+        .max()
+        .unwrap_or(LIMIT);
+    let after = env
+        .scenario
+        .sinks
+        .iter()
+        .map(|it| it.after)
+        .max()
+        .unwrap_or(Duration::ZERO);
+    let steps = env.effects.iter().flat_map(|it| [it.from, it.until]);
+    let steady = Spans::after(steps.chain([Time::ZERO]), limit + after).complement();
+    // Which requests get through a congested link is a matter of chance.
+    let steady = steady - &truths[0].during(|it| it == Action::Congest).recently(limit);
+    let restarted = env
+        .effects
+        .iter()
+        .filter(|it| it.step.unrelated)
+        .flat_map(|it| &it.on);
+    let restarted: Vec<&str> = restarted.map(|&node| truths[0].node_name(node)).collect();
+    let subjects = all
+        .iter()
+        .flatten()
+        .map(|it| (it.sink, it.alertname, it.name));
+    let subjects: BTreeSet<_> = subjects
+        .filter(|it| it.1 != FLAPPING && !restarted.contains(&it.2))
+        .collect();
+    let mut violations = Violations(Vec::new());
+    for (sink, alertname, name) in subjects {
+        let target = truths[0].target_of(alertname, name);
+        if target.is_some_and(|it| env.original(it).unrelated) {
+            continue;
+        }
+        let [with, without] = all.each_ref().map(|all| {
+            let own = all
+                .iter()
+                .filter(|it| (it.sink, it.alertname, it.name) == (sink, alertname, name));
+            own.map(super::pairing::Incident::open).collect::<Spans>()
+        });
+        let differs = (with.clone() - &without) | &(without.clone() - &with);
+        // A target that never fails is notified in both runs or in neither, whenever that is.
+        let never_fails = target.is_some_and(|it| truths[0].failing(it).first().is_none());
+        let is_in_one = with.first().is_some() != without.first().is_some();
+        let differs = if never_fails && is_in_one {
+            differs
+        } else {
+            differs & &steady
+        };
+        violations.forbid(Invariant::Independence, &differs, (None, target), |at| {
+            let only = if with.contains(at) { "with" } else { "without" };
+            format!(
+                "{} has a {alertname} about {name} only {only} the unrelated changes",
+                env.scenario.sinks[sink].name
+            )
+        });
+    }
+    violations
+        .0
+        .into_iter()
+        .filter(|it| it.at <= env.end())
+        .collect()
+}

@@ -1,0 +1,184 @@
+//! Membership and the links between nodes, as `roundsman members` and the logs show them.
+
+use base::{Duration, Time};
+
+use super::truth::{SECOND, Truth};
+use super::{Invariant, Violations};
+use crate::record::Exit;
+use crate::scenario::{Access, Action};
+use crate::spans::Spans;
+
+/// The time for a suspicion to run out, and for a node that returns to be listed again.
+const MEMBERSHIP: Duration = Duration::from_secs(30);
+
+pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
+    let good = truth.united.clone() - &truth.rough - &truth.lossy;
+    // A new cluster has no earlier suspicions.
+    let reachable = |node: usize| {
+        let spans = good.clone() & &truth.runs[node];
+        let first = spans.around(Time::ZERO).into_iter().collect::<Spans>();
+        spans.held(MEMBERSHIP) | &first
+    };
+    let reachable: Vec<Spans> = (0..truth.runs.len()).map(reachable).collect();
+    let forgotten = truth.during(|it| matches!(it, Action::Forget | Action::Rename));
+    for (node, record) in truth.nodes() {
+        let name = truth.node_name(node);
+        let is_false = |it: &&(Time, usize)| {
+            reachable[it.1].contains(it.0)
+                && reachable[node].contains(it.0)
+                && !forgotten.meets(Time::ZERO, it.0)
+        };
+        if let Some(&(at, dead)) = record.deaths.iter().find(is_false) {
+            let message = format!("{name} declared {} dead", truth.node_name(dead));
+            violations.add(Invariant::NoFalseDeath, at, (Some(node), None), message);
+        }
+        let unlisted = (0..reachable.len())
+            .filter(|&it| it != node)
+            .filter_map(|other| {
+                let leaving = truth.spans(Action::Stop, other).recently(SECOND * 7);
+                let due = ((good.clone() & &truth.runs[node] & &truth.runs[other]) - &leaving)
+                    .held(MEMBERSHIP + truth.transfer_time());
+                Some((
+                    (due - &record.live_members.when(|it| it.contains(&other))).first()?,
+                    other,
+                ))
+            });
+        if let Some((at, other)) = unlisted.min() {
+            let message = format!("{name} does not list {} as alive", truth.node_name(other));
+            violations.add(Invariant::NoFalseDeath, at, (Some(node), None), message);
+        }
+        let is_twin = !truth.env.nodes[node].0.address_of.is_empty();
+        if record.boots.iter().any(|it| it.exit == Exit::AddressTaken) != is_twin {
+            let message = format!(
+                "{name} was {}rejected because of its address",
+                if is_twin { "not " } else { "" }
+            );
+            violations.add(
+                Invariant::UniqueAddress,
+                truth.env.end(),
+                (Some(node), None),
+                message,
+            );
+        }
+    }
+}
+
+/// The transports that can carry long datagram messages from one kind of site to another.
+const fn transports(from: Access, to: Access) -> &'static [&'static str] {
+    match (from, to) {
+        (Access::Open, Access::Open) => &["udp"],
+        // Each firewall admits datagrams only while its own node sends some.
+        (Access::Firewall, Access::Firewall) => &["udp", "relay"],
+        (Access::Firewall, Access::Open) | (Access::Open, Access::Firewall) => &["udp", "tcp"],
+        _ if from.is_dialable() || to.is_dialable() => &["tcp"],
+        _ => &["relay"],
+    }
+}
+
+/// Routes are chosen on demand, so they are checked only after a `ping` step that lasts to the end.
+pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
+    let (env, end) = (truth.env, truth.env.end());
+    let Some(ping) = env.effects.iter().find(|it| it.step.action == Action::Ping) else {
+        return;
+    };
+    let is_flat = env
+        .sites
+        .iter()
+        .all(|it| it.access == Access::Open && it.loss == 0)
+        && truth.changes.len() == 1;
+    let nodes = || truth.moment(end).running();
+    for (from, to) in nodes().flat_map(|from| {
+        nodes()
+            .filter(move |&to| to != from)
+            .map(move |to| (from, to))
+    }) {
+        let (about, pair) = (
+            (Some(from), None),
+            format!("from {} to {}", truth.node_name(from), truth.node_name(to)),
+        );
+        for size in 0..3 {
+            let counts = truth
+                .record
+                .pings
+                .range((from, to, size, 0)..=(from, to, size, u8::MAX));
+            let counts: Vec<u32> = counts.map(|it| *it.1).collect();
+            // The first messages may reveal a failure, and the last are still on their way.
+            if counts.iter().any(|it| *it > 1)
+                || (SECOND * (counts.len() as u32 + 5)) < end.since(ping.from)
+            {
+                let message = format!("messages of size {size} {pair} arrived {counts:?} times");
+                violations.add(Invariant::MessagesArriveOnce, end, about, message);
+            }
+        }
+        if let Some(problem) = route_problem(truth, (from, to), is_flat) {
+            violations.add(
+                Invariant::BestRoute,
+                end,
+                about,
+                format!("the link {pair} {problem}"),
+            );
+        }
+    }
+    for (node, record) in truth.nodes().filter(|_| is_flat) {
+        // A probe and its response for both budgets: their bursts, one per 10 s and one per second.
+        let budget = 2 * (2 * 17 + env.scenario.end.as_secs() * 11 / 10);
+        // On a long link, the first probe times out, because it takes two round trips.
+        let dials = record
+            .dials
+            .iter()
+            .filter(|at| truth.distance() * 8 < SECOND || at.0 > 5_000_000)
+            .count();
+        let probes =
+            truth.nodes().map(|(_, it)| it.link_probes).sum::<u64>() / env.nodes.len() as u64;
+        if dials > 0 || probes > budget {
+            let message = format!(
+                "{} dialed {dials} connections, and each node sent {probes} link probes",
+                truth.node_name(node)
+            );
+            violations.add(
+                Invariant::FlatNetworkIsCheap,
+                end,
+                (Some(node), None),
+                message,
+            );
+        }
+    }
+}
+
+fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -> Option<String> {
+    let (env, end, record) = (truth.env, truth.env.end(), &truth.record.nodes[from]);
+    let is_older = |node: usize| {
+        truth.record.nodes[node]
+            .boot(end)
+            .is_some_and(|it| it.is_older)
+    };
+    let (source, destination) = (env.nodes[from].1, env.nodes[to].1);
+    let allowed = match source == destination {
+        true => &["udp"],
+        false => transports(env.access(source, end), env.access(destination, end)),
+    };
+    let Some(&(transport, rtt)) = record.links.get(&to) else {
+        return (!is_older(from)).then(|| "does not exist".to_owned());
+    };
+    let least = (env.sites[source].delay + env.sites[destination].delay)
+        * 2
+        * u32::from(source != destination);
+    let plausible = least..=least * 6 + Duration::from_millis(300);
+    // The budget spreads the first measurements in a large cluster over a longer time.
+    let is_measured =
+        rtt.is_some_and(|it| plausible.contains(&it)) || is_older(to) || env.nodes.len() > 12;
+    let logged: Vec<&str> = record
+        .reroutes
+        .iter()
+        .filter(|it| it.0 == to)
+        .map(|it| it.1)
+        .collect();
+    let times = |name| logged.iter().filter(|it| **it == name).count();
+    let is_logged = match *allowed {
+        ["udp"] if is_flat => logged.is_empty(),
+        [only] if only != "udp" => times(only) == 1,
+        _ => times("tcp") <= 1 && times("relay") <= 1,
+    };
+    (!allowed.contains(&transport) || !is_measured || !is_logged)
+        .then(|| format!("uses {transport} with {rtt:?}, and logged {logged:?}"))
+}

@@ -1,0 +1,301 @@
+//! Invariant C: per sink and key, one or more problems are followed by a justified recovery.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::Time;
+
+use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, PARTIAL, WARNINGS, ZONE_UNREACHABLE};
+use super::truth::{SECOND, Truth};
+use super::{About, Invariant, Violations, seconds};
+use crate::record::{Alert, Exit, Notification, Probe, Response};
+use crate::scenario::Action;
+use crate::spans::{NEVER, Series, Spans};
+
+/// All alerts with one key that one sink received.
+#[derive(Debug)]
+pub(super) struct Incident<'a> {
+    pub(super) sink: usize,
+    pub(super) alertname: &'static str,
+    pub(super) name: &'a str,
+    alerts: Vec<(&'a Notification, &'a Alert)>,
+}
+
+impl Incident<'_> {
+    /// When the last that the sink had received was a problem.
+    pub(super) fn open(&self) -> Spans {
+        let mut is_open = Series::default();
+        self.alerts
+            .iter()
+            .for_each(|(request, alert)| is_open.set(request.at, alert.end.is_none()));
+        is_open.when(|is_open| *is_open)
+    }
+}
+
+pub(super) fn incidents<'a>(truth: &'a Truth<'_>) -> Vec<Incident<'a>> {
+    let mut by_key = BTreeMap::new();
+    for (request, alert) in truth.alerts() {
+        let incident = by_key
+            .entry((request.sink, &alert.key))
+            .or_insert(Incident {
+                sink: request.sink,
+                alertname: alert.alertname,
+                name: &alert.name,
+                alerts: Vec::new(),
+            });
+        incident.alerts.push((request, alert));
+    }
+    by_key.into_values().collect()
+}
+
+pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
+    let incidents = incidents(truth);
+    for incident in incidents.iter().filter(|it| it.alertname != FLAPPING) {
+        let target = truth.target_of(incident.alertname, incident.name);
+        let (sink, (first, alert)) = (
+            &truth.env.scenario.sinks[incident.sink].name,
+            incident.alerts[0],
+        );
+        let what = format!("{} about {}", incident.alertname, incident.name);
+        let about: About = (Some(first.node), target);
+        if alert.end.is_some() && !may_be_lost(truth, incident.sink).meets(Time::ZERO, first.at) {
+            let message =
+                format!("{sink} received the recovery of a {what} that it never received");
+            violations.add(Invariant::RecoveryFollowsProblem, first.at, about, message);
+        }
+        let mut recoveries = incident.alerts.iter().filter(|it| it.1.end.is_some());
+        if let Some((request, alert)) = recoveries
+            .next()
+            .filter(|it| !has_evidence(truth, first.at, it.0, it.1))
+        {
+            let message = format!(
+                "{sink} received the end of the {what} ({:?}) without evidence",
+                alert.end
+            );
+            violations.add(
+                Invariant::RecoveryHasEvidence,
+                request.at,
+                (Some(request.node), target),
+                message,
+            );
+        }
+        let overdue = incident.open() & &must_be_closed(truth, incident);
+        let message = |_| {
+            format!(
+                "{sink} has had no recovery of the {what} from {}",
+                seconds(first.at)
+            )
+        };
+        violations.forbid(Invariant::RecoveryIsSent, &overdue, about, message);
+    }
+    no_duplicate(truth, violations);
+    groups_are_closed(truth, &incidents, violations);
+}
+
+/// When a sender cannot know whether a sink has received its request.
+fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
+    let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
+    let exits = Spans::after(boots.map(|it| it.until), SECOND);
+    let faults = [Action::SinkHang, Action::RejectProblems].map(|it| truth.spans(it, sink));
+    Spans::from_iter(faults) | &exits | &truth.during(|it| it == Action::Stall)
+}
+
+/// Whether something justifies a recovery. `opened` is when the sink first received its key.
+fn has_evidence(truth: &Truth<'_>, opened: Time, request: &Notification, alert: &Alert) -> bool {
+    let has_happened = |actions: &[Action]| {
+        truth
+            .during(|it| actions.contains(&it))
+            .meets(Time::ZERO, request.at)
+    };
+    let target = truth.target_of(alert.alertname, &alert.name);
+    let earliest = opened - target.map_or(LIMIT, |it| truth.limit(it));
+    let since = match has_happened(&[Action::Ahead, Action::Behind]) {
+        true => earliest,
+        false => alert.began.min(opened) - SECOND / 10,
+    };
+    let edits = [Action::Reload, Action::Deploy, Action::Put, Action::Delete];
+    let Some(target) = target else {
+        let has_left = |(_, it): (usize, &crate::NodeRecord)| {
+            it.boots
+                .iter()
+                .any(|it| it.exit == Exit::Stopped && it.until <= request.at)
+        };
+        return truth
+            .contact(request.node, alert.alertname, &alert.name)
+            .meets(since, request.at)
+            || has_happened(&[Action::Forget, Action::Rename, Action::Standalone])
+            || alert.alertname == ZONE_UNREACHABLE && has_happened(&edits)
+            || truth
+                .nodes()
+                .filter(|it| truth.env.node(&alert.name) == Some(it.0))
+                .any(has_left);
+    };
+    let (mut editions, original) = (truth.env.editions(target), truth.env.original(target));
+    match alert.end {
+        Some("deleted") => return has_happened(&edits),
+        Some("paused") => return has_happened(&[Action::Pause]) || editions.any(|it| it.paused),
+        _ if truth.spans(Action::Pause, target).meets(since, request.at) => return true,
+        _ if editions.any(|it| (&it.from, it.each) != (&original.from, original.each)) => {
+            return true;
+        }
+        _ => {}
+    }
+    let warned = WARNINGS
+        .into_iter()
+        .find(|it| it.0 == alert.alertname)
+        .map(|it| truth.spans(it.1, target));
+    let probes = truth.record.probes[target]
+        .iter()
+        .take_while(|it| it.at <= request.at);
+    let is_good = |it: &Probe| {
+        it.response == Response::Good
+            && !warned.as_ref().is_some_and(|warned| warned.contains(it.at))
+    };
+    // With `each`, the check must pass in a zone where it has failed.
+    let group = |it: &Probe| truth.group(original, it.node.into());
+    let failed: BTreeSet<&str> = probes
+        .clone()
+        .filter(|it| !is_good(it))
+        .map(group)
+        .collect();
+    // A job's success counts for its period, and may reach the deciding node after the failure.
+    let since = since - original.timeout - original.every;
+    let is_evidence =
+        |it: &Probe| is_good(it) && (original.each.is_none() || failed.contains(group(it)));
+    probes.filter(|it| it.at >= since).any(is_evidence)
+}
+
+/// When an incident's subject has been well or gone for T, while its sink could be notified.
+fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
+    let Notification {
+        at: opened,
+        node: sender,
+        ..
+    } = *incident.alerts[0].0;
+    let target = truth.target_of(incident.alertname, incident.name);
+    let is_over = match target {
+        Some(target) => {
+            let warning = WARNINGS.into_iter().find(|it| it.0 == incident.alertname);
+            let warned = warning
+                .map(|it| truth.spans(it.1, target))
+                .unwrap_or_default();
+            let checked = |edition| {
+                let verdicts = truth.verdicts(target, edition).into_iter();
+                verdicts
+                    .map(|it| it.when(|it| *it == Some(super::truth::Verdict::Unchecked)))
+                    .collect::<Spans>()
+            };
+            let unchecked: Spans = truth.env.editions(target).map(checked).collect();
+            // A zone that has failed must be back, because missing data ends nothing.
+            let is_each = truth.env.editions(target).any(|it| it.each.is_some())
+                || incident.alertname == PARTIAL;
+            let incomplete = if is_each {
+                truth.whole.complement()
+            } else {
+                unchecked
+            };
+            let listed: Spans = truth
+                .nodes()
+                .map(|(_, it)| it.shows(target, |it| it.state != crate::State::Paused))
+                .collect();
+            (truth.healthy(target) - &warned - &incomplete) | &(listed.complement() & &truth.whole)
+        }
+        None if incident.alertname == NODE_DOWN && incident.name.ends_with('+') => {
+            return Spans::default();
+        }
+        None => {
+            let contacts = truth
+                .nodes()
+                .map(|(node, _)| truth.contact(node, incident.alertname, incident.name));
+            contacts.collect::<Spans>() & &truth.whole
+        }
+    };
+    let can_send = truth.united.clone()
+        - &truth.rough
+        - &truth.rejects(Action::RejectRecoveries, incident.sink, incident.name);
+    let limit = target.map_or(LIMIT, |it| truth.limit(it));
+    let due = |(node, _)| {
+        // Only a node that has met the sender since can know of the alert.
+        let met = truth.when(None, |moment, _| moment.connects(node, sender)) - &truth.rough;
+        let informed = Spans::since(
+            (met & &Spans::since(opened))
+                .held(SECOND * 10)
+                .first()
+                .unwrap_or(NEVER)
+                - SECOND * 10,
+        );
+        (truth.reaches(node, incident.sink) & &is_over & &can_send & &informed).held(limit)
+    };
+    let nodes = truth.nodes().filter(|_| truth.survives(opened - SECOND));
+    nodes.map(due).collect()
+}
+
+fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
+    let mut last = BTreeMap::new();
+    let changes = Spans::after(truth.changes[1..].iter().copied(), SECOND) | &truth.disturbed;
+    for (request, alert) in truth.alerts().filter(|it| it.1.alertname != FLAPPING) {
+        // A failure that was unconfirmed at first is notified again when it is confirmed.
+        let content = (alert.end.is_some(), alert.state);
+        let previous = last.insert(
+            (request.sink, alert.alertname, &alert.name),
+            (content, request.at, &alert.key),
+        );
+        let Some((_, then, _)) =
+            previous.filter(|it| it.0 == content && (alert.end.is_none() || *it.2 == alert.key))
+        else {
+            continue;
+        };
+        let faults = changes.clone()
+            | &truth.sink_faults(request.sink)
+            | &truth.during(|it| matches!(it, Action::Reload | Action::Put));
+        if !faults.meets(then - LIMIT, request.at) {
+            let (sink, target) = (
+                &truth.env.scenario.sinks[request.sink].name,
+                truth.target_of(alert.alertname, &alert.name),
+            );
+            let message = format!(
+                "{sink} received the same {} about {} at {}",
+                alert.alertname,
+                alert.name,
+                seconds(then)
+            );
+            violations.add(
+                Invariant::NoDuplicate,
+                request.at,
+                (Some(request.node), target),
+                message,
+            );
+        }
+    }
+}
+
+/// A keyed sink sees only one group key per request, which must be closed like any other key.
+fn groups_are_closed(truth: &Truth<'_>, incidents: &[Incident<'_>], violations: &mut Violations) {
+    let mut groups: BTreeMap<_, (Series<bool>, BTreeSet<&str>)> = BTreeMap::new();
+    for request in truth
+        .record
+        .notifications
+        .iter()
+        .filter(|it| truth.env.scenario.sinks[it.sink].keyed)
+    {
+        let (is_open, keys) = groups.entry((request.sink, request.group)).or_default();
+        if request.alerts[0].end.is_none() {
+            is_open.set(request.at, true);
+            keys.extend(request.alerts.iter().map(|it| it.key.as_str()));
+        } else if request.closes_group {
+            is_open.set(request.at, false);
+        }
+    }
+    for ((sink, group), (is_open, keys)) in groups {
+        let members = incidents
+            .iter()
+            .filter(|it| it.sink == sink && keys.contains(it.alerts[0].1.key.as_str()));
+        let any_open: Spans = members.map(Incident::open).collect();
+        let works = truth.whole.clone() - &truth.disturbed - &truth.sink_faults(sink);
+        let overdue = ((is_open.when(|it| *it) - &any_open) & &works).held(LIMIT);
+        let name = &truth.env.scenario.sinks[sink].name;
+        let message = |_| {
+            format!("{name} still has group {group:x} open, although all of {keys:?} have ended")
+        };
+        violations.forbid(Invariant::RecoveryIsSent, &overdue, (None, None), message);
+    }
+}

@@ -1,0 +1,324 @@
+//! When and from where targets are probed, as their access logs would show it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::{Duration, Time};
+
+use super::states::edits;
+use super::truth::{SECOND, Truth};
+use super::{Invariant, Violations, seconds};
+use crate::record::{Probe, State};
+use crate::scenario::{Action, Target};
+use crate::spans::Spans;
+
+/// How far a check may be from its scheduled time, with the errors of wall clocks.
+const JITTER: Duration = Duration::from_millis(240);
+/// A node that has started, resumed or taken over checks catches up for this long.
+const CATCH_UP: Duration = Duration::from_secs(4);
+
+impl Truth<'_> {
+    /// The scheduled checks of a target, by the group of nodes that shares them.
+    fn checks(&self, target: usize, edition: &Target) -> BTreeMap<&str, Vec<&Probe>> {
+        let mut groups: BTreeMap<&str, Vec<&Probe>> = BTreeMap::new();
+        for probe in self.record.probes[target].iter().filter(|it| !it.is_vote) {
+            groups
+                .entry(self.group(edition, probe.node.into()))
+                .or_default()
+                .push(probe);
+        }
+        groups
+    }
+
+    /// Whether some node cannot start all checks on time.
+    fn is_crowded(&self) -> bool {
+        self.env
+            .scenario
+            .nodes
+            .iter()
+            .any(|it| it.concurrency < 100)
+            || !self.transfer_time().is_zero()
+    }
+}
+
+pub(super) fn none_unchecked(truth: &Truth<'_>, violations: &mut Violations) {
+    let (unsettled, [usual, ..]) = (truth.unsettled(), truth.detection_times());
+    let blind =
+        truth.during(|it| matches!(it, Action::Offline)) | &truth.rough.recently(SECOND * 10);
+    for (target, edition) in truth
+        .editions()
+        .filter(|it| !it.1.is_job() && !truth.is_crowded())
+    {
+        let checks = truth.checks(target, edition);
+        let eligible = truth
+            .nodes()
+            .map(|it| it.0)
+            .filter(|&node| truth.members(truth.env.end()).any(|it| it == node));
+        let groups: BTreeSet<&str> = eligible.map(|node| truth.group(edition, node)).collect();
+        for group in groups {
+            let can_check = |node: usize| {
+                let is_eligible = truth.when(None, |moment, at| {
+                    moment.sides[node].is_some() && truth.is_eligible(edition, node, at)
+                });
+                truth.lists(node, target, edition) & &is_eligible
+            };
+            let nodes = (0..truth.runs.len()).filter(|&node| truth.group(edition, node) == group);
+            // A node without a name server has no address to probe.
+            let due = nodes.map(can_check).collect::<Spans>()
+                - &if edition.by_name {
+                    blind.clone()
+                } else {
+                    truth.rough.recently(SECOND * 10)
+                };
+            let starts: Vec<Time> = checks
+                .get(group)
+                .into_iter()
+                .flatten()
+                .map(|it| it.at)
+                .collect();
+            let overdue = due
+                .iter()
+                .find_map(|span| overdue(truth, (edition, &starts), span, (&unsettled, usual)));
+            if let Some((since, at)) = overdue {
+                let message = format!(
+                    "{} has not been checked since {}",
+                    truth.name(target),
+                    seconds(since)
+                );
+                violations.add(Invariant::NoneUnchecked, at, (None, Some(target)), message);
+            }
+        }
+    }
+}
+
+/// The start of the first gap within `span` that is too long, and when it became too long.
+fn overdue(
+    truth: &Truth<'_>,
+    (edition, starts): (&Target, &[Time]),
+    (from, until): (Time, Time),
+    (unsettled, usual): (&Spans, Duration),
+) -> Option<(Time, Time)> {
+    let until = until.min(truth.env.end());
+    let starts = &starts[starts.partition_point(|at| *at < from)
+        ..starts
+            .partition_point(|at| *at < until)
+            .max(starts.partition_point(|at| *at < from))];
+    let bounds = || {
+        [from]
+            .into_iter()
+            .chain(starts.iter().copied())
+            .chain([until])
+    };
+    bounds()
+        .zip(bounds().skip(1))
+        .enumerate()
+        .find_map(|(nth, (last, next))| {
+            // The first check is early, and a check that takes a whole interval delays the next.
+            let intervals = if nth < 2 || edition.timeout + JITTER > edition.interval {
+                2
+            } else {
+                1
+            };
+            let mut deadline = last + edition.interval * intervals + usual;
+            // A check that falls into a takeover is made up for when the takeover is complete. Only
+            // a second fault, or a slow takeover, moves the limit.
+            let faults = truth
+                .changes
+                .iter()
+                .filter(|at| last - usual < **at && **at < next);
+            for (nth, &fault) in faults.enumerate() {
+                let settled = unsettled.around(fault).map_or(fault, |it| it.1);
+                if fault < deadline && (nth > 0 || settled > fault + usual) {
+                    deadline = deadline.max(settled + edition.interval * intervals);
+                }
+            }
+            (next > deadline).then_some((last, deadline))
+        })
+}
+
+pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
+    let clocks = truth.during(|it| matches!(it, Action::Ahead | Action::Behind));
+    let pauses = truth
+        .env
+        .effects
+        .iter()
+        .filter(|it| it.step.action == Action::Pause)
+        .map(|it| it.until);
+    let edits = Spans::after(edits(truth).into_iter().chain(pauses), CATCH_UP)
+        .extended_by(&truth.disturbed.recently(CATCH_UP * 3));
+    let split = truth.during(|it| matches!(it, Action::Congest | Action::Partition));
+    let unsettled = truth.unsettled() | &edits | &clocks.recently(SECOND * 15);
+    let takeover = truth.detection_times()[2] + CATCH_UP;
+    let stalls = truth.during(|it| it == Action::Stall);
+    let troubled = truth.united.complement() | &truth.imperfect() | &truth.rough | &stalls;
+    let troubled = (troubled | &clocks).recently(takeover) | &edits;
+    for (target, edition) in truth
+        .editions()
+        .filter(|it| !it.1.is_job() && truth.env.editions(it.0).count() == 1)
+    {
+        let (name, interval) = (truth.name(target), edition.interval);
+        let least = (interval * 45 / 100).min(SECOND * 49 / 10);
+        // While the owner fails to reach a target, another node may take it over and overlap.
+        let steady = ((truth.healthy(target) & &truth.united) - &truth.imperfect() - &unsettled)
+            .held(interval * 2 + CATCH_UP);
+        // A new process cannot know which checks were made before it started.
+        let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
+        let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
+        let unsure = truth.healthy(target).complement() | &troubled | &restarts;
+        let mut problems = Vec::new();
+        for checks in truth.checks(target, edition).into_values() {
+            let mut last_by_node = BTreeMap::new();
+            for (nth, check) in checks.iter().enumerate() {
+                let record = &truth.record.nodes[usize::from(check.node)];
+                let own = last_by_node.insert(check.node, check.at).filter(|&at| {
+                    let is_new = record
+                        .status(target, at)
+                        .is_none_or(|it| matches!(it.state, State::New | State::Paused));
+                    !is_new
+                        && record.boot(at) == record.boot(check.at)
+                        && !edits.meets(at, check.at)
+                        // A node that is cut off from some peers may be an owner and a voter at once.
+                        && !split.contains(check.at)
+                        && !clocks.recently(SECOND * 2).contains(check.at)
+                });
+                let any = nth
+                    .checked_sub(1)
+                    .map(|it| checks[it].at)
+                    .filter(|at| steady.contains(*at) && steady.contains(check.at));
+                if let Some(previous) = own.max(any).filter(|at| check.at.since(*at) < least) {
+                    problems.push((
+                        check.at,
+                        format!("{name} was checked at {} and again", seconds(previous)),
+                    ));
+                }
+            }
+            let mut on_time = checks
+                .iter()
+                .filter(|it| steady.contains(it.at) && !truth.is_crowded());
+            let first = on_time.next().map_or(Time::ZERO, |it| it.at);
+            let offset = |it: &Probe| {
+                Duration::from_micros(
+                    (it.at.since(first).as_micros() % interval.as_micros()) as u64,
+                )
+            };
+            if let Some(check) =
+                on_time.find(|it| offset(it) > JITTER && offset(it) + JITTER < interval)
+            {
+                problems.push((
+                    check.at,
+                    format!(
+                        "{name} was checked {:?} off the schedule that it had at {}",
+                        offset(check),
+                        seconds(first)
+                    ),
+                ));
+            }
+            // A new owner repeats only the checks that were due shortly before it took over.
+            let is_needless = |pair: &&[&Probe]| {
+                let (made, again, late) = (pair[0].at, pair[1].at, offset(pair[1]));
+                first != Time::ZERO
+                    && made >= first
+                    && (takeover..interval.saturating_sub(JITTER)).contains(&late)
+                    && again.since(made) < late + JITTER
+                    && !unsure.meets(made, again)
+            };
+            if let Some(pair) = checks.windows(2).find(is_needless) {
+                let message = format!("{name} was checked early, although no check was missed");
+                problems.push((pair[1].at, message));
+            }
+        }
+        if let Some((at, message)) = problems.into_iter().min() {
+            violations.add(Invariant::NoBurst, at, (None, Some(target)), message);
+        }
+    }
+    catching_up_is_paced(truth, violations);
+}
+
+/// After a stall, a node makes at most half as many checks again as the whole schedule has.
+fn catching_up_is_paced(truth: &Truth<'_>, violations: &mut Violations) {
+    let rate: f64 = truth
+        .editions()
+        .map(|(_, it)| 1.0 / it.interval.as_secs_f64())
+        .sum();
+    let most = (rate * 1.5 + rate.sqrt() * 3.0) as usize + 10;
+    let stalls = truth
+        .env
+        .effects
+        .iter()
+        .filter(|it| it.step.action == Action::Stall);
+    for (stall, &node) in stalls.flat_map(|it| it.on.iter().map(move |node| (it, node))) {
+        let is_counted = |it: &&Probe| {
+            !it.is_vote
+                && usize::from(it.node) == node
+                && (stall.until..stall.until + SECOND).contains(&it.at)
+        };
+        let count = truth
+            .record
+            .probes
+            .iter()
+            .flatten()
+            .filter(is_counted)
+            .count();
+        if count > most && !truth.is_crowded() {
+            let message = format!(
+                "{} made {count} checks in the second after a stall",
+                truth.node_name(node)
+            );
+            violations.add(Invariant::NoBurst, stall.until, (Some(node), None), message);
+        }
+    }
+}
+
+pub(super) fn probes_are_allowed(truth: &Truth<'_>, violations: &mut Violations) {
+    for (target, probes) in truth
+        .record
+        .probes
+        .iter()
+        .enumerate()
+        .filter(|it| !truth.env.original(it.0).is_job())
+    {
+        let editions = truth.env.editions(target);
+        let paused: Vec<Spans> = truth
+            .nodes()
+            .map(|(_, it)| it.shows(target, |it| it.state == State::Paused))
+            .collect();
+        let pauses = truth.spans(Action::Pause, target) & &truth.whole.held(SECOND * 10);
+        let is_allowed = |probe: &&Probe| {
+            let node = usize::from(probe.node);
+            let is_paused = pauses.contains(probe.at)
+                && paused[node]
+                    .around(probe.at)
+                    .is_some_and(|it| it.0 + SECOND * 5 < probe.at && probe.at + SECOND * 5 < it.1);
+            !is_paused
+                && editions
+                    .clone()
+                    .any(|it| !it.paused && truth.is_eligible(it, node, probe.at))
+        };
+        if let Some(probe) = probes.iter().find(|it| !is_allowed(it)) {
+            let (node, verb) = (
+                usize::from(probe.node),
+                if probe.is_vote { "voted on" } else { "checked" },
+            );
+            let message = format!(
+                "{} was {verb} by {} in zone '{}'",
+                truth.name(target),
+                truth.node_name(node),
+                truth.zone(node)
+            );
+            violations.add(
+                Invariant::ProbesAreAllowed,
+                probe.at,
+                (Some(node), Some(target)),
+                message,
+            );
+        }
+    }
+    for (node, record) in truth.nodes() {
+        if let Some(at) = record.spins {
+            let message = format!(
+                "{} keeps waking up without doing anything",
+                truth.node_name(node)
+            );
+            violations.add(Invariant::NoBusyLoop, at, (Some(node), None), message);
+        }
+    }
+}

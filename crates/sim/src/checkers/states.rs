@@ -1,0 +1,481 @@
+//! The states, check times and uptime that the API and the public page show (invariants B and D).
+
+use std::collections::BTreeSet;
+
+use base::{Duration, Time};
+
+use super::truth::{SECOND, Truth, Verdict, recovery_time, stale_age, verdict_time};
+use super::{Invariant, Violations, seconds};
+use crate::record::{Event, Probe, Response, State, Status};
+use crate::scenario::{Action, Target};
+use crate::spans::{NEVER, Spans};
+
+/// The error of wall clocks and the delay on a local network.
+const CLOCK_ERROR: Duration = Duration::from_millis(60);
+
+type Predicate = fn(&Status) -> bool;
+
+impl Truth<'_> {
+    /// The start times of a target's passed checks.
+    fn passes(&self, target: usize) -> impl Iterator<Item = Time> {
+        let passed = self.record.probes[target]
+            .iter()
+            .filter(|it| it.response == Response::Good);
+        passed.map(|it| it.at)
+    }
+
+    /// The longest time for which a passed check lets a target be shown as up.
+    fn validity(&self, target: usize) -> Duration {
+        let of = |it: &Target| {
+            let failing = it.interval * u32::from(it.of.max(it.fall)) + it.timeout;
+            stale_age(it)
+                + failing
+                + if it.is_job() {
+                    it.every + Target::GRACE
+                } else {
+                    Duration::ZERO
+                }
+        };
+        self.env.editions(target).map(of).max().unwrap_or_default()
+            + self.env.poll_period()
+            + self.distance()
+    }
+
+    /// Each transition of any target, with the node that showed it first and therefore made it.
+    pub(crate) fn transitions(&self) -> Vec<(usize, Event)> {
+        let events = self
+            .nodes()
+            .flat_map(|(node, it)| it.events.iter().map(move |event| (node, *event)));
+        let (mut events, mut seen) = (Vec::from_iter(events), BTreeSet::new());
+        events.sort_by_key(|it| it.1.at);
+        events.retain(|(_, it)| seen.insert((it.target, it.number, it.stamp)));
+        events
+    }
+}
+
+pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
+    for target in 0..truth.env.targets.len() {
+        let validity = truth.validity(target);
+        // A job that has run is up, even if no node was there to receive its heartbeat.
+        let runs = truth.record.runs[target]
+            .iter()
+            .filter(|it| it.1)
+            .map(|it| it.0);
+        let passed = Spans::after(truth.passes(target).chain(runs), validity);
+        // After a gap, a target stays up while its first failures count towards `fall`.
+        let failures = truth.record.probes[target]
+            .iter()
+            .filter(|it| it.response != Response::Good);
+        let failing = Spans::after(
+            failures.map(|it| it.at),
+            truth
+                .env
+                .editions(target)
+                .map(stale_age)
+                .max()
+                .unwrap_or_default(),
+        );
+        let failing = failing & &truth.runs.iter().cloned().collect();
+        let passed = passed | &(failing.clone() - &failing.held(truth.limit(target)));
+        let wrong = truth.nodes().filter_map(|(node, record)| {
+            let shown = record.shows(target, |it| it.state == State::Up && !it.is_stale);
+            Some((((shown & &truth.runs[node]) - &passed).first()?, node))
+        });
+        if let Some((at, node)) = wrong.min() {
+            let message = format!(
+                "{} is shown as up on {}, but no check has passed for {validity:?}",
+                truth.name(target),
+                truth.node_name(node)
+            );
+            violations.add(
+                Invariant::NoFalseUp,
+                at,
+                (Some(node), Some(target)),
+                message,
+            );
+        }
+    }
+}
+
+pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
+    let (end, has_wrong_clock) = (
+        truth.env.end(),
+        truth.during(|it| matches!(it, Action::Ahead | Action::Behind)),
+    );
+    for target in 0..truth.env.targets.len() {
+        let Some((node, uptime)) = truth
+            .nodes()
+            .find_map(|(node, it)| Some((node, *it.uptime.get(&target)?)))
+        else {
+            continue;
+        };
+        let (name, about, limit) = (
+            truth.name(target),
+            (Some(node), Some(target)),
+            truth.limit(target),
+        );
+        // Downtime lasts until the recovery is seen, and a job's until its next run.
+        let down = truth
+            .failing(target)
+            .extended_by(&truth.healthy(target).complement())
+            .recently(limit);
+        let down = down
+            .extended_by(&truth.disturbed.recently(limit))
+            .length(Time::ZERO, end);
+        if uptime.down > down && has_wrong_clock.first().is_none() {
+            let message = format!(
+                "{name} has {:?} of downtime, but failed for at most {down:?}",
+                uptime.down
+            );
+            violations.add(Invariant::NoFalseDowntime, end, about, message);
+        }
+        let probes = truth.record.probes[target].iter();
+        let Some(first) = probes
+            .clone()
+            .next()
+            .filter(|_| !truth.env.original(target).is_job())
+        else {
+            continue;
+        };
+        // Time that counts as neither up nor down, between the first check and the end.
+        let shown: Spans = truth
+            .nodes()
+            .map(|(_, it)| it.shows(target, |it| it.state == State::Paused))
+            .collect();
+        let is_edited = truth
+            .during(|it| matches!(it, Action::Reload | Action::Deploy | Action::Delete))
+            .first()
+            .is_some();
+        let excluded = shown | &truth.spans(Action::Pause, target);
+        let unchecked = end
+            .since(first.at)
+            .saturating_sub(uptime.up + uptime.down + excluded.length(first.at, end));
+        // A crash also loses the last minute of results, but those were checked.
+        let stale = truth
+            .env
+            .editions(target)
+            .map(stale_age)
+            .max()
+            .unwrap_or_default();
+        let unchecked = unchecked.min(
+            Spans::after(truth.passes(target), stale)
+                .complement()
+                .length(first.at, end),
+        );
+        if unchecked > stale + SECOND * 10
+            && !uptime.is_partial
+            && !is_edited
+            && has_wrong_clock.first().is_none()
+        {
+            let message =
+                format!("the uptime of {name} omits {unchecked:?}, but is not marked as partial");
+            violations.add(Invariant::HonestUptime, end, about, message);
+        }
+    }
+}
+
+pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
+    let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
+    let settled = truth.unsettled().complement() - &edits - &truth.imperfect();
+    for (target, edition) in truth.editions() {
+        let verdicts = truth.verdicts(target, edition);
+        let limit = recovery_time(edition)
+            + stale_age(edition) * (1 + u32::from(edition.each.is_some()))
+            + truth.distance() * 4
+            + truth.transfer_time();
+        let nodes = truth.nodes();
+        let wrong = nodes
+            .filter(|it| truth.env.nodes[it.0].0.concurrency >= 100)
+            .filter_map(|(node, record)| {
+                let passes = verdicts[node].when(|it| *it == Some(Verdict::Up));
+                let due = (passes & &truth.lists(node, target, edition) & &settled).held(limit);
+                Some((
+                    (due & &record.shows(target, |it| it.is_stale)).first()?,
+                    node,
+                ))
+            });
+        if let Some((at, node)) = wrong.min() {
+            let (name, on) = (truth.name(target), truth.node_name(node));
+            let message = format!("{name} passes, but is stale on {on}");
+            violations.add(
+                Invariant::NoFalseStale,
+                at,
+                (Some(node), Some(target)),
+                message,
+            );
+        }
+    }
+}
+
+pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
+    let settled = truth.unsettled().complement();
+    let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
+    for (target, edition) in truth.editions() {
+        let verdicts = truth.verdicts(target, edition);
+        // The zones of a restricted target are combined once the data of the others is in, or stale.
+        let extra = if edition.each.is_some() {
+            stale_age(edition)
+        } else {
+            Duration::ZERO
+        } + truth.distance() * 4
+            + truth.transfer_time();
+        let [down, up] = [verdict_time(edition), recovery_time(edition)].map(|it| it + extra);
+        let wrong = truth
+            .nodes()
+            .filter(|it| truth.env.nodes[it.0].0.concurrency >= 100)
+            .flat_map(|(node, record)| {
+                let steady = (truth.lists(node, target, edition) & &settled) - &edits;
+                let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict)) & &steady;
+                let can_confirm =
+                    has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
+                let rules: [(Spans, &str, Predicate); 5] = [
+                    (sees(Verdict::Down).held(down), "fails", |it| {
+                        it.state.is_outage()
+                    }),
+                    (
+                        (sees(Verdict::Down) & &can_confirm).held(down),
+                        "fails for a quorum",
+                        |it| it.state == State::Down,
+                    ),
+                    (sees(Verdict::Up).held(up), "passes", |it| {
+                        it.state == State::Up
+                    }),
+                    (
+                        sees(Verdict::Partial).held(up.max(down)),
+                        "fails from too few zones",
+                        |it| it.state == State::Up,
+                    ),
+                    (
+                        sees(Verdict::Unchecked).held(down),
+                        "has no node in its zones",
+                        |it| it.state == State::Unchecked,
+                    ),
+                ];
+                rules.into_iter().filter_map(move |(due, fact, holds)| {
+                    Some(((due - &record.shows(target, holds)).first()?, node, fact))
+                })
+            });
+        if let Some((at, node, fact)) = wrong.min() {
+            let (name, shown) = (
+                truth.name(target),
+                truth.record.nodes[node].status(target, at),
+            );
+            let shown = shown.map_or("missing".to_owned(), |it| {
+                format!(
+                    "{:?}{}",
+                    it.state,
+                    if it.is_stale { " and stale" } else { "" }
+                )
+                .to_lowercase()
+            });
+            let message = format!(
+                "{name} {fact}, but is still {shown} on {}",
+                truth.node_name(node)
+            );
+            violations.add(
+                Invariant::TimelyState,
+                at,
+                (Some(node), Some(target)),
+                message,
+            );
+        }
+    }
+}
+
+/// When an operator changed the targets.
+pub(super) fn edits(truth: &Truth<'_>) -> Vec<Time> {
+    let is_edit = |it: Action| matches!(it, Action::Reload | Action::Put | Action::Delete);
+    truth
+        .env
+        .effects
+        .iter()
+        .filter(|it| is_edit(it.step.action))
+        .map(|it| it.from)
+        .collect()
+}
+
+/// When a node is connected with most of the members that vote on a target, in each of its zones.
+fn has_quorum(truth: &Truth<'_>, node: usize, edition: &Target) -> Spans {
+    truth.when(None, |moment, at| {
+        let voters = (0..truth.runs.len()).filter(|&it| truth.is_eligible(edition, it, at));
+        let groups: BTreeSet<&str> = moment
+            .side(node)
+            .map(|it| truth.group(edition, it))
+            .collect();
+        groups.into_iter().all(|group| {
+            let voters = voters
+                .clone()
+                .filter(|&it| truth.group(edition, it) == group);
+            let connected = voters
+                .clone()
+                .filter(|&it| moment.connects(node, it))
+                .count();
+            connected * 2 > voters.clone().count() || voters.count() == 0
+        })
+    })
+}
+
+pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
+    let stops = truth.during(|it| it == Action::Stop).recently(SECOND * 15);
+    let departures = [
+        Action::Forget,
+        Action::Standalone,
+        Action::Wipe,
+        Action::Restore,
+        Action::Rename,
+    ];
+    let departures = truth.during(|it| departures.contains(&it));
+    let waits = truth.during(|it| it == Action::Stall) | &truth.rough;
+    for (node, event) in truth.transitions() {
+        let Event { at, target, .. } = event;
+        let shown = truth.record.nodes[node].status(target, at);
+        let edition = shown.and_then(|it| truth.env.edition(target, it.edition));
+        let is_alarm = event.to == Some(State::Down) && !event.was_down;
+        let Some(edition) = edition.filter(|it| is_alarm && !it.is_job() && it.each.is_none())
+        else {
+            continue;
+        };
+        let probes = &truth.record.probes[target];
+        let probes = &probes[..probes.partition_point(|it| it.at <= at)];
+        // Votes count from the first failure, and a suspended node decides late.
+        let last_pass = probes
+            .iter()
+            .rfind(|it| usize::from(it.node) == node && it.response == Response::Good);
+        let from = at
+            - edition.interval * u32::from(edition.of.max(edition.fall) + 1)
+            - edition.timeout
+            - SECOND * 2;
+        let from = last_pass
+            .map_or(Time::ZERO, |it| it.at)
+            .min(from - waits.length(at - SECOND * 60, at));
+        let failed = probes
+            .iter()
+            .rev()
+            .take_while(|it| it.at >= from)
+            .filter(|it| it.response != Response::Good);
+        let failed = failed
+            .map(|it: &Probe| it.node)
+            .collect::<BTreeSet<_>>()
+            .len();
+        // Members that have left, or that a replaced node has not met yet, do not count.
+        let members = truth.members(from - SECOND * 10).filter(|&it| {
+            truth.is_eligible(edition, it, at)
+                && truth.record.nodes[it]
+                    .boots
+                    .iter()
+                    .all(|it| !it.is_older || edition.from.is_empty())
+        });
+        let members: Vec<usize> = members
+            .filter(|_| !departures.meets(Time::ZERO, at) && !stops.meets(from, at))
+            .collect();
+        let connected = members.iter().filter(|&&it| {
+            truth
+                .when(None, |moment, _| moment.connects(node, it))
+                .meets(from, at)
+        });
+        let (connected, confirm) = (
+            connected.count(),
+            truth
+                .env
+                .editions(target)
+                .map(|it| it.confirm)
+                .min()
+                .unwrap_or(0),
+        );
+        let is_pair = members.len() == 2 && truth.disturbed.meets(from, at);
+        let voters = if is_pair {
+            1
+        } else {
+            members.len().clamp(1, usize::from(confirm) + 1)
+        };
+        let (name, about) = (truth.name(target), (Some(node), Some(target)));
+        if failed * 2 <= voters {
+            let message = format!(
+                "{name} was marked down by {}, but only {failed} of {voters} voters saw it fail",
+                truth.node_name(node)
+            );
+            violations.add(Invariant::NoFalseDown, at, about, message);
+        } else if voters > 1 && connected * 2 <= members.len() && !truth.rough.meets(from, at) {
+            let message = format!(
+                "{name} was marked down by {}, which could reach only {connected} of {} members",
+                truth.node_name(node),
+                members.len()
+            );
+            violations.add(Invariant::NoFalseDown, at, about, message);
+        }
+    }
+}
+
+pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
+    // The manual exempts the time that a watermark spends on the network or in a socket.
+    let stalls = truth.during(|it| matches!(it, Action::Stall | Action::Starve));
+    let mut arrivals: Vec<(Time, Duration)> = truth
+        .nodes()
+        .flat_map(|(_, it)| it.late_arrivals.clone())
+        .collect();
+    arrivals.sort_unstable();
+    let is_recreated = truth.data_losses()
+        | &truth.during(|it| matches!(it, Action::Delete | Action::Reload | Action::Deploy));
+    let passes: Vec<Vec<Time>> = (0..truth.env.targets.len())
+        .map(|it| truth.passes(it).collect())
+        .collect();
+    let mut made = vec![Vec::new(); passes.len()];
+    truth
+        .transitions()
+        .into_iter()
+        .for_each(|it| made[it.1.target].push(it));
+    let mut reported = BTreeSet::new();
+    for (node, age) in truth
+        .nodes()
+        .flat_map(|(node, it)| it.ages.iter().map(move |age| (node, age)))
+    {
+        let since = arrivals[arrivals.partition_point(|it| it.0 < age.checked)..].iter();
+        let hop = since
+            .take_while(|it| it.0 <= age.at)
+            .map(|it| it.1)
+            .max()
+            .unwrap_or_default();
+        // With a relay, there are two hops.
+        let transit = (CLOCK_ERROR + hop) * if truth.runs.len() > 2 { 2 } else { 1 };
+        let slack =
+            transit + truth.transfer_time() + stalls.length(age.checked - SECOND * 5, age.at);
+        let (claimed, passes) = (age.checked - slack, &passes[age.target]);
+        let next_pass = passes
+            .get(passes.partition_point(|at| *at < claimed))
+            .copied()
+            .unwrap_or(NEVER);
+        let is_probed = !truth.env.original(age.target).is_job()
+            && truth.env.editions(age.target).all(|it| it.each.is_none());
+        let is_missed = |(by, it): &&(usize, Event)| {
+            Some(*by) == age.owner && it.number > age.status.number && it.at < claimed
+        };
+        let missed = made[age.target]
+            .iter()
+            .find(is_missed)
+            .filter(|_| !is_recreated.meets(Time::ZERO, age.at));
+        let problem = match missed {
+            Some((_, it)) => format!(
+                "its transition {} of {} is missing",
+                it.number,
+                seconds(it.at)
+            ),
+            None if is_probed && age.status.state == State::Up && next_pass > age.at => {
+                "no check has passed since".to_owned()
+            }
+            None => continue,
+        };
+        if reported.insert(age.target) {
+            let (name, checked) = (truth.name(age.target), seconds(age.checked));
+            let message = format!(
+                "{name} is reported by {} as current as of {checked}, but {problem}",
+                truth.node_name(node)
+            );
+            violations.add(
+                Invariant::HonestAge,
+                age.at,
+                (Some(node), Some(age.target)),
+                message,
+            );
+        }
+    }
+}

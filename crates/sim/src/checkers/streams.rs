@@ -1,0 +1,203 @@
+//! The sequence of each target's states: nothing is invented, and nothing is lost.
+
+use std::collections::BTreeMap;
+
+use base::{Duration, Time};
+
+use super::truth::{SECOND, Truth};
+use super::{Invariant, Violations, seconds};
+use crate::record::{Exit, Response, State};
+use crate::scenario::{Action, Target};
+use crate::spans::Spans;
+
+/// From the result that decides a transition until a standalone node shows it.
+const SHOWN_WITHIN: Duration = Duration::from_millis(250);
+
+pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violations) {
+    let resets = truth.during(|it| {
+        matches!(
+            it,
+            Action::Reload | Action::Deploy | Action::Put | Action::Delete
+        )
+    });
+    let resets = resets | &truth.data_losses();
+    for (node, event) in truth.transitions() {
+        let resets = truth.spans(Action::Pause, event.target) | &resets;
+        if event.to == Some(State::New) && !resets.meets(Time::ZERO, event.at) {
+            let message = format!(
+                "{} lost its state on {}",
+                truth.name(event.target),
+                truth.node_name(node)
+            );
+            violations.add(
+                Invariant::NoInventedTransition,
+                event.at,
+                (Some(node), Some(event.target)),
+                message,
+            );
+        }
+    }
+    if let [node] = &truth.record.nodes[..] {
+        // A crash may lose unsaved counters, and results during the other faults are inconclusive.
+        let crashes = node
+            .boots
+            .iter()
+            .filter(|it| it.exit != Exit::Stopped)
+            .map(|it| it.until);
+        let faults = truth.during(|it| {
+            (it.is_infrastructure_fault() && it != Action::Stop) || it == Action::Pause
+        });
+        let unsure = (Spans::after(crashes, SECOND) | &faults | &resets).recently(SECOND * 3);
+        for (target, edition) in truth.editions().filter(|it| !it.1.is_job()) {
+            follows_thresholds(truth, (target, edition), &unsure, violations);
+        }
+    }
+}
+
+/// On a standalone node, `fall` failures in a row make a target down, and `rise` passes make it up.
+fn follows_thresholds(
+    truth: &Truth<'_>,
+    (target, edition): (usize, &Target),
+    unsure: &Spans,
+    violations: &mut Violations,
+) {
+    let node = &truth.record.nodes[0];
+    let is_only_edition = truth.env.editions(target).count() == 1;
+    let end = |probe: &crate::Probe| probe.at + Duration::from_millis(u64::from(probe.took_ms) + 1);
+    // A probe that a restart interrupted has no result.
+    let has_result = |it: &&crate::Probe| {
+        node.boot(it.at)
+            .is_some_and(|boot| boot.until > end(it) + SHOWN_WITHIN)
+    };
+    let probes = &truth.record.probes[target];
+    for (count, response, state) in [
+        (edition.fall, Response::Bad, State::Down),
+        (edition.rise, Response::Good, State::Up),
+    ] {
+        let streaks = probes.windows(count.into()).filter(|streak| {
+            let (first, last) = (&streak[0], &streak[streak.len() - 1]);
+            is_only_edition
+                && streak
+                    .iter()
+                    .all(|it| it.response == response && has_result(&it))
+                && !unsure.meets(first.at, end(last) + SHOWN_WITHIN)
+        });
+        let shown = node.shows(target, |it| it.state == state);
+        let mut due = streaks.map(|streak| end(&streak[streak.len() - 1]));
+        // The API is first read a second after the start.
+        let is_polled = |at: &Time| node.status(target, *at).is_some();
+        if let Some(at) =
+            due.find(|at| is_polled(at) && !shown.meets(*at - SECOND, *at + SHOWN_WITHIN))
+        {
+            let message = format!(
+                "{} is not {state:?} after {count} such results in a row",
+                truth.name(target)
+            );
+            violations.add(
+                Invariant::TimelyState,
+                at + SHOWN_WITHIN,
+                (Some(0), Some(target)),
+                message,
+            );
+        }
+    }
+}
+
+pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
+    let losses = truth.data_losses().recently(SECOND * 3);
+    let removals =
+        truth.during(|it| matches!(it, Action::Reload | Action::Deploy | Action::Delete));
+    let until = losses.first().unwrap_or(truth.env.end());
+    if let [node] = &truth.record.nodes[..] {
+        let mut violate = |at, target, message| {
+            violations.add(Invariant::CompleteHistory, at, (Some(0), target), message)
+        };
+        let mut last: BTreeMap<usize, (u32, Time)> = BTreeMap::new();
+        for event in node.events.iter().take_while(|it| it.at < until) {
+            let (number, then) = last
+                .insert(event.target, (event.number, event.at))
+                .unwrap_or_default();
+            // A transition that reached the disk just before a restart is not sent again.
+            let is_restarted = node.boot(then) != node.boot(event.at);
+            let is_next = event.number == number + 1 || is_restarted && event.number > number;
+            if !is_next && !removals.meets(Time::ZERO, event.at) {
+                let name = truth.name(event.target);
+                violate(
+                    event.at,
+                    Some(event.target),
+                    format!(
+                        "transition {} of {name} follows transition {number} of {}",
+                        event.number,
+                        seconds(then)
+                    ),
+                );
+            }
+        }
+        for pair in node
+            .boots
+            .windows(2)
+            .filter(|it| it[1].from < until && it[1].cursor != (0, 0))
+        {
+            let sent = node
+                .events
+                .iter()
+                .take_while(|it| it.at <= pair[0].until)
+                .last();
+            if sent.is_some_and(|it| {
+                pair[1].cursor.0 != pair[0].cursor.0 || pair[1].cursor.1 < it.position
+            }) {
+                violate(
+                    pair[1].from,
+                    None,
+                    "the event stream does not resume after a restart".to_owned(),
+                );
+            }
+        }
+    }
+    if removals.first().is_none() && losses.first().is_none() {
+        outages_are_merged(truth, violations);
+    }
+}
+
+/// An outage that only one node can check stays in the target's history on all nodes.
+fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
+    let end = truth.env.end();
+    let transitions = truth.transitions();
+    for (target, edition) in truth
+        .editions()
+        .filter(|_| truth.whole.held(SECOND * 30).contains(end))
+    {
+        let checkers: Vec<usize> = truth
+            .members(end)
+            .filter(|&node| edition.from.selects(truth.zone(node)))
+            .collect();
+        let own = || {
+            transitions.iter().filter(|(node, it)| {
+                checkers.contains(node) && it.target == target && it.to != Some(State::Unchecked)
+            })
+        };
+        let outage = own().find(|it| it.1.to == Some(State::Down) && it.1.at + SECOND * 30 < end);
+        // A status keeps its last eight transitions.
+        if checkers.len() != 1 || edition.each.is_some() || outage.is_none() || own().count() > 8 {
+            continue;
+        }
+        let lacks = |it: &&crate::NodeRecord| {
+            it.transitions
+                .get(&target)
+                .is_some_and(|it| !it.contains(&State::Down))
+        };
+        if let Some((node, _)) = truth.nodes().find(|it| lacks(&it.1)) {
+            let message = format!(
+                "the outage of {} is missing from its history on {}",
+                truth.name(target),
+                truth.node_name(node)
+            );
+            violations.add(
+                Invariant::CompleteHistory,
+                end,
+                (Some(node), Some(target)),
+                message,
+            );
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! Reads what a node's API, event stream and log would return, and writes it to the record.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+use health::alerting::Board;
+use health::{Locations, Notice, Reach, Reason, Row, split_zone};
+
+use super::Cluster;
+use super::process::Process;
+use crate::record::{Age, Event, State, Status};
+use crate::scenario::Detail;
+
+/// The least time between two samples of ages.
+const AGES_EVERY: Duration = Duration::from_millis(200);
+/// How many rows each sample has, in all nodes together.
+const AGES: usize = 320;
+
+/// When a process's API is read next.
+#[derive(Debug, Default)]
+pub(super) struct Polls {
+    statuses_at: Time,
+    /// The members as last read.
+    members: Arc<[health::Seat]>,
+    ages_at: Time,
+    /// The last target of the previous sample of ages.
+    ages_after: Option<Arc<str>>,
+    /// The last recorded age of each target.
+    ages: BTreeMap<usize, (Time, Status)>,
+}
+
+pub(super) fn state(state: health::State, reason: Reason) -> State {
+    match (state, reason) {
+        (health::State::Up, _) => State::Up,
+        (health::State::Down, _) => State::Down,
+        (health::State::Paused, _) => State::Paused,
+        (health::State::Unknown, Reason::Unconfirmed) => State::Unconfirmed,
+        (health::State::Unknown, Reason::None) => State::New,
+        (health::State::Unknown, _) => State::Unchecked,
+    }
+}
+
+pub(super) fn edition(row: &Row) -> u32 {
+    let label = row.labels().find(|(key, _)| *key == "edition");
+    label.and_then(|(_, value)| value.parse().ok()).unwrap_or(0)
+}
+
+/// One process's API at one time.
+struct Api<'a> {
+    process: &'a Process,
+    zone: &'a str,
+    local: Time,
+    wall: Wall,
+}
+
+impl Api<'_> {
+    fn status(&self, row: &Row) -> Status {
+        let is_unknown = row.state() == health::State::Unknown;
+        let reason = if is_unknown {
+            row.status().reason
+        } else {
+            Reason::None
+        };
+        Status {
+            state: state(row.state(), reason),
+            is_stale: self.is_stale(row),
+            number: row.transition(),
+            edition: edition(row),
+        }
+    }
+
+    /// The agent's `NodeHandle::is_stale`, which needs the statistics of the local checks.
+    fn is_stale(&self, row: &Row) -> bool {
+        let view = self.process.node.view();
+        let is_checked_here = match view.fleet() {
+            Some(_) => view.owners(row.slot).next() == Some(&self.process.name),
+            None => {
+                let from = row.locations();
+                let zones = from.as_ref().and_then(Locations::named);
+                zones.is_none_or(|zones| zones.iter().any(|zone| **zone == *self.zone))
+            }
+        };
+        if !is_checked_here {
+            return row.has_no_live_node() || view.is_stale_remotely(row, self.local, || self.wall);
+        }
+        if row.is_overall() {
+            let mut zones = view.zone_rows(row);
+            return row.state() != health::State::Paused
+                && zones.all(|(_, row)| self.is_stale(row));
+        }
+        let since = self.process.checks.get(&row.slot).and_then(|check| {
+            let is_new = (row.transition() == 0).then_some(check.defined);
+            check.checked.or(check.awaited_since).or(is_new)
+        });
+        view.is_stale(row, since.map(|since| self.local.since(since)))
+    }
+}
+
+impl Cluster {
+    fn api(&self, node: usize) -> Option<Api<'_>> {
+        let process = self.machines[node].process.as_ref()?;
+        (self.env.scenario.detail > Detail::Minimal).then(|| Api {
+            process,
+            zone: &self.env.nodes[node].0.zone,
+            local: process.clock.local(self.now),
+            wall: self.wall(node),
+        })
+    }
+
+    pub(super) fn poll_api(&mut self, node: usize) {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        let record = &mut self.record.nodes[node];
+        record.sent_bytes.set(now, record.sent.total());
+        let Some(api) = self
+            .api(node)
+            .filter(|it| it.process.polls.statuses_at <= now)
+        else {
+            return;
+        };
+        let mut statuses = vec![None; env.targets.len()];
+        for row in api.process.node.view().rows(None) {
+            let target = env
+                .target(row.name())
+                .expect("only the scenario defines targets");
+            statuses[target] = Some(api.status(row));
+        }
+        let conflicts = api.process.node.siblings().into_iter();
+        let conflicts = conflicts
+            .filter_map(|name| env.target(split_zone(&name).0))
+            .collect();
+        let record = &mut self.record.nodes[node];
+        record.conflicts.set(now, conflicts);
+        for (series, status) in record.statuses.iter_mut().zip(statuses) {
+            series.set(now, status);
+        }
+        self.process(node).polls.statuses_at = now + env.poll_period() - Duration::from_secs(1);
+    }
+
+    pub(super) fn read_view(&mut self, node: usize) {
+        self.serve_readers(node);
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        let Some(api) = self.api(node) else {
+            return;
+        };
+        let polls = &api.process.polls;
+        let Some(members) = api
+            .process
+            .node
+            .view()
+            .fleet()
+            .map(|it| Arc::clone(&it.members))
+        else {
+            return;
+        };
+        let is_sampled = polls.ages_at <= now;
+        if !Arc::ptr_eq(&polls.members, &members) {
+            let live = members
+                .iter()
+                .filter(|it| matches!(it.state, "alive" | "suspect"));
+            let live = live
+                .filter_map(|it| env.node(&it.name))
+                .filter(|&it| it != node);
+            self.record.nodes[node]
+                .live_members
+                .set(now, live.collect());
+            self.process(node).polls.members = members;
+        }
+        if is_sampled {
+            self.sample_ages(node);
+        }
+    }
+
+    fn sample_ages(&mut self, node: usize) {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        let api = self.api(node).expect("it has just been read");
+        let (view, process) = (api.process.node.view(), api.process);
+        let count = (AGES / env.nodes.len()).max(4);
+        let rows: Vec<&Row> = view
+            .rows(process.polls.ages_after.as_deref())
+            .take(count)
+            .collect();
+        let age = |row: &&Row| {
+            let freshness = view.freshness(row, api.local).filter(|it| !it.is_stale)?;
+            Some(Age {
+                at: now,
+                target: env.target(row.name())?,
+                checked: process.clock.true_time(freshness.checked?),
+                status: api.status(row),
+                owner: view.owners(row.slot).next().and_then(|name| env.node(name)),
+            })
+        };
+        let mut ages: Vec<Age> = rows.iter().filter_map(age).collect();
+        let after = rows
+            .last()
+            .filter(|_| rows.len() == count)
+            .map(|row| row.title());
+        let polls = &mut self.process(node).polls;
+        (polls.ages_at, polls.ages_after) = (now + AGES_EVERY, after);
+        let claim = |age: &Age| (age.checked, age.status);
+        ages.retain(|age| polls.ages.insert(age.target, claim(age)) != Some(claim(age)));
+        self.record.nodes[node].ages.extend(ages);
+    }
+
+    /// Responds to the reads whose version token the node has reached.
+    pub(super) fn serve_readers(&mut self, node: usize) {
+        let machine = &mut self.machines[node];
+        let Some(process) = machine
+            .process
+            .as_ref()
+            .filter(|it| it.stalled_until <= self.now)
+        else {
+            return;
+        };
+        let view = process.node.view();
+        let is_reached = |it: &mut (usize, base::Version)| view.reach(it.1) == Reach::Shown;
+        for (write, _) in machine.awaited.extract_if(.., is_reached) {
+            let write = &mut self.record.writes[write];
+            let row = view.get(&self.env.targets[write.target].name);
+            write.reads.insert(node, (self.now, row.map(edition)));
+        }
+    }
+
+    pub(super) fn read_event(&mut self, node: usize, event: &health::Event) {
+        let (transition, (name, zone)) = (event.transition, split_zone(&event.target));
+        self.log(Some(node), Some(name), || {
+            let (from, to, reason) = (
+                transition.from.name(),
+                transition.to.name(),
+                transition.reason.words(),
+            );
+            let zone = zone.map(|zone| format!(" in {zone}")).unwrap_or_default();
+            format!(
+                "{name}{zone} goes from {from} to {to} (number {}) {reason}",
+                transition.number
+            )
+        });
+        let Some(target) = self.env.target(name).filter(|_| zone.is_none()) else {
+            return;
+        };
+        let to =
+            (transition.reason != Reason::Deleted).then(|| state(transition.to, transition.reason));
+        let status = self
+            .api(node)
+            .map(|api| api.process.node.view().get(name).map(|row| api.status(row)));
+        let record = &mut self.record.nodes[node];
+        match status {
+            Some(status) => record.statuses[target].set(self.now, status),
+            // Every target of a large run comes up on every node.
+            None if to == Some(State::Up) => return,
+            None => {}
+        }
+        record.events.push(Event {
+            at: self.now,
+            target,
+            to,
+            was_down: transition.from == health::State::Down,
+            number: transition.number,
+            stamp: transition.at.0,
+            position: transition.seq,
+        });
+    }
+
+    pub(super) fn read_board(&mut self, node: usize, board: Arc<Board>) {
+        let (record, sinks) = (&mut self.record.nodes[node], &self.env.scenario.sinks);
+        let failing = board.sinks.iter().filter(|it| it.failure.is_some());
+        let failing = failing.filter_map(|it| sinks.iter().position(|sink| *sink.name == *it.name));
+        record.failing_sinks.set(self.now, failing.collect());
+        let silences = board.quiet.silences.keys().filter_map(|id| id.parse().ok());
+        record.silences.set(self.now, silences.collect());
+        self.process(node).board = board;
+    }
+
+    pub(super) fn read_notice(&mut self, node: usize, notice: &Notice) {
+        let record = &mut self.record.nodes[node];
+        let mut target = None;
+        match notice {
+            Notice::Member {
+                member,
+                state: "dead",
+                ..
+            } => {
+                record
+                    .deaths
+                    .extend(self.env.node(member).map(|it| (self.now, it)));
+            }
+            Notice::File {
+                is_in_effect: false,
+                ..
+            } => record.file_conflicts.push(self.now),
+            Notice::WatermarkAdvanced { .. } | Notice::Accused { .. } => {
+                return self.trace(node, None, || format!("{notice:?}"));
+            }
+            Notice::Asked { target: name, .. }
+            | Notice::Opinion { target: name, .. }
+            | Notice::Ruled { target: name, .. }
+            | Notice::Collapsed { target: name } => target = Some(split_zone(name).0),
+            _ => {}
+        }
+        self.log(Some(node), target, || format!("{notice:?}"));
+    }
+
+    pub(super) fn read_final_state(&mut self, node: usize) {
+        let Some(process) = &self.machines[node].process else {
+            return;
+        };
+        let record = &mut self.record.nodes[node];
+        for peer in (0..self.env.nodes.len()).filter(|&peer| peer != node) {
+            let link = process
+                .router
+                .as_ref()
+                .and_then(|it| it.link(self.network.address(peer)));
+            record
+                .links
+                .extend(link.map(|it| (peer, (it.route.name(), it.rtt))));
+        }
+        // One transition is the first result, which every target has.
+        for row in process
+            .node
+            .view()
+            .rows(None)
+            .filter(|row| row.transition() > 1)
+        {
+            let states = row
+                .status()
+                .recent
+                .into_iter()
+                .map(|it| state(it.to, it.reason));
+            record
+                .transitions
+                .extend(self.env.target(row.name()).map(|it| (it, states.collect())));
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Converts a scenario's targets and sinks to the node's config, as the config parser would.
+
+use std::sync::Arc;
+
+use base::{Duration, Wall};
+use health::alerting::{self, Hears, Matcher, Plan};
+use health::{
+    Alerting, Calendar, Definition, DownIf, File, Locations, ProbeSpec, Push, Rule, Schedule,
+};
+
+use super::Cluster;
+use crate::scenario::{self, Sink, Target};
+
+/// The latency threshold of targets with warnings.
+pub(super) const WARN_LATENCY: Duration = Duration::from_millis(500);
+
+/// A schedule's `cron` is the number of milliseconds between its runs.
+pub(super) const CALENDAR: Calendar = Calendar(|schedule, at| {
+    let period = schedule.cron.parse::<i64>().ok()?;
+    let previous = at.0 - at.0 % period;
+    Some((Wall(previous), Wall(previous + period)))
+});
+
+fn probe(name: &str, target: &Target) -> ProbeSpec {
+    if !target.is_job() {
+        let path = "x".repeat(target.path as usize);
+        return ProbeSpec::http_get(&format!("http://{name}/{path}"));
+    }
+    let schedule = Schedule {
+        cron: target.every.as_millis().to_string().into(),
+        zone: "UTC".into(),
+    };
+    ProbeSpec::from(&Push {
+        grace: Target::GRACE,
+        schedule: target.cron.then(|| Box::new(schedule)),
+        ..Push::every(target.every)
+    })
+}
+
+fn locations(target: &Target) -> Option<Locations> {
+    let zones = (!target.from.is_empty()).then(|| Locations::zones(target.from.iter()));
+    let rule = match target.each {
+        None => return zones.map(Locations::Only),
+        Some(scenario::DownIf::Any) => DownIf::Any,
+        Some(scenario::DownIf::Majority) => DownIf::Majority,
+        Some(scenario::DownIf::All) => DownIf::All,
+    };
+    Some(Locations::Each(zones, rule))
+}
+
+/// The definition of a target. A label shows `edition` to readers of the API.
+#[must_use]
+pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition {
+    let edition = (edition > 0).then(|| ("edition".into(), edition.to_string().into()));
+    let team = (!target.team.is_empty()).then(|| ("team".into(), target.team.as_str().into()));
+    let alerting = Alerting {
+        latency: target.warn.then_some(WARN_LATENCY),
+        depends_on: target.depends_on.iter().map(Arc::from).collect(),
+        ..Alerting::default()
+    };
+    Definition {
+        name: Arc::clone(name),
+        probe: probe(name, target),
+        interval: target.interval,
+        timeout: target.timeout,
+        rule: Rule {
+            fall: target.fall,
+            of: target.of.max(target.fall),
+            rise: target.rise,
+        },
+        confirm: target.confirm,
+        paused: target.paused,
+        labels: edition.into_iter().chain(team).collect(),
+        group: None,
+        alerting: (alerting != Alerting::default()).then(|| Box::new(alerting)),
+        networks: None,
+        from: locations(target),
+    }
+}
+
+pub(super) fn alerts(sinks: &[Sink]) -> Plan {
+    let convert = |sink: &Sink| {
+        let team = (!sink.team.is_empty()).then(|| Matcher::equal("team", &sink.team));
+        let except = (!sink.except.is_empty()).then(|| Matcher {
+            is_equal: false,
+            ..Matcher::equal("target", &sink.except)
+        });
+        let hears = !sink.alive;
+        alerting::Sink {
+            hears: Hears {
+                down: hears,
+                unknown: hears,
+                up: hears,
+                warning: hears,
+            },
+            of: team.into_iter().chain(except).collect(),
+            after: sink.after,
+            is_keyed: sink.keyed,
+            ..alerting::Sink::new(&sink.name)
+        }
+    };
+    Plan {
+        sinks: sinks.iter().map(convert).collect(),
+        ..Plan::default()
+    }
+}
+
+impl Cluster {
+    /// Reads the config file that is on a node's disk now.
+    pub(super) fn read_file(&mut self, node: usize) -> File {
+        let (env, file) = (&self.env, self.env.file(node, self.now));
+        let parse = || {
+            let define = |(target, edition)| {
+                let entry = env.edition(target, edition).expect("it is in the file");
+                Arc::new(definition(&env.targets[target].name, entry, edition))
+            };
+            File::from(Vec::from_iter(env.contents(file).into_iter().map(define)))
+        };
+        match &mut self.files {
+            Some(files) => files
+                .entry((file.0.0.clone(), file.1))
+                .or_insert_with(parse)
+                .clone(),
+            None => parse(),
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Bugs that are planted to prove that a checker detects them.
+
+use base::{Duration, Slot};
+use health::{Doubt, Finding, Input, Key, Output, Reason, Write};
+
+use super::Cluster;
+use super::process::Message;
+
+/// A planted bug.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Defect {
+    /// A bug inside the node, which needs the `defects` feature of `health`.
+    Node(health::Defect),
+    /// A bug in the code around it.
+    Edge(EdgeDefect),
+}
+
+impl Defect {
+    pub(super) const fn of_node(self) -> Option<health::Defect> {
+        match self {
+            Self::Node(defect) => Some(defect),
+            Self::Edge(_) => None,
+        }
+    }
+}
+
+/// A bug that alters the inputs or outputs of a node or a router.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EdgeDefect {
+    /// Probes do not report that the process was suspended.
+    DropLate,
+    /// Every target counts as local, so that the uplink is never suspected.
+    DropUplink,
+    /// Writes are confirmed, and never reach the disk.
+    ConfirmEarly,
+    /// One batch in ten is confirmed, and never reaches the disk.
+    LosePersist,
+    /// Every check that was missed during a stall is made up for.
+    Burst,
+    /// The counters for `fall` and `rise` are not saved.
+    ForgetCounters,
+    /// Targets that were created through the API are lost in a restart.
+    ForgetTargets,
+    /// The passes of one target are reported as failures.
+    InventFailure,
+    /// Changes are shown two seconds late.
+    SlowView,
+    /// The position of the event stream is lost in a restart.
+    RepeatSeq,
+    /// One event in seven is dropped.
+    SkipEvent,
+    /// One result in fifty is dropped, so that its check never ends.
+    LeakRoom,
+    /// One target is never probed.
+    SkipSlot,
+    /// After a fallback, no connection is dialed.
+    NoRedial,
+    /// No node offers to relay.
+    NoRelay,
+    /// Link probes are not padded.
+    NoPadding,
+    /// After a fallback, all link probes fail.
+    NoRecovery,
+    /// Every datagram is accompanied by a link probe.
+    AlwaysProbe,
+    /// Frames are sent twice.
+    DoubleFrames,
+    /// A node ignores that its address is taken.
+    NoRejection,
+    /// Every fallback is logged twice.
+    LogTwice,
+}
+
+impl Cluster {
+    const fn edge_defect(&self) -> Option<EdgeDefect> {
+        match self.defect {
+            Some(Defect::Edge(defect)) => Some(defect),
+            _ => None,
+        }
+    }
+
+    pub(super) fn distort_input(&mut self, node: usize, mut input: Input) -> Option<Input> {
+        let Some(defect) = self.edge_defect() else {
+            return Some(input);
+        };
+        match (defect, &mut input) {
+            (EdgeDefect::DropLate, Input::Probed(it)) => it.late = Duration::ZERO,
+            (EdgeDefect::DropUplink, Input::Probed(it)) => it.local = true,
+            (EdgeDefect::InventFailure, Input::Probed(it)) if it.slot == Slot(0) => {
+                it.finding = Finding::Failed(Reason::Refused);
+            }
+            (EdgeDefect::LeakRoom, Input::Probed(_)) if self.rng.chance(2) => return None,
+            (EdgeDefect::RepeatSeq, Input::Restored(all)) => all.retain(|it| it.key != Key::Origin),
+            // The store keeps such a target under `a` and its name.
+            (EdgeDefect::ForgetTargets, Input::Restored(all)) => {
+                all.retain(|it| !it.value.windows(4).any(|part| part == b"aapi"));
+            }
+            (EdgeDefect::Burst, _) => self.make_up_for_stall(node),
+            _ => {}
+        }
+        Some(input)
+    }
+
+    fn make_up_for_stall(&mut self, node: usize) {
+        let (now, process) = (self.now, self.process(node));
+        let (local, mut outputs) = (process.clock.local(now), Vec::new());
+        let mut at = process.node.deadline().unwrap_or(local);
+        while local.since(at) > Duration::from_secs(1) {
+            process.node.handle(at, Input::Tick);
+            outputs.extend(std::iter::from_fn(|| process.node.poll()));
+            at += Duration::from_millis(5);
+        }
+        self.execute_all(node, outputs);
+    }
+
+    pub(super) fn distort_output(&mut self, node: usize, mut output: Output) -> Option<Output> {
+        let Some(defect) = self.edge_defect() else {
+            return Some(output);
+        };
+        match (defect, &mut output) {
+            (EdgeDefect::ConfirmEarly, Output::Persist { writes, .. }) => writes.clear(),
+            (EdgeDefect::LosePersist, Output::Persist { writes, .. }) if self.rng.chance(10) => {
+                writes.clear()
+            }
+            (EdgeDefect::ForgetCounters, Output::Persist { writes, .. }) => {
+                writes.retain(|it| !matches!(it, Write::Set(Key::Status(_), _)));
+            }
+            (EdgeDefect::SlowView, Output::Persist { batch, .. }) => {
+                let confirmed = Message::Input(Input::Persisted(*batch));
+                self.send_at(self.now + Duration::from_secs(2), node, confirmed);
+                return None;
+            }
+            (EdgeDefect::SkipEvent, Output::Event(_)) if self.rng.chance(14) => return None,
+            (EdgeDefect::SkipSlot, Output::Probe(check)) if check.slot == Slot(1) => {
+                let outcome = health::Outcome::new(Finding::Inconclusive(Doubt::Unable));
+                self.evaluate_job(node, *check, outcome);
+                return None;
+            }
+            _ => {}
+        }
+        Some(output)
+    }
+
+    pub(super) fn distort_routing(&self, outputs: Vec<links::Output>) -> Vec<links::Output> {
+        use links::Output::{Control, Datagram, Dial, Frame, Rejected, Rerouted};
+        let Some(defect) = self.edge_defect() else {
+            return outputs;
+        };
+        let has_fallen_back = self.record.nodes.iter().any(|it| !it.reroutes.is_empty());
+        let is_offer = |bytes: &[u8]| {
+            matches!(
+                links::Message::decode(bytes),
+                Some(links::Message::Offer(..))
+            )
+        };
+        let distort = |output: &'_ links::Output| match (defect, output) {
+            (EdgeDefect::NoRedial, Dial { .. }) | (EdgeDefect::NoRecovery, Control(..))
+                if has_fallen_back =>
+            {
+                vec![]
+            }
+            (EdgeDefect::NoRejection, Rejected(_)) => vec![],
+            (EdgeDefect::NoRelay, Frame(_, bytes)) if is_offer(bytes) => vec![],
+            (EdgeDefect::NoPadding, Control(to, bytes)) => {
+                vec![Control(*to, bytes[..bytes.len().min(100)].to_vec())]
+            }
+            (EdgeDefect::AlwaysProbe, Datagram(to, _)) => {
+                vec![Control(*to, Vec::new()), output.clone()]
+            }
+            (EdgeDefect::DoubleFrames, Frame(..)) | (EdgeDefect::LogTwice, Rerouted(..)) => {
+                vec![output.clone(); 2]
+            }
+            _ => vec![output.clone()],
+        };
+        outputs.iter().flat_map(distort).collect()
+    }
+}

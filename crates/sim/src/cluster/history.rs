@@ -1,0 +1,214 @@
+//! Drives a process's uptime history as the agent's history thread does, on a file in memory.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use base::{Duration, Slot, Time, Wall};
+use health::history::{
+    Broken, History, Input, Output, Pages, Past, Question, Replicas, Ring, Slice, Sum, name_of,
+};
+use health::{Finding, Recorder, Row};
+
+use super::Cluster;
+use crate::record::Uptime;
+
+/// The time that a read of the uptime may take.
+pub(super) const READ_TIME: Duration = Duration::from_millis(500);
+
+/// A history file, which outlives the process.
+#[derive(Clone, Debug, Default)]
+pub(super) struct HistoryFile(Arc<Mutex<Vec<u8>>>);
+
+impl HistoryFile {
+    fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Pages for HistoryFile {
+    fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken> {
+        let bytes = self.bytes();
+        let bytes = bytes.get(at as usize..).unwrap_or_default();
+        let (known, missing) = into.split_at_mut(into.len().min(bytes.len()));
+        known.copy_from_slice(&bytes[..known.len()]);
+        missing.fill(0);
+        Ok(())
+    }
+
+    fn write(&mut self, at: u64, new: &[u8]) -> Result<(), Broken> {
+        let (mut bytes, end) = (self.bytes(), at as usize + new.len());
+        if bytes.len() < end {
+            bytes.resize(end, 0);
+        }
+        bytes[at as usize..end].copy_from_slice(new);
+        Ok(())
+    }
+
+    fn size(&self) -> u64 {
+        self.bytes().len() as u64
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Uptimes {
+    history: History,
+    recorder: Recorder,
+    /// The periods that are being read.
+    read: Option<Slice>,
+}
+
+impl Uptimes {
+    pub(super) fn open(file: &HistoryFile, wall: Wall, seed: u64) -> Self {
+        Self {
+            history: History::new(Box::new(file.clone()), wall, seed),
+            recorder: Recorder::default(),
+            read: None,
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.history.deadline()
+    }
+}
+
+impl Cluster {
+    fn feed_history(&mut self, node: usize, input: Input) {
+        let (now, wall, process) = (self.now, self.wall(node), self.process(node));
+        let Some(uptimes) = &mut process.uptimes else {
+            return;
+        };
+        uptimes
+            .history
+            .handle(process.clock.local(now), wall, input);
+        let outputs: Vec<Output> = std::iter::from_fn(|| uptimes.history.poll()).collect();
+        for output in outputs {
+            match output {
+                Output::Send(peer, bytes) => {
+                    let post = super::Message::Input(health::Input::Post(peer, bytes));
+                    self.send_at(now, node, post);
+                }
+                Output::Told(target, pasts, silent) => {
+                    self.finish_read(node, target as usize, pasts, &silent)
+                }
+            }
+        }
+    }
+
+    /// Records what an output of the node means for the history.
+    pub(super) fn note_history(&mut self, node: usize, output: &health::Output) {
+        if self.process(node).uptimes.is_none() {
+            return;
+        }
+        let is_clustered = self.record.nodes[node]
+            .boots
+            .last()
+            .is_some_and(|it| !it.is_standalone);
+        let (wall, process) = (self.wall(node), self.process(node));
+        let recorder = &mut process.uptimes.as_mut().expect("checked above").recorder;
+        let mut check = |slot: Slot, finding: Finding| {
+            let took = Duration::from_millis(20);
+            recorder.check(&process.node, slot, (wall, finding, took), |_| false);
+        };
+        match output {
+            health::Output::Judged(slot, finding) | health::Output::Overall(slot, finding) => {
+                check(*slot, *finding)
+            }
+            health::Output::Define(slot, definition, _) => {
+                recorder.define(*slot, definition, is_clustered)
+            }
+            health::Output::Undefine(slot) => recorder.undefine(*slot),
+            health::Output::Event(event) | health::Output::ZoneEvent(event) => {
+                recorder.transition(event)
+            }
+            health::Output::Posted(from, bytes) => {
+                self.feed_history(node, Input::Heard(Arc::clone(from), bytes.clone()))
+            }
+            _ => {}
+        }
+    }
+
+    /// Passes the collected notes and the current replicas on, if `is_due` or a note is urgent.
+    pub(super) fn update_history(&mut self, node: usize, is_due: bool) {
+        if self.process(node).uptimes.is_none() {
+            return;
+        }
+        let (wall, process) = (self.wall(node), self.process(node));
+        let recorder = &mut process.uptimes.as_mut().expect("checked above").recorder;
+        recorder.follow_owners(&process.node, wall, |_| false);
+        if is_due || recorder.is_due(usize::MAX) {
+            let notes = recorder.take();
+            let layout = Replicas::new(process.node.view()).layout(&process.name, true);
+            self.feed_history(node, Input::Notes(notes));
+            self.feed_history(node, Input::Layout(layout));
+        }
+    }
+
+    pub(super) fn tick_history(&mut self, node: usize) {
+        let (now, process) = (self.now, self.process(node));
+        let due = process.uptimes.as_ref().and_then(Uptimes::deadline);
+        if due.is_some_and(|due| due <= process.clock.local(now)) {
+            self.feed_history(node, Input::Tick);
+        }
+    }
+
+    pub(super) fn save_history(&mut self, node: usize) {
+        self.update_history(node, true);
+        self.feed_history(node, Input::Checkpoint);
+    }
+
+    /// Requests the uptime of every target over the last hour.
+    pub(super) fn read_uptime(&mut self, node: usize) {
+        let (now, wall) = (self.now, self.wall(node));
+        let process = self.machines[node]
+            .process
+            .as_mut()
+            .filter(|it| it.stalled_until <= now);
+        let Some((Some(uptimes), view, me)) =
+            process.map(|it| (it.uptimes.as_mut(), it.node.view(), &it.name))
+        else {
+            return;
+        };
+        let (ring, first) = Ring::for_the_last(Duration::from_hours(1), wall);
+        let (slice, replicas) = ((ring, first, ring.period_at(wall)), Replicas::new(view));
+        uptimes.read = Some(slice);
+        let question = |row: &Row| {
+            let peers = replicas.of(row).filter(|peer| *peer != me).cloned();
+            Some(Question {
+                number: self.env.target(row.name())? as u64,
+                targets: vec![(name_of(row.name()), peers.collect())],
+                slices: vec![slice],
+            })
+        };
+        let questions: Vec<Question> = view.rows(None).filter_map(question).collect();
+        questions
+            .into_iter()
+            .for_each(|it| self.feed_history(node, Input::Ask(it)));
+        self.schedule_wake(node);
+    }
+
+    fn finish_read(&mut self, node: usize, target: usize, pasts: Vec<Past>, silent: &[Arc<str>]) {
+        let (wall, name) = (self.wall(node), Arc::clone(&self.env.targets[target].name));
+        let process = &*self.process(node);
+        let (view, slice) = (
+            process.node.view(),
+            process.uptimes.as_ref().and_then(|it| it.read),
+        );
+        let (Some(row), Some(slice), Some(mut past)) =
+            (view.get(&name), slice, pasts.into_iter().next())
+        else {
+            return;
+        };
+        Replicas::new(view).complete(
+            (row, &mut past),
+            &[slice],
+            (&process.name, silent),
+            Some(wall),
+        );
+        let sum = Sum::of(past.into_values());
+        let uptime = Uptime {
+            up: Duration::from_millis(sum.up_ms),
+            down: Duration::from_millis(sum.down_ms),
+            is_partial: sum.is_partial,
+        };
+        self.record.nodes[node].uptime.insert(target, uptime);
+    }
+}

@@ -1,0 +1,303 @@
+//! A machine: its clocks, its disk, and the supervisor that starts and ends its process.
+
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Origin, Rng, Time, Version, Wall, hash64};
+use health::{Batch, ClusterConfig, Config, Input, Locations, Node, WIRE};
+use links::Router;
+use world::{Disk, EPOCH_MS, Host};
+
+use super::history::{HistoryFile, Uptimes};
+use super::process::{Message, Process};
+use super::{Cluster, Event, config, cost};
+use crate::record::{Boot, Exit};
+use crate::scenario::{Action, Detail, Scenario};
+use crate::spans::NEVER;
+
+/// The agent treats a disk that confirms nothing for this long as failing.
+const DISK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest handover after SIGTERM.
+const DRAIN: Duration = Duration::from_secs(6);
+
+#[derive(Debug)]
+pub(super) struct Machine {
+    pub(super) process: Option<Process>,
+    pub(super) disk: Disk,
+    /// When the disk has written all the records that it was given.
+    disk_idle_at: Time,
+    pub(super) history_file: HistoryFile,
+    /// How much faster its monotonic clock runs, in millionths.
+    drift: i64,
+    /// The error of its wall clock that NTP leaves, in milliseconds.
+    skew_ms: i64,
+    pub(super) renames: usize,
+    /// The next process has a new address: that of this node, or a fresh one.
+    pub(super) moves_to: Option<Option<usize>>,
+    /// The version tokens that readers wait for on this node, with their writes.
+    pub(super) awaited: Vec<(usize, Version)>,
+}
+
+impl Machine {
+    pub(super) fn new(rng: &mut Rng, scenario: &Scenario) -> Self {
+        let mut disk = Disk::default();
+        disk.forgets = scenario.detail == Detail::Minimal;
+        Self {
+            process: None,
+            disk,
+            disk_idle_at: Time::ZERO,
+            history_file: HistoryFile::default(),
+            drift: rng.below(400).cast_signed() - 200,
+            skew_ms: rng.below(40).cast_signed() - 20,
+            renames: 0,
+            moves_to: None,
+            awaited: Vec::new(),
+        }
+    }
+}
+
+/// A process's monotonic clock, which starts at zero.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Clock {
+    started: Time,
+    /// Its microseconds per true second.
+    rate: u128,
+}
+
+impl Clock {
+    pub(super) fn local(self, at: Time) -> Time {
+        Time((at.since(self.started).as_micros() * self.rate / 1_000_000) as u64)
+    }
+
+    /// The first true time at which the clock has reached `local`.
+    pub(super) fn true_time(self, local: Time) -> Time {
+        let elapsed = (u128::from(local.0) * 1_000_000).div_ceil(self.rate);
+        self.started + Duration::from_micros(u64::try_from(elapsed).unwrap_or(u64::MAX))
+    }
+}
+
+/// The writes of a process that are not on its disk yet.
+#[derive(Debug, Default)]
+pub(super) struct Commits {
+    last: Batch,
+    synced: Batch,
+    unsynced_since: Option<Time>,
+    /// A [`Message::CheckDisk`] is scheduled.
+    is_watched: bool,
+    /// What a full disk has refused. The agent retries it with the next batch.
+    refused: Vec<world::Write>,
+    /// The API rejects writes while this is set.
+    pub(super) is_hung: bool,
+}
+
+impl Cluster {
+    /// What a node's wall clock shows.
+    pub(super) fn wall(&self, node: usize) -> Wall {
+        let offset = |action| {
+            let steps = self.env.active(action, node, self.now);
+            steps
+                .map(|it| it.step.delay.as_millis() as i64)
+                .sum::<i64>()
+        };
+        let error = self.machines[node].skew_ms + offset(Action::Ahead) - offset(Action::Behind);
+        Wall((EPOCH_MS + self.now.0 / 1_000).cast_signed() + error)
+    }
+
+    pub(super) fn supervise(&mut self, node: usize) {
+        if self.machines[node].process.is_some() || self.env.is_stopped(node, self.now) {
+            return;
+        }
+        if let Some(other) = self.machines[node].moves_to.take() {
+            let is_free = |it: &usize| *it != node && self.machines[*it].process.is_none();
+            self.network.relocate(node, other.filter(is_free));
+        }
+        let config = self.node_config(node);
+        let (is_standalone, seed) = (config.cluster.is_alone, config.cluster.seed);
+        let is_older = config.cluster.wire < Locations::WIRE;
+        self.record.nodes[node].reroutes.clear();
+        self.record.nodes[node].boots.push(Boot {
+            from: self.now,
+            until: NEVER,
+            exit: Exit::Killed,
+            is_standalone,
+            is_older,
+            cursor: (0, 0),
+        });
+        let clock = Clock {
+            started: self.now,
+            rate: (1_000_000 + self.machines[node].drift) as u128,
+        };
+        let (name, address) = (Arc::clone(&config.cluster.name), config.cluster.address);
+        let mut process = Process::new(Node::new(config).expect("a valid config"), name, clock);
+        process.router = (!is_standalone && !is_older).then(|| Router::new(address, seed));
+        let file = &self.machines[node].history_file;
+        let has_history = self.env.scenario.detail == Detail::Full;
+        process.uptimes = has_history.then(|| Uptimes::open(file, self.wall(node), seed));
+        self.machines[node].process = Some(process);
+        if !is_standalone {
+            self.network.listen(node, seed, is_older);
+        }
+        let stalls = self.env.active(Action::Stall, node, self.now);
+        if let Some(until) = stalls.map(|it| it.until).max() {
+            self.stall(node, until);
+        }
+        self.log(Some(node), None, || format!("starts at {address}"));
+        self.load(node);
+    }
+
+    fn node_config(&mut self, node: usize) -> Config {
+        let (seed, env, now) = (self.rng.word(), &self.env, self.now);
+        let settings = &env.nodes[node].0;
+        let peers = env.nodes_named(&settings.join).into_iter();
+        let peers = peers.filter(|&peer| peer != node);
+        let older = env.active(Action::Older, node, now).last();
+        let is_alone = env.nodes.len() == 1 || env.is(Action::Standalone, node, now);
+        Config {
+            cluster: ClusterConfig {
+                is_alone,
+                name: (settings.name.clone() + &"+".repeat(self.machines[node].renames)).into(),
+                address: self.network.address(node),
+                zone: settings.zone.as_str().into(),
+                // Config files keep the addresses from before any move.
+                join: peers.map(|peer| Host(peer as u32).address(0)).collect(),
+                fresh_id: NodeId(hash64(&seed.to_le_bytes()) | 1),
+                wire: older.map_or(WIRE, |it| it.step.edition as u8),
+                wall_ms: self.wall(node).0.unsigned_abs(),
+                ..ClusterConfig::alone(seed)
+            },
+            in_flight_max: settings.concurrency,
+            fresh_origin: Origin(seed | 1),
+            calendar: config::CALENDAR,
+            defect: self.defect.and_then(super::Defect::of_node),
+            ..Config::default()
+        }
+    }
+
+    /// Gives a new process its first inputs, in the agent's order.
+    fn load(&mut self, node: usize) {
+        let stored = self.machines[node].disk.read().into_iter();
+        let inputs = [
+            Input::WallClock(self.wall(node)),
+            Input::Restored(stored.filter_map(health::Record::from_bytes).collect()),
+            Input::Load(self.read_file(node)),
+            Input::Alerting(Arc::new(config::alerts(&self.env.scenario.sinks))),
+        ];
+        inputs
+            .into_iter()
+            .for_each(|input| self.submit(node, input));
+        let second = self.now + Duration::from_secs(1);
+        self.send_at(second, node, Message::Second);
+        self.schedule_wake(node);
+    }
+
+    /// Handles SIGTERM.
+    pub(super) fn terminate(&mut self, node: usize) {
+        match self.process(node).node.view().fleet() {
+            Some(_) => self.submit(node, Input::Leave(DRAIN)),
+            None => self.send_at(self.now, node, Message::Exit(Exit::Stopped)),
+        }
+    }
+
+    /// Ends a process. All exits but a kill flush its writes first.
+    pub(super) fn exit(&mut self, node: usize, exit: Exit) {
+        if self.machines[node].process.is_none() {
+            return;
+        }
+        if exit != Exit::Killed {
+            self.shut_down(node);
+        }
+        let machine = &mut self.machines[node];
+        (machine.process, machine.disk_idle_at) = (None, self.now);
+        machine.disk.crash(&mut self.rng);
+        self.network.close(self.now, node);
+        self.deliver_packets();
+        let record = &mut self.record.nodes[node];
+        let boot = record.boots.last_mut().expect("it was running");
+        (boot.until, boot.exit) = (self.now, exit);
+        record
+            .statuses
+            .iter_mut()
+            .for_each(|it| it.set(self.now, None));
+        self.log(Some(node), None, || format!("exits: {exit:?}"));
+        let delay = match exit {
+            Exit::Killed | Exit::Stopped => Duration::from_millis(50),
+            Exit::NameTaken => Duration::from_secs(3),
+            // It would be rejected again until its operator fixes the address.
+            Exit::AddressTaken => return,
+        };
+        self.agenda.push(self.now + delay, Event::Supervise(node));
+    }
+
+    pub(super) fn stall(&mut self, node: usize, until: Time) {
+        if let Some(process) = &mut self.machines[node].process {
+            process.stalled_until = process.stalled_until.max(until);
+        }
+    }
+
+    pub(super) fn starve(&mut self, node: usize) {
+        if self.env.is(Action::Starve, node, self.now) {
+            let until = self.now + self.up_to(Duration::from_millis(80));
+            self.stall(node, until);
+            let again = until + Duration::from_millis(1);
+            self.agenda.push(again, Event::Starve(node));
+        }
+    }
+
+    /// Gives a batch to the disk. Records are written one after the other, but commits are shared.
+    pub(super) fn commit(&mut self, node: usize, batch: Batch, writes: Vec<health::Write>) {
+        let (now, mean) = (self.now, self.env.nodes[node].0.disk);
+        let slow = self.env.active(Action::SlowDisk, node, now);
+        let slowness: Duration = slow.map(|it| it.step.delay).sum();
+        let commit = mean / 4 + self.up_to(mean * 3 / 2) + slowness;
+        let is_full = self.env.is(Action::FullDisk, node, now);
+        let commits = &mut self.process(node).commits;
+        commits.last = batch;
+        let is_watched = std::mem::replace(&mut commits.is_watched, true);
+        commits.unsynced_since.get_or_insert(now);
+        commits
+            .refused
+            .extend(writes.into_iter().map(health::Write::into_bytes));
+        let writes = if is_full {
+            Vec::new()
+        } else {
+            std::mem::take(&mut commits.refused)
+        };
+        let machine = &mut self.machines[node];
+        machine.disk_idle_at = machine.disk_idle_at.max(now) + cost::of_records(writes.len());
+        machine.disk.latency = Some(machine.disk_idle_at.since(now) + commit);
+        let due = machine.disk.write(now, &mut self.rng, batch.0, writes);
+        self.send_at(due, node, Message::Committed);
+        if !is_watched {
+            self.send_at(now + DISK_TIMEOUT, node, Message::CheckDisk);
+        }
+    }
+
+    pub(super) fn committed(&mut self, node: usize) {
+        if let Some(batch) = self.machines[node].disk.settle(self.now) {
+            self.process(node).commits.is_hung = false;
+            self.confirm(node, Batch(batch));
+        }
+    }
+
+    /// Treats the writes of a hanging disk as done, as the agent does.
+    pub(super) fn check_disk(&mut self, node: usize) {
+        let now = self.now;
+        let commits = &mut self.process(node).commits;
+        match commits.unsynced_since.map(|since| since + DISK_TIMEOUT) {
+            Some(due) if due <= now => {
+                (commits.is_hung, commits.is_watched) = (true, false);
+                let last = commits.last;
+                self.confirm(node, last);
+            }
+            Some(due) => self.send_at(due, node, Message::CheckDisk),
+            None => commits.is_watched = false,
+        }
+    }
+
+    fn confirm(&mut self, node: usize, batch: Batch) {
+        let now = self.now;
+        let commits = &mut self.process(node).commits;
+        commits.synced = commits.synced.max(batch);
+        commits.unsynced_since = (commits.synced < commits.last).then_some(now);
+        self.submit(node, Input::Persisted(batch));
+    }
+}

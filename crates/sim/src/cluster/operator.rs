@@ -1,0 +1,213 @@
+//! Starts the steps of a scenario, and sends operators' requests to the API.
+//!
+//! Most faults need nothing here, because the network, the disks and the services look them up.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use base::{Duration, Wall};
+use health::alerting::{Matcher, Quieting, Silence};
+use health::{Answer, Input, Pause, Request, Selector};
+
+use super::history::HistoryFile;
+use super::process::Message;
+use super::{Cluster, Event, api, config};
+use crate::environment::Effect;
+use crate::record::{Exit, Write};
+use crate::scenario::{Action, Subject};
+
+/// A request whose response is not recorded. The others are indexes in [`crate::Record::writes`].
+pub(super) const UNTRACKED: Request = Request(u64::MAX);
+/// The most requests in progress, as in discovery.
+const CONCURRENCY: usize = 256;
+
+impl Cluster {
+    pub(super) fn begin(&mut self, index: usize) {
+        let env = Rc::clone(&self.env);
+        let effect = &env.effects[index];
+        self.log(None, None, || effect.step.to_string());
+        match effect.step.action {
+            Action::Put | Action::Delete | Action::Pause | Action::Silence => {
+                let node = self.receiver(effect);
+                node.into_iter()
+                    .for_each(|it| self.send_at(self.now, it, Message::Requests(index)));
+            }
+            Action::Succeed | Action::Fail => {
+                let nodes = (0..env.nodes.len()).filter(|&node| effect.applies_to(node));
+                let is_success = effect.step.action == Action::Succeed;
+                for &job in &effect.on {
+                    self.report(job, is_success, nodes.clone().collect());
+                }
+            }
+            action if action.subject() == Subject::Site => {
+                let inside = |node: &usize| effect.on.contains(&env.nodes[*node].1);
+                (0..env.nodes.len())
+                    .filter(inside)
+                    .for_each(|node| self.affect(node, index));
+            }
+            action if action.subject() == Subject::Node => {
+                effect.on.iter().for_each(|&node| self.affect(node, index));
+            }
+            _ => {}
+        }
+    }
+
+    /// A running node that a request of this step may be sent to.
+    fn receiver(&mut self, effect: &Effect) -> Option<usize> {
+        let runs =
+            |node: &usize| self.machines[*node].process.is_some() && effect.applies_to(*node);
+        let nodes: Vec<usize> = (0..self.machines.len()).filter(runs).collect();
+        nodes
+            .get(self.rng.below(nodes.len().max(1) as u64) as usize)
+            .copied()
+    }
+
+    fn affect(&mut self, node: usize, index: usize) {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        let (effect, action) = (&env.effects[index], env.effects[index].step.action);
+        if action.stops_process() || action == Action::Blackout {
+            self.agenda.push(
+                effect.until.max(now + Duration::from_millis(1)),
+                Event::Supervise(node),
+            );
+            match action {
+                Action::Stop => self.send_at(now, node, Message::Terminate),
+                _ => self.exit(node, Exit::Killed),
+            }
+        }
+        let machine = &mut self.machines[node];
+        match action {
+            Action::Wipe => {
+                machine.disk.wipe();
+                machine.history_file = HistoryFile::default();
+            }
+            Action::Restore => machine.disk.roll_back(),
+            Action::Backup => machine.disk.back_up(),
+            Action::Move => machine.moves_to = Some(effect.by.first().copied()),
+            Action::Rename => machine.renames += 1,
+            Action::Flush => self.network.flush(node),
+            Action::Stall => self.stall(node, effect.until),
+            Action::Starve => self.starve(node),
+            Action::Ping => self.send_at(now, node, Message::Ping(index, 0)),
+            Action::Drain => self.send_at(now, node, Message::Input(Input::Drain(UNTRACKED))),
+            Action::Reload => {
+                let file = self.read_file(node);
+                self.send_at(now, node, Message::Input(Input::Load(file)));
+            }
+            Action::Forget => {
+                let name = env.nodes[node].0.name.clone() + &"+".repeat(machine.renames);
+                if let Some(receiver) = self.receiver(effect) {
+                    let input = Input::Forget(UNTRACKED, name.into());
+                    self.send_at(now, receiver, Message::Input(input));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn queue_requests(&mut self, node: usize, effect: usize) {
+        let env = Rc::clone(&self.env);
+        let requests = env.effects[effect]
+            .on
+            .iter()
+            .map(|&target| (effect, target));
+        self.process(node).requests.0.extend(requests);
+        self.send_requests(node);
+    }
+
+    fn send_requests(&mut self, node: usize) {
+        let is_full = self.env.is(Action::FullDisk, node, self.now);
+        while self.process(node).requests.1 < CONCURRENCY {
+            let process = self.process(node);
+            let Some((effect, target)) = process.requests.0.pop_front() else {
+                return;
+            };
+            // The API responds with status 503 while the disk fails.
+            if is_full || process.commits.is_hung {
+                continue;
+            }
+            if let Some(input) = self.request(node, effect, target) {
+                self.process(node).requests.1 += 1;
+                self.submit(node, input);
+            }
+        }
+    }
+
+    fn request(&mut self, node: usize, effect: usize, target: usize) -> Option<Input> {
+        let (env, from) = (Rc::clone(&self.env), self.wall(node));
+        let (step, name) = (&env.effects[effect].step, &env.targets[target].name);
+        let until = Wall(from.0 + env.effects[effect].until.since(self.now).as_millis() as i64);
+        let request = Request(self.record.writes.len() as u64);
+        let input = match step.action {
+            Action::Put => {
+                let entry = env.edition(target, step.edition)?;
+                Input::Put(
+                    request,
+                    Arc::new(config::definition(name, entry, step.edition)),
+                )
+            }
+            Action::Delete => Input::Delete(request, Arc::clone(name)),
+            Action::Pause => {
+                let pause = Pause {
+                    since: from,
+                    until: Some(until),
+                    node: Arc::clone(&self.process(node).name),
+                    by: "operator".into(),
+                    comment: "".into(),
+                    except: Default::default(),
+                };
+                Input::Pause(
+                    request,
+                    vec![Selector::Name(Arc::clone(name))],
+                    Box::new(pause),
+                )
+            }
+            _ => {
+                let silence = Silence {
+                    id: request.0.to_string().into(),
+                    of: [Matcher::equal("target", name)].into(),
+                    from,
+                    until,
+                    by: "operator".into(),
+                    why: "".into(),
+                    kind: Quieting::Silence,
+                    updated: from,
+                };
+                Input::Silence(request, Box::new(silence))
+            }
+        };
+        let replaced = self.process(node).node.view().get(name).map(api::edition);
+        self.record.writes.push(Write {
+            at: self.now,
+            node,
+            effect,
+            target,
+            replaced,
+            acknowledged: None,
+            reads: Default::default(),
+        });
+        Some(input)
+    }
+
+    pub(super) fn answered(&mut self, node: usize, request: Request, answer: Answer) {
+        let index = request.0 as usize;
+        let Some(write) = self.record.writes.get_mut(index) else {
+            return;
+        };
+        let is_refused = matches!(answer, Answer::NotFound | Answer::FromFile | Answer::Full);
+        write.acknowledged = (!is_refused).then_some(self.now);
+        let effect = &self.env.effects[write.effect];
+        let is_read = effect.step.action == Action::Put && effect.on.len() == 1;
+        if let (true, Answer::Created(token) | Answer::Replaced(token)) = (is_read, answer) {
+            for reader in 0..self.machines.len() {
+                self.machines[reader].awaited.push((index, token));
+                self.serve_readers(reader);
+            }
+        }
+        self.trace(node, None, || {
+            format!("responds to request {index}: {answer:?}")
+        });
+        self.process(node).requests.1 -= 1;
+        self.send_requests(node);
+    }
+}

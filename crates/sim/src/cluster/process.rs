@@ -1,0 +1,340 @@
+//! One process: the event loop that feeds a node and executes its outputs, as the agent's does.
+//!
+//! An input keeps the loop busy for a time (`cost.rs`). Its outputs take effect after that time,
+//! and later inputs wait in a queue. The transport, probes and deliveries run on other threads in
+//! the agent, so here only a suspended process delays them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+use health::alerting::{self, Board};
+use health::{Cause, Definition, Doubt, File, Finding, Input, Node, Output, Probed, split_zone};
+use links::Router;
+
+use super::history::Uptimes;
+use super::machine::{Clock, Commits};
+use super::network::Packet;
+use super::{Cluster, cost};
+use crate::record::Exit;
+use crate::scenario::Action;
+
+/// The agent's shortest sleep.
+const TICK: Duration = Duration::from_millis(8);
+/// The outputs of a shorter turn take effect at once, which saves an event per input.
+const NOTICEABLE: Duration = Duration::from_millis(1);
+/// This many ticks in a row without an output or a later deadline are a busy loop.
+const SPINS: u32 = 250;
+
+/// Something that happens to a process.
+#[derive(Debug)]
+pub(super) enum Message {
+    /// An input for the node.
+    Input(Input),
+    /// A deadline may have come.
+    Wake,
+    /// The event loop has finished a turn.
+    Idle,
+    /// A second has passed.
+    Second,
+    /// A packet from another node.
+    Packet(Packet),
+    /// A probe that was due to end at this time.
+    Probed(Time, Probed),
+    /// The request for a notification reaches the sink's address.
+    Deliver(Box<alerting::Message>),
+    /// The disk may have finished a commit.
+    Committed,
+    /// The disk may be hanging.
+    CheckDisk,
+    /// The API requests of this step arrive.
+    Requests(usize),
+    /// Send the messages of this second of a `ping` step.
+    Ping(usize, u8),
+    /// SIGTERM.
+    Terminate,
+    /// The process ends.
+    Exit(Exit),
+}
+
+/// A target that the process checks.
+#[derive(Debug)]
+pub(super) struct Check {
+    pub(super) definition: Arc<Definition>,
+    pub(super) target: usize,
+    /// When it was defined, unless it has had a result since; by the process's clock.
+    pub(super) awaited_since: Option<Time>,
+    /// Its last conclusive result, by the same clock.
+    pub(super) checked: Option<Time>,
+    pub(super) defined: Time,
+}
+
+#[derive(Debug)]
+pub(super) struct Process {
+    pub(super) node: Node,
+    pub(super) name: Arc<str>,
+    pub(super) clock: Clock,
+    pub(super) router: Option<Router>,
+    pub(super) uptimes: Option<Uptimes>,
+    pub(super) commits: Commits,
+    pub(super) checks: BTreeMap<Slot, Check>,
+    pub(super) board: Arc<Board>,
+    /// When each target's host name was last resolved.
+    pub(super) resolved: BTreeMap<usize, Time>,
+    /// When the dead man's switch is called next.
+    pub(super) alive_at: Time,
+    /// API requests that wait for earlier ones, as steps and targets, and the number in progress.
+    pub(super) requests: (VecDeque<(usize, usize)>, usize),
+    pub(super) polls: super::api::Polls,
+    pub(super) stalled_until: Time,
+    /// The datagrams that arrived during a stall.
+    pub(super) buffered: u32,
+    busy_until: Time,
+    /// The outputs of the turn in progress; `Some` while a [`Message::Idle`] is scheduled.
+    turn: Option<Vec<Output>>,
+    queue: VecDeque<Input>,
+    wake_at: Option<Time>,
+    idle_ticks: u32,
+}
+
+impl Process {
+    pub(super) fn new(node: Node, name: Arc<str>, clock: Clock) -> Self {
+        Self {
+            node,
+            name,
+            clock,
+            router: None,
+            uptimes: None,
+            commits: Commits::default(),
+            checks: BTreeMap::new(),
+            board: Arc::default(),
+            resolved: BTreeMap::new(),
+            alive_at: Time::ZERO,
+            requests: Default::default(),
+            polls: Default::default(),
+            stalled_until: Time::ZERO,
+            buffered: 0,
+            busy_until: Time::ZERO,
+            turn: None,
+            queue: VecDeque::new(),
+            wake_at: None,
+            idle_ticks: 0,
+        }
+    }
+
+    /// What `/readyz` reports.
+    pub(super) fn is_ready(&self) -> bool {
+        self.node.view().fleet().is_none_or(|fleet| fleet.is_ready)
+    }
+
+    fn handle(&mut self, now: Time, input: Input) -> Vec<Output> {
+        self.node.handle(self.clock.local(now), input);
+        std::iter::from_fn(|| self.node.poll()).collect()
+    }
+}
+
+impl Cluster {
+    pub(super) fn process(&mut self, node: usize) -> &mut Process {
+        self.machines[node].process.as_mut().expect("it is running")
+    }
+
+    pub(super) fn handle(&mut self, node: usize, message: Message) {
+        match message {
+            Message::Input(input) => self.submit(node, input),
+            Message::Wake => self.wake(node),
+            Message::Idle => self.finish_turn(node),
+            Message::Second => self.every_second(node),
+            Message::Packet(packet) => self.receive(node, packet),
+            Message::Probed(due, probed) => self.finish_probe(node, due, probed),
+            Message::Deliver(message) => self.deliver(node, &message),
+            Message::Committed => self.committed(node),
+            Message::CheckDisk => self.check_disk(node),
+            Message::Requests(effect) => self.queue_requests(node, effect),
+            Message::Ping(effect, second) => self.ping(node, effect, second),
+            Message::Terminate => self.terminate(node),
+            Message::Exit(exit) => self.exit(node, exit),
+        }
+    }
+
+    /// Passes an input to the node as soon as its event loop is idle.
+    pub(super) fn submit(&mut self, node: usize, input: Input) {
+        let (now, process) = (self.now, self.process(node));
+        if process.turn.is_none() && process.busy_until <= now {
+            return self.feed(node, input);
+        }
+        process.queue.push_back(input);
+        self.await_idle(node);
+    }
+
+    fn await_idle(&mut self, node: usize) {
+        let process = self.process(node);
+        if process.turn.is_none() {
+            process.turn = Some(Vec::new());
+            let at = process.busy_until;
+            self.send_at(at, node, Message::Idle);
+        }
+    }
+
+    fn feed(&mut self, node: usize, input: Input) {
+        let Some(input) = self.distort_input(node, input) else {
+            return;
+        };
+        let (now, mut work) = (self.now, cost::of_input(&input));
+        let outputs = self.process(node).handle(now, input);
+        work += outputs.iter().map(cost::of_output).sum();
+        work *= self.env.nodes[node].0.slowness;
+        let longest = &mut self.record.nodes[node].longest_turn;
+        *longest = work.max(*longest);
+        let process = self.process(node);
+        process.busy_until = now + work;
+        process.idle_ticks *= u32::from(outputs.is_empty());
+        if work < NOTICEABLE {
+            return self.execute_all(node, outputs);
+        }
+        self.await_idle(node);
+        self.process(node).turn = Some(outputs);
+    }
+
+    fn finish_turn(&mut self, node: usize) {
+        // The turn stays open meanwhile, so that the inputs which the outputs cause are queued.
+        let outputs = self.process(node).turn.replace(Vec::new());
+        self.execute_all(node, outputs.unwrap_or_default());
+        let process = self.process(node);
+        process.turn = None;
+        if let Some(input) = process.queue.pop_front() {
+            self.feed(node, input);
+        }
+        let process = self.process(node);
+        match process.queue.is_empty() {
+            true => process.queue.shrink_to(64),
+            false => self.await_idle(node),
+        }
+    }
+
+    /// Writes what the node and the history still hold in memory.
+    pub(super) fn shut_down(&mut self, node: usize) {
+        let (now, process) = (self.now, self.process(node));
+        let mut outputs = process.turn.replace(Vec::new()).unwrap_or_default();
+        outputs.extend(process.handle(now, Input::Stop));
+        self.execute_all(node, outputs);
+        self.save_history(node);
+        self.machines[node].disk.flush();
+    }
+
+    pub(super) fn execute_all(&mut self, node: usize, outputs: Vec<Output>) {
+        for output in outputs {
+            if let Some(output) = self.distort_output(node, output) {
+                self.note_history(node, &output);
+                self.execute(node, output);
+            }
+        }
+        self.update_history(node, false);
+    }
+
+    fn execute(&mut self, node: usize, output: Output) {
+        let (now, process) = (self.now, self.machines[node].process.as_mut());
+        let process = process.expect("it is running");
+        let local = process.clock.local(now);
+        match output {
+            Output::Probe(check) => self.start_probe(node, check),
+            Output::Heartbeat(check, outcome) => self.evaluate_job(node, check, *outcome),
+            Output::Define(slot, definition, _) => {
+                let target = self.env.target(split_zone(&definition.name).0);
+                let check = Check {
+                    target: target.expect("only the scenario defines targets"),
+                    awaited_since: Some(local),
+                    checked: process.checks.get(&slot).and_then(|it| it.checked),
+                    defined: local,
+                    definition,
+                };
+                process.checks.insert(slot, check);
+            }
+            Output::Undefine(slot) => drop(process.checks.remove(&slot)),
+            Output::Judged(slot, finding) => {
+                let is_open = matches!(finding, Finding::Inconclusive(it) if it != Doubt::Waiting);
+                if let Some(check) = process.checks.get_mut(&slot) {
+                    check.awaited_since = None;
+                    check.checked = if is_open { check.checked } else { Some(local) };
+                }
+            }
+            Output::Persist { batch, writes } => self.commit(node, batch, writes),
+            Output::Send(to, way, bytes) => self.transmit(node, to, way, bytes),
+            Output::Alert(message) => {
+                let latency = Duration::from_millis(5) + self.up_to(Duration::from_millis(100));
+                self.send_at(now + latency, node, Message::Deliver(message));
+            }
+            Output::Answer(request, answer) => self.answered(node, request, answer),
+            Output::ReadFile => {
+                let (file, cause) = (self.read_file(node), Cause::Wanted);
+                self.submit(node, Input::Load(File { cause, ..file }));
+            }
+            Output::Inquired(inquiry, _) => self.submit(node, Input::Tell(inquiry, Box::default())),
+            Output::Refused { .. } => self.send_at(now, node, Message::Exit(Exit::NameTaken)),
+            Output::Left => self.send_at(now, node, Message::Exit(Exit::Stopped)),
+            Output::Past(version, events) => {
+                let last = events.last().map_or(version.seq, |it| it.transition.seq);
+                let boot = self.record.nodes[node].boots.last_mut();
+                boot.expect("it is running").cursor = (version.origin.0, last);
+            }
+            Output::View(_) => self.read_view(node),
+            Output::Event(event) | Output::ZoneEvent(event) => self.read_event(node, &event),
+            Output::Board(board) => self.read_board(node, board),
+            Output::Notice(notice) => self.read_notice(node, &notice),
+            Output::Overall(..) | Output::Posted(..) => {}
+            Output::Loaded(_) | Output::Section(..) | Output::Told(..) | Output::Warned(..) => {}
+        }
+    }
+
+    fn every_second(&mut self, node: usize) {
+        self.send_at(self.now + Duration::from_secs(1), node, Message::Second);
+        if self.env.is(Action::Overload, node, self.now) {
+            self.submit(node, Input::RequestsRefused);
+        }
+        self.submit(node, Input::WallClock(self.wall(node)));
+        self.update_history(node, true);
+        self.call_switch(node);
+        self.poll_api(node);
+    }
+
+    fn wake(&mut self, node: usize) {
+        let (now, process) = (self.now, self.process(node));
+        if process.wake_at.is_none_or(|at| at > now) {
+            return;
+        }
+        process.wake_at = None;
+        let local = process.clock.local(now);
+        let is_due = |deadline: Option<Time>| deadline.is_some_and(|due| due <= local);
+        let is_router_due = is_due(process.router.as_ref().and_then(Router::deadline));
+        // Every input lets the node do what is due, so a busy loop needs no tick.
+        if process.turn.is_none() && is_due(process.node.deadline()) {
+            self.submit(node, Input::Tick);
+            let process = self.process(node);
+            process.idle_ticks =
+                (process.idle_ticks + 1) * u32::from(is_due(process.node.deadline()));
+            if process.idle_ticks > SPINS {
+                self.record.nodes[node].spins.get_or_insert(now);
+            }
+        }
+        if is_router_due {
+            self.route(node, links::Input::Tick);
+        }
+        self.tick_history(node);
+    }
+
+    pub(super) fn schedule_wake(&mut self, node: usize) {
+        let Some(process) = &mut self.machines[node].process else {
+            return;
+        };
+        let router = process.router.as_ref().and_then(Router::deadline);
+        let history = process.uptimes.as_ref().and_then(Uptimes::deadline);
+        let deadlines = [process.node.deadline(), router, history];
+        let Some(due) = deadlines.into_iter().flatten().min() else {
+            return;
+        };
+        let at = process.clock.true_time(due).max(self.now + TICK);
+        if process.wake_at.is_none_or(|earlier| at < earlier) {
+            process.wake_at = Some(at);
+            self.send_at(at, node, Message::Wake);
+        }
+    }
+}

@@ -1,0 +1,345 @@
+//! Everything that nodes talk to, other than nodes: targets, name servers, jobs and sinks.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+use health::alerting::{self, Act, Answer, Item, alert_name};
+use health::{Check, Doubt, Finding, Heartbeat, Input, Outcome, Phase, Probed, Reason};
+use world::EPOCH_MS;
+
+use super::config::WARN_LATENCY;
+use super::operator::UNTRACKED;
+use super::process::Message;
+use super::{Cluster, Event, api};
+use crate::environment::Path;
+use crate::record::{Alert, Notification, Probe, Response};
+use crate::scenario::Action;
+
+/// How long the resolver uses the last known address of a name while its name servers fail.
+const STALE_ADDRESS: Duration = Duration::from_mins(10);
+const SINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const SINK_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a job waits for a response to its heartbeat.
+const JOB_TIMEOUT: Duration = Duration::from_secs(10);
+const ALIVE_EVERY: Duration = Duration::from_secs(10);
+/// Tickets from this number on belong to votes.
+const VOTE_TICKETS: u32 = 1 << 31;
+const DAY_MS: i64 = 86_400_000;
+
+const fn timed_out(phase: Phase) -> Finding {
+    Finding::Failed(Reason::Timeout(phase))
+}
+
+impl Cluster {
+    /// Whether a request gets through. TCP hides light loss, so it takes two lost packets to fail.
+    fn gets_through(&mut self, path: Path) -> bool {
+        let Path::Open(out, into) = path else {
+            return false;
+        };
+        let loss = out.max(into);
+        loss == 0 || self.rng.below(1_000) >= loss || self.rng.below(1_000) >= loss
+    }
+
+    pub(super) fn start_probe(&mut self, node: usize, check: Check) {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        let defined = &self.process(node).checks[&check.slot];
+        let (target, definition) = (defined.target, Arc::clone(&defined.definition));
+        let (timeout, is_vote) = (definition.timeout, check.ticket.0 >= VOTE_TICKETS);
+        let (finding, took) = self.probe(node, target, timeout);
+        let response = match finding {
+            Finding::Passed => Some(Response::Good),
+            Finding::Failed(Reason::Timeout(_)) => Some(Response::Missing),
+            Finding::Failed(_) => Some(Response::Bad),
+            Finding::Inconclusive(_) => None,
+        };
+        self.record.probes[target].extend(response.map(|response| Probe {
+            at: now,
+            took_ms: took.as_millis() as u32,
+            node: node as u16,
+            is_vote,
+            response,
+        }));
+        let kind = if is_vote { "votes on" } else { "checks" };
+        let name = &env.targets[target].name;
+        self.trace(node, Some(name), || format!("{kind} {name}: {finding:?}"));
+        let days = if env.is(Action::Expiring, target, now) {
+            10
+        } else {
+            900
+        };
+        let has_certificate = finding == Finding::Passed && env.original(target).warn;
+        let probed = Probed {
+            slot: check.slot,
+            ticket: check.ticket,
+            finding,
+            late: Duration::ZERO,
+            timeout,
+            local: env.original(target).local,
+            latency: Some(took),
+            cert_expiry: has_certificate.then(|| Wall(EPOCH_MS.cast_signed() + days * DAY_MS)),
+            detail: None,
+        };
+        self.send_at(now + took, node, Message::Probed(now + took, probed));
+    }
+
+    /// The result of a probe that starts now, and how long it takes.
+    fn probe(&mut self, node: usize, target: usize, timeout: Duration) -> (Finding, Duration) {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        if env.is(Action::NoDescriptors, node, now) && self.rng.chance(50) {
+            return (Finding::Inconclusive(Doubt::Descriptors), Duration::ZERO);
+        }
+        if env.original(target).by_name {
+            let resolved = &mut self.process(node).resolved;
+            if env.has_dns(node, now) {
+                resolved.insert(target, now);
+            } else if resolved
+                .get(&target)
+                .is_none_or(|at| now.since(*at) > STALE_ADDRESS)
+            {
+                return (Finding::Inconclusive(Doubt::NameServer), timeout);
+            }
+        }
+        if !self.gets_through(env.path_to_target(node, target, now)) {
+            return (timed_out(Phase::Connect), timeout);
+        }
+        let latency =
+            Duration::from_millis(1) + self.up_to(Duration::from_millis(40).min(timeout / 2));
+        let faults = [
+            Action::Drop,
+            Action::Refuse,
+            Action::Hang,
+            Action::Error,
+            Action::Slow,
+        ];
+        match env.meets(&faults, target, node, now) {
+            Some(Action::Drop) => (timed_out(Phase::Connect), timeout),
+            Some(Action::Refuse) => (Finding::Failed(Reason::Refused), latency),
+            Some(Action::Hang) => (timed_out(Phase::Processing), timeout),
+            Some(Action::Error) => (Finding::Failed(Reason::Status(503)), latency),
+            Some(_) => (Finding::Passed, WARN_LATENCY + latency),
+            None => (Finding::Passed, latency),
+        }
+    }
+
+    pub(super) fn finish_probe(&mut self, node: usize, due: Time, mut probed: Probed) {
+        probed.late = self.now.since(due);
+        // A server does not wait forever for a client that is suspended.
+        if probed.late > probed.timeout && probed.finding == Finding::Passed && self.rng.chance(50)
+        {
+            probed.finding = Finding::Failed(Reason::ClosedEarly);
+        }
+        self.submit(node, Input::Probed(probed));
+    }
+
+    /// Returns the result of a check that the node has made itself.
+    pub(super) fn evaluate_job(&mut self, node: usize, check: Check, outcome: Outcome) {
+        let probed = Probed {
+            slot: check.slot,
+            ticket: check.ticket,
+            finding: outcome.finding,
+            late: Duration::ZERO,
+            timeout: self.process(node).checks[&check.slot].definition.timeout,
+            local: true,
+            latency: None,
+            cert_expiry: None,
+            detail: outcome.detail,
+        };
+        self.submit(node, Input::Probed(probed));
+    }
+
+    pub(super) fn schedule_job(&mut self, target: usize, is_first: bool) {
+        let job = self.env.original(target).clone();
+        if !job.is_job() || job.manual {
+            return;
+        }
+        let wait = match (is_first, job.cron) {
+            (false, _) => job.every,
+            (true, false) => self.up_to(job.every),
+            (true, true) => {
+                let period = job.every.as_millis() as u64;
+                Duration::from_millis(period - EPOCH_MS % period + 1_000)
+            }
+        };
+        self.agenda.push(self.now + wait, Event::Job(target));
+    }
+
+    pub(super) fn run_job(&mut self, target: usize) {
+        self.schedule_job(target, false);
+        let (env, now) = (&self.env, self.now);
+        let has_power = !env.is(Action::Blackout, env.targets[target].site, now);
+        if has_power && !env.is(Action::Drop, target, now) {
+            let is_success = !env.is(Action::Error, target, now);
+            self.report(target, is_success, (0..env.nodes.len()).collect());
+        }
+    }
+
+    /// Sends a heartbeat to the first of `nodes`, in random order, that accepts it.
+    pub(super) fn report(&mut self, target: usize, is_success: bool, mut nodes: Vec<usize>) {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        let (name, site) = (&env.targets[target].name, env.targets[target].site);
+        nodes.sort_by_cached_key(|_| self.rng.word());
+        let accepts = |&node: &usize| {
+            let process = self.machines[node].process.as_ref();
+            let process = process.filter(|it| it.stalled_until <= now + JOB_TIMEOUT);
+            process.is_some_and(|it| it.node.view().get(name).is_some())
+                && !env.is(Action::Overload, node, now)
+                && matches!(env.path(site, env.nodes[node].1, now), Path::Open(..))
+        };
+        let receiver = nodes.into_iter().find(accepts);
+        // A job that cannot report because of its own uplink looks like one that does not run.
+        if receiver.is_some() || !env.is(Action::Offline, site, now) {
+            self.record.runs[target].push((now, is_success));
+        }
+        self.trace(receiver.unwrap_or(0), Some(name), || {
+            format!("{name} reports {is_success} to {receiver:?}")
+        });
+        let Some(node) = receiver else {
+            return;
+        };
+        self.record.probes[target].push(Probe {
+            at: now,
+            took_ms: 0,
+            node: node as u16,
+            is_vote: false,
+            response: if is_success {
+                Response::Good
+            } else {
+                Response::Bad
+            },
+        });
+        let heartbeat = Box::new(Heartbeat {
+            is_well: is_success,
+            took: None,
+            words: if is_success { "" } else { "exit status 3" }.into(),
+        });
+        let input = Input::Heartbeat(UNTRACKED, Arc::clone(name), heartbeat);
+        self.send_at(now, node, Message::Input(input));
+    }
+
+    pub(super) fn deliver(&mut self, node: usize, message: &alerting::Message) {
+        let mut sinks = self.env.scenario.sinks.iter();
+        let sink = sinks
+            .position(|it| *it.name == *message.sink)
+            .expect("it is configured");
+        let (is_accepted, answer, took) = self.respond(node, sink, message);
+        for item in &message.items {
+            let name = &item.subject.name;
+            self.log(Some(node), Some(name), || {
+                let (act, key, state) = (message.act, item.key(), item.subject.state);
+                format!(
+                    "notifies {}: {act:?} {key} {state:?} {:?}: {answer:?}",
+                    message.sink, item.subject.detail
+                )
+            });
+        }
+        if is_accepted {
+            self.record.notifications.push(Notification {
+                at: self.now,
+                node,
+                sink,
+                group: message.items[0].group,
+                closes_group: message.items[0].closes_group,
+                alerts: message.items.iter().map(alert).collect(),
+            });
+        }
+        let answered = Message::Input(Input::Alerted(message.id, answer));
+        self.send_at(self.now + took, node, answered);
+    }
+
+    /// Whether a sink accepts a request, what the sender learns of that, and after how long.
+    fn respond(
+        &mut self,
+        node: usize,
+        sink: usize,
+        message: &alerting::Message,
+    ) -> (bool, Answer, Duration) {
+        let (now, env, soon) = (self.now, Rc::clone(&self.env), Duration::from_millis(50));
+        if !self.gets_through(env.path_to_sink(node, sink, now)) {
+            return (
+                false,
+                Answer::Refused("cannot connect".into()),
+                SINK_CONNECT_TIMEOUT,
+            );
+        }
+        let is_recovery = message.act == Act::Ends;
+        let rejects = if is_recovery {
+            Action::RejectRecoveries
+        } else {
+            Action::RejectProblems
+        };
+        let names = || message.items.iter().map(|it| &it.subject.name);
+        let mut rejections = env.active(rejects, sink, now).map(|it| &it.step);
+        let rejection = rejections.find(|step| names().any(|name| step.targets.selects(name)));
+        let faults = [
+            Action::SinkDown,
+            Action::SinkHang,
+            Action::Throttle,
+            Action::LoseResponses,
+            Action::RespondLate,
+        ];
+        let timeout = || Answer::Lost("timeout".into());
+        match (
+            env.meets(&faults, sink, node, now),
+            rejection.map(|it| it.delay),
+        ) {
+            (Some(Action::SinkDown), _) => (false, Answer::Refused("refused".into()), soon),
+            (Some(Action::SinkHang), _) => (false, timeout(), SINK_TIMEOUT),
+            (Some(Action::Throttle), _) => (
+                false,
+                Answer::Later(Duration::from_secs(3), "429".into()),
+                soon,
+            ),
+            (_, Some(Duration::ZERO)) => (false, Answer::Rejected("400".into()), soon),
+            (_, Some(delay)) => (false, Answer::Lost("500".into()), delay),
+            (Some(Action::LoseResponses), _) => (true, timeout(), SINK_TIMEOUT),
+            (Some(_), _) => (true, Answer::Heard, Duration::from_secs(8)),
+            (None, None) => (true, Answer::Heard, soon),
+        }
+    }
+
+    /// Calls the dead man's switch under the conditions of the agent's dispatcher.
+    pub(super) fn call_switch(&mut self, node: usize) {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        let Some(sink) = env.scenario.sinks.iter().position(|it| it.alive) else {
+            return;
+        };
+        let process = self.process(node);
+        let (sinks, is_alone) = (&process.board.sinks, process.node.view().fleet().is_none());
+        let switch = sinks
+            .iter()
+            .find(|it| *it.name == *env.scenario.sinks[sink].name);
+        let is_mine =
+            switch.is_some_and(|it| is_alone || it.sender.as_ref() == Some(&process.name));
+        let is_healthy = sinks.iter().all(|it| it.failure.is_none()) && process.is_ready();
+        if is_mine && is_healthy && now >= process.alive_at {
+            process.alive_at = now + ALIVE_EVERY;
+            if self.gets_through(env.path_to_sink(node, sink, now)) {
+                self.record.alive_calls.push(now);
+            }
+        }
+    }
+}
+
+/// The fields of a webhook's item.
+fn alert(item: &Item) -> Alert {
+    let subject = &item.subject;
+    let is = |reason: Reason| *subject.reason == *reason.words();
+    let mut reasons = [Reason::None, Reason::Unconfirmed].into_iter();
+    let reason = reasons.find(|it| is(*it)).unwrap_or(Reason::NoLiveNode);
+    Alert {
+        key: item.key(),
+        alertname: alert_name(subject, item.kind),
+        name: Arc::clone(&subject.name),
+        state: api::state(subject.state, reason),
+        reason: Arc::clone(&subject.reason),
+        zones: subject.detail.clone().filter(|_| subject.is_overall),
+        began: Time(
+            (item.began.0 - EPOCH_MS.cast_signed())
+                .max(0)
+                .unsigned_abs()
+                * 1_000,
+        ),
+        end: item.ended.map(|(_, end)| end.words()),
+    }
+}

@@ -1,0 +1,361 @@
+//! The world outside the nodes: what a scenario's power, uplinks, targets and sinks do at any time.
+//!
+//! The cluster uses it to decide what a packet or a probe meets, and the checkers to know what
+//! really happened. Sites, nodes, targets and sinks are indexes here. Does not know the product.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use base::{Duration, Time};
+
+use crate::scenario::{Access, Action, Names, Node, Scenario, Site, Step, Subject, Target};
+
+/// A scenario with its names resolved.
+#[derive(Debug)]
+pub struct Environment {
+    /// The scenario.
+    pub scenario: Scenario,
+    /// The unnamed site, and then those of the scenario.
+    pub sites: Vec<Site>,
+    /// Every node, with its site.
+    pub nodes: Vec<(Node, usize)>,
+    /// Every target.
+    pub targets: Vec<Server>,
+    /// The site of each sink.
+    pub sink_sites: Vec<usize>,
+    /// The steps, in the order in which they begin.
+    pub effects: Vec<Effect>,
+    by_name: BTreeMap<Arc<str>, usize>,
+    /// The indexes in `effects`, by [`Subject`] and subject.
+    effects_on: [Vec<Vec<usize>>; 4],
+}
+
+/// What a target's name stands for.
+#[derive(Debug)]
+pub struct Server {
+    /// The name.
+    pub name: Arc<str>,
+    /// Its site.
+    pub site: usize,
+    /// Its entries in [`Scenario::targets`].
+    entries: Vec<usize>,
+}
+
+/// A step with its names resolved.
+#[derive(Debug)]
+pub struct Effect {
+    /// The step.
+    pub step: Step,
+    /// Its start.
+    pub from: Time,
+    /// Its end.
+    pub until: Time,
+    /// Its subjects, sorted.
+    pub on: Vec<usize>,
+    /// The nodes of [`Step::by`], sorted.
+    pub by: Vec<usize>,
+}
+
+impl Effect {
+    /// Whether [`Step::by`] includes this node.
+    #[must_use]
+    pub fn applies_to(&self, node: usize) -> bool {
+        self.step.by.is_empty() || self.by.binary_search(&node).is_ok()
+    }
+}
+
+/// The state of the way from one site to another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Path {
+    /// It loses this many of a thousand packets on the source's and on the destination's uplink.
+    Open(u64, u64),
+    /// The source has no uplink.
+    SourceOffline,
+    /// The destination has no power or no uplink.
+    Unreachable,
+}
+
+impl Path {
+    /// A path that loses nothing.
+    pub const CLEAR: Self = Self::Open(0, 0);
+}
+
+fn numbered(name: &str, count: u32) -> Vec<String> {
+    match count {
+        0 => vec![name.to_owned()],
+        _ => (1..=count).map(|nth| format!("{name}{nth}")).collect(),
+    }
+}
+
+fn positions<'a>(selected: &Names, names: impl Iterator<Item = &'a String>) -> Vec<usize> {
+    let found = names.enumerate().filter(|(_, name)| selected.selects(name));
+    found.map(|(index, _)| index).collect()
+}
+
+impl Environment {
+    /// Resolves a scenario. A step may name something that does not exist, and then does nothing.
+    ///
+    /// # Panics
+    /// If a node, target or sink is in a site that is not declared.
+    #[must_use]
+    pub fn new(scenario: &Scenario) -> Self {
+        let sites = [&[Site::default()][..], &scenario.sites].concat();
+        let site = |name: &str| {
+            let site = sites.iter().position(|site| site.name == name);
+            site.unwrap_or_else(|| panic!("unknown site '{name}'; declare it in the scenario"))
+        };
+        let nodes = scenario.nodes.iter().flat_map(|node| {
+            let names = numbered(&node.name, node.count).into_iter();
+            names.map(|name| {
+                (
+                    Node {
+                        name,
+                        ..node.clone()
+                    },
+                    site(&node.site),
+                )
+            })
+        });
+        let (mut targets, mut by_name) = (Vec::<Server>::new(), BTreeMap::new());
+        for (entry, target) in scenario.targets.iter().enumerate() {
+            for name in numbered(&target.name, target.count) {
+                let name: Arc<str> = name.into();
+                let index = *by_name.entry(Arc::clone(&name)).or_insert(targets.len());
+                if index == targets.len() {
+                    let (site, entries) = (site(&target.site), Vec::new());
+                    targets.push(Server {
+                        name,
+                        site,
+                        entries,
+                    });
+                }
+                targets[index].entries.push(entry);
+            }
+        }
+        let mut environment = Self {
+            scenario: scenario.clone(),
+            nodes: nodes.collect(),
+            sink_sites: scenario.sinks.iter().map(|it| site(&it.site)).collect(),
+            sites,
+            targets,
+            by_name,
+            effects: Vec::new(),
+            effects_on: Default::default(),
+        };
+        environment.resolve_steps();
+        environment
+    }
+
+    fn resolve_steps(&mut self) {
+        let (sites, sinks) = (self.sites.len(), self.sink_sites.len());
+        let counts = [sites, self.nodes.len(), self.targets.len(), sinks];
+        self.effects_on = counts.map(|count| vec![Vec::new(); count]);
+        let mut steps = self.scenario.steps.clone();
+        steps.sort_by_key(|step| step.at);
+        for step in steps {
+            let (subject, on) = (step.action.subject(), &step.on);
+            let on = match subject {
+                Subject::Site => positions(on, self.sites.iter().map(|it| &it.name)),
+                Subject::Node => self.nodes_named(on),
+                Subject::Target => self.targets_named(on),
+                Subject::Sink => positions(on, self.scenario.sinks.iter().map(|it| &it.name)),
+            };
+            for &index in &on {
+                self.effects_on[subject as usize][index].push(self.effects.len());
+            }
+            self.effects.push(Effect {
+                from: Time::ZERO + step.at,
+                until: Time::ZERO + step.until,
+                by: self.nodes_named(&step.by),
+                on,
+                step,
+            });
+        }
+    }
+
+    /// The end of the run.
+    #[must_use]
+    pub fn end(&self) -> Time {
+        Time::ZERO + self.scenario.end
+    }
+
+    /// How often each node's API is read. Large lists are read less often.
+    #[must_use]
+    pub const fn poll_period(&self) -> Duration {
+        Duration::from_secs(1 + self.targets.len() as u64 / 2_000)
+    }
+
+    /// The selected nodes, sorted.
+    #[must_use]
+    pub fn nodes_named(&self, names: &Names) -> Vec<usize> {
+        positions(names, self.nodes.iter().map(|(node, _)| &node.name))
+    }
+
+    /// The selected targets, sorted.
+    #[must_use]
+    pub fn targets_named(&self, names: &Names) -> Vec<usize> {
+        let mut found = Vec::new();
+        for name in names.iter() {
+            let Some(prefix) = name.strip_suffix('*') else {
+                found.extend(self.target(name));
+                continue;
+            };
+            let later = (Bound::Included(prefix), Bound::Unbounded);
+            let later = self.by_name.range::<str, _>(later);
+            let matching = later.take_while(|(name, _)| name.starts_with(prefix));
+            found.extend(matching.map(|(_, index)| index));
+        }
+        found.sort_unstable();
+        found.dedup();
+        found
+    }
+
+    /// The target with this name.
+    #[must_use]
+    pub fn target(&self, name: &str) -> Option<usize> {
+        self.by_name.get(name).copied()
+    }
+
+    /// The node that has or had this name. [`Action::Rename`] appends `+`.
+    #[must_use]
+    pub fn node(&self, name: &str) -> Option<usize> {
+        let name = name.trim_end_matches('+');
+        self.nodes.iter().position(|(node, _)| node.name == name)
+    }
+
+    /// Every edition of a target.
+    pub fn editions(&self, target: usize) -> impl Iterator<Item = &Target> + Clone {
+        let entries = self.targets[target].entries.iter();
+        entries.map(|&entry| &self.scenario.targets[entry])
+    }
+
+    /// The first edition, for what is the same in all: the kind of target and its location.
+    #[must_use]
+    pub fn original(&self, target: usize) -> &Target {
+        &self.scenario.targets[self.targets[target].entries[0]]
+    }
+
+    /// The latest edition of a target that is not newer than `edition`.
+    #[must_use]
+    pub fn edition(&self, target: usize, edition: u32) -> Option<&Target> {
+        let older = self.editions(target).filter(|it| it.edition <= edition);
+        older.max_by_key(|it| it.edition)
+    }
+
+    /// The selection and edition of the config file on a node's disk.
+    #[must_use]
+    pub fn file(&self, node: usize, at: Time) -> (&Names, u32) {
+        let is_written = |it: &&Effect| matches!(it.step.action, Action::Deploy | Action::Reload);
+        let written = self.effects_on(Subject::Node, node).filter(is_written);
+        let last = written.filter(|it| it.from <= at).last();
+        let original = (&self.nodes[node].0.file, 0);
+        last.map_or(original, |it| (&it.step.targets, it.step.edition))
+    }
+
+    /// The targets of a config file, each with its edition.
+    #[must_use]
+    pub fn contents(&self, (names, edition): (&Names, u32)) -> Vec<(usize, u32)> {
+        let entry = |target| Some((target, self.edition(target, edition)?));
+        let entries = self.targets_named(names).into_iter().filter_map(entry);
+        let in_file = entries.filter(|(_, it)| !it.api);
+        in_file.map(|(target, it)| (target, it.edition)).collect()
+    }
+
+    /// All steps that happen to one subject.
+    pub fn effects_on(&self, subject: Subject, index: usize) -> impl Iterator<Item = &Effect> {
+        let effects = self.effects_on[subject as usize][index].iter();
+        effects.map(|&effect| &self.effects[effect])
+    }
+
+    /// The steps of one kind that are in effect for a subject.
+    pub fn active(&self, action: Action, index: usize, at: Time) -> impl Iterator<Item = &Effect> {
+        let effects = self.effects_on(action.subject(), index);
+        effects.filter(move |it| it.step.action == action && (it.from..it.until).contains(&at))
+    }
+
+    /// Whether a step of this kind is in effect for a subject.
+    #[must_use]
+    pub fn is(&self, action: Action, index: usize, at: Time) -> bool {
+        self.active(action, index, at).next().is_some()
+    }
+
+    /// The first of these actions that is in effect for a subject, as `node` finds it.
+    #[must_use]
+    pub fn meets(&self, actions: &[Action], index: usize, node: usize, at: Time) -> Option<Action> {
+        let applies = |it: &Action| self.active(*it, index, at).any(|it| it.applies_to(node));
+        actions.iter().copied().find(applies)
+    }
+
+    /// What a site's router lets through.
+    #[must_use]
+    pub fn access(&self, site: usize, at: Time) -> Access {
+        let filter = self.active(Action::Filter, site, at).last();
+        filter.map_or(self.sites[site].access, |it| it.step.access)
+    }
+
+    /// The way from one site to another.
+    #[must_use]
+    pub fn path(&self, from: usize, to: usize, at: Time) -> Path {
+        let loss = |site| {
+            let congestion = self.active(Action::Congest, site, at);
+            congestion.map(|it| it.step.permille).max().unwrap_or(0)
+        };
+        match () {
+            () if from != to && self.is(Action::Offline, from, at) => Path::SourceOffline,
+            () if self.is(Action::Blackout, to, at) => Path::Unreachable,
+            () if from == to => Path::CLEAR,
+            () if self.is(Action::Offline, to, at) => Path::Unreachable,
+            () => Path::Open(loss(from), loss(to)),
+        }
+    }
+
+    /// The way from a node to a target.
+    #[must_use]
+    pub fn path_to_target(&self, node: usize, target: usize, at: Time) -> Path {
+        match self.original(target).local {
+            true => Path::CLEAR,
+            false => self.path(self.nodes[node].1, self.targets[target].site, at),
+        }
+    }
+
+    /// The way from a node to a sink.
+    #[must_use]
+    pub fn path_to_sink(&self, node: usize, sink: usize, at: Time) -> Path {
+        let (from, to) = (self.nodes[node].1, self.sink_sites[sink]);
+        match self.scenario.sinks[sink].private && from != to {
+            true => Path::Unreachable,
+            false => self.path(from, to, at),
+        }
+    }
+
+    /// Whether a node's name server responds. It forwards queries over the site's uplink.
+    #[must_use]
+    pub fn has_dns(&self, node: usize, at: Time) -> bool {
+        let site = self.nodes[node].1;
+        !self.is(Action::NoDns, site, at) && !self.is(Action::Offline, site, at)
+    }
+
+    /// Whether packets from one node can arrive at another, apart from routers' filters.
+    #[must_use]
+    pub fn is_open(&self, from: usize, to: usize, at: Time) -> bool {
+        let separates = |node, other| {
+            let mut partitions = self.active(Action::Partition, node, at);
+            partitions.any(|it| it.on.binary_search(&other).is_err())
+        };
+        let path = self.path(self.nodes[from].1, self.nodes[to].1, at);
+        matches!(path, Path::Open(..))
+            && !separates(from, to)
+            && !separates(to, from)
+            && self.meets(&[Action::Cut], from, to, at).is_none()
+    }
+
+    /// Whether the supervisor keeps a node stopped.
+    #[must_use]
+    pub fn is_stopped(&self, node: usize, at: Time) -> bool {
+        let stops =
+            |it: &Effect| it.step.action.stops_process() && (it.from..it.until).contains(&at);
+        self.effects_on(Subject::Node, node).any(stops)
+            || self.is(Action::Blackout, self.nodes[node].1, at)
+    }
+}

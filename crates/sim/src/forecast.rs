@@ -1,0 +1,311 @@
+//! `roundsman simulate`: builds a scenario from a user's description, runs it and measures it.
+//!
+//! Does not know the command line, or how the results are printed.
+
+mod measure;
+
+use std::sync::Arc;
+
+use base::{Duration, Rng, Time};
+use health::{DefinitionError, Rule};
+use world::Host;
+
+use crate::checkers::{recovery_time, verdict_time};
+use crate::cluster::up_to;
+use crate::scenario::{
+    Action, Detail, DownIf, FOREVER, Names, Node, Scenario, Sink, Site, Step, Target,
+};
+pub use measure::{Bounds, Fate, Forecast, Gap, Healed, Share, Spread, Summary};
+
+/// Before this time and one check, no target fails.
+const START: Duration = Duration::from_secs(10);
+/// What is left between a recovery's bound and the end.
+const MARGIN: Duration = Duration::from_secs(5);
+
+/// A cluster and what happens to it. Nodes are `n1`, `n2` and so on, and targets `t1`, `t2`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Simulation {
+    /// The number of nodes; 1 to [`Self::NODES_MAX`], default 5.
+    pub nodes: u32,
+    /// The number of targets, which are in every node's config file; default 100.
+    pub targets: u32,
+    /// The length of the run; default ten minutes.
+    pub span: Duration,
+    /// The source of all randomness; default 1.
+    pub seed: u64,
+    /// How many of a thousand packets between nodes are lost, or between zones if there are any.
+    pub loss: u64,
+    /// Processes that are killed, earliest first.
+    pub kills: Vec<Kill>,
+    /// Partitions, earliest first. They do not overlap.
+    pub partitions: Vec<Partition>,
+    /// How many targets fail once; `None` for a fifth of them, if the run is long enough.
+    pub outages: Option<u32>,
+    /// Every target's interval; default 10 s.
+    pub interval: Duration,
+    /// Every target's timeout; default 2 s.
+    pub timeout: Duration,
+    /// Every target's `fall` and `rise`.
+    pub rule: Rule,
+    /// Every target's `confirm`; default 2.
+    pub confirm: u8,
+    /// If set, each zone is a site of its own, and there is one sink.
+    pub zones: Option<Zones>,
+    /// A bug that is planted in every node.
+    pub defect: Option<health::Defect>,
+}
+
+/// A process is killed, and keeps its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Kill {
+    /// The node.
+    pub host: Host,
+    /// When.
+    pub at: Time,
+    /// When it is restarted; `None` for never.
+    pub returns: Option<Time>,
+}
+
+/// Nothing passes between nodes on different sides. Every node still reaches every target.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Partition {
+    /// At least two sides; every node is on one of them.
+    pub sides: Vec<Vec<Host>>,
+    /// The start.
+    pub from: Time,
+    /// The end.
+    pub until: Time,
+}
+
+/// The sites of a simulation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Zones {
+    /// The zone of each node.
+    pub of_node: Vec<Arc<str>>,
+    /// The round-trip time between zones.
+    pub rtt: Duration,
+    /// The zones that check the targets; none for all.
+    pub from: Vec<Arc<str>>,
+    /// If set, each of them checks every target. Every second outage then affects only one zone.
+    pub each: Option<DownIf>,
+    /// Zones that lose their uplink, with the start and the end.
+    pub disconnects: Vec<(Arc<str>, Time, Time)>,
+}
+
+impl Zones {
+    /// Every zone once, by name.
+    fn names(&self) -> Vec<Arc<str>> {
+        health::Locations::zones(self.of_node.iter().cloned()).to_vec()
+    }
+
+    /// The zones that each check every target.
+    #[must_use]
+    pub fn checking(&self) -> Vec<Arc<str>> {
+        let is_listed = |zone: &Arc<str>| {
+            self.each.is_some() && (self.from.is_empty() || self.from.contains(zone))
+        };
+        self.names().into_iter().filter(is_listed).collect()
+    }
+}
+
+impl Default for Simulation {
+    fn default() -> Self {
+        Self {
+            nodes: 5,
+            targets: 100,
+            span: Duration::from_mins(10),
+            seed: 1,
+            loss: 0,
+            kills: Vec::new(),
+            partitions: Vec::new(),
+            outages: None,
+            interval: Duration::from_secs(10),
+            timeout: Duration::from_secs(2),
+            rule: Rule::default(),
+            confirm: 2,
+            zones: None,
+            defect: None,
+        }
+    }
+}
+
+fn node_name(host: Host) -> String {
+    format!("n{}", host.0 + 1)
+}
+
+fn span(from: Time, until: Time) -> (Duration, Duration) {
+    (from.since(Time::ZERO), until.since(Time::ZERO))
+}
+
+impl Simulation {
+    /// The most nodes.
+    pub const NODES_MAX: u32 = 200;
+    /// The most rows, of which each node has one for each target.
+    pub const ROWS_MAX: u64 = 1_000_000;
+
+    /// Runs the simulation. It gives the same result on every machine.
+    #[must_use]
+    pub fn run(&self) -> Forecast {
+        measure::forecast(
+            self,
+            &crate::run(&self.scenario(), self.defect.map(crate::Defect::Node)),
+        )
+    }
+
+    /// Checks that a config may define the targets.
+    pub fn check(&self) -> Result<(), DefinitionError> {
+        crate::definition(&"t1".into(), &self.target(), 0).check()
+    }
+
+    /// The shortest run in which a target can fail and recover.
+    #[must_use]
+    pub fn least_span_of_outages(&self) -> Duration {
+        START
+            + self.interval
+            + self.timeout
+            + self.least_outage()
+            + recovery_time(&self.target())
+            + MARGIN
+    }
+
+    /// How many targets fail during the run.
+    #[must_use]
+    pub fn outages(&self) -> u32 {
+        let has_room = self.span >= self.least_span_of_outages();
+        self.outages
+            .unwrap_or(self.targets.div_ceil(5) * u32::from(has_room))
+    }
+
+    fn least_outage(&self) -> Duration {
+        verdict_time(&self.target()) + self.interval + Duration::from_secs(10)
+    }
+
+    fn target(&self) -> Target {
+        Target {
+            name: "t".into(),
+            count: self.targets,
+            interval: self.interval,
+            timeout: self.timeout,
+            fall: self.rule.fall,
+            of: self.rule.of,
+            rise: self.rule.rise,
+            confirm: self.confirm,
+            from: self.zones.iter().flat_map(|it| &it.from).collect(),
+            each: self.zones.as_ref().and_then(|it| it.each),
+            ..Target::default()
+        }
+    }
+
+    fn scenario(&self) -> Scenario {
+        let zones = self.zones.clone().unwrap_or_default();
+        let node = |host: Host| {
+            let zone = zones
+                .of_node
+                .get(host.index())
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            Node {
+                name: node_name(host),
+                site: zone.clone(),
+                zone,
+                ..Node::default()
+            }
+        };
+        let site = |zone: Arc<str>| Site {
+            name: zone.to_string(),
+            delay: zones.rtt / 4,
+            loss: self.loss.div_ceil(2),
+            ..Site::default()
+        };
+        let disconnects = zones
+            .disconnects
+            .iter()
+            .map(|it| Step::new(span(it.1, it.2), Action::Offline, &it.0));
+        Scenario {
+            seed: self.seed,
+            end: self.span,
+            detail: Detail::Api,
+            sites: zones.names().into_iter().map(site).collect(),
+            nodes: (0..self.nodes).map(Host).map(node).collect(),
+            targets: (self.targets > 0)
+                .then(|| self.target())
+                .into_iter()
+                .collect(),
+            sinks: self
+                .zones
+                .iter()
+                .map(|_| Sink {
+                    name: "sink".into(),
+                    ..Sink::default()
+                })
+                .collect(),
+            steps: self
+                .faults()
+                .into_iter()
+                .chain(disconnects)
+                .chain(self.draw_outages(&zones))
+                .collect(),
+            ..Scenario::default()
+        }
+    }
+
+    fn faults(&self) -> Vec<Step> {
+        let (mut steps, always) = (Vec::new(), (Duration::ZERO, FOREVER));
+        match self.loss {
+            0 => {}
+            _ if self.zones.is_some() => {}
+            1_000 => steps.extend(
+                (0..self.nodes)
+                    .map(|it| Step::new(always, Action::Partition, &node_name(Host(it)))),
+            ),
+            permille => steps.push(Step {
+                permille,
+                ..Step::new(always, Action::Lose, "*")
+            }),
+        }
+        for kill in &self.kills {
+            let span = span(kill.at, kill.returns.unwrap_or(Time::ZERO + FOREVER));
+            steps.push(Step::new(span, Action::Kill, &node_name(kill.host)));
+        }
+        for (partition, side) in self
+            .partitions
+            .iter()
+            .flat_map(|it| it.sides.iter().map(move |side| (it, side)))
+        {
+            let side: Names = side.iter().copied().map(node_name).collect();
+            steps.push(Step::new(
+                span(partition.from, partition.until),
+                Action::Partition,
+                &side.0,
+            ));
+        }
+        steps
+    }
+
+    /// Each of the drawn targets fails once, for long enough that every node must show it.
+    fn draw_outages(&self, zones: &Zones) -> Vec<Step> {
+        let (rng, checking) = (&mut Rng::new(self.seed ^ 0x0f0_7ece), zones.checking());
+        let room = self.span.saturating_sub(self.least_span_of_outages());
+        let mut healthy: Vec<u32> = (1..=self.targets).collect();
+        let outage = |nth: usize| {
+            let target = healthy.swap_remove(rng.below(healthy.len() as u64) as usize);
+            let delay = up_to(rng, room);
+            let at = START + self.interval + self.timeout + delay;
+            let until =
+                at + self.least_outage() + up_to(rng, (self.interval * 2).min(room - delay));
+            let action = [Action::Refuse, Action::Drop, Action::Error][rng.below(3) as usize];
+            let zone = checking
+                .get(nth / 2 % checking.len().max(1))
+                .filter(|_| nth.is_multiple_of(2));
+            let nodes = (0..)
+                .map(Host)
+                .zip(&zones.of_node)
+                .filter(|it| Some(it.1) == zone);
+            Step {
+                by: nodes.map(|it| node_name(it.0)).collect(),
+                ..Step::new((at, until), action, &format!("t{target}"))
+            }
+        };
+        (0..self.outages() as usize).map(outage).collect()
+    }
+}

@@ -1,0 +1,422 @@
+//! Computes the figures of a simulation from its record.
+
+use std::collections::BTreeMap;
+
+use base::{Duration, Time};
+use world::{Bytes, Host};
+
+use super::{Kill, Partition, Simulation};
+use crate::checkers::{CONVERGENCE, Truth, disagreement, recovery_time, verdict_time};
+use crate::scenario::Subject;
+use crate::{Invariant, NEVER, Notification, Probe, Run, Spans, State, Status};
+
+/// The distribution of some durations.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Spread {
+    /// How many there were.
+    pub count: usize,
+    /// The median.
+    pub median: Duration,
+    /// The 99th percentile.
+    pub p99: Duration,
+    /// The maximum.
+    pub max: Duration,
+}
+
+impl Spread {
+    /// Of these durations, in any order.
+    #[must_use]
+    pub fn of(mut spans: Vec<Duration>) -> Self {
+        spans.sort_unstable();
+        let at = |percent: usize| {
+            (spans.len() * percent)
+                .div_ceil(100)
+                .checked_sub(1)
+                .map_or(Duration::ZERO, |it| spans[it])
+        };
+        Self {
+            count: spans.len(),
+            median: at(50),
+            p99: at(99),
+            max: at(100),
+        }
+    }
+}
+
+/// The limits of the invariants in this simulation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounds {
+    /// From the start of an outage until every node shows it.
+    pub outage: Duration,
+    /// From its end until every node shows the target as up.
+    pub recovery: Duration,
+    /// What a kill, a restart or a partition adds to both.
+    pub detection: Duration,
+    /// From one check of a target to the next.
+    pub gap: Duration,
+    /// From the end of a partition until all nodes agree.
+    pub equal: Duration,
+    /// The most checks of a target, as a percentage of the scheduled ones.
+    pub checks_percent: u64,
+}
+
+/// The longest time between two checks of one target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// Its length.
+    pub span: Duration,
+    /// The target, counted from 1.
+    pub target: usize,
+    /// Its end.
+    pub until: Time,
+}
+
+/// What followed a kill.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fate {
+    /// The kill.
+    pub kill: Kill,
+    /// How many targets the node had checked last.
+    pub targets: usize,
+    /// Until every other running node had declared it dead; `None` if it returned before.
+    pub dead: Option<Duration>,
+    /// Until those targets were checked again.
+    pub taken_over: Spread,
+}
+
+/// What followed a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Healed {
+    /// The partition.
+    pub partition: Partition,
+    /// From its end until every running node listed every other as alive.
+    pub together: Option<Duration>,
+    /// From its end until all running nodes showed the same state of every target.
+    pub equal: Option<Duration>,
+}
+
+/// What one node did.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Share {
+    /// The node.
+    pub host: Host,
+    /// How long it ran.
+    pub ran: Duration,
+    /// Its scheduled checks.
+    pub checks: u64,
+    /// Its probes to confirm other nodes' failures.
+    pub votes: u64,
+    /// What it sent, without encryption and headers.
+    pub sent: Bytes,
+    /// What it received, likewise.
+    pub received: Bytes,
+}
+
+/// The first violation of an invariant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// The invariant.
+    pub invariant: Invariant,
+    /// When.
+    pub at: Time,
+    /// The node that it is about.
+    pub host: Option<Host>,
+    /// The target that it is about.
+    pub target: Option<String>,
+    /// What was observed.
+    pub message: String,
+    /// The number of violations of this invariant.
+    pub count: u64,
+}
+
+/// The results of a simulation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Forecast {
+    /// The limits.
+    pub bounds: Bounds,
+    /// From the start of an outage until every node showed it: far from any fault, and near one.
+    /// Those near a fault count from the last fault.
+    pub shown: [Spread; 2],
+    /// The same for the ends of outages.
+    pub recovered: [Spread; 2],
+    /// Outages that ended before every node showed them.
+    pub unseen: usize,
+    /// Transitions to `down`.
+    pub downs: u64,
+    /// Transitions to `unknown` for lack of votes.
+    pub unconfirmed: u64,
+    /// Transitions to `down` without enough votes.
+    pub false_alarms: u64,
+    /// Outages that some node did not show in time.
+    pub missed: u64,
+    /// The longest gap while some node ran. The gap after a target's first check does not count.
+    pub gap: Option<Gap>,
+    /// The scheduled checks that were started.
+    pub checks: u64,
+    /// The checks that were due while some node ran, of all targets and of one.
+    pub due: (u64, u64),
+    /// The target with the most checks, counted from 1, and their number.
+    pub most: Option<(usize, u64)>,
+    /// By kill.
+    pub kills: Vec<Fate>,
+    /// By partition.
+    pub partitions: Vec<Healed>,
+    /// By node.
+    pub shares: Vec<Share>,
+    /// What the sink received.
+    pub notifications: Vec<Notification>,
+    /// The violated invariants, earliest first.
+    pub violations: Vec<Summary>,
+}
+
+fn checks(probes: &[Probe]) -> impl DoubleEndedIterator<Item = &Probe> + Clone {
+    probes.iter().filter(|it| !it.is_vote)
+}
+
+pub(super) fn forecast(simulation: &Simulation, run: &Run) -> Forecast {
+    let truth = &Truth::new(&run.env, &run.record);
+    let (bounds, running) = (
+        bounds(simulation, truth),
+        truth.runs.iter().cloned().collect::<Spans>(),
+    );
+    let (shown, recovered) = (
+        delays(truth, &running, bounds, true),
+        delays(truth, &running, bounds, false),
+    );
+    let transitions = truth.transitions();
+    let count = |state| {
+        transitions
+            .iter()
+            .filter(|it| it.1.to == Some(state) && !it.1.was_down)
+            .count() as u64
+    };
+    let violations = |invariant| {
+        run.violations
+            .iter()
+            .filter(move |it| it.invariant == invariant)
+    };
+    let is_outage = |target, at| {
+        run.env
+            .effects_on(Subject::Target, target)
+            .any(|it| (it.from..it.until).contains(&at))
+    };
+    let counts = run.record.probes.iter().map(|it| checks(it).count() as u64);
+    let ran = running.length(Time::ZERO, run.env.end()).as_micros();
+    let due = |targets: u32| (ran * u128::from(targets) / simulation.interval.as_micros()) as u64;
+    Forecast {
+        bounds,
+        unseen: simulation.outages() as usize - shown.iter().map(|it| it.count).sum::<usize>(),
+        shown,
+        recovered,
+        downs: count(State::Down),
+        unconfirmed: count(State::Unconfirmed),
+        false_alarms: violations(Invariant::NoFalseDown).count() as u64,
+        missed: violations(Invariant::TimelyState)
+            .filter(|it| it.target.is_some_and(|target| is_outage(target, it.at)))
+            .count() as u64,
+        gap: longest_gap(truth, &running),
+        checks: counts.clone().sum(),
+        due: (due(simulation.targets), due(1)),
+        most: (1..).zip(counts).min_by_key(|it| std::cmp::Reverse(it.1)),
+        kills: simulation
+            .kills
+            .iter()
+            .map(|kill| fate(truth, *kill))
+            .collect(),
+        partitions: simulation
+            .partitions
+            .iter()
+            .map(|it| healed(truth, it))
+            .collect(),
+        shares: shares(truth),
+        notifications: run.record.notifications.clone(),
+        violations: summarize(run),
+    }
+}
+
+fn bounds(simulation: &Simulation, truth: &Truth<'_>) -> Bounds {
+    let is_few = truth.when(None, |moment, _| {
+        (1..=truth.runs.len() / 2).contains(&moment.running().count())
+    });
+    let detection = match truth.detection_times() {
+        [.., lonely] if is_few.first().is_some() => lonely,
+        [_, lossy, _] if simulation.loss > 0 => lossy,
+        [usual, ..] => usual,
+    };
+    Bounds {
+        outage: verdict_time(&simulation.target()),
+        recovery: recovery_time(&simulation.target()),
+        detection,
+        gap: detection + simulation.interval,
+        equal: CONVERGENCE,
+        checks_percent: 120,
+    }
+}
+
+/// How long after `from` the first time before `until` is that is not in `wrong`.
+fn time_until_right(wrong: &Spans, from: Time, until: Time) -> Option<Duration> {
+    let right = wrong.around(from).map_or(from, |it| it.1);
+    (right < until).then(|| right.since(from))
+}
+
+/// The times until all running nodes showed the starts or the ends of the outages.
+fn delays(truth: &Truth<'_>, running: &Spans, bounds: Bounds, of_starts: bool) -> [Spread; 2] {
+    let mut delays = [Vec::new(), Vec::new()];
+    for outage in truth
+        .env
+        .effects
+        .iter()
+        .filter(|it| it.step.action.subject() == Subject::Target)
+    {
+        let is_shown = |it: &Status| {
+            if of_starts {
+                it.state.is_outage()
+            } else {
+                it.state == State::Up
+            }
+        };
+        let wrong = truth
+            .nodes()
+            .map(|(node, it)| truth.runs[node].clone() - &it.shows(outage.on[0], is_shown));
+        let (from, until) = if of_starts {
+            (outage.from, outage.until)
+        } else {
+            (outage.until, truth.env.end())
+        };
+        let Some(delay) = time_until_right(
+            &(wrong.collect::<Spans>() | &running.complement()),
+            from,
+            until,
+        ) else {
+            continue;
+        };
+        let fault = *truth
+            .changes
+            .iter()
+            .rfind(|at| **at <= from + delay)
+            .expect("the start is a change");
+        let is_near =
+            fault.0 > 0 && fault + bounds.detection > from || !truth.united.contains(from);
+        delays[usize::from(is_near)].push((from + delay).since(from.max(fault)));
+    }
+    delays.map(Spread::of)
+}
+
+fn longest_gap(truth: &Truth<'_>, running: &Spans) -> Option<Gap> {
+    let mut longest: Option<Gap> = None;
+    for ((target, probes), (from, until)) in (1..)
+        .zip(&truth.record.probes)
+        .flat_map(|it| running.iter().map(move |span| (it, span)))
+    {
+        let starts = checks(probes)
+            .map(|it| it.at)
+            .filter(|at| (from..until).contains(at));
+        // The first check is early, so the next may come later than an interval after it.
+        let starts = starts
+            .skip(1)
+            .chain((until == NEVER).then(|| truth.env.end()));
+        for (previous, until) in starts.clone().zip(starts.skip(1)) {
+            let span = until.since(previous);
+            longest = longest.filter(|it| it.span >= span).or(Some(Gap {
+                span,
+                target,
+                until,
+            }));
+        }
+    }
+    longest
+}
+
+fn fate(truth: &Truth<'_>, kill: Kill) -> Fate {
+    let node = kill.host.index();
+    let was_its = |probes: &&Vec<Probe>| {
+        checks(probes)
+            .rfind(|it| it.at <= kill.at)
+            .is_some_and(|it| usize::from(it.node) == node)
+    };
+    let targets = truth.record.probes.iter().filter(was_its);
+    let next = targets
+        .clone()
+        .filter_map(|probes| checks(probes).find(|it| it.at > kill.at));
+    let listed = truth
+        .nodes()
+        .map(|(other, it)| it.live_members.when(|it| it.contains(&node)) & &truth.runs[other]);
+    let until = kill.returns.unwrap_or(truth.env.end());
+    let is_observed = |after: &Duration| truth.moment(kill.at + *after).running().next().is_some();
+    Fate {
+        kill,
+        targets: targets.count(),
+        dead: time_until_right(&listed.collect(), kill.at, until).filter(is_observed),
+        taken_over: Spread::of(next.map(|it| it.at.since(kill.at)).collect()),
+    }
+}
+
+fn healed(truth: &Truth<'_>, partition: &Partition) -> Healed {
+    let pairs = truth.nodes().flat_map(|a| {
+        truth
+            .nodes()
+            .filter(move |b| a.0 != b.0)
+            .map(move |b| (a, b.0))
+    });
+    let apart = pairs.map(|((node, it), other)| {
+        (truth.runs[node].clone() & &truth.runs[other])
+            - &it.live_members.when(|it| it.contains(&other))
+    });
+    let differs = (0..truth.env.targets.len()).map(|target| disagreement(truth, target));
+    let time = |wrong: Spans| time_until_right(&wrong, partition.until, truth.env.end());
+    Healed {
+        partition: partition.clone(),
+        together: time(apart.collect()),
+        equal: time(differs.collect()),
+    }
+}
+
+fn shares(truth: &Truth<'_>) -> Vec<Share> {
+    let share = |(node, it): (usize, &crate::NodeRecord)| Share {
+        host: Host(node as u32),
+        ran: truth.runs[node].length(Time::ZERO, truth.env.end()),
+        checks: 0,
+        votes: 0,
+        sent: it.sent,
+        received: it.received,
+    };
+    let mut shares: Vec<Share> = truth.nodes().map(share).collect();
+    for probe in truth.record.probes.iter().flatten() {
+        let share = &mut shares[usize::from(probe.node)];
+        *if probe.is_vote {
+            &mut share.votes
+        } else {
+            &mut share.checks
+        } += 1;
+    }
+    shares
+}
+
+fn summarize(run: &Run) -> Vec<Summary> {
+    let mut by_invariant = BTreeMap::new();
+    // The report is about states and notifications, not about staleness and uptime.
+    let is_reported = |it: &&crate::Violation| {
+        !matches!(
+            it.invariant,
+            Invariant::NoFalseUp | Invariant::NoFalseStale | Invariant::HonestUptime
+        )
+    };
+    for violation in run.violations.iter().filter(is_reported) {
+        let first = by_invariant
+            .entry(violation.invariant)
+            .or_insert_with(|| Summary {
+                invariant: violation.invariant,
+                at: violation.at,
+                host: violation.node.map(|node| Host(node as u32)),
+                target: violation
+                    .target
+                    .map(|it| run.env.targets[it].name.to_string()),
+                message: violation.message.clone(),
+                count: 0,
+            });
+        first.count += 1;
+    }
+    let mut summaries: Vec<Summary> = by_invariant.into_values().collect();
+    summaries.sort_by_key(|it| it.at);
+    summaries
+}

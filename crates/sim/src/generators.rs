@@ -1,0 +1,242 @@
+//! Draws scenarios from seeds. A generator produces only data.
+//!
+//! Each scenario uses a random subset of the features and faults (swarm testing: Groce et al.
+//! 2012), so that some mix everything and others have one fault without a known failure beside it.
+
+mod deployment;
+mod faults;
+
+use base::{Duration, Rng};
+
+use crate::scenario::{Action, Detail, Node, Scenario, Sink, Site, Step, Target};
+use faults::Family;
+
+/// A function from a seed to a scenario.
+pub type Generator = fn(u64) -> Scenario;
+
+/// Every generator, by name.
+pub const ALL: [(&str, Generator); 4] = [
+    ("mixed", mixed),
+    ("churn", churn),
+    ("lone", lone),
+    ("bulk", bulk),
+];
+
+/// A scenario in the making.
+struct Draw {
+    rng: Rng,
+    scenario: Scenario,
+    /// When faults may begin, and when all must have ended.
+    window: (Duration, Duration),
+    /// The ranges from which a fault's length is drawn, in milliseconds.
+    lengths: &'static [(u64, u64)],
+    edition: u32,
+}
+
+const fn seconds(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+impl Draw {
+    fn new(name: &str, seed: u64, window: (u64, u64), end: u64) -> Self {
+        Self {
+            rng: Rng::new(seed ^ base::hash64(name.as_bytes())),
+            scenario: Scenario {
+                name: format!("{name}-{seed}"),
+                seed,
+                end: seconds(end),
+                ..Scenario::default()
+            },
+            window: (seconds(window.0), seconds(window.1)),
+            lengths: &[(200, 3_000), (1_000, 12_000), (5_000, 25_000)],
+            edition: 0,
+        }
+    }
+
+    fn pick<T: Clone>(&mut self, all: &[T]) -> T {
+        all[self.rng.below(all.len() as u64) as usize].clone()
+    }
+
+    /// A number from `least` to `most`, inclusive.
+    fn between(&mut self, least: u64, most: u64) -> u64 {
+        least + self.rng.below(most - least + 1)
+    }
+
+    fn millis(&mut self, least: u64, most: u64) -> Duration {
+        Duration::from_millis(self.between(least, most))
+    }
+
+    /// The start and the end of a fault.
+    fn span(&mut self) -> (Duration, Duration) {
+        let (first, last) = self.window;
+        let (least, most) = self.pick(self.lengths);
+        let length = self.millis(least, most).min(last - first);
+        let at = first + self.millis(0, (last - first - length).as_millis() as u64);
+        (at, at + length)
+    }
+
+    fn add(&mut self, span: (Duration, Duration), action: Action, on: &str) -> &mut Step {
+        self.scenario.steps.push(Step::new(span, action, on));
+        self.scenario.steps.last_mut().expect("it was just added")
+    }
+
+    fn finish(mut self) -> Scenario {
+        self.scenario.steps.sort_by_key(|step| step.at);
+        self.scenario
+    }
+}
+
+/// One to five nodes in up to three sites, with every feature, and a few faults that last minutes.
+#[must_use]
+pub fn mixed(seed: u64) -> Scenario {
+    let mut draw = Draw::new("mixed", seed, (30, 260), 400);
+    draw.lengths = &[
+        (3_000, 20_000),
+        (30_000, 60_000),
+        (100_000, 200_000),
+        (100_000, 200_000),
+    ];
+    let nodes = draw.pick(&[1, 2, 2, 3, 3, 3, 4, 5]);
+    draw.sites(nodes);
+    draw.targets(&[2_000, 5_000, 5_000, 10_000]);
+    draw.sinks();
+    let count = draw.pick(&[1, 1, 2, 2, 3, 6]);
+    draw.faults(
+        &[
+            &Family::OF_SITES[..],
+            &Family::OF_SITES,
+            &Family::OF_NODES,
+            &Family::OF_OPERATORS,
+        ]
+        .concat(),
+        count,
+    );
+    let count = draw.between(0, 4);
+    draw.outages(count);
+    draw.unrelated_change();
+    draw.finish()
+}
+
+/// Two to seven nodes on one network, with short intervals and many short faults.
+#[must_use]
+pub fn churn(seed: u64) -> Scenario {
+    let mut draw = Draw::new("churn", seed, (10, 100), 190);
+    draw.scenario.detail = Detail::Api;
+    let nodes = draw.pick(&[2, 3, 3, 3, 4, 5, 5, 7]);
+    draw.flat(nodes);
+    draw.small_targets(9);
+    draw.sinks();
+    let count = draw.between(0, 14);
+    draw.faults(
+        &[
+            &Family::OF_NODES[..],
+            &Family::OF_LINKS,
+            &Family::OF_OPERATORS,
+        ]
+        .concat(),
+        count,
+    );
+    let count = draw.between(4, 30);
+    draw.outages(count);
+    draw.finish()
+}
+
+/// One node on a machine that is suspended, starved, restarted and cut off.
+#[must_use]
+pub fn lone(seed: u64) -> Scenario {
+    let mut draw = Draw::new("lone", seed, (5, 90), 180);
+    draw.sites(1);
+    draw.small_targets(30);
+    draw.sinks();
+    let count = draw.between(0, 9);
+    draw.faults(
+        &[
+            &Family::OF_NODES[..],
+            &[Family::Uplink, Family::Sleep],
+            &Family::OF_OPERATORS,
+        ]
+        .concat(),
+        count,
+    );
+    let count = draw.between(4, 40);
+    draw.outages(count);
+    draw.finish()
+}
+
+/// Thousands of targets that arrive at once, over slow links or on slow machines, and a node that
+/// joins with a sample file.
+#[must_use]
+pub fn bulk(seed: u64) -> Scenario {
+    let mut draw = Draw::new("bulk", seed, (65, 70), 110);
+    let (nodes, is_discovered) = (draw.between(2, 3), draw.rng.chance(50));
+    let (kbits, has_slow_machines) = (
+        draw.pick(&[0, 0, 1_000, 3_000, 20_000]),
+        draw.rng.chance(40),
+    );
+    let hourly = Target {
+        interval: seconds(3_600),
+        ..Target::default()
+    };
+    let (count, path) = draw.pick(&[(500, 1_000), (1_000, 1_000), (2_000, 400), (4_000, 100)]);
+    draw.scenario.detail = Detail::Api;
+    draw.scenario.targets = vec![
+        Target {
+            name: "host".into(),
+            count,
+            path,
+            api: is_discovered,
+            ..hourly.clone()
+        },
+        Target {
+            name: "web".into(),
+            count: 5,
+            ..hourly.clone()
+        },
+        Target {
+            name: "sample".into(),
+            ..hourly
+        },
+    ];
+    for nth in 1..=nodes + 1 {
+        let site = Site {
+            name: format!("site{nth}"),
+            kbits,
+            delay: draw.millis(1, 40),
+            ..Site::default()
+        };
+        let node = Node {
+            name: format!("n{nth}"),
+            site: site.name.clone(),
+            file: if nth > nodes { "sample" } else { "host*,web*" }.into(),
+            join: "n1,n2".into(),
+            disk: Duration::from_millis(if has_slow_machines {
+                draw.pick(&[4, 30, 200, 1_000])
+            } else {
+                4
+            }),
+            slowness: if has_slow_machines {
+                draw.pick(&[1, 1, 4, 10])
+            } else {
+                1
+            },
+            ..Node::default()
+        };
+        draw.scenario.sites.push(site);
+        draw.scenario.nodes.push(node);
+    }
+    if is_discovered {
+        draw.add((seconds(15), seconds(15)), Action::Put, "host*")
+            .by = "n1".into();
+    }
+    let joins_at = draw.millis(65_000, 70_000);
+    draw.add(
+        (Duration::ZERO, joins_at),
+        Action::Kill,
+        &format!("n{}", nodes + 1),
+    );
+    draw.scenario.sinks.push(Sink {
+        name: "hook".into(),
+        ..Sink::default()
+    });
+    draw.finish()
+}

@@ -1,0 +1,398 @@
+//! Draws faults, outages and operators' actions. Faults that come together in practice do so here.
+
+use base::Duration;
+
+use super::{Draw, seconds};
+use crate::scenario::{Action, FOREVER, Names, Subject, Target};
+
+/// A kind of episode, which may consist of several steps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Family {
+    Blackout,
+    Uplink,
+    Sleep,
+    /// The nodes of a site start before its name server.
+    PowerReturns,
+    Congestion,
+    NatFlush,
+    Crash,
+    Restart,
+    LostDisk,
+    Stall,
+    Resources,
+    Clock,
+    Partition,
+    OneWay,
+    BadLinks,
+    Move,
+    Join,
+    Retire,
+    Upgrade,
+    Reload,
+    Rollout,
+    Write,
+    Pause,
+    Silence,
+    Sink,
+}
+
+impl Family {
+    pub(super) const OF_SITES: [Self; 9] = [
+        Self::Blackout,
+        Self::Blackout,
+        Self::Uplink,
+        Self::Uplink,
+        Self::Sleep,
+        Self::PowerReturns,
+        Self::Congestion,
+        Self::NatFlush,
+        Self::Partition,
+    ];
+    pub(super) const OF_NODES: [Self; 8] = [
+        Self::Crash,
+        Self::Crash,
+        Self::Restart,
+        Self::LostDisk,
+        Self::Stall,
+        Self::Resources,
+        Self::Clock,
+        Self::Sink,
+    ];
+    pub(super) const OF_LINKS: [Self; 5] = [
+        Self::Partition,
+        Self::Partition,
+        Self::OneWay,
+        Self::BadLinks,
+        Self::Move,
+    ];
+    pub(super) const OF_OPERATORS: [Self; 8] = [
+        Self::Join,
+        Self::Retire,
+        Self::Upgrade,
+        Self::Reload,
+        Self::Rollout,
+        Self::Write,
+        Self::Pause,
+        Self::Silence,
+    ];
+}
+
+impl Draw {
+    pub(super) fn node(&mut self) -> String {
+        format!("n{}", self.between(1, self.scenario.nodes.len() as u64))
+    }
+
+    /// At least one node, and not all unless there is only one.
+    fn nodes(&mut self) -> Names {
+        let count = self.scenario.nodes.len();
+        let chosen: Vec<String> = (1..=count)
+            .filter(|_| self.rng.chance(40))
+            .map(|nth| format!("n{nth}"))
+            .collect();
+        match chosen.is_empty() || chosen.len() == count {
+            true => self.node().as_str().into(),
+            false => chosen.into_iter().collect(),
+        }
+    }
+
+    /// A site, more often one with nodes.
+    fn site(&mut self) -> String {
+        let of_nodes = self.scenario.nodes.iter().map(|it| &it.site);
+        let sites: Vec<String> = of_nodes
+            .chain(self.scenario.sites.iter().map(|it| &it.name))
+            .cloned()
+            .collect();
+        self.pick(&sites)
+    }
+
+    /// An entry of the config file, and the name of one or all of its targets.
+    fn target(&mut self) -> (Target, String) {
+        let entries = self
+            .scenario
+            .targets
+            .iter()
+            .filter(|it| !it.api && it.edition == 0);
+        let entry = self.pick(&entries.cloned().collect::<Vec<_>>());
+        let name = match entry.count {
+            0 => entry.name.clone(),
+            count if count > 1 && self.rng.chance(50) => format!("{}*", entry.name),
+            count => format!("{}{}", entry.name, self.between(1, count.into())),
+        };
+        (entry, name)
+    }
+
+    /// Adds `count` episodes from a few of the families, or from all of them.
+    pub(super) fn faults(&mut self, families: &[Family], count: u64) {
+        let kinds = self.pick(&[1, 2, 3, 30]);
+        let chosen: Vec<Family> = (0..kinds).map(|_| self.pick(families)).collect();
+        for _ in 0..count {
+            let (family, span) = (self.pick(&chosen), self.span());
+            self.infrastructure(family, span);
+            self.operation(family, span);
+        }
+        self.scenario
+            .steps
+            .retain(|it| it.action.subject() != Subject::Site || !it.on.is_empty());
+    }
+
+    fn infrastructure(&mut self, family: Family, span @ (at, until): (Duration, Duration)) {
+        let (node, site, others) = (self.node(), self.site(), self.nodes());
+        let (is_cluster, instant) = (self.scenario.nodes.len() > 1, (at, at));
+        match family {
+            Family::Blackout => _ = self.add(span, Action::Blackout, &site),
+            Family::Uplink => _ = self.add(span, Action::Offline, &site),
+            Family::NatFlush => _ = self.add(instant, Action::Flush, &site),
+            Family::Congestion => self.add(span, Action::Congest, &site).permille = 700,
+            Family::Sleep => {
+                // A laptop's network returns some seconds after its processes.
+                let laptop = self.pick(&self.scenario.nodes.clone());
+                let is_alone = self
+                    .scenario
+                    .nodes
+                    .iter()
+                    .filter(|it| it.site == laptop.site)
+                    .count()
+                    == 1;
+                let online_at = until + self.millis(1_000, 8_000);
+                self.add(span, Action::Stall, &laptop.name);
+                match is_alone {
+                    true => self.add((at, online_at), Action::Offline, &laptop.site),
+                    false => self.add((at, online_at), Action::Partition, &laptop.name),
+                };
+            }
+            Family::PowerReturns => {
+                let (returns_at, delay) =
+                    (at + self.millis(3_000, 20_000), self.millis(5_000, 30_000));
+                self.add((at, returns_at), Action::Blackout, &site);
+                self.add((at, returns_at + delay), Action::NoDns, &site);
+            }
+            Family::Crash if self.rng.chance(15) => {
+                _ = self.add((at, until.min(at + seconds(10))), Action::Kill, "*")
+            }
+            Family::Crash => _ = self.add(span, Action::Kill, &node),
+            Family::Restart => _ = self.add((at, until.min(at + seconds(8))), Action::Stop, &node),
+            Family::LostDisk if self.rng.chance(70) => _ = self.add(span, Action::Wipe, &node),
+            Family::LostDisk => {
+                self.add((at / 2, at / 2), Action::Backup, &node);
+                self.add(span, Action::Restore, &node);
+            }
+            Family::Stall => _ = self.add(span, Action::Stall, &node),
+            Family::Resources => {
+                let kinds = [
+                    Action::Starve,
+                    Action::SlowDisk,
+                    Action::FullDisk,
+                    Action::NoDescriptors,
+                    Action::Overload,
+                ];
+                let (action, delay) = (self.pick(&kinds), self.millis(50, 3_000));
+                self.add(span, action, &node).delay = delay * u32::from(action == Action::SlowDisk);
+            }
+            Family::Clock => {
+                let (action, offset) = (
+                    self.pick(&[Action::Ahead, Action::Behind]),
+                    self.pick(&[350, 1_500, 3_600_000, 2_592_000_000]),
+                );
+                self.add(span, action, &node).delay = Duration::from_millis(offset);
+            }
+            Family::Partition if is_cluster => _ = self.add(span, Action::Partition, &others.0),
+            Family::OneWay => self.add(span, Action::Cut, &node).by = others,
+            Family::BadLinks => {
+                let (action, permille) = (
+                    self.pick(&[Action::Lose, Action::Delay, Action::Duplicate]),
+                    self.between(1, 200),
+                );
+                let (on, delay) = (self.pick(&["*", &node]).to_owned(), self.millis(10, 1_000));
+                let step = self.add(span, action, &on);
+                (step.permille, step.delay) =
+                    (permille, delay * u32::from(action == Action::Delay));
+            }
+            // The first node stays, so that a node which has also lost its disk can still join.
+            Family::Move if node != "n1" => {
+                self.add(span, Action::Kill, &node);
+                self.add(instant, Action::Move, &node);
+            }
+            Family::Sink => self.sink_fault(span, others),
+            _ => {}
+        }
+    }
+
+    fn sink_fault(&mut self, span: (Duration, Duration), nodes: Names) {
+        use Action::{
+            LoseResponses, RejectProblems, RejectRecoveries, RespondLate, SinkDown, SinkHang,
+            Throttle,
+        };
+        let action = self.pick(&[
+            SinkDown,
+            SinkDown,
+            SinkHang,
+            LoseResponses,
+            RespondLate,
+            Throttle,
+            RejectProblems,
+            RejectRecoveries,
+        ]);
+        let (sink, target) = (self.pick(&["hook", "pager", "*"]), self.target().1);
+        let (is_firewall, delay) = (
+            self.rng.chance(50),
+            Duration::from_millis(self.pick(&[0, 50, 10_000])),
+        );
+        let step = self.add(span, action, sink);
+        match action {
+            SinkDown if is_firewall => (step.by, step.until) = (nodes, FOREVER),
+            RejectProblems | RejectRecoveries => {
+                (step.targets, step.delay, step.until) = (Names(target), delay, FOREVER)
+            }
+            _ => {}
+        }
+    }
+
+    fn operation(&mut self, family: Family, span @ (at, until): (Duration, Duration)) {
+        let (node, (_, target), count) =
+            (self.node(), self.target(), self.scenario.nodes.len() as u32);
+        let has = |draw: &Self, action| draw.scenario.steps.iter().any(|it| it.action == action);
+        match family {
+            Family::Pause => _ = self.add(span, Action::Pause, &target),
+            Family::Silence => _ = self.add(span, Action::Silence, &target),
+            Family::Join if node != "n1" => _ = self.add((Duration::ZERO, at), Action::Kill, &node),
+            Family::Retire if node != "n1" && !has(self, Action::Forget) => {
+                self.add((at, FOREVER), Action::Kill, &node);
+                self.add(
+                    (until + seconds(15), until + seconds(15)),
+                    Action::Forget,
+                    &node,
+                );
+            }
+            Family::Upgrade
+                if !has(self, Action::Older) && self.is_supported_by_older_releases() =>
+            {
+                let version = self.pick(&[1, 2, 3]);
+                for nth in 1..=count {
+                    let (at, node) = (at + (until - at) * nth / count, format!("n{nth}"));
+                    self.add((Duration::ZERO, at), Action::Older, &node).edition = version;
+                    self.add((at, at), Action::Stop, &node);
+                }
+            }
+            Family::Reload => {
+                let (targets, edition) = self.edit();
+                let everywhere = self.rng.chance(50);
+                let step = self.add(
+                    (at, at),
+                    Action::Reload,
+                    if everywhere { "*" } else { &node },
+                );
+                (step.targets, step.edition) = (targets, edition);
+            }
+            Family::Rollout => {
+                let (targets, edition) = self.edit();
+                for nth in 1..=count {
+                    let (at, node) = (at + (until - at) * nth / count, format!("n{nth}"));
+                    let step = self.add((at, at), Action::Deploy, &node);
+                    (step.targets, step.edition) = (targets.clone(), edition);
+                    self.add((at, at), Action::Stop, &node);
+                }
+            }
+            Family::Write => (0..self.between(1, 12)).for_each(|_| self.write()),
+            _ => {}
+        }
+    }
+
+    fn is_supported_by_older_releases(&self) -> bool {
+        let is_plain = |it: &Target| it.each.is_none() && it.from.is_empty();
+        let sites = &self.scenario.sites;
+        sites
+            .iter()
+            .all(|it| it.access == crate::scenario::Access::Open)
+            && self.scenario.targets.iter().all(is_plain)
+    }
+
+    /// A new edition of the config file: one entry changes, and perhaps another is removed or added.
+    fn edit(&mut self) -> (Names, u32) {
+        self.edition += 1;
+        let (mut changed, edition) = (self.target().0, self.edition);
+        (changed.edition, changed.rise) = (edition, 1 + edition as u16 % 2);
+        if !changed.is_job() {
+            changed.interval *= self.pick(&[1, 2]);
+        }
+        let added = Target {
+            edition,
+            ..self.small_target(&format!("added{edition}"))
+        };
+        let removed = self.target().0.name;
+        let removed = self.rng.chance(40).then_some(removed);
+        let is_added = self.rng.chance(40);
+        self.scenario
+            .targets
+            .extend([changed].into_iter().chain(is_added.then_some(added)));
+        let kept = self
+            .scenario
+            .targets
+            .iter()
+            .filter(|it| !it.api && Some(&it.name) != removed.as_ref());
+        let mut names: Vec<String> = kept
+            .map(|it| it.name.clone() + if it.count > 0 { "*" } else { "" })
+            .collect();
+        names.sort();
+        names.dedup();
+        (names.into_iter().collect(), edition)
+    }
+
+    /// Creates, replaces or deletes one of three targets through the API.
+    fn write(&mut self) {
+        let (at, name) = (self.span().0, format!("api-{}", self.between(1, 3)));
+        if self.scenario.targets.iter().all(|it| it.name != name) {
+            let target = Target {
+                api: true,
+                ..self.small_target(&name)
+            };
+            self.scenario.targets.push(target);
+        }
+        self.edition += 1;
+        let (edition, is_put) = (self.edition, self.rng.chance(70));
+        let action = if is_put { Action::Put } else { Action::Delete };
+        self.add((at, at), action, &name).edition = edition * u32::from(is_put);
+    }
+
+    /// Outages of targets: for everyone, or as seen from some nodes. Some never end.
+    pub(super) fn outages(&mut self, count: u64) {
+        let is_regional = self.scenario.nodes.len() > 1 && self.rng.chance(50);
+        for _ in 0..count {
+            let ((entry, name), (at, until)) = (self.target(), self.span());
+            let until = if self.rng.chance(8) { FOREVER } else { until };
+            let action = match () {
+                () if entry.is_job() => self.pick(&[Action::Drop, Action::Error]),
+                () if entry.warn && self.rng.chance(60) => {
+                    self.pick(&[Action::Slow, Action::Expiring])
+                }
+                () => self.pick(&[
+                    Action::Refuse,
+                    Action::Refuse,
+                    Action::Drop,
+                    Action::Drop,
+                    Action::Hang,
+                    Action::Error,
+                ]),
+            };
+            let zone = self.pick(&self.scenario.nodes.clone()).zone;
+            let in_zone = self
+                .scenario
+                .nodes
+                .iter()
+                .filter(|it| it.zone == zone)
+                .map(|it| &it.name)
+                .collect();
+            let by = match () {
+                () if entry.is_job()
+                    || action >= Action::Slow
+                    || !is_regional
+                    || self.rng.chance(60) =>
+                {
+                    Names::default()
+                }
+                () if entry.each.is_some() => in_zone,
+                () => self.node().as_str().into(),
+            };
+            self.add((at, until), action, &name).by = by;
+        }
+    }
+}

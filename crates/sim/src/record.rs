@@ -1,0 +1,321 @@
+//! What users could observe of a run: requests to targets and sinks, API responses, logs, metrics.
+//!
+//! Checkers judge a run from this record and its scenario alone. Nodes, targets and sinks are the
+//! indexes of [`crate::Environment`]. Times are true times, whatever a node's clock showed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time};
+use world::Bytes;
+
+use crate::spans::{Series, Spans};
+
+/// Everything that was observed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Record {
+    /// By node.
+    pub nodes: Vec<NodeRecord>,
+    /// By target: its probes, or the heartbeats that nodes accepted, earliest first.
+    pub probes: Vec<Vec<Probe>>,
+    /// By target: when a job ran, and whether it succeeded.
+    pub runs: Vec<Vec<(Time, bool)>>,
+    /// The requests that sinks accepted, earliest first.
+    pub notifications: Vec<Notification>,
+    /// The calls to the dead man's switch.
+    pub alive_calls: Vec<Time>,
+    /// Operators' requests to the API.
+    pub writes: Vec<Write>,
+    /// How often each message of a `ping` step arrived, by sender, receiver, size and second.
+    pub pings: BTreeMap<(usize, usize, usize, u8), u32>,
+    /// The log, if it was requested.
+    pub log: Vec<LogLine>,
+}
+
+/// What was observed of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeRecord {
+    /// Its processes.
+    pub boots: Vec<Boot>,
+    /// By target: what the API returned, polled every second and after each event.
+    pub statuses: Vec<Series<Option<Status>>>,
+    /// Its event stream.
+    pub events: Vec<Event>,
+    /// A sample of the check times that the API reported for fresh targets.
+    pub ages: Vec<Age>,
+    /// The other nodes that `/v1/members` listed as alive or suspect.
+    pub live_members: Series<BTreeSet<usize>>,
+    /// The nodes that it logged as dead.
+    pub deaths: Vec<(Time, usize)>,
+    /// The route changes that its last process logged, by peer.
+    pub reroutes: Vec<(usize, &'static str)>,
+    /// At the end, by peer: the transport and the round-trip time.
+    pub links: BTreeMap<usize, (&'static str, Option<Duration>)>,
+    /// The sinks that `/v1/alerts` showed as failing.
+    pub failing_sinks: Series<BTreeSet<usize>>,
+    /// The silences that it listed, as indexes in [`Record::writes`].
+    pub silences: Series<BTreeSet<usize>>,
+    /// When it logged that its config file is not in effect.
+    pub file_conflicts: Vec<Time>,
+    /// At the end, by target.
+    pub uptime: BTreeMap<usize, Uptime>,
+    /// At the end, by target: the states of its recent transitions.
+    pub transitions: BTreeMap<usize, Vec<State>>,
+    /// Its traffic to other nodes, without encryption and headers.
+    pub sent: Bytes,
+    /// Its traffic from other nodes, likewise.
+    pub received: Bytes,
+    /// The total of `sent` in bytes, every second.
+    pub sent_bytes: Series<u64>,
+    /// The bytes of `sent` by protocol.
+    pub sent_by_kind: BTreeMap<&'static str, u64>,
+    /// When datagram messages from other nodes arrived that took over 50 ms, and how long they took.
+    pub late_arrivals: Vec<(Time, Duration)>,
+    /// When it opened two-way connections.
+    pub dials: Vec<Time>,
+    /// How many datagrams it sent to test its links.
+    pub link_probes: u64,
+    /// The longest turn of its event loop.
+    pub longest_turn: Duration,
+    /// Not visible to users: the targets that had several concurrent statuses in its store.
+    pub conflicts: Series<BTreeSet<usize>>,
+    /// Not visible to users: when its event loop first kept waking up without doing anything.
+    pub spins: Option<Time>,
+}
+
+impl NodeRecord {
+    /// When its process existed.
+    #[must_use]
+    pub fn uptimes(&self) -> Spans {
+        self.boots.iter().map(|it| (it.from, it.until)).collect()
+    }
+
+    /// The process that existed at `at`.
+    #[must_use]
+    pub fn boot(&self, at: Time) -> Option<&Boot> {
+        let mut boots = self.boots.iter();
+        boots.rfind(|it| (it.from..it.until).contains(&at))
+    }
+
+    /// When the API returned a status of `target` that satisfies `holds`.
+    pub fn shows(&self, target: usize, holds: impl Fn(&Status) -> bool) -> Spans {
+        self.statuses[target].when(|status| status.as_ref().is_some_and(&holds))
+    }
+
+    /// What the API returned for `target` at `at`.
+    #[must_use]
+    pub fn status(&self, target: usize, at: Time) -> Option<Status> {
+        self.statuses[target].at(at).copied().flatten()
+    }
+}
+
+/// One process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Boot {
+    /// Its start.
+    pub from: Time,
+    /// Its end, or [`crate::NEVER`].
+    pub until: Time,
+    /// Why it ended.
+    pub exit: Exit,
+    /// It had no `cluster` section.
+    pub is_standalone: bool,
+    /// It was a release without zones and fallback routes.
+    pub is_older: bool,
+    /// Where its event stream resumed: the stream's id and the last position.
+    pub cursor: (u64, u64),
+}
+
+/// Why a process ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// It was killed, or still runs.
+    Killed,
+    /// It shut down after SIGTERM.
+    Stopped,
+    /// Another node has its name.
+    NameTaken,
+    /// Another node has its address.
+    AddressTaken,
+}
+
+/// A target's state, with the reasons for `unknown` that the manual distinguishes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    /// `up`.
+    Up,
+    /// `down`.
+    Down,
+    /// `unknown`, because too few nodes have confirmed a failure.
+    Unconfirmed,
+    /// `unknown`, because no node can check it.
+    Unchecked,
+    /// `unknown`, because it has no result yet.
+    New,
+    /// `paused`.
+    Paused,
+}
+
+impl State {
+    /// Whether `status --fail-on down` matches it.
+    #[must_use]
+    pub const fn is_outage(self) -> bool {
+        matches!(self, Self::Down | Self::Unconfirmed)
+    }
+}
+
+/// A response of `GET /v1/targets/NAME`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// The state.
+    pub state: State,
+    /// The public page shows "no recent data" in place of "up".
+    pub is_stale: bool,
+    /// The number of the last transition.
+    pub number: u32,
+    /// The value of the label `edition`.
+    pub edition: u32,
+}
+
+/// An entry of `/v1/events`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Event {
+    /// When it was sent.
+    pub at: Time,
+    /// The target.
+    pub target: usize,
+    /// The new state; `None` if the target was deleted.
+    pub to: Option<State>,
+    /// Whether the previous state was `down`.
+    pub was_down: bool,
+    /// The number of the transition.
+    pub number: u32,
+    /// Its timestamp in milliseconds, which is the same on all nodes.
+    pub stamp: i64,
+    /// Its position in the node's stream.
+    pub position: u64,
+}
+
+/// A response which says that a target was checked at or after some time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Age {
+    /// When it was returned.
+    pub at: Time,
+    /// The target.
+    pub target: usize,
+    /// The reported time.
+    pub checked: Time,
+    /// The reported status.
+    pub status: Status,
+    /// The reported owner.
+    pub owner: Option<usize>,
+}
+
+/// A request to a target, or a heartbeat that a node accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Probe {
+    /// When it started.
+    pub at: Time,
+    /// How long it took, in milliseconds.
+    pub took_ms: u32,
+    /// The node.
+    pub node: u16,
+    /// Another node requested it, to confirm a failure.
+    pub is_vote: bool,
+    /// What the target did.
+    pub response: Response,
+}
+
+/// What a target did with a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Response {
+    /// It responded correctly.
+    Good,
+    /// It refused the connection or responded with an error.
+    Bad,
+    /// No response arrived.
+    Missing,
+}
+
+/// A request that a sink accepted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Notification {
+    /// When it arrived.
+    pub at: Time,
+    /// The sender.
+    pub node: usize,
+    /// The sink.
+    pub sink: usize,
+    /// The key of the incident that a keyed sink opens or updates.
+    pub group: u64,
+    /// It resolves that incident.
+    pub closes_group: bool,
+    /// The alerts.
+    pub alerts: Vec<Alert>,
+}
+
+/// One item of a notification.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Alert {
+    /// The deduplication key.
+    pub key: String,
+    /// The label `alertname`, such as `TargetDown`.
+    pub alertname: &'static str,
+    /// The name of the target, node or zone.
+    pub name: Arc<str>,
+    /// The target's state.
+    pub state: State,
+    /// The reason for that state.
+    pub reason: Arc<str>,
+    /// For a target with `each`, the state from every zone.
+    pub zones: Option<Arc<str>>,
+    /// The start of the incident by its timestamp, which is wrong if a wall clock was.
+    pub began: Time,
+    /// For a recovery: `recovered`, `paused` or `deleted`.
+    pub end: Option<&'static str>,
+}
+
+/// A request that changes one target through the API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Write {
+    /// When it was sent.
+    pub at: Time,
+    /// The node that it was sent to.
+    pub node: usize,
+    /// The step that it belongs to, as an index in [`crate::Environment::effects`].
+    pub effect: usize,
+    /// The target.
+    pub target: usize,
+    /// The edition that the node showed just before.
+    pub replaced: Option<u32>,
+    /// When a successful response arrived.
+    pub acknowledged: Option<Time>,
+    /// By node: the edition returned to a read that waited for the response's version token.
+    pub reads: BTreeMap<usize, (Time, Option<u32>)>,
+}
+
+/// A target's uptime over the whole run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Uptime {
+    /// The time that counts as up.
+    pub up: Duration,
+    /// The time that counts as down.
+    pub down: Duration,
+    /// The figure is marked as `partial`.
+    pub is_partial: bool,
+}
+
+/// A line of the merged log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogLine {
+    /// When.
+    pub at: Time,
+    /// The node, unless the line is about a step.
+    pub node: Option<usize>,
+    /// Whether it is one of the frequent lines, such as a single probe.
+    pub is_verbose: bool,
+    /// The target that it is about.
+    pub target: Option<Arc<str>>,
+    /// What happened.
+    pub message: String,
+}

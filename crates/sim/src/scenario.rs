@@ -1,0 +1,353 @@
+//! A scenario: a deployment and everything that happens to it, as plain data.
+//!
+//! `text.rs` reads and writes scenarios as text. Does not know how a scenario is run or judged.
+
+mod action;
+mod text;
+
+use base::Duration;
+use serde::{Deserialize, Serialize};
+
+pub use action::{Action, Subject};
+pub use text::{ParseError, parse_all};
+
+/// The end of a step that never ends.
+pub const FOREVER: Duration = Duration::from_hours(10 * 365 * 24);
+
+/// One run. The same scenario always gives the same [`crate::Record`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Scenario {
+    /// Identifies it in a list.
+    pub name: String,
+    /// The source of delays, losses and node ids.
+    pub seed: u64,
+    /// The length of the run.
+    pub end: Duration,
+    /// How much is simulated and recorded.
+    pub detail: Detail,
+    /// Everything without a site is in one more site, which has no name and never fails.
+    pub sites: Vec<Site>,
+    /// A scenario with one node runs it without a `cluster` section.
+    pub nodes: Vec<Node>,
+    /// Entries with the same name are editions of one target.
+    pub targets: Vec<Target>,
+    /// The sinks in every node's config.
+    pub sinks: Vec<Sink>,
+    /// Faults, outages and operators' actions.
+    pub steps: Vec<Step>,
+}
+
+/// How much of a run is simulated and recorded. Large runs cannot afford everything.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Detail {
+    /// Disks keep nothing and the API is not polled, so no invariant can be checked.
+    Minimal,
+    /// Everything but the uptime history.
+    Api,
+    /// Everything.
+    #[default]
+    Full,
+}
+
+/// Comma-separated names. A name that ends in `*` selects every name with that prefix.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Names(pub String);
+
+impl Names {
+    /// The names or patterns.
+    pub fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.split(',').filter(|name| !name.is_empty())
+    }
+
+    /// Whether there is no name.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether `name` is selected.
+    #[must_use]
+    pub fn selects(&self, name: &str) -> bool {
+        self.iter().any(|it| match it.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => it == name,
+        })
+    }
+}
+
+impl From<&str> for Names {
+    fn from(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+}
+
+impl<T: AsRef<str>> FromIterator<T> for Names {
+    fn from_iter<I: IntoIterator<Item = T>>(names: I) -> Self {
+        let names: Vec<String> = names.into_iter().map(|it| it.as_ref().into()).collect();
+        Self(names.join(","))
+    }
+}
+
+/// A local network with one power supply and one uplink to the internet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Site {
+    /// Its name.
+    pub name: String,
+    /// What its router lets through.
+    pub access: Access,
+    /// The one-way delay of its uplink.
+    pub delay: Duration,
+    /// How many of a thousand packets between nodes its uplink loses.
+    pub loss: u64,
+    /// The bandwidth of its uplink in each direction, in kbit/s; 0 for that of the local network.
+    pub kbits: u64,
+}
+
+/// What a site's router lets through between nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Access {
+    /// Everything.
+    #[default]
+    Open,
+    /// No datagrams.
+    NoUdp,
+    /// No incoming datagrams.
+    NoUdpIn,
+    /// No outgoing datagrams.
+    NoUdpOut,
+    /// No datagrams above 1,000 bytes.
+    SmallMtu,
+    /// Only responses come in.
+    Firewall,
+    /// Only responses come in, and source addresses are rewritten.
+    Nat,
+}
+
+impl Access {
+    /// Whether other sites can open connections to this one.
+    #[must_use]
+    pub const fn is_dialable(self) -> bool {
+        !matches!(self, Self::Firewall | Self::Nat)
+    }
+}
+
+/// A machine that runs roundsman under a supervisor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Node {
+    /// Its name.
+    pub name: String,
+    /// If above 0, the entry stands for this many nodes, with a number from 1 after the name.
+    pub count: u32,
+    /// Where it is.
+    pub site: String,
+    /// Its `node.zone`.
+    pub zone: String,
+    /// The targets in its config file at the start.
+    pub file: Names,
+    /// Its `cluster.join`.
+    pub join: Names,
+    /// The mean time that its disk takes for a commit.
+    pub disk: Duration,
+    /// How many times slower its CPU is than that of the calibration.
+    pub slowness: u32,
+    /// The most checks that it runs at once.
+    pub concurrency: u32,
+    /// A node in another private network that has the same address.
+    pub address_of: String,
+    /// A node in another site whose address leads to this node inside this site.
+    pub alias_of: String,
+}
+
+impl Default for Node {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            count: 0,
+            site: String::new(),
+            zone: String::new(),
+            file: "*".into(),
+            join: "*".into(),
+            disk: Duration::from_millis(4),
+            slowness: 1,
+            concurrency: 4_096,
+            address_of: String::new(),
+            alias_of: String::new(),
+        }
+    }
+}
+
+/// A server or a job, and the settings with which it is checked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Target {
+    /// Its name.
+    pub name: String,
+    /// If above 0, the entry stands for this many targets, with a number from 1 after the name.
+    pub count: u32,
+    /// A file or an API request of some edition uses the latest entry that is not newer.
+    pub edition: u32,
+    /// It is created through the API or by discovery, and is in no config file.
+    pub api: bool,
+    /// Where it runs.
+    pub site: String,
+    /// It is on the machine of whichever node checks it.
+    pub local: bool,
+    /// Its address is a host name.
+    pub by_name: bool,
+    /// The length of its URL's path.
+    pub path: u32,
+    /// If above zero, it is a job that must send a heartbeat this often.
+    pub every: Duration,
+    /// The job's period is configured as a cron schedule.
+    pub cron: bool,
+    /// The job sends only the heartbeats that the steps list.
+    pub manual: bool,
+    /// As in the config.
+    pub interval: Duration,
+    /// As in the config.
+    pub timeout: Duration,
+    /// As in the config.
+    pub fall: u16,
+    /// If above `fall`, the number of recent checks of which `fall` must fail.
+    pub of: u16,
+    /// As in the config.
+    pub rise: u16,
+    /// As in the config.
+    pub confirm: u8,
+    /// As in the config.
+    pub paused: bool,
+    /// The zones that check it; none for all.
+    pub from: Names,
+    /// If set, each of the zones checks it, and this is its `down_if`.
+    pub each: Option<DownIf>,
+    /// The value of its label `team`.
+    pub team: String,
+    /// As in the config.
+    pub depends_on: Names,
+    /// It has thresholds for latency and certificate warnings.
+    pub warn: bool,
+    /// Notifications about other subjects must be the same without it.
+    pub unrelated: bool,
+}
+
+impl Target {
+    /// The grace period of every job.
+    pub const GRACE: Duration = Duration::from_secs(6);
+
+    /// Whether it sends heartbeats instead of being probed.
+    #[must_use]
+    pub const fn is_job(&self) -> bool {
+        !self.every.is_zero()
+    }
+}
+
+impl Default for Target {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            count: 0,
+            edition: 0,
+            api: false,
+            site: String::new(),
+            local: false,
+            by_name: false,
+            path: 0,
+            every: Duration::ZERO,
+            cron: false,
+            manual: false,
+            interval: Duration::from_secs(2),
+            timeout: Duration::from_secs(1),
+            fall: 3,
+            of: 0,
+            rise: 2,
+            confirm: 2,
+            paused: false,
+            from: Names::default(),
+            each: None,
+            team: String::new(),
+            depends_on: Names::default(),
+            warn: false,
+            unrelated: false,
+        }
+    }
+}
+
+/// From how many zones a target must be down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DownIf {
+    /// At least one.
+    Any,
+    /// More than half.
+    Majority,
+    /// All.
+    All,
+}
+
+/// A receiver of notifications.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Sink {
+    /// Its name.
+    pub name: String,
+    /// Where it runs.
+    pub site: String,
+    /// Only nodes of its site can reach it.
+    pub private: bool,
+    /// If set, it matches only this value of the label `team`.
+    pub team: String,
+    /// It does not match this target.
+    pub except: String,
+    /// As in the config.
+    pub after: Duration,
+    /// It tracks incidents by group key, as PagerDuty does.
+    pub keyed: bool,
+    /// It is a dead man's switch.
+    pub alive: bool,
+}
+
+/// Something that happens at one time, or holds for a while. [`Action`] says which fields apply.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Step {
+    /// When it begins.
+    pub at: Duration,
+    /// When it ends: `at` for an instant, and [`FOREVER`] for never.
+    pub until: Duration,
+    /// What happens.
+    pub action: Action,
+    /// The sites, nodes, targets or sinks that it happens to; see [`Action::subject`].
+    pub on: Names,
+    /// The nodes that it applies to or is sent to; none for all.
+    pub by: Names,
+    /// The targets that it concerns.
+    pub targets: Names,
+    /// An edition of targets, or a wire version.
+    pub edition: u32,
+    /// A delay or an offset.
+    pub delay: Duration,
+    /// How many of a thousand packets are affected.
+    pub permille: u64,
+    /// The new setting of a router.
+    pub access: Access,
+    /// Notifications about other subjects must be the same without this step.
+    pub unrelated: bool,
+}
+
+impl Step {
+    /// A step with default values in all other fields.
+    #[must_use]
+    pub fn new((at, until): (Duration, Duration), action: Action, on: &str) -> Self {
+        Self {
+            at,
+            until,
+            action,
+            on: on.into(),
+            ..Self::default()
+        }
+    }
+}

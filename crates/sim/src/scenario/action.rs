@@ -1,0 +1,157 @@
+//! The kinds of steps. Names in backticks are fields of [`super::Step`].
+
+use serde::{Deserialize, Serialize};
+
+/// What a step does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Action {
+    /// A site has no power: its nodes, targets, jobs and sinks all stop.
+    Blackout,
+    /// A site has no uplink, and so reaches no outside node, target, sink or name server.
+    Offline,
+    /// A site's uplink loses `permille` of all packets.
+    Congest,
+    /// A site's name server does not respond.
+    NoDns,
+    /// A site's router changes to `access`.
+    Filter,
+    /// A site's router loses its NAT table, so connections die silently.
+    Flush,
+
+    /// A node is killed, and restarts at the end of the step. From 0 s, the node joins late.
+    #[default]
+    Kill,
+    /// The same, and it restarts with an empty disk.
+    Wipe,
+    /// The same, and it restarts from its last [`Self::Backup`].
+    Restore,
+    /// A node gets SIGTERM, and restarts after it has exited and the step has ended.
+    Stop,
+    /// A node's process is suspended.
+    Stall,
+    /// A node waits up to 80 ms for the CPU after every input.
+    Starve,
+    /// A node's commits take `delay` longer.
+    SlowDisk,
+    /// A node's disk accepts no writes.
+    FullDisk,
+    /// Half of a node's probes find no file descriptor.
+    NoDescriptors,
+    /// A node's API refuses connections.
+    Overload,
+    /// A node's wall clock is `delay` ahead.
+    Ahead,
+    /// A node's wall clock is `delay` behind.
+    Behind,
+    /// Nothing passes between these nodes and the others. Targets and sinks are not affected.
+    Partition,
+    /// Nothing passes from these nodes to those of `by`; the other direction works.
+    Cut,
+    /// `permille` of the packets from these nodes to those of `by` are lost.
+    Lose,
+    /// `permille` of the same packets arrive up to `delay` later.
+    Delay,
+    /// `permille` of the same datagrams arrive twice.
+    Duplicate,
+
+    /// A node that starts during the step has no `cluster` section.
+    Standalone,
+    /// A node that starts during the step is a release with the wire version `edition`.
+    Older,
+    /// A node gets a new address at its next start: that of `by` if that node is stopped.
+    Move,
+    /// A node gets a new name at its next start.
+    Rename,
+    /// A node's disk is copied.
+    Backup,
+    /// A node's config file is replaced by one with `targets` of `edition`.
+    Deploy,
+    /// The same, followed by `roundsman reload`.
+    Reload,
+    /// `roundsman drain`.
+    Drain,
+    /// `roundsman forget` of these nodes, sent to `by`.
+    Forget,
+    /// These nodes send each other a short datagram, a long one and a stream message every second.
+    Ping,
+
+    /// A target refuses connections from `by`.
+    Refuse,
+    /// A target does not respond to `by`. A job does not run.
+    Drop,
+    /// A target accepts connections from `by`, but sends no response.
+    Hang,
+    /// A target responds to `by` with status 503. A job reports failures.
+    Error,
+    /// A target responds slower than its warning threshold.
+    Slow,
+    /// A target's certificate expires in ten days.
+    Expiring,
+    /// A job reports a success to `by`.
+    Succeed,
+    /// A job reports a failure to `by`.
+    Fail,
+
+    /// Targets of `edition` are created or replaced through the API of `by`, as discovery does.
+    Put,
+    /// Targets are deleted through the API of `by`.
+    Delete,
+    /// Targets are paused through `by` until the end of the step.
+    Pause,
+    /// Targets are silenced through `by` until the end of the step.
+    Silence,
+
+    /// A sink refuses connections from `by`.
+    SinkDown,
+    /// A sink accepts connections, but reads nothing.
+    SinkHang,
+    /// A sink processes requests, but its responses are lost.
+    LoseResponses,
+    /// A sink processes requests at once, and responds after 8 s.
+    RespondLate,
+    /// A sink responds with status 429.
+    Throttle,
+    /// A sink rejects problems of `targets`: with status 400, or with 500 after a `delay`.
+    RejectProblems,
+    /// The same for their recoveries.
+    RejectRecoveries,
+}
+
+/// The kind of thing that a step happens to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// A site.
+    Site,
+    /// A node.
+    Node,
+    /// A target.
+    Target,
+    /// A sink.
+    Sink,
+}
+
+impl Action {
+    /// What `on` names. The variants are declared in this order.
+    #[must_use]
+    pub fn subject(self) -> Subject {
+        match self {
+            _ if self < Self::Kill => Subject::Site,
+            _ if self < Self::Refuse => Subject::Node,
+            _ if self < Self::SinkDown => Subject::Target,
+            _ => Subject::Sink,
+        }
+    }
+
+    /// Whether it is a fault of the machines or the network that the nodes run on.
+    #[must_use]
+    pub fn is_infrastructure_fault(self) -> bool {
+        self < Self::Standalone
+    }
+
+    /// Whether a node's process must not run during it.
+    #[must_use]
+    pub const fn stops_process(self) -> bool {
+        matches!(self, Self::Kill | Self::Wipe | Self::Restore | Self::Stop)
+    }
+}

@@ -1,0 +1,51 @@
+//! Every planted defect makes a scenario violate an invariant that holds without the defect.
+
+use sim::known::{self, KnownFailure};
+use sim::{Defect, Scenario};
+
+use crate::defect_list;
+
+/// Some defects show only with certain delays, so each scenario gets this many seeds.
+const SEEDS: u64 = 30;
+
+fn is_detected(entry: &KnownFailure, defect: Defect) -> bool {
+    let scenarios = (0..SEEDS).map(|nth| Scenario {
+        seed: entry.scenario.seed + nth,
+        ..entry.scenario.clone()
+    });
+    let violates = |scenario: &Scenario, defect| {
+        let violations = sim::run(scenario, defect).violations;
+        violations
+            .iter()
+            .any(|it| entry.invariants.contains(&it.invariant))
+    };
+    scenarios
+        .into_iter()
+        .any(|it| violates(&it, Some(defect)) && !violates(&it, None))
+}
+
+#[test]
+fn every_planted_defect_is_detected() {
+    let entries = known::parse(include_str!("../data/defects.txt"));
+    let mut missed = Vec::new();
+    for (name, defect) in defect_list::all() {
+        let own = entries
+            .iter()
+            .filter(|it| it.scenario.name.ends_with(&format!("/{name}")));
+        if own.clone().next().is_none() || !own.clone().all(|entry| is_detected(entry, defect)) {
+            missed.push(name);
+        }
+    }
+    assert_eq!(missed, [""; 0]);
+}
+
+#[test]
+fn the_list_has_every_defect_of_the_node() {
+    let source = include_str!("../../../health/src/defect.rs");
+    let variants = source
+        .lines()
+        .filter_map(|line| line.strip_prefix("    ")?.strip_suffix(','));
+    for variant in variants.filter(|it| it.chars().all(char::is_alphanumeric)) {
+        assert!(defect_list::all().any(|it| it.0 == variant), "{variant}");
+    }
+}

@@ -1,0 +1,361 @@
+//! The simulation and the figures of `roundsman simulate`.
+
+use base::{Duration, Time};
+use health::{Defect, Rule};
+use sim::Invariant;
+use sim::forecast::{Kill, Partition, Simulation, Spread};
+use world::Host;
+
+const fn at(second: u64) -> Time {
+    Time(second * 1_000_000)
+}
+
+/// Small and quick: four nodes, eight targets every second, two minutes.
+fn small(seed: u64) -> Simulation {
+    Simulation {
+        nodes: 4,
+        targets: 8,
+        span: Duration::from_secs(120),
+        seed,
+        interval: Duration::from_secs(1),
+        timeout: Duration::from_millis(500),
+        outages: Some(4),
+        ..Simulation::default()
+    }
+}
+
+fn kill(host: u32, from: u64, returns: Option<u64>) -> Kill {
+    Kill {
+        host: Host(host),
+        at: at(from),
+        returns: returns.map(at),
+    }
+}
+
+fn two_against_two(from: u64, until: u64) -> Partition {
+    Partition {
+        sides: vec![vec![Host(0), Host(1)], vec![Host(2), Host(3)]],
+        from: at(from),
+        until: at(until),
+    }
+}
+
+#[test]
+fn the_same_simulation_gives_the_same_forecast() {
+    for seed in 0..3 {
+        let mut simulation = small(seed);
+        simulation.kills = vec![kill(1, 30, Some(60))];
+        simulation.loss = 20;
+        assert_eq!(simulation.run(), simulation.run(), "seed {seed}");
+    }
+}
+
+#[test]
+fn every_outage_is_shown_and_over_within_its_bound_while_nothing_else_goes_wrong() {
+    for seed in 0..20 {
+        let forecast = small(seed).run();
+        assert_eq!(forecast.violations, [], "seed {seed}");
+        assert_eq!(forecast.shown[0].count, 4, "seed {seed}: {forecast:#?}");
+        assert_eq!(forecast.recovered[0].count, 4, "seed {seed}");
+        assert!(
+            forecast.shown[0].max <= forecast.bounds.outage,
+            "seed {seed}"
+        );
+        assert!(
+            forecast.recovered[0].max <= forecast.bounds.recovery,
+            "seed {seed}"
+        );
+        assert_eq!(
+            (forecast.downs, forecast.false_alarms, forecast.missed),
+            (4, 0, 0)
+        );
+    }
+}
+
+#[test]
+fn invariants_hold_and_targets_are_taken_over_when_nodes_are_killed() {
+    for seed in 0..20 {
+        let mut simulation = small(seed);
+        simulation.kills = vec![kill(0, 30, None), kill(2, 70, Some(90))];
+        let forecast = simulation.run();
+        assert_eq!(forecast.violations, [], "seed {seed}");
+        for fate in &forecast.kills {
+            assert!(fate.dead.is_some(), "seed {seed}: {fate:?}");
+            assert_eq!(fate.taken_over.count, fate.targets, "seed {seed}");
+            assert!(fate.taken_over.max <= forecast.bounds.gap, "seed {seed}");
+        }
+        assert_eq!(forecast.shares[0].ran, Duration::from_secs(30));
+        assert_eq!(forecast.shares[2].ran, Duration::from_secs(100));
+    }
+}
+
+#[test]
+fn no_gap_is_longer_than_detection_and_an_interval_however_long_that_is() {
+    for (seed, seconds) in [(1, 1), (2, 5), (3, 10), (4, 10), (5, 30), (6, 60), (7, 60)] {
+        let simulation = Simulation {
+            nodes: 5,
+            targets: 60,
+            span: Duration::from_secs(60 + 6 * seconds),
+            interval: Duration::from_secs(seconds),
+            outages: Some(0),
+            kills: vec![
+                kill(1, 20 + 2 * seconds, None),
+                kill(3, 30 + 4 * seconds, Some(34 + 4 * seconds)),
+            ],
+            ..small(seed)
+        };
+        let forecast = simulation.run();
+        assert_eq!(forecast.violations, [], "seed {seed}, every {seconds} s");
+        let gap = forecast.gap.expect("there were checks");
+        assert!(gap.span <= forecast.bounds.gap, "seed {seed}: {gap:?}");
+    }
+}
+
+#[test]
+fn invariants_hold_over_partitions_and_the_sides_become_one_again() {
+    for seed in 0..20 {
+        let mut simulation = small(seed);
+        let alone = (0..4).map(|host| vec![Host(host)]).collect();
+        simulation.partitions = vec![
+            two_against_two(30, 50),
+            Partition {
+                sides: alone,
+                from: at(70),
+                until: at(90),
+            },
+        ];
+        let forecast = simulation.run();
+        assert_eq!(forecast.violations, [], "seed {seed}");
+        for healed in &forecast.partitions {
+            assert!(healed.together.is_some(), "seed {seed}: {healed:?}");
+            let equal = healed.equal.expect("they are together");
+            assert!(equal <= forecast.bounds.equal, "seed {seed}: {healed:?}");
+        }
+    }
+}
+
+#[test]
+fn no_check_is_due_while_no_node_runs() {
+    let mut simulation = small(1);
+    simulation.kills = (0..4).map(|host| kill(host, 40, None)).collect();
+    let forecast = simulation.run();
+    assert_eq!(forecast.violations, []);
+    assert_eq!(forecast.due.1, 40);
+    let gap = forecast.gap.expect("there were checks");
+    assert!(gap.span < Duration::from_secs(3), "{gap:?}");
+}
+
+#[test]
+fn fleets_at_the_edge_are_simulated_like_any_other() {
+    for (nodes, targets, confirm) in [(1, 8, 2), (2, 8, 2), (3, 0, 2), (3, 1, 0), (20, 3, 5)] {
+        let simulation = Simulation {
+            nodes,
+            targets,
+            confirm,
+            outages: None,
+            ..small(7)
+        };
+        let forecast = simulation.run();
+        assert_eq!(forecast.violations, [], "{nodes} nodes, {targets} targets");
+        assert_eq!(forecast.shown[0].count, simulation.outages() as usize);
+        assert_eq!(forecast.shares.len(), nodes as usize);
+    }
+}
+
+/// A new owner checks a target with a long interval at once, and that is no burst.
+#[test]
+fn a_target_with_a_long_interval_is_checked_soon_after_a_takeover() {
+    let simulation = Simulation {
+        nodes: 3,
+        targets: 30,
+        span: Duration::from_mins(40),
+        interval: Duration::from_mins(10),
+        outages: Some(0),
+        kills: vec![kill(0, 700, None), kill(1, 1_500, Some(1_600))],
+        ..small(1)
+    };
+    assert_eq!(simulation.run().violations, []);
+}
+
+/// The survivor of a pair decides alone. While the link between the two is cut, both do.
+#[test]
+fn a_pair_of_which_one_is_gone_shows_every_outage_and_invents_none() {
+    for seed in 0..10 {
+        let mut simulation = Simulation {
+            nodes: 2,
+            ..small(seed)
+        };
+        simulation.kills = vec![kill(1, 15, None)];
+        let forecast = simulation.run();
+        assert_eq!(forecast.violations, [], "seed {seed}");
+        assert_eq!((forecast.downs, forecast.missed), (4, 0), "seed {seed}");
+        simulation.kills.clear();
+        simulation.partitions = vec![Partition {
+            sides: vec![vec![Host(0)], vec![Host(1)]],
+            from: at(20),
+            until: at(90),
+        }];
+        assert_eq!(simulation.run().violations, [], "seed {seed}, cut");
+    }
+}
+
+/// Handing a target over must not remove the definition that a running vote needs.
+#[test]
+fn a_vote_outlasts_the_ownership_of_its_target() {
+    for seed in 0..30 {
+        let simulation = Simulation {
+            nodes: 5,
+            targets: 20,
+            span: Duration::from_mins(6),
+            interval: Duration::from_secs(20),
+            timeout: Duration::from_secs(20),
+            confirm: 3,
+            rule: Rule {
+                fall: 1,
+                of: 1,
+                rise: 1,
+            },
+            outages: Some(20),
+            partitions: vec![Partition {
+                sides: vec![vec![Host(0), Host(2)], vec![Host(1), Host(3), Host(4)]],
+                from: at(87),
+                until: at(164),
+            }],
+            ..small(seed)
+        };
+        assert_eq!(simulation.run().violations, [], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_cluster_that_relays_its_watermarks_violates_no_invariant() {
+    let simulation = Simulation {
+        nodes: 14,
+        span: Duration::from_secs(120),
+        ..Simulation::default()
+    };
+    assert_eq!(simulation.run().violations, []);
+}
+
+#[test]
+fn a_run_too_short_for_an_outage_has_none() {
+    let simulation = Simulation {
+        span: Duration::from_secs(20),
+        outages: None,
+        ..small(1)
+    };
+    assert_eq!(simulation.outages(), 0);
+    assert_eq!(simulation.run().downs, 0);
+}
+
+/// The invariants that a planted defect violates on some seed.
+fn violated_by(defect: Defect, change: impl Fn(&mut Simulation)) -> Vec<Invariant> {
+    let mut invariants = Vec::new();
+    for seed in 0..8 {
+        let mut simulation = small(seed);
+        change(&mut simulation);
+        assert_eq!(
+            simulation.run().violations,
+            [],
+            "seed {seed}, without the defect"
+        );
+        simulation.defect = Some(defect);
+        let violations = simulation.run().violations;
+        invariants.extend(violations.iter().map(|violation| violation.invariant));
+    }
+    invariants
+}
+
+#[test]
+fn down_without_votes_in_a_minority_is_a_false_alarm() {
+    let invariants = violated_by(Defect::VotesIgnored, |simulation| {
+        simulation.partitions = vec![two_against_two(15, 105)];
+    });
+    assert!(
+        invariants.contains(&Invariant::NoFalseDown),
+        "{invariants:?}"
+    );
+}
+
+#[test]
+fn a_watermark_over_a_pending_verdict_is_a_false_age() {
+    let invariants = violated_by(Defect::WatermarkIgnoresPending, |_| {});
+    assert!(invariants.contains(&Invariant::HonestAge), "{invariants:?}");
+}
+
+#[test]
+fn a_takeover_with_a_new_schedule_is_a_burst() {
+    let invariants = violated_by(Defect::TakeoverWithoutPhase, |simulation| {
+        simulation.interval = Duration::from_secs(60);
+        simulation.span = Duration::from_secs(260);
+        simulation.outages = Some(0);
+        simulation.kills = vec![kill(0, 220, None)];
+    });
+    assert!(invariants.contains(&Invariant::NoBurst), "{invariants:?}");
+}
+
+#[test]
+fn targets_of_a_dead_node_that_wait_for_their_schedule_are_unchecked_for_too_long() {
+    let invariants = violated_by(Defect::MissedIsMissed, |simulation| {
+        simulation.interval = Duration::from_secs(20);
+        simulation.targets = 40;
+        simulation.outages = Some(0);
+        simulation.kills = vec![kill(0, 70, None)];
+    });
+    assert!(
+        invariants.contains(&Invariant::NoneUnchecked),
+        "{invariants:?}"
+    );
+}
+
+#[test]
+fn concurrent_statuses_that_are_never_merged_are_no_convergence() {
+    let invariants = violated_by(Defect::NoCollapse, |simulation| {
+        simulation.partitions = vec![two_against_two(15, 105)];
+    });
+    assert!(
+        invariants.contains(&Invariant::Convergence),
+        "{invariants:?}"
+    );
+}
+
+/// The cluster in the README.
+fn of_the_readme(seed: u64, minutes: u64) -> Simulation {
+    Simulation {
+        targets: 1_000,
+        span: Duration::from_mins(minutes),
+        seed,
+        kills: vec![kill(1, 120, Some(180))],
+        ..Simulation::default()
+    }
+}
+
+#[test]
+fn a_thousand_targets_violate_no_invariant_while_they_begin_and_when_a_node_is_back() {
+    for seed in [1, 3] {
+        assert_eq!(of_the_readme(seed, 4).run().violations, [], "seed {seed}");
+    }
+}
+
+#[test]
+#[ignore = "a minute and more: part of the campaign"]
+fn the_simulation_of_the_readme_violates_no_invariant_on_other_seeds() {
+    for seed in 1..=11 {
+        let mut simulation = of_the_readme(seed, 10);
+        simulation.partitions = vec![Partition {
+            sides: vec![vec![Host(0), Host(1)], vec![Host(2), Host(3), Host(4)]],
+            from: at(300),
+            until: at(360),
+        }];
+        assert_eq!(simulation.run().violations, [], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_spread_has_the_median_the_99th_percentile_and_the_maximum() {
+    let seconds = Duration::from_secs;
+    let spread = Spread::of((1..=200).rev().map(seconds).collect());
+    assert_eq!((spread.count, spread.median), (200, seconds(100)));
+    assert_eq!((spread.p99, spread.max), (seconds(198), seconds(200)));
+    assert_eq!(Spread::of(Vec::new()), Spread::default());
+}

@@ -1,0 +1,79 @@
+//! Generated scenarios violate no invariant, apart from the known failures.
+//!
+//! `cargo run --release -p roundsman-sim --example explore -- run NAME:SEED` replays one.
+
+use std::collections::BTreeSet;
+
+use sim::Cluster;
+use sim::generators::{self, Generator};
+use sim::scenario::Action;
+
+use crate::script::{has_no_new_failure, parse};
+
+fn has_no_new_failures(generator: Generator, seeds: u64) {
+    world::seeds(seeds).for_each(|seed| has_no_new_failure(&generator(seed)));
+}
+
+#[test]
+fn mixed_scenarios_have_no_new_failure() {
+    has_no_new_failures(generators::mixed, 100);
+}
+
+#[test]
+fn churn_scenarios_have_no_new_failure() {
+    has_no_new_failures(generators::churn, 100);
+}
+
+#[test]
+fn lone_scenarios_have_no_new_failure() {
+    has_no_new_failures(generators::lone, 200);
+}
+
+#[test]
+fn bulk_scenarios_have_no_new_failure() {
+    has_no_new_failures(generators::bulk, 3);
+}
+
+#[test]
+fn the_same_scenario_gives_the_same_record_and_another_seed_gives_another() {
+    for generator in [generators::mixed, generators::churn, generators::lone] {
+        for seed in 0..4 {
+            let record = |seed| Cluster::new(&generator(seed)).with_log().run();
+            assert!(
+                record(seed) == record(seed) && record(seed) != record(seed + 1),
+                "seed {seed}"
+            );
+        }
+    }
+}
+
+#[test]
+fn every_scenario_survives_its_text_form() {
+    for ((_, generator), seed) in generators::ALL
+        .into_iter()
+        .flat_map(|it| (0..100).map(move |seed| (it, seed)))
+    {
+        assert_eq!(parse(&generator(seed).to_string()), generator(seed));
+    }
+}
+
+#[test]
+fn mixed_scenarios_combine_features_and_faults() {
+    use Action::{Blackout, Forget, Offline, Older, Pause, Reload, Silence, Stall, Stop};
+    let scenarios: Vec<_> = (0..2_000).map(generators::mixed).collect();
+    let sizes: BTreeSet<usize> = scenarios.iter().map(|it| it.nodes.len()).collect();
+    assert_eq!(sizes, (1..=5).collect());
+    for action in [
+        Blackout, Offline, Stall, Pause, Silence, Reload, Forget, Stop, Older,
+    ] {
+        let with_action = scenarios
+            .iter()
+            .filter(|it| it.steps.iter().any(|it| it.action == action));
+        let mut rich = with_action
+            .filter(|it| it.sites.len() > 2 && it.sinks.iter().any(|it| !it.team.is_empty()));
+        assert!(
+            rich.any(|it| it.targets.iter().any(|it| it.is_job())),
+            "{action:?}"
+        );
+    }
+}

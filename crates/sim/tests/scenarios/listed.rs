@@ -1,0 +1,31 @@
+//! The lists of known failures and of scenarios that once failed.
+
+use sim::scenario::parse_all;
+
+use crate::script::{KNOWN, has_no_new_failure};
+
+/// Remove an entry from `known_failures.txt` when this fails, and add it to `regressions.txt`.
+#[test]
+fn every_known_failure_still_fails() {
+    let mut fixed = Vec::new();
+    for failure in KNOWN.iter() {
+        let run = sim::run(&failure.scenario, None);
+        for invariant in &failure.invariants {
+            let mut violations = run
+                .violations
+                .iter()
+                .filter(|it| it.invariant == *invariant);
+            if !violations.any(|it| failure.explains(&run.env, it)) {
+                fixed.push((&failure.scenario.name, invariant));
+            }
+        }
+    }
+    assert_eq!(fixed, []);
+}
+
+#[test]
+fn no_regression_has_returned() {
+    let scenarios = parse_all(include_str!("../data/regressions.txt")).expect("a valid list");
+    assert!(!scenarios.is_empty());
+    scenarios.iter().for_each(has_no_new_failure);
+}

@@ -1,0 +1,127 @@
+//! One node on a machine with problems, at the sizes that the manual names.
+
+use sim::{Invariant, Run, State};
+
+use crate::script::{KNOWN, holds, parse};
+
+fn scenario(targets: &str, end: u64, steps: &str) -> String {
+    let timing = if targets.contains("timeout") {
+        ""
+    } else {
+        "interval=1s timeout=0.5s"
+    };
+    format!(
+        "end {end}s\ndetail api\nsite home\nnode n1 site=home\ntarget t {timing} {targets}\n{steps}"
+    )
+}
+
+fn downs(run: &Run) -> usize {
+    let events = run.record.nodes[0].events.iter();
+    events.filter(|it| it.to == Some(State::Down)).count()
+}
+
+#[test]
+fn the_wall_clock_an_hour_forward_and_back_changes_nothing() {
+    let run = holds(&scenario("count=500", 30, "8s..16s ahead n1 delay=3600s"));
+    assert_eq!(downs(&run), 0);
+    assert!(run.record.probes.iter().all(|it| it.len() >= 27));
+}
+
+#[test]
+fn a_stall_of_thirty_seconds_causes_no_outage_and_no_burst() {
+    assert_eq!(
+        downs(&holds(&scenario("count=1999", 45, "5s..35s stall n1"))),
+        0
+    );
+}
+
+#[test]
+fn with_fifty_checks_at_once_and_one_target_in_twenty_silent_only_the_silent_are_down() {
+    let text = scenario(
+        "count=1899",
+        40,
+        "target silent count=100 interval=1s timeout=0.5s\n5s.. drop silent*",
+    );
+    let run = sim::run(
+        &parse(&text.replace("node n1", "node n1 concurrency=50")),
+        None,
+    );
+    let events = run.record.nodes[0].events.iter();
+    assert!(
+        events
+            .filter(|it| it.to == Some(State::Down))
+            .all(|it| it.target >= 1_899)
+    );
+    assert!((90..=100).contains(&downs(&run)), "{}", downs(&run));
+}
+
+#[test]
+fn all_local_targets_may_go_down_at_once() {
+    for outage in ["refuse", "drop", "error"] {
+        assert_eq!(
+            downs(&holds(&scenario(
+                "count=200 local=true",
+                20,
+                &format!("5s..13s {outage} t*")
+            ))),
+            200
+        );
+    }
+}
+
+#[test]
+fn a_lost_uplink_marks_none_of_many_targets_down() {
+    let losses = "5s..25s offline home\n35s..35.3s offline home\n40s..50s offline home";
+    assert_eq!(downs(&holds(&scenario("count=200", 60, losses))), 0);
+    let rare = "target rare count=270 interval=60s\n65s..85s offline home";
+    assert_eq!(downs(&holds(&scenario("count=30", 90, rare))), 0);
+}
+
+#[test]
+fn a_target_whose_timeout_is_its_interval_is_down_in_time() {
+    let outages: String = (1..10)
+        .map(|nth| format!("{}s..{}s drop t{nth}\n", 4 + nth, 14 + nth))
+        .collect();
+    assert_eq!(
+        downs(&holds(&scenario(
+            "count=100 interval=1s timeout=1s",
+            30,
+            &outages
+        ))),
+        9
+    );
+}
+
+#[test]
+fn a_starved_process_causes_no_outage() {
+    assert_eq!(
+        downs(&holds(&scenario("count=300", 30, "5s..20s starve n1"))),
+        0
+    );
+}
+
+#[test]
+fn a_hundred_crashes_lose_nothing_that_was_shown_or_acknowledged() {
+    let (mut rng, mut steps) = (
+        base::Rng::new(42),
+        "target api count=5 api=true\n".to_owned(),
+    );
+    for nth in 1..=100 {
+        let at = (2_000 * nth + rng.below(1_900)) as f64 / 1e3;
+        let (before, target) = (at - rng.below(30) as f64 / 1e3, 1 + rng.below(5));
+        let write = if nth % 3 == 0 { "delete" } else { "put" };
+        steps += &format!(
+            "{before}s {write} api{target} edition={nth}\n{at}s kill n1\n{at}s..{}s refuse t{target}\n",
+            at + 5.0
+        );
+    }
+    let run = sim::run(&parse(&scenario("count=10 fall=1", 240, &steps)), None);
+    assert_eq!(run.record.nodes[0].boots.len(), 101);
+    assert!(downs(&run) > 20);
+    assert_eq!(sim::known::unexplained(&KNOWN, &run).next(), None);
+    assert!(
+        run.violations
+            .iter()
+            .all(|it| it.invariant != Invariant::CompleteHistory)
+    );
+}

@@ -1,0 +1,96 @@
+//! Builds a scenario step by step, and shows the cluster as it is after the steps so far.
+
+use std::sync::LazyLock;
+
+use base::{Duration, Time};
+use sim::known::{self, KnownFailure};
+use sim::{Cluster, Run, Scenario};
+
+pub(crate) static KNOWN: LazyLock<Vec<KnownFailure>> =
+    LazyLock::new(|| known::parse(include_str!("../../known_failures.txt")));
+
+pub(crate) fn parse(text: &str) -> Scenario {
+    text.parse().expect("a valid scenario")
+}
+
+/// Runs a scenario in which no invariant may be violated.
+#[track_caller]
+pub(crate) fn holds(text: &str) -> Run {
+    let run = sim::run(&parse(text), None);
+    assert_eq!(run.violations, [], "{text}");
+    run
+}
+
+/// Runs a scenario in which only known failures may occur. Others are reported minimized.
+#[track_caller]
+pub(crate) fn has_no_new_failure(scenario: &Scenario) {
+    let first = |scenario: &Scenario| {
+        known::unexplained(&KNOWN, &sim::run(scenario, None))
+            .next()
+            .cloned()
+    };
+    if let Some(violation) = first(scenario) {
+        let least = sim::minimize(scenario, |it| {
+            first(it).is_some_and(|it| it.invariant == violation.invariant)
+        });
+        panic!(
+            "{}: {violation}\n\nminimized: {:?}\n{least}",
+            scenario.name,
+            first(&least)
+        );
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Script {
+    text: String,
+    now: u64,
+    /// The steps that have not ended, with their starts.
+    open: Vec<(u64, String)>,
+}
+
+impl Script {
+    pub(crate) fn new(declarations: &str) -> Self {
+        Self {
+            text: format!("detail api\n{declarations}\n"),
+            now: 0,
+            open: Vec::new(),
+        }
+    }
+
+    pub(crate) const fn wait(&mut self, seconds: u64) {
+        self.now += seconds;
+    }
+
+    /// Adds a step that takes no time.
+    pub(crate) fn step(&mut self, step: &str) {
+        self.during(0, step);
+    }
+
+    pub(crate) fn during(&mut self, seconds: u64, step: &str) {
+        self.text += &format!("{}s..{}s {step}\n", self.now, self.now + seconds);
+    }
+
+    /// Adds a step that lasts until [`Self::end`].
+    pub(crate) fn begin(&mut self, step: &str) {
+        self.open.push((self.now, step.to_owned()));
+    }
+
+    /// Ends the steps whose text ends with `suffix`.
+    pub(crate) fn end(&mut self, suffix: &str) {
+        for (at, step) in self.open.extract_if(.., |it| it.1.ends_with(suffix)) {
+            self.text += &format!("{at}s..{}s {step}\n", self.now);
+        }
+    }
+
+    /// The cluster just before the steps of this second.
+    pub(crate) fn cluster(&self) -> Cluster {
+        let open = self
+            .open
+            .iter()
+            .map(|(at, step)| format!("{at}s.. {step}\n"));
+        let mut cluster = Cluster::new(&parse(&(self.text.clone() + &open.collect::<String>())));
+        cluster.run_until(Time::ZERO + Duration::from_secs(self.now) - Duration::from_micros(1));
+        cluster
+    }
+}
