@@ -15,8 +15,9 @@ use faults::Family;
 pub type Generator = fn(u64) -> Scenario;
 
 /// Every generator, by name.
-pub const ALL: [(&str, Generator); 4] = [
+pub const ALL: [(&str, Generator); 5] = [
     ("mixed", mixed),
+    ("disaster", disaster),
     ("churn", churn),
     ("lone", lone),
     ("bulk", bulk),
@@ -114,6 +115,23 @@ pub fn mixed(seed: u64) -> Scenario {
     let count = draw.between(0, 4);
     draw.outages(count);
     draw.unrelated_change();
+    draw.finish()
+}
+
+/// The deployments of [`mixed`], in which a site or a node fails for longer than any time limit.
+#[must_use]
+pub fn disaster(seed: u64) -> Scenario {
+    let mut draw = Draw::new("disaster", seed, (20, 150), 170);
+    draw.lengths = &[(100_000, 130_000)];
+    let nodes = draw.pick(&[1, 2, 3, 3, 4]);
+    draw.sites(nodes);
+    draw.targets(&[2_000]);
+    draw.sinks();
+    draw.faults(&[Family::Blackout, Family::Uplink], 1);
+    if draw.rng.chance(30) {
+        (draw.window.0, draw.lengths) = (seconds(80), &[(100, 8_000)]);
+        draw.faults(&[Family::Restart, Family::Crash], 1);
+    }
     draw.finish()
 }
 

@@ -20,6 +20,11 @@ fn mixed_scenarios_have_no_new_failure() {
 }
 
 #[test]
+fn disasters_have_no_new_failure() {
+    has_no_new_failures(generators::disaster, 100);
+}
+
+#[test]
 fn churn_scenarios_have_no_new_failure() {
     has_no_new_failures(generators::churn, 100);
 }
