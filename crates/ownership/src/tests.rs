@@ -150,12 +150,14 @@ proptest! {
     ) {
         let mut kept = Ownership::new();
         let mut heard: BTreeMap<Slot, Vec<Arc<str>>> = BTreeMap::new();
+        let mut fallbacks = BTreeMap::new();
         for (step, drains) in steps {
             kept.handle(Time::ZERO, step);
             while let Some(Output::Changed(change)) = drains.then(|| kept.poll()).flatten() {
                 let before = heard.insert(change.slot, change.after.clone());
                 prop_assert_eq!(&before.unwrap_or_default(), &change.before);
-                prop_assert_ne!(change.before, change.after);
+                let was_fallback = fallbacks.insert(change.slot, change.is_fallback) == Some(true);
+                prop_assert_ne!((change.before, was_fallback), (change.after, change.is_fallback));
             }
         }
         while let Some(Output::Changed(change)) = kept.poll() {
