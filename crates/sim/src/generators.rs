@@ -77,7 +77,9 @@ impl Draw {
     }
 
     fn add(&mut self, span: (Duration, Duration), action: Action, on: &str) -> &mut Step {
-        self.scenario.steps.push(Step::new(span, action, on));
+        // The text form has the resolution of the simulated clock.
+        let span = [span.0, span.1].map(|it| Duration::from_micros(it.as_micros() as u64));
+        self.scenario.steps.push(Step::new(span.into(), action, on));
         self.scenario.steps.last_mut().expect("it was just added")
     }
 
