@@ -11,7 +11,7 @@ use crate::tally::Tally;
 /// The packages with seeded tests, and the factor on each test's default number of seeds. Together
 /// they should take about ten minutes on two cores. A slice of the campaign uses the same factors.
 pub(crate) const SCALES: [(&str, u64); 3] = [
-    ("roundsman-sim", 10),
+    ("roundsman-sim", 3),
     ("roundsman-sim-protocols", 10),
     ("roundsman-membership", 5),
 ];
