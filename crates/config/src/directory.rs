@@ -30,16 +30,19 @@ pub fn read(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
     Ok(files)
 }
 
-/// Rejects files without a section, such as those with only comments. Such a file is probably being
-/// written or was lost, and loading it would delete its targets and their history.
+/// Rejects a blank file, and a config without any section. It is probably being written or was
+/// lost, and loading it would delete targets and their history. One file of a directory may have
+/// only comments, because that is how operators disable it.
 ///
 /// # Errors
 /// One for each such file.
 pub fn reject_empty(files: &[(String, String)]) -> Result<(), Vec<ConfigError>> {
     // The parser reports syntax errors.
+    let has_no_section = (files.iter()).all(|(_, text)| is_empty(text).unwrap_or(false));
+    let is_blank = |text: &str| text.trim_start_matches('\u{feff}').trim().is_empty();
     let empty = files
         .iter()
-        .filter(|(_, text)| is_empty(text).unwrap_or(false));
+        .filter(|(_, text)| has_no_section || is_blank(text));
     let error = |file: &str| ConfigError::new(file, Position::START, EMPTY_FILE_ERROR);
     let errors: Vec<ConfigError> = empty.map(|(file, _)| error(file)).collect();
     match errors.is_empty() {

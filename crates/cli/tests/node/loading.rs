@@ -78,9 +78,25 @@ fn all_commands_reject_the_same_directories() {
     node.spawn();
     node.wait_ready();
     for (text, expected) in INVALID {
-        write(&second, text);
-        assert_rejected(&node, expected);
+        let is_disabled =
+            expected == EMPTY && !text.trim_start_matches('\u{feff}').trim().is_empty();
+        if !is_disabled {
+            write(&second, text);
+            assert_rejected(&node, expected);
+        }
     }
+    // A file that is commented out is valid, unless no other file has a section.
+    let third = directory.join("unused.yaml");
+    write(&second, TARGET);
+    write(&third, "# targets: []\n");
+    let path = directory.display().to_string();
+    for command in [&["validate", &path][..], &["reload"]] {
+        assert_eq!(node.ask(command).status.code(), Some(0), "{command:?}");
+    }
+    fs::remove_file(third).unwrap();
+    write(&first, "# Generated, do not edit.\n");
+    write(&second, "---\n");
+    assert_rejected(&node, EMPTY);
     fs::remove_file(first).and(fs::remove_file(second)).unwrap();
     assert_rejected(&node, "has no .yaml or .yml file");
 }
