@@ -94,7 +94,9 @@ impl KnownFailure {
                 >= 10
         };
         let (own, other) = (&self.scenario, &env.scenario);
-        let bottlenecks: [fn(&Scenario) -> bool; 2] = [
+        let conditions: [fn(&Scenario) -> bool; 4] = [
+            |it| it.nodes.iter().any(|it| !it.alias_of.is_empty()),
+            |it| it.sites.iter().any(|it| it.loss > 0),
             |it| it.sites.iter().any(|it| it.kbits > 0),
             |it| {
                 it.nodes
@@ -104,7 +106,7 @@ impl KnownFailure {
         ];
         let is_same_kind = |it| env.original(it).is_job() == own.targets.iter().any(Target::is_job);
         self.invariants.contains(&violation.invariant)
-            && bottlenecks.iter().all(|has| !has(own) || has(other))
+            && conditions.iter().all(|has| !has(own) || has(other))
             && features.iter().all(|feature| !has(own, feature) || has(other, feature))
             // A heartbeat and a probe fail for different reasons.
             && (own.targets.is_empty() || violation.target.is_none_or(is_same_kind))

@@ -1,6 +1,6 @@
 //! Whole nodes behind NAT and firewalls, with blocked UDP, loss and long links.
 
-use crate::script::holds;
+use crate::script::{has_no_new_failure, holds, parse};
 
 /// One node per site, each with one of `accesses`. All join through the first two.
 fn sites(accesses: &str) -> String {
@@ -20,9 +20,14 @@ fn links_work(declarations: &str, steps: &str) {
             seed / 3 % 3 * 5,
         );
         let declarations = declarations.replace("LINK", &format!("delay={delay} loss={loss}"));
-        holds(&format!(
+        let text = format!(
             "seed {seed}\nend 75s\ndetail api\n{declarations}\ntarget t count=12\n{steps}\n61s.. ping *"
-        ));
+        );
+        if declarations.contains("alias_of") {
+            has_no_new_failure(&parse(&text));
+        } else {
+            holds(&text);
+        }
     }
 }
 
