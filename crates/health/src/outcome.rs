@@ -206,6 +206,8 @@ pub enum Reason {
     LoginFailed,
     /// The server returned an error for a query.
     QueryFailed,
+    /// The target has no recent result. Each node derives this; it is never stored.
+    Unchecked,
 }
 
 impl Reason {
@@ -248,6 +250,7 @@ impl Reason {
             | Self::NoLiveNode
             | Self::LoginFailed
             | Self::QueryFailed
+            | Self::Unchecked
             | Self::NotServing => self.words().replace(' ', "_"),
         }
     }
@@ -301,6 +304,7 @@ impl Reason {
             Self::NoLiveNode => "no live node",
             Self::LoginFailed => "login failed",
             Self::QueryFailed => "query failed",
+            Self::Unchecked => "unchecked",
         }
     }
 
@@ -360,6 +364,7 @@ impl Reason {
             Self::NoLiveNode => (32, 0),
             Self::LoginFailed => (33, 0),
             Self::QueryFailed => (34, 0),
+            Self::Unchecked => (35, 0),
             Self::Deleted => (200, 0),
         };
         kind | (argument << 8)
@@ -408,6 +413,7 @@ impl Reason {
             32 => Self::NoLiveNode,
             33 => Self::LoginFailed,
             34 => Self::QueryFailed,
+            35 => Self::Unchecked,
             200 => Self::Deleted,
             _ => Self::None,
         }
