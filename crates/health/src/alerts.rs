@@ -16,7 +16,9 @@ mod delivery;
 mod dependencies;
 mod dispatch;
 mod due;
+mod faults;
 mod key;
+mod long_pauses;
 mod matcher;
 mod message;
 mod outcome;
@@ -41,7 +43,10 @@ use ownership::Member;
 pub(crate) use able::Able;
 use delivery::Delivery;
 pub use dependencies::Graph;
+pub use faults::Fault;
+pub(crate) use faults::{Faults, node_of_fault};
 pub(crate) use key::Key;
+pub(crate) use long_pauses::LongPauses;
 pub use matcher::{Matcher, Patterns, alert_name, label_name};
 pub use message::{Act, Answer, End, Item, Message};
 pub use plan::{Hears, Plan, Sink};
@@ -495,7 +500,11 @@ impl Alerts {
                     .for_each(|delivery| delivery.queue.clear());
                 self.dispatch_at(now + MATCH_EVERY);
             }
-            Key::Warnings(_) | Key::Heartbeat(_) | Key::Isolation(_) | Key::Able(_) => {}
+            Key::Warnings(_)
+            | Key::Heartbeat(_)
+            | Key::Isolation(_)
+            | Key::Able(_)
+            | Key::Faults(_) => {}
         }
     }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Ticket, Time, Version, Wall, Way};
 
 use crate::account::{Account, Findings, Missing};
-use crate::alerts::{self, Board, Message, Plan, Silence, Warning};
+use crate::alerts::{self, Board, Fault, Message, Plan, Silence, Warning};
 use crate::cluster::Notice;
 use crate::definition::Definition;
 use crate::definition::Source;
@@ -85,6 +85,9 @@ pub enum Input {
     Heartbeat(Request, Arc<str>, Box<Heartbeat>),
     /// The API has refused connections, which may have carried heartbeats.
     RequestsRefused,
+    /// The current condition of a part of this node: what is wrong, without secrets, or `None` if
+    /// the part is known to work.
+    Fault(Fault, Option<Arc<str>>),
     /// This batch, and with it all earlier ones, is on disk.
     Persisted(Batch),
     /// The deadline has come.

@@ -54,8 +54,8 @@ pub use account::{Account, Explanation, Findings, Missing, Past};
 /// Who is told of what.
 pub mod alerting {
     pub use crate::alerts::{
-        Act, Answer, Board, End, Failure, Graph, Hears, Item, Kind, Matcher, Message, Patterns,
-        Plan, Quiet, Quieting, STEPS, Silence, Sink, Standing, Subject, Trouble, Warning,
+        Act, Answer, Board, End, Failure, Fault, Graph, Hears, Item, Kind, Matcher, Message,
+        Patterns, Plan, Quiet, Quieting, STEPS, Silence, Sink, Standing, Subject, Trouble, Warning,
         alert_name, label_name,
     };
 }

@@ -370,6 +370,7 @@ impl Node {
                 self.take_heartbeat(request, target, *heartbeat);
             }
             Input::RequestsRefused => self.heartbeats_refused(),
+            Input::Fault(fault, text) => self.report_fault(fault, text.as_deref()),
             Input::Tick => {}
             Input::Stop => self.stop(),
         }

@@ -162,7 +162,7 @@ impl Pauses {
     pub const BY_LABEL_MAX: usize = 100;
 
     /// All pauses, those by label first.
-    pub fn iter(&self) -> impl Iterator<Item = (&Selector, &Arc<Pause>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&Selector, &Arc<Pause>)> + Clone {
         self.all.iter()
     }
 

@@ -59,7 +59,7 @@ fn context_of(item: &Item, origin: &Origin) -> Value {
         "key": item.key(),
         "name": &*subject.name,
         "address": &*subject.address,
-        "kind": if subject.is_node { noun(subject) } else { item.kind.name() },
+        "kind": if subject.is_node && !item.kind.is_fault() { noun(subject) } else { item.kind.name() },
         "state": state(item),
         "since": rfc3339(since(item, origin.now)),
         "until": item.ended.map(|(at, _)| rfc3339(at)),
@@ -105,7 +105,18 @@ pub(crate) fn state(item: &Item) -> &'static str {
             State::Up | State::Down | State::Paused => State::Down.name(),
         },
         (None, Kind::Flapping) if is_down(item) => State::Down.name(),
-        (None, Kind::Flapping | Kind::Certificate | Kind::Slow | Kind::Partial) => "warning",
+        (
+            None,
+            Kind::Flapping
+            | Kind::Certificate
+            | Kind::Slow
+            | Kind::Partial
+            | Kind::LongPause
+            | Kind::Disk
+            | Kind::Discovery
+            | Kind::Secret
+            | Kind::Reload,
+        ) => "warning",
     }
 }
 
@@ -179,7 +190,17 @@ pub(crate) fn title(items: &[Item], now: Wall) -> String {
 /// The predicate of a title about several targets.
 fn predicate(item: &Item) -> &'static str {
     match (item.ended, item.kind) {
+        (Some((_, End::Well | End::Paused)), Kind::LongPause) => "no longer have a week-old pause",
         (Some((_, End::Paused | End::Gone)), _) => "are no longer monitored",
+        (None, Kind::LongPause) => "have been paused for over a week",
+        (None, Kind::Disk) => "cannot write to disk",
+        (None, Kind::Discovery) => "cannot update discovered targets",
+        (None, Kind::Secret) => "cannot read a secret file",
+        (None, Kind::Reload) => "cannot reload the config",
+        (Some(_), Kind::Disk) => "can write to disk again",
+        (Some(_), Kind::Discovery) => "no longer report a discovery failure",
+        (Some(_), Kind::Secret) => "can read all secret files again",
+        (Some(_), Kind::Reload) => "can load the config again",
         (Some(_), _) if item.subject.is_zone => "are reachable again",
         (None, _) if item.subject.is_zone && item.times > 0 => "are still unreachable",
         (None, _) if item.subject.is_zone => "are unreachable",
@@ -281,6 +302,21 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             (End::Well, Kind::Slow) => {
                 format!("{name} is no longer slow (it was slow for {lasted})")
             }
+            (End::Well | End::Paused, Kind::LongPause) => {
+                format!("the pause of {name} was ended or replaced after {lasted}")
+            }
+            (End::Well, Kind::Discovery) => {
+                format!("node {name} no longer reports a discovery failure")
+            }
+            (End::Well, Kind::Disk | Kind::Secret | Kind::Reload) => {
+                format!("node {name} {}", predicate(item))
+            }
+            (End::Gone, kind) if kind.is_fault() => {
+                format!(
+                    "node {name} was removed, which ends its {} warning",
+                    kind.name()
+                )
+            }
             (End::Paused | End::Gone, _) => {
                 format!("{name} was {} and is no longer monitored", end.words())
             }
@@ -313,6 +349,10 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
         }
         Kind::Flapping => format!("{name} is {still}flapping{reminder}"),
         Kind::Partial => format!("{name} is {still}down from some zones{reminder}"),
+        Kind::LongPause => format!("{name} has been paused for {lasted} without an expiry"),
+        Kind::Disk | Kind::Discovery | Kind::Secret | Kind::Reload => {
+            format!("node {name} {still}{}{reminder}", predicate(item))
+        }
         Kind::Slow => match item.subject.slow {
             Some((took, limit)) => {
                 format!("{name} is {still}slow{reminder}: {took:.0?} (limit: {limit:?})")
@@ -332,10 +372,19 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
     }
 }
 
-/// Whether the message describes the target's current failure.
+/// Whether the message includes the subject's reason and detail.
 pub(crate) fn has_reason(item: &Item) -> bool {
     item.ended.is_none()
-        && (item.kind == Kind::Outage || item.kind == Kind::Flapping && is_down(item))
+        && match item.kind {
+            Kind::Flapping => is_down(item),
+            Kind::Certificate | Kind::Slow | Kind::Partial => false,
+            Kind::Outage
+            | Kind::LongPause
+            | Kind::Disk
+            | Kind::Discovery
+            | Kind::Secret
+            | Kind::Reload => true,
+        }
 }
 
 /// An item in one line, with at most `width` bytes of the first line of its detail.

@@ -12,6 +12,7 @@ use base::{Duration, Time, Wall};
 use super::Alerts;
 use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::{Due, Sight};
+use super::faults::GATHER;
 use super::message::Act;
 use super::plan::Sink;
 use super::retry::Retries;
@@ -56,6 +57,7 @@ impl Alerts {
         self.pass_over_older(sink, delivery, (now, wall));
         if !self.is_sender(delivery) {
             (delivery.begins_since, delivery.ends_since) = (None, None);
+            delivery.faults_since = None;
             (delivery.repeat_at, delivery.postponed) = (now, None);
             delivery.explained.clear();
             return;
@@ -173,6 +175,11 @@ impl Alerts {
             due.alerts.iter().filter(is_new).collect::<Vec<&Alert>>()
         };
         let (begins, ends) = (new(Act::Begins), new(Act::Ends));
+        // Faults have their own timer, so that waiting for other nodes never delays an outage.
+        let (faults, begins): (Vec<_>, Vec<_>) =
+            begins.into_iter().partition(|a| a.told.kind.is_fault());
+        let faults_wait = waited(&mut delivery.faults_since, &faults, now)
+            .is_some_and(|waited| self.members.is_some() && waited < GATHER);
         let begins_wait = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
             // With an `after` delay, it is known which troubles are about to become due.
             let is_soon =
@@ -194,7 +201,7 @@ impl Alerts {
                         .is_some_and(|s| waited < s.rises_in)
             })
         });
-        if begins_wait || ends_wait {
+        if begins_wait || ends_wait || faults_wait {
             self.wake(now + WATCH);
         }
         // A subject's old recovery gets one attempt ahead of its new problem, to keep their order.
@@ -213,8 +220,13 @@ impl Alerts {
             }
             let is_new = retry.is_none() && !was_attempted(&alert);
             let is_blocked = is_new && blocked.contains(&trouble(&alert));
+            let waits = if told.kind.is_fault() {
+                faults_wait
+            } else {
+                begins_wait
+            };
             let priority = match alert.act {
-                Act::Begins if is_blocked || is_new && begins_wait => continue,
+                Act::Begins if is_blocked || is_new && waits => continue,
                 Act::Begins if told.kind == Kind::Outage && (told.times == 0 || !told.is_heard) => {
                     Priority::Outage
                 }

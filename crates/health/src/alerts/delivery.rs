@@ -53,6 +53,7 @@ pub(super) struct Delivery {
     /// Since when a message has been delayed for batching.
     pub(super) begins_since: Option<Time>,
     pub(super) ends_since: Option<Time>,
+    pub(super) faults_since: Option<Time>,
     /// The start of the next round of repeats, and what the current round has delivered.
     pub(super) repeat_at: Time,
     pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,

@@ -117,7 +117,14 @@ impl Sight<'_> {
                 self.flaps(delivery, id, subject) && !self.has_lasted(trouble.began, STAYS)
             }
             Kind::Flapping => !self.flaps(delivery, id, subject),
-            Kind::Certificate | Kind::Slow | Kind::Partial => false,
+            Kind::Certificate
+            | Kind::Slow
+            | Kind::Partial
+            | Kind::LongPause
+            | Kind::Disk
+            | Kind::Discovery
+            | Kind::Secret
+            | Kind::Reload => false,
         };
         if is_withheld {
             return None;
@@ -136,7 +143,15 @@ impl Sight<'_> {
         let delay = self.sink.after;
         let is_due = match trouble.kind {
             Kind::Certificate => delay.is_zero() || self.is_due(after(step(trouble), delay)),
-            _ => self.has_lasted(trouble.began, delay),
+            Kind::Outage
+            | Kind::Flapping
+            | Kind::Slow
+            | Kind::Partial
+            | Kind::LongPause
+            | Kind::Disk
+            | Kind::Discovery
+            | Kind::Secret
+            | Kind::Reload => self.has_lasted(trouble.began, delay),
         };
         is_due.then(|| Told::new(trouble, self.wall))
     }
@@ -286,7 +301,14 @@ impl Sight<'_> {
                 Kind::Flapping => {
                     subject.trouble(Kind::Outage).is_some() || self.unsettled.contains_key(id)
                 }
-                Kind::Certificate | Kind::Slow | Kind::Partial => false,
+                Kind::Certificate
+                | Kind::Slow
+                | Kind::Partial
+                | Kind::LongPause
+                | Kind::Disk
+                | Kind::Discovery
+                | Kind::Secret
+                | Kind::Reload => false,
             }
     }
 }
@@ -311,6 +333,14 @@ const fn hears(sink: &Sink, subject: &Subject, trouble: &Trouble) -> bool {
         Kind::Outage if subject.is_node => hears.unknown,
         Kind::Outage if trouble.level >= CERTAIN => hears.down,
         Kind::Outage => hears.unknown,
-        Kind::Flapping | Kind::Certificate | Kind::Slow | Kind::Partial => hears.warning,
+        Kind::Flapping
+        | Kind::Certificate
+        | Kind::Slow
+        | Kind::Partial
+        | Kind::LongPause
+        | Kind::Disk
+        | Kind::Discovery
+        | Kind::Secret
+        | Kind::Reload => hears.warning,
     }
 }

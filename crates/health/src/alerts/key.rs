@@ -9,6 +9,7 @@
 //! | `h`, target | the last heartbeat that it sent |
 //! | `b`, node | this node reaches no target |
 //! | `k`, node | the sinks that this node knows |
+//! | `f`, node | the faults of this node |
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ pub(crate) enum Key {
     Heartbeat(Arc<str>),
     Isolation(Arc<str>),
     Able(Arc<str>),
+    Faults(Arc<str>),
 }
 
 impl Key {
@@ -35,6 +37,7 @@ impl Key {
             Self::Heartbeat(target) => (b'h', target.as_bytes().to_vec()),
             Self::Isolation(node) => (b'b', node.as_bytes().to_vec()),
             Self::Able(node) => (b'k', node.as_bytes().to_vec()),
+            Self::Faults(node) => (b'f', node.as_bytes().to_vec()),
         };
         [&[b'n', kind], &rest[..]].concat()
     }
@@ -55,6 +58,7 @@ impl Key {
             b'h' => Some(Self::Heartbeat(text.into())),
             b'b' => Some(Self::Isolation(text.into())),
             b'k' => Some(Self::Able(text.into())),
+            b'f' => Some(Self::Faults(text.into())),
             _ => None,
         }
     }
@@ -75,6 +79,7 @@ mod tests {
             Key::Heartbeat(a()),
             Key::Isolation(a()),
             Key::Able(b()),
+            Key::Faults(a()),
         ];
         for key in keys {
             assert_eq!(Key::of(&key.to_bytes()), Some(key));

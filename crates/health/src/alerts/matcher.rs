@@ -62,7 +62,7 @@ fn plain_name(name: &str) -> impl Iterator<Item = char> {
 pub const fn alert_name(subject: &Subject, kind: Kind) -> &'static str {
     match subject {
         Subject { is_zone: true, .. } => "ZoneUnreachable",
-        Subject { is_node: true, .. } => "NodeDown",
+        Subject { is_node: true, .. } if !kind.is_fault() => "NodeDown",
         _ => target_alert_name(kind),
     }
 }
@@ -74,6 +74,11 @@ const fn target_alert_name(kind: Kind) -> &'static str {
         Kind::Flapping => "TargetFlapping",
         Kind::Certificate => "CertificateEndsSoon",
         Kind::Slow => "TargetSlow",
+        Kind::LongPause => "TargetPausedTooLong",
+        Kind::Disk => "DiskFailing",
+        Kind::Discovery => "DiscoveryFailing",
+        Kind::Secret => "SecretUnreadable",
+        Kind::Reload => "ReloadFailed",
     }
 }
 

@@ -73,7 +73,7 @@ pub struct Hears {
     pub unknown: bool,
     /// The end of each of these.
     pub up: bool,
-    /// Certificates that end soon, slow and flapping targets.
+    /// Everything else, such as expiring certificates, slow targets and faults of nodes.
     pub warning: bool,
 }
 

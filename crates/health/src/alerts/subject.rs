@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 
+use super::faults::node_of_fault;
 use super::warning::{FLAPS_FOR, Warning, flaps};
 use crate::definition::ProbeKinds;
 use crate::outcome::Reason;
@@ -69,6 +70,18 @@ pub struct Trouble {
     pub(crate) floor: Wall,
 }
 
+impl Trouble {
+    /// A warning that lasts until its cause ends, even if its start is revised meanwhile.
+    pub(super) const fn warning(kind: Kind, began: Wall) -> Self {
+        Self {
+            kind,
+            began,
+            level: 1,
+            floor: Wall(i64::MIN),
+        }
+    }
+}
+
 /// Kinds of trouble; their numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
@@ -82,16 +95,31 @@ pub enum Kind {
     Slow = 4,
     /// It is down from some zones, but from too few to be down overall.
     Partial = 5,
+    /// It has been paused for a week, without an expiry.
+    LongPause = 6,
+    /// A node cannot write to its disk.
+    Disk = 7,
+    /// A node cannot read or apply a discovery list.
+    Discovery = 8,
+    /// A node cannot read a secret file.
+    Secret = 9,
+    /// A node has rejected its changed config file.
+    Reload = 10,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 10] = [
         Self::Outage,
         Self::Flapping,
         Self::Certificate,
         Self::Slow,
         Self::Partial,
+        Self::LongPause,
+        Self::Disk,
+        Self::Discovery,
+        Self::Secret,
+        Self::Reload,
     ];
 
     /// Its name in messages and labels.
@@ -103,7 +131,21 @@ impl Kind {
             Self::Certificate => "certificate",
             Self::Slow => "slow",
             Self::Partial => "partial",
+            Self::LongPause => "pause",
+            Self::Disk => "disk",
+            Self::Discovery => "discovery",
+            Self::Secret => "secret",
+            Self::Reload => "reload",
         }
+    }
+
+    /// Whether it is a fault of a node's own operation.
+    #[must_use]
+    pub const fn is_fault(self) -> bool {
+        matches!(
+            self,
+            Self::Disk | Self::Discovery | Self::Secret | Self::Reload
+        )
     }
 
     pub(crate) fn from_number(number: u64) -> Option<Self> {
@@ -131,12 +173,7 @@ impl Subject {
         let flaps = downs.first().copied();
         let is_asked = status.state != State::Paused;
         if let Some(began) = flaps.filter(|_| is_asked) {
-            troubles.push(Trouble {
-                kind: Kind::Flapping,
-                began,
-                level: 1,
-                floor: Wall(i64::MIN),
-            });
+            troubles.push(Trouble::warning(Kind::Flapping, began));
         }
         if is_asked {
             troubles.extend(warnings.iter().map(Warning::trouble));
@@ -236,6 +273,9 @@ impl Subject {
 
     /// Something of which only a record is left, under this id.
     pub(crate) fn forgotten(id: &Arc<str>, now: Wall) -> Self {
+        if let Some(node) = node_of_fault(id) {
+            return Self::returned_node(&node.into(), now);
+        }
         let node = id.strip_prefix('\u{1}');
         let subject = Self::lost_node(&node.map_or_else(|| Arc::clone(id), Arc::from), now, "");
         Self {

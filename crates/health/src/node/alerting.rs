@@ -2,6 +2,7 @@
 //!
 //! Targets are watched only if a sink is configured. The agent sends the messages.
 
+mod faults;
 mod nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +12,9 @@ use base::{Duration, Slot, Time, Version, Wall};
 
 use super::Node;
 use super::active_checks::{ActiveCheck, Role};
-use crate::alerts::{self, Able, Alerts, Key, Patterns, Plan, Silence, Subject, Warning};
+use crate::alerts::{
+    self, Able, Alerts, Faults, Key, LongPauses, Patterns, Plan, Silence, Subject, Warning,
+};
 use crate::defect::Defect;
 use crate::input::{self, Answer, Output, Request, Write};
 use crate::status::State;
@@ -48,6 +51,8 @@ pub(super) struct Alerting {
     /// Which sinks each node knows, as it says.
     able: BTreeMap<Arc<str>, Able>,
     are_members_old: bool,
+    faults: Faults,
+    long_pauses: LongPauses,
 }
 
 impl Alerting {
@@ -66,6 +71,8 @@ impl Alerting {
             isolated: BTreeSet::new(),
             able: BTreeMap::new(),
             are_members_old: true,
+            faults: Faults::default(),
+            long_pauses: LongPauses::default(),
         }
     }
 
@@ -117,6 +124,7 @@ impl Node {
             for id in ids {
                 match self.known(&id) {
                     Some(entry) => self.alerting.touched.push(entry.slot),
+                    None if alerts::node_of_fault(&id).is_some() => {}
                     None => self.alerting.gone.push(id),
                 }
             }
@@ -222,7 +230,8 @@ impl Node {
             };
             let warnings = self.alerting.warnings.get(row.name());
             let warnings = warnings.map_or(&[][..], |warnings| warnings);
-            let subject = Arc::new(Subject::of(&row.open(), warnings, wall, self.config.probes));
+            let subject = Subject::of(&row.open(), warnings, wall, self.config.probes);
+            let subject = Arc::new(subject.with_long_pause(self.pausing.pauses(), &row, wall));
             let name = Arc::clone(&subject.name);
             self.tell_alerts(alerts::Input::Subject(name, Some(subject)));
         }
@@ -345,6 +354,7 @@ impl Node {
                 };
                 self.alerting.members_are_old();
             }
+            Key::Faults(node) => self.hear_faults(node, &live),
             // This node may be the next sender and then needs the target's current state.
             Key::Told(_, subject) if !self.alerting.core.knows(subject) => {
                 self.touch_named(subject);

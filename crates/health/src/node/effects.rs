@@ -261,6 +261,7 @@ impl Node {
         self.sweep_leftovers();
         self.stamp_jobs();
         self.expire_pauses();
+        self.update_own_warnings();
         self.answer_the_late();
         self.go_when_nothing_is_left();
     }

@@ -164,13 +164,14 @@ impl Node {
         }
     }
 
-    /// Deletes the entries with which a forgotten node yielded targets.
+    /// Deletes the entries with which a forgotten node yielded targets or reported faults.
     pub(super) fn delete_yields_of(&mut self, name: &str) {
         let now = self.now;
         if self.cluster.knows(name) {
             // The entries are keyed by name, and another member still has this one.
             return;
         }
+        self.delete_faults_of(name);
         let unable = self.yielding.unable.iter();
         let of_it = unable.filter(|(_, nodes)| nodes.contains(name));
         let keys: Vec<Vec<u8>> = of_it.map(|(target, _)| unable_key(name, target)).collect();

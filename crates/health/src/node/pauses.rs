@@ -33,6 +33,10 @@ impl Pausing {
         !self.changed.is_empty()
     }
 
+    pub(super) fn pauses(&self) -> &Pauses {
+        &self.pauses
+    }
+
     pub(super) fn covers(&self, row: &Row) -> bool {
         self.pauses.of(row).next().is_some()
     }

@@ -10,6 +10,7 @@ mod announcements;
 mod asked;
 mod courses;
 mod events;
+mod faults;
 mod first_sync;
 mod forgotten;
 mod handed;

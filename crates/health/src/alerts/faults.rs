@@ -1,0 +1,231 @@
+//! Faults of the checker itself, which would otherwise appear only in its log.
+//!
+//! The agent reports the current condition of each [`Fault`]. A node publishes those that outlast
+//! [`GRACE`] under its own store key, and every node turns the entries into subjects, so that any
+//! sender can notify. Only a report that the fault is over, or the removal of the node, ends a
+//! warning. Does not know how a fault is detected.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::wire::{DecodeError, Reader, Writer};
+use base::{Duration, Time, Wall};
+
+use super::subject::{Kind, Subject, Trouble};
+use crate::status::State;
+
+/// How long a fault must last to raise a warning, and how long it must be absent to end one.
+const GRACE: Duration = Duration::from_secs(15);
+/// How long a sender waits for other nodes to report the same fault, or its end.
+pub(super) const GATHER: Duration = Duration::from_secs(5);
+/// How long an entry may name a node that is not a member; the two replicate independently.
+const ORPHAN_TTL: Duration = Duration::from_secs(60);
+/// The longest description, in bytes.
+const TEXT_MAX: usize = 2_000;
+/// The first character of a fault's subject id. No target name or node id begins with it.
+const PREFIX: char = '\u{3}';
+
+/// A part of a node that can fail while the node keeps running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fault {
+    /// The data directory cannot be written.
+    Disk,
+    /// A discovery list cannot be read or applied.
+    Discovery,
+    /// A secret file cannot be read.
+    Secret,
+    /// The config file was rejected, and the previous config remains in effect.
+    Reload,
+}
+
+impl Fault {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::Disk, Self::Discovery, Self::Secret, Self::Reload];
+
+    /// The kind of its alerts.
+    #[must_use]
+    pub const fn kind(self) -> Kind {
+        match self {
+            Self::Disk => Kind::Disk,
+            Self::Discovery => Kind::Discovery,
+            Self::Secret => Kind::Secret,
+            Self::Reload => Kind::Reload,
+        }
+    }
+
+    fn id(self, node: &str) -> Arc<str> {
+        format!("{PREFIX}{node}/{}", self.kind().name()).into()
+    }
+}
+
+/// The node of a fault's subject id; `None` for any other id.
+pub(crate) fn node_of_fault(id: &str) -> Option<&str> {
+    Some(id.strip_prefix(PREFIX)?.rsplit_once('/')?.0)
+}
+
+/// One node's published faults, each with its start and description.
+type Entry = BTreeMap<Fault, (Wall, Arc<str>)>;
+
+/// The agent's latest report about a fault.
+#[derive(Debug)]
+struct Report {
+    /// `None` while the part works.
+    text: Option<Arc<str>>,
+    /// When the part last began to fail or to work.
+    changed: Time,
+    /// The first failure since the part last worked for [`GRACE`].
+    first_failure: Option<Time>,
+}
+
+/// This node's reports, and the published faults of all nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Faults {
+    reports: BTreeMap<Fault, Report>,
+    entries: BTreeMap<Arc<str>, Entry>,
+    /// Nodes that have an entry but are not members, and since when.
+    orphans: BTreeMap<Arc<str>, Time>,
+}
+
+impl Faults {
+    /// Records the current condition of a part of this node.
+    pub(crate) fn report(&mut self, now: Time, fault: Fault, text: Option<&str>) {
+        let report = self.reports.entry(fault).or_insert(Report {
+            text: None,
+            changed: now,
+            first_failure: None,
+        });
+        if report.text.is_some() != text.is_some() {
+            // A part that works only for moments, such as a nearly full disk, is still failing.
+            if text.is_some() && (report.first_failure.is_none() || report.is_over(now)) {
+                report.first_failure = Some(now);
+            }
+            report.changed = now;
+        }
+        report.text = text.map(|text| text[..text.floor_char_boundary(TEXT_MAX)].into());
+    }
+
+    /// Restarts the grace period of a discovery failure, which is expected while this node is
+    /// disconnected. The warning could only be delivered once it is out of date.
+    pub(crate) fn disconnected(&mut self, now: Time) {
+        if let Some(report) = self.reports.get_mut(&Fault::Discovery) {
+            report.first_failure = report.first_failure.and(Some(now));
+        }
+    }
+
+    /// The new value of this node's entry, if the reports differ from it. A fault without a report
+    /// stays as the previous process left it.
+    pub(crate) fn update(&self, me: &str, now: Time, wall: Wall) -> Option<Vec<u8>> {
+        let before = self.entries.get(me).cloned().unwrap_or_default();
+        let mut entry = before.clone();
+        for (fault, report) in &self.reports {
+            let lasted = now.since(report.first_failure.unwrap_or(now));
+            match (&report.text, entry.get_mut(fault)) {
+                (Some(text), Some(published)) => published.1 = Arc::clone(text),
+                (Some(text), None) if lasted >= GRACE => {
+                    let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
+                    let began = Wall(wall.0.saturating_sub(millis));
+                    entry.insert(*fault, (began, Arc::clone(text)));
+                }
+                (None, Some(_)) if report.is_over(now) => drop(entry.remove(fault)),
+                (Some(_), None) | (None, _) => {}
+            }
+        }
+        (entry != before).then(|| encode(&entry))
+    }
+
+    /// Reads the live values of a node's key, and returns the subjects that have changed. `None`
+    /// means that the node was removed.
+    pub(crate) fn stored(
+        &mut self,
+        node: &Arc<str>,
+        values: &[Vec<u8>],
+        wall: Wall,
+    ) -> Vec<(Arc<str>, Option<Arc<Subject>>)> {
+        let mut entry = Entry::new();
+        for value in values {
+            // The readable part of a damaged value still counts.
+            let _ = decode_into(&mut entry, value);
+        }
+        let before = self.entries.remove(node).unwrap_or_default();
+        let changed = Fault::ALL.into_iter();
+        let changed = changed.filter(|fault| before.get(fault) != entry.get(fault));
+        let subjects = changed.map(|fault| {
+            let subject = match entry.get(&fault) {
+                Some((began, text)) => failing(node, fault, *began, text),
+                None => Subject::returned_node(node, wall),
+            };
+            let subject = Subject {
+                rises_in: GATHER,
+                ..subject
+            };
+            let subject = (!values.is_empty()).then(|| Arc::new(subject));
+            (fault.id(node), subject)
+        });
+        let subjects = subjects.collect();
+        if !values.is_empty() {
+            self.entries.insert(Arc::clone(node), entry);
+        }
+        subjects
+    }
+
+    /// Whether a node has an entry in the store.
+    pub(crate) fn has_entry(&self, node: &str) -> bool {
+        self.entries.contains_key(node)
+    }
+
+    /// The nodes whose entries are to be deleted because they are no longer members, for example
+    /// after a rename.
+    pub(crate) fn orphans(&mut self, now: Time, is_member: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
+        let since = |node| self.orphans.get(node).copied().unwrap_or(now);
+        let unknown = self.entries.keys().filter(|node| !is_member(node));
+        self.orphans = unknown.map(|it| (Arc::clone(it), since(it))).collect();
+        let all = self.orphans.iter();
+        let expired = all.filter(|(_, since)| now.since(**since) >= ORPHAN_TTL);
+        expired.map(|(node, _)| Arc::clone(node)).collect()
+    }
+}
+
+impl Report {
+    fn is_over(&self, now: Time) -> bool {
+        self.text.is_none() && now.since(self.changed) >= GRACE
+    }
+}
+
+fn failing(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str>) -> Subject {
+    Subject {
+        state: State::Up,
+        detail: Some(Arc::clone(text)),
+        troubles: [Trouble::warning(fault.kind(), began)].into(),
+        ..Subject::lost_node(node, began, "")
+    }
+}
+
+fn encode(entry: &Entry) -> Vec<u8> {
+    let mut w = Writer::new();
+    for (fault, (began, text)) in entry {
+        w.field(1, |w| {
+            w.number(fault.kind() as u64);
+            w.signed(began.0);
+            w.bytes(text.as_bytes());
+        });
+    }
+    w.finish()
+}
+
+/// Adds the faults of a value. Among concurrent values, the earliest start wins.
+fn decode_into(entry: &mut Entry, value: &[u8]) -> Result<(), DecodeError> {
+    let mut r = Reader::new(value);
+    while let Some((tag, mut field)) = r.field()? {
+        if tag != 1 {
+            continue;
+        }
+        let number = field.number()?;
+        let mut known = Fault::ALL.into_iter();
+        if let Some(fault) = known.find(|fault| fault.kind() as u64 == number) {
+            let read = (Wall(field.signed()?), Arc::from(field.text()?));
+            let held = entry.entry(fault).or_insert_with(|| read.clone());
+            *held = read.min(held.clone());
+        }
+    }
+    Ok(())
+}

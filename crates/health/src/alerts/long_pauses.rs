@@ -1,0 +1,49 @@
+//! Warns of pauses without an expiry that are a week old, and so may have been forgotten.
+
+use std::sync::Arc;
+
+use base::{Duration, Wall};
+
+use super::subject::{Kind, Subject, Trouble, after};
+use crate::pause::{Pause, Pauses};
+use crate::row::Row;
+
+/// The age at which a pause without an expiry raises a warning.
+const TOO_LONG: Duration = Duration::from_hours(7 * 24);
+
+/// The pauses that were too old when they were last examined.
+#[derive(Debug, Default)]
+pub(crate) struct LongPauses(Vec<Arc<Pause>>);
+
+impl LongPauses {
+    /// Returns whether the old pauses have changed since the last call.
+    pub(crate) fn refresh(&mut self, pauses: &Pauses, wall: Wall) -> bool {
+        let all = pauses.iter().map(|(_, pause)| pause);
+        let old = all.filter(|pause| is_too_long(pause, wall));
+        let has_changed = !old.clone().eq(&self.0);
+        if has_changed {
+            self.0 = old.cloned().collect();
+        }
+        has_changed
+    }
+}
+
+fn is_too_long(pause: &Pause, wall: Wall) -> bool {
+    pause.until.is_none() && after(pause.since, TOO_LONG) <= wall
+}
+
+impl Subject {
+    /// Adds the warning about the oldest such pause that applies to the target.
+    pub(crate) fn with_long_pause(mut self, pauses: &Pauses, row: &Row, wall: Wall) -> Self {
+        let all = pauses.of(row).map(|(_, pause)| pause);
+        let old = all.filter(|pause| is_too_long(pause, wall));
+        if let Some(pause) = old.min_by_key(|pause| pause.since) {
+            let trouble = Trouble::warning(Kind::LongPause, pause.since);
+            self.troubles = self.troubles.into_iter().chain([trouble]).collect();
+            let parts = [&*pause.by, &*pause.comment].into_iter();
+            let text = Vec::from_iter(parts.filter(|part| !part.is_empty())).join(": ");
+            self.detail = (!text.is_empty()).then(|| text.into());
+        }
+        self
+    }
+}
