@@ -7,13 +7,14 @@
 mod write;
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 
 use base::{Duration, Time};
 use config::shared::DISCOVER;
 use config_reader::expand::process_env;
 use discovery::config::Discovery;
-use discovery::{Fetcher, Listing};
+use discovery::{Fetcher, Listing, Update};
 use health::owners::{Member, Standing, order};
 use tokio::task::JoinSet;
 
@@ -25,6 +26,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before the targets of removed lists are deleted, so that other nodes have time to stop
 /// writing them.
 const SWEEP_AFTER: Duration = Duration::from_secs(20);
+/// A read that takes this long counts as failing until it returns. Sources time out earlier, but a
+/// file system may hang.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of invalid targets to log for one change of a list.
 const LOGGED_ERRORS_MAX: usize = 100;
 
@@ -59,10 +63,15 @@ async fn follow_all(handle: &Arc<NodeHandle>) {
         tasks.shutdown().await;
         handle.meters.lists().clear();
         let lists = handle.applied.lists.load_full();
+        let is_usable = |name: &Arc<str>| lists.usable.iter().any(|list| list.name == *name);
         handle
             .applied
             .unreadable()
-            .retain(|name, _| lists.usable.iter().any(|list| list.name == *name));
+            .retain(|name, _| is_usable(name));
+        handle
+            .applied
+            .list_errors()
+            .retain(|name, _| is_usable(name));
     }
 }
 
@@ -112,6 +121,8 @@ struct Follower {
     /// The errors that were logged last.
     fetch_error: Option<String>,
     target_errors: BTreeSet<String>,
+    /// Why the latest list is not in effect.
+    apply_error: Option<String>,
 }
 
 impl Follower {
@@ -125,12 +136,14 @@ impl Follower {
             next_write: Time::ZERO,
             fetch_error: None,
             target_errors: BTreeSet::new(),
+            apply_error: None,
         }
     }
 
     async fn follow(mut self) {
         loop {
             let name = &self.discovery.name;
+            let is_ready = self.handle.is_ready();
             let is_owner = is_owner(&self.handle, name);
             // A node that has passed the list on keeps trying, so that it can take it back.
             let is_retrying = self.handle.applied.unreadable().contains_key(name);
@@ -141,6 +154,10 @@ impl Follower {
                 (self.listing, self.entries) = (None, 0);
                 self.fetcher = self.discovery.fetcher();
                 self.handle.meters.lists().remove(&self.discovery.name);
+                self.apply_error = None;
+                if is_ready {
+                    self.set_error(None);
+                }
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -148,7 +165,7 @@ impl Follower {
 
     async fn poll(&mut self, is_owner: bool) {
         let now = self.handle.clock.now();
-        let update = self.fetcher.poll(now, now >= self.next_write).await;
+        let update = self.fetch(now).await;
         self.log_fetch_error(update.error);
         if let Some(listing) = update.listing {
             if !listing.is_partial || listing.entries() > 0 {
@@ -158,9 +175,32 @@ impl Follower {
             self.next_write = now;
         }
         let is_responsible = self.report(is_owner);
-        if !is_responsible || now < self.next_write {
-            return;
+        if is_responsible && now >= self.next_write {
+            self.apply(now, is_owner).await;
         }
+        let error = self.fetch_error.as_ref().or(self.apply_error.as_ref());
+        self.set_error(error.filter(|_| is_responsible).cloned());
+    }
+
+    async fn fetch(&mut self, now: Time) -> Update {
+        let mut read = pin!(self.fetcher.poll(now, now >= self.next_write));
+        if let Ok(update) = tokio::time::timeout(READ_TIMEOUT, &mut read).await {
+            return update;
+        }
+        let (name, error) = (Arc::clone(&self.discovery.name), "the read does not return");
+        self.handle
+            .applied
+            .list_errors()
+            .insert(name, Some(error.to_owned()));
+        read.await
+    }
+
+    fn set_error(&self, error: Option<String>) {
+        let name = Arc::clone(&self.discovery.name);
+        self.handle.applied.list_errors().insert(name, error);
+    }
+
+    async fn apply(&mut self, now: Time, is_owner: bool) {
         // Even without a listing, a changed allow-list must reach the targets found earlier.
         let listing = self.listing.as_ref().filter(|_| is_owner);
         let defined = listing.map(|listing| self.discovery.define_all(listing, &process_env));
@@ -168,9 +208,17 @@ impl Follower {
         self.log_target_errors(std::mem::take(&mut defined.errors));
         // Publishes the number of errors together with the targets.
         self.report(is_owner);
-        if write(&self.handle, &self.discovery, defined).await {
+        // Single invalid entries raise no warning, which would hide the failure of a whole list.
+        let invalid = self
+            .target_errors
+            .first()
+            .filter(|_| defined.targets.is_empty());
+        let invalid = invalid.map(|first| format!("no entry is valid: {first}"));
+        let written = write(&self.handle, &self.discovery, defined).await;
+        if written.is_ok() {
             self.next_write = now + self.discovery.refresh;
         }
+        self.apply_error = written.err().or(invalid);
     }
 
     /// Publishes whether this node can read the list. Returns whether it is responsible for the

@@ -7,6 +7,7 @@
 mod alerts;
 mod auto_reload;
 mod dispatcher;
+mod faults;
 mod heartbeats;
 mod history;
 mod measure;
@@ -27,6 +28,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use base::{Duration, Slot, Time};
 use config::Config;
 use config_reader::error::ConfigError;
+use config_reader::secret::SecretFiles;
 use health::{
     Batch, Cause, Definition, Diff, Dropped, File, Finding, Input, Node, Probed, Request,
 };
@@ -38,6 +40,7 @@ use transport::{Arrival, Transport};
 use crate::handle::running::RestartSettings;
 use crate::handle::{NodeHandle, NodeRequest};
 use crate::storage::disk::Disk;
+use faults::Faults;
 use history::HistoryBuffer;
 use prepare::{Compiled, Defined, Preparer};
 use requests::Reply;
@@ -86,9 +89,9 @@ pub(crate) enum Message {
     /// A file of the config has changed.
     FilesChanged,
     /// The config file was read again. `None` means that it was still being written.
-    Reloaded(Option<Result<Box<Config>, Vec<ConfigError>>>),
+    Reloaded(Option<Result<Box<Config>, Vec<ConfigError>>>, SecretFiles),
     /// The files of a target were read.
-    Prepared(Slot, Arc<Definition>, Compiled),
+    Prepared(Slot, Arc<Definition>, Compiled, SecretFiles),
     /// SIGTERM.
     Stop,
 }
@@ -146,6 +149,7 @@ pub(crate) struct Driver {
     /// How many refused API connections the node has been informed of.
     api_refused: u64,
     history: HistoryBuffer,
+    faults: Faults,
 }
 
 /// Why the driver exited without [`Message::Stop`].
@@ -173,6 +177,7 @@ pub(crate) struct Parts {
     pub(crate) cluster: Option<Transport>,
     pub(crate) dispatcher: Dispatcher,
     pub(crate) local: LocalFile,
+    pub(crate) secret_files: SecretFiles,
     pub(crate) config_path: Option<PathBuf>,
     pub(crate) loader: Loader,
     pub(crate) auto_reload: Option<AutoReload>,
@@ -228,7 +233,9 @@ impl Driver {
             dropped: Dropped::default(),
             api_refused: 0,
             history: HistoryBuffer::default(),
+            faults: Faults::default(),
         };
+        driver.faults.secret_files = parts.secret_files;
         let runs_programs = driver.handle.settings.load().runs_programs;
         driver.shared.allow_programs(runs_programs);
         driver.update_wall_clock();
@@ -246,6 +253,7 @@ impl Driver {
         driver.feed(Input::Load(file));
         driver.loaded = driver.last_batch;
         driver.apply_sections();
+        driver.report_load(&[]);
         driver
     }
 
@@ -304,6 +312,7 @@ impl Driver {
         if self.handle.clock.now() >= self.wall_at {
             self.report_refusals();
             self.report_too_new();
+            self.report_faults();
             self.update_wall_clock();
         }
         self.feed(Input::Tick);
@@ -348,9 +357,9 @@ impl Driver {
             Message::Leave => self.drain_and_leave(),
             Message::Reload => self.reload(Cause::Asked),
             Message::FilesChanged => self.reload(Cause::Changed),
-            Message::Reloaded(outcome) => self.reloaded(outcome),
-            Message::Prepared(slot, definition, compiled) => {
-                self.prepared(slot, &definition, compiled);
+            Message::Reloaded(outcome, files) => self.reloaded(outcome, files),
+            Message::Prepared(slot, definition, compiled, files) => {
+                self.prepared(slot, &definition, compiled, &files);
             }
             Message::Stop => return true,
         }

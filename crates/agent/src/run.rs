@@ -20,6 +20,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use base::Duration;
 use config::Config;
 use config_reader::error::{ConfigError, Position};
+use config_reader::secret::SecretFiles;
 use config_reader::watch::Inputs;
 use net::clock::Clock;
 use thiserror::Error;
@@ -179,9 +180,12 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     let mut signals = Signals::listen(&options.signals)?;
     let (queue, messages) = sync_channel(QUEUE_CAPACITY);
     let path = options.config.clone();
-    let mut inputs = options.auto_reload.then(Inputs::default);
+    let mut inputs = ConfigFiles {
+        watched: options.auto_reload.then(Inputs::default),
+        secrets: SecretFiles::default(),
+    };
     let reading = tokio::task::spawn_blocking(move || {
-        let loaded = recorded(&mut inputs, || config::load_at_startup(path.as_deref()));
+        let loaded = inputs.record(|| config::load_at_startup(path.as_deref()));
         loaded.map(|(config, rest)| (config, rest, inputs))
     });
     let (config, rest, inputs) = tokio::select! {
@@ -255,11 +259,20 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     ended.unwrap_or(Ok(()))
 }
 
-/// Calls `read`, and adds the files that it opens to `inputs` if they are to be watched.
-fn recorded<T>(inputs: &mut Option<Inputs>, read: impl FnOnce() -> T) -> T {
-    match inputs {
-        Some(inputs) => inputs.record(read),
-        None => read(),
+/// The files that the config was read from.
+struct ConfigFiles {
+    /// All of them, if they are to be watched.
+    watched: Option<Inputs>,
+    secrets: SecretFiles,
+}
+
+impl ConfigFiles {
+    /// Calls `read`, and adds the files that it opens.
+    fn record<T>(&mut self, read: impl FnOnce() -> T) -> T {
+        self.secrets.record(|| match &mut self.watched {
+            Some(inputs) => inputs.record(read),
+            None => read(),
+        })
     }
 }
 

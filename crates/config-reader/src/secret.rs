@@ -3,6 +3,7 @@
 //! A definition refers to a secret by variable or file name, and [`resolve`] reads it on the node
 //! that runs the probe. Errors name the variable or file, never its content.
 
+mod in_use;
 mod redactor;
 
 use std::io::{self, Read};
@@ -14,6 +15,7 @@ use thiserror::Error;
 use crate::expand::{ExpandError, expand};
 use crate::files::read_with_timeout;
 
+pub use in_use::{SecretFiles, has_read};
 pub use redactor::{ENVIRONMENT, Redactor, is_public_header};
 
 /// The maximum size of a secret file in bytes.
@@ -95,6 +97,7 @@ pub fn read_file(path: &str) -> Result<Secret, SecretError> {
     if text.is_empty() {
         return Err(SecretError::Empty(path.to_owned()));
     }
+    has_read(path);
     Ok(Secret::new(text))
 }
 

@@ -125,6 +125,9 @@ pub fn may_contain_secrets(key: &str) -> bool {
     KINDS.iter().any(|it| it.key == key && it.has_secrets)
 }
 
+/// How soon a first failure is retried, so that a single one does not last until the next refresh.
+const FIRST_RETRY: Duration = Duration::from_secs(3);
+
 /// Fetches the list of one source whenever it is due.
 pub struct Fetcher {
     source: Running,
@@ -155,6 +158,9 @@ impl Fetcher {
         let refresh = self.refresh;
         self.due = now + refresh;
         let update = self.source.fetch(Poll { refresh, is_forced }).await;
+        if update.error.is_some() && self.error.is_none() {
+            self.due = now + refresh.min(FIRST_RETRY);
+        }
         self.error.clone_from(&update.error);
         update
     }
@@ -253,15 +259,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_watched_sources_are_fetched_before_they_are_due() {
+    async fn only_watched_sources_and_first_failures_are_fetched_before_they_are_due() {
         // Both fail without a request: the file is missing and the variable is not set.
         for (yaml, due) in [
             ("file_sd: { files: /no/such.json, refresh: 10s }", 15),
-            ("dns_sd: { names: '${NO_SUCH_VARIABLE}', refresh: 10s }", 10),
+            ("dns_sd: { names: '${NO_SUCH_VARIABLE}', refresh: 10s }", 13),
         ] {
             let mut fetcher = fetcher(yaml).unwrap();
             let at = |seconds| Time::ZERO + Duration::from_secs(seconds);
-            for now in [at(0), at(5)] {
+            for now in [at(0), at(3), at(5)] {
                 let update = fetcher.poll(now, false).await;
                 assert!(update.listing.is_none() && update.error.is_some(), "{yaml}");
             }

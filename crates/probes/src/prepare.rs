@@ -218,6 +218,12 @@ impl Preparer<'_> {
         }
         let path = self.expanded(path)?;
         let read = read_with_timeout(&path, |path| std::fs::read(path)).flatten();
+        if read
+            .as_ref()
+            .is_ok_and(|pem| String::from_utf8_lossy(pem).contains("PRIVATE KEY"))
+        {
+            secret::has_read(&path);
+        }
         read.map_err(|error| self.error(format!("cannot read file {path}: {error}")))
             .ok()
     }

@@ -7,7 +7,7 @@ use base::Duration;
 use discovery::Defined;
 use discovery::config::Discovery;
 use health::{Answer, Definition, Row, Source, View};
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use crate::handle::{NodeHandle, QUEUE_CAPACITY, RequestError, found_by};
 
@@ -16,24 +16,30 @@ const CONCURRENCY_MIN: usize = 256;
 /// The maximum for long lists: a quarter of the driver's queue.
 const CONCURRENCY_MAX: usize = QUEUE_CAPACITY / 4;
 
+type Written = Result<(), String>;
+
 enum Change {
     Define(Box<Definition>),
     Remove(Arc<str>),
 }
 
-/// Stores `defined` and removes the list's other targets. Returns whether every write succeeded.
-pub(super) async fn write(handle: &Arc<NodeHandle>, source: &Discovery, defined: Defined) -> bool {
+/// Stores `defined` and removes the list's other targets. Returns the first error.
+pub(super) async fn write(
+    handle: &Arc<NodeHandle>,
+    source: &Discovery,
+    defined: Defined,
+) -> Written {
     let (list, targets) = (&*source.name, defined.targets.len());
     let changes = changes(&handle.view.load(), source, defined);
     if changes.is_empty() {
-        return true;
+        return Ok(());
     }
     let removed = changes
         .iter()
         .filter(|one| matches!(one, Change::Remove(_)));
     let removed = removed.count();
     let changed = changes.len() - removed;
-    let is_written = apply_all(handle, changes).await;
+    let written = apply_all(handle, changes).await;
     tracing::info!(
         event = "discovery_updated",
         list,
@@ -42,7 +48,7 @@ pub(super) async fn write(handle: &Arc<NodeHandle>, source: &Discovery, defined:
         removed,
         "updated discovered targets"
     );
-    is_written
+    written
 }
 
 /// Removes the targets of every list for which `is_removed` returns true.
@@ -71,7 +77,8 @@ pub(super) async fn sweep(handle: &Arc<NodeHandle>, is_removed: impl Fn(&str) ->
             removed = changes.len(),
             "deleting the targets of removed discovery sources"
         );
-        apply_all(handle, changes).await;
+        // The next sweep repeats what fails.
+        let _ = apply_all(handle, changes).await;
     }
 }
 
@@ -104,40 +111,43 @@ fn is_changed(row: &Row, new: &Definition) -> bool {
     row.source == Source::Api && *row.definition() != *new
 }
 
-async fn apply_all(handle: &Arc<NodeHandle>, changes: Vec<Change>) -> bool {
+async fn apply_all(handle: &Arc<NodeHandle>, changes: Vec<Change>) -> Written {
     // Every flush publishes a view at a cost that grows with the targets, so batches grow too.
     let concurrency = (changes.len() / 40).clamp(CONCURRENCY_MIN, CONCURRENCY_MAX);
     let mut pending = JoinSet::new();
-    let mut is_written = true;
+    let mut written = Ok(());
+    let flatten =
+        |joined: Result<Written, JoinError>| joined.map_err(|it| it.to_string()).flatten();
     for change in changes {
-        if pending.len() >= concurrency {
-            is_written &= matches!(pending.join_next().await, Some(Ok(true)));
+        if pending.len() >= concurrency
+            && let Some(joined) = pending.join_next().await
+        {
+            written = written.and(flatten(joined));
         }
         pending.spawn(apply(Arc::clone(handle), change));
     }
-    while let Some(written) = pending.join_next().await {
-        is_written &= matches!(written, Ok(true));
+    while let Some(joined) = pending.join_next().await {
+        written = written.and(flatten(joined));
     }
-    is_written
+    written
 }
 
-async fn apply(handle: Arc<NodeHandle>, change: Change) -> bool {
+async fn apply(handle: Arc<NodeHandle>, change: Change) -> Written {
     loop {
         let answer = match &change {
-            Change::Define(definition) => {
-                match handle.put((**definition).clone()).await {
-                    // The driver has logged why; the write is repeated later.
-                    Ok(Err(_)) => return false,
-                    Ok(Ok(answer)) => Ok(answer),
-                    Err(error) => Err(error),
-                }
-            }
+            Change::Define(definition) => match handle.put((**definition).clone()).await {
+                Ok(Err(errors)) => return Err(errors.join("; ")),
+                Ok(Ok(answer)) => Ok(answer),
+                Err(error) => Err(error),
+            },
             Change::Remove(name) => handle.delete(name).await,
         };
         match answer {
             Err(RequestError::Busy) => tokio::time::sleep(Duration::from_millis(50)).await,
-            Err(_) | Ok(Answer::Full) => return false,
-            Ok(_) => return true,
+            Ok(Answer::Full) => return Err("the limit on targets is reached".to_owned()),
+            // The change is in effect even if the disk fails, which has its own warning.
+            Ok(_) | Err(RequestError::Disk) => return Ok(()),
+            Err(error) => return Err(error.to_string()),
         }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
 use base::{Duration, Slot};
+use config_reader::secret::SecretFiles;
 use health::{Check, Definition, Doubt, Finding, Outcome, Source};
 use net::guard::Trust;
 use probes::{Finished, Job, Prepared, Shared};
@@ -26,6 +27,8 @@ pub(super) struct Defined {
     is_reading: bool,
     /// Checks that became due before the files were read.
     held: Vec<Check>,
+    /// The secret files that were read for it. Most targets have none.
+    pub(super) secret_files: Option<Box<SecretFiles>>,
 }
 
 /// The thread that reads files.
@@ -55,6 +58,7 @@ impl Driver {
             compiled: None,
             is_reading: false,
             held: Vec::new(),
+            secret_files: None,
         };
         self.prepare(slot, &mut defined);
         self.defined.insert(slot, defined);
@@ -173,9 +177,10 @@ impl Driver {
         let (shared, queue) = (Arc::clone(&self.shared), self.queue.clone());
         let work = move || {
             for (slot, definition) in jobs {
-                let compiled = compile(&definition, Trust::File, &shared);
+                let mut files = SecretFiles::default();
+                let compiled = files.record(|| compile(&definition, Trust::File, &shared));
                 if queue
-                    .send(Message::Prepared(slot, definition, compiled))
+                    .send(Message::Prepared(slot, definition, compiled, files))
                     .is_err()
                 {
                     return;
@@ -196,6 +201,7 @@ impl Driver {
         slot: Slot,
         definition: &Arc<Definition>,
         compiled: Compiled,
+        files: &SecretFiles,
     ) {
         // The target may have been removed or redefined in the meantime.
         let Some(defined) = self
@@ -205,6 +211,9 @@ impl Driver {
         else {
             return;
         };
+        if !files.is_empty() {
+            defined.secret_files.get_or_insert_default().add(files);
+        }
         defined.take(compiled);
         for check in std::mem::take(&mut defined.held) {
             self.probe(check);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use config::Config;
 use config_reader::error::ConfigError;
+use config_reader::secret::SecretFiles;
 use health::{Cause, Diff, Input};
 use transport::Keyring;
 
@@ -40,7 +41,7 @@ impl Driver {
                 targets_written: (!self.own.is_empty()).then_some(1),
                 ..Config::default()
             };
-            self.reloaded(Some(Ok(Box::new(config))));
+            self.reloaded(Some(Ok(Box::new(config))), SecretFiles::default());
             return;
         };
         let queue = self.queue.clone();
@@ -50,6 +51,7 @@ impl Driver {
         // A read that applies nothing must not hide a change.
         let is_applied = self.cause != Some(Cause::Wanted);
         let auto_reload = self.auto_reload.clone().filter(|_| is_applied);
+        let unread = file_error(&path, "cannot start a thread");
         let reader = std::thread::Builder::new().name("reload".into());
         let read = move || {
             let read = || {
@@ -64,23 +66,29 @@ impl Driver {
                 let loaded = catch_unwind(AssertUnwindSafe(read));
                 loaded.unwrap_or_else(|_| Err(vec![file_error(&path, READER_PANICKED)]))
             };
-            let loaded = match auto_reload {
+            let mut secret_files = SecretFiles::default();
+            let loaded = secret_files.record(|| match auto_reload {
                 Some(files) => files.load(is_automatic, load),
                 None => Some(load()),
-            };
+            });
             shared.renew();
             let loaded = loaded.map(|loaded| loaded.map(Box::new));
-            drop(queue.send(Message::Reloaded(loaded)));
+            drop(queue.send(Message::Reloaded(loaded, secret_files)));
         };
         if let Err(error) = reader.spawn(read) {
             tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
             self.is_reloading = false;
             self.handle.meters.reload_ok.set(0);
             self.handle.supervisor.has_reloaded();
+            self.report_load(&[unread]);
         }
     }
 
-    pub(super) fn reloaded(&mut self, outcome: Option<Result<Box<Config>, Vec<ConfigError>>>) {
+    pub(super) fn reloaded(
+        &mut self,
+        outcome: Option<Result<Box<Config>, Vec<ConfigError>>>,
+        secret_files: SecretFiles,
+    ) {
         if std::mem::take(&mut self.read_again) {
             self.is_reloading = false;
             self.reload(Cause::Wanted);
@@ -102,6 +110,8 @@ impl Driver {
         }
         match self.acceptable(outcome) {
             Ok(mut config) => {
+                self.faults.secret_files = secret_files;
+                self.report_load(&[]);
                 self.warn_about_restart_settings(&config);
                 let file = config.take_file(cause);
                 let settings = Settings::of(&config);
@@ -121,6 +131,7 @@ impl Driver {
                 self.is_reloading = false;
                 self.handle.meters.reload_ok.set(0);
                 self.handle.supervisor.has_reloaded();
+                self.report_load(&errors);
                 for error in &errors {
                     tracing::error!(event = "config_error", "{error}");
                 }

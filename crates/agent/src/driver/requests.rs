@@ -29,16 +29,7 @@ pub(super) enum Reply {
 impl Driver {
     pub(super) fn handle_request(&mut self, request: NodeRequest) {
         // While the disk fails, writes are refused by dropping the reply channel.
-        let is_write = matches!(
-            request,
-            NodeRequest::Pause(..)
-                | NodeRequest::Resume(..)
-                | NodeRequest::Announce(..)
-                | NodeRequest::Put(..)
-                | NodeRequest::Delete(..)
-                | NodeRequest::Silence(..)
-        );
-        if is_write && self.disk.state().is_failing.load(Relaxed) {
+        if self.disk.state().is_failing.load(Relaxed) && self.needs_disk(&request) {
             return;
         }
         match request {
@@ -84,6 +75,23 @@ impl Driver {
                 self.reloading.push(reply);
                 self.reload(cause);
             }
+        }
+    }
+
+    /// Whether a request is a write that a restart must not lose. The API cannot change discovered
+    /// targets, and discovery derives them from their list again after a restart.
+    fn needs_disk(&self, request: &NodeRequest) -> bool {
+        match request {
+            NodeRequest::Put(definition, _) => found_by(definition).is_none(),
+            NodeRequest::Delete(name, _) => {
+                let row = self.node.view().get(name);
+                row.is_none_or(|row| found_by(&row.definition()).is_none())
+            }
+            NodeRequest::Pause(..)
+            | NodeRequest::Resume(..)
+            | NodeRequest::Announce(..)
+            | NodeRequest::Silence(..) => true,
+            _ => false,
         }
     }
 

@@ -11,6 +11,7 @@ use base::{Duration, Time};
 use config::Config;
 use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE};
 use config::status_page::StatusPage;
+use config_reader::secret::SecretFiles;
 use health::Input;
 use health::section::{Changes, Item, MAINTENANCE, Section};
 use notify::Alerting;
@@ -23,6 +24,8 @@ use crate::handle::running::{LoadedFile, Running};
 const RESOLVE_EVERY: Duration = Duration::from_secs(10);
 
 type Results = BTreeMap<u64, Result<Resolved, String>>;
+/// The secret files that were read, by item.
+type Files = BTreeMap<u64, SecretFiles>;
 
 /// The items from this node's file.
 #[derive(Default)]
@@ -75,7 +78,9 @@ pub(super) struct Sections {
     /// `current` at the time when the file was last read.
     before_load: BTreeMap<Arc<str>, Arc<Section>>,
     foreign: Results,
-    resolver: Option<JoinHandle<Results>>,
+    /// A file stays listed after it has vanished. One that this node never had is no fault.
+    foreign_files: Files,
+    resolver: Option<JoinHandle<(Results, Files)>>,
     resolve_at: Time,
     unreadable: BTreeMap<Arc<str>, String>,
     is_changed: bool,
@@ -144,12 +149,17 @@ impl Sections {
         })
     }
 
+    /// The secret files that this node has read for the items of other nodes' files.
+    pub(super) fn secret_files(&self) -> impl Iterator<Item = &SecretFiles> {
+        self.foreign_files.values()
+    }
+
     /// Collects the resolver's results and starts it when it is due.
     fn resolve(&mut self, now: Time) {
         let finished = self.resolver.take_if(|thread| thread.is_finished());
-        if let Some(results) = finished.and_then(|thread| thread.join().ok()) {
+        if let Some((results, files)) = finished.and_then(|thread| thread.join().ok()) {
             self.is_changed |= self.foreign != results;
-            self.foreign = results;
+            (self.foreign, self.foreign_files) = (results, files);
         }
         if now < self.resolve_at || self.resolver.is_some() {
             return;
@@ -169,6 +179,7 @@ impl Sections {
             })
             .collect();
         if foreign.is_empty() {
+            self.foreign_files.clear();
             return self.foreign.clear();
         }
         let resolve = move |(section, item, is_unrelated): (Arc<str>, Item, bool)| {
@@ -181,6 +192,12 @@ impl Sections {
                 item.id(),
                 local.file.shared.resolve(&section, &item, local.exec, &env),
             )
+        };
+        let mut known = self.foreign_files.clone();
+        let resolve = move |foreign: (_, Item, _)| {
+            let mut files = known.remove(&foreign.1.id()).unwrap_or_default();
+            let (id, result) = files.record(|| resolve(foreign));
+            ((id, result), (id, files))
         };
         let thread = std::thread::Builder::new().name("sections".into());
         match thread.spawn(|| foreign.into_iter().map(resolve).collect()) {

@@ -23,6 +23,7 @@ pub(crate) struct Applied {
     /// The warnings about the config file that was loaded last.
     pub(crate) config_warnings: ArcSwap<Vec<String>>,
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
+    list_errors: Mutex<BTreeMap<Arc<str>, Option<String>>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +56,14 @@ impl Applied {
             .load()
             .get(&(section.into(), name.into()))
             .cloned()
+    }
+
+    /// For each list that discovery has considered: why this node, which is responsible for it,
+    /// cannot read or apply it.
+    pub(crate) fn list_errors(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Option<String>>> {
+        self.list_errors
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The lists that discovery has tried and failed to read on this node, with the error.

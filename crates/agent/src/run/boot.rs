@@ -6,7 +6,6 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError};
 
 use base::{Duration, NodeId, Origin};
 use config::{Config, DeferredTargets};
-use config_reader::watch::Inputs;
 use health::ProbeSpec;
 use health::{ClusterConfig, Definition, Node, Rule};
 use net::clock::Clock;
@@ -15,7 +14,9 @@ use tokio::sync::watch;
 use transport::{OwnAddress, Transport};
 
 use super::limits::Limits;
-use super::{RunError, RunOptions, address, cannot_start, join, join_failures, loader, recorded};
+use super::{
+    ConfigFiles, RunError, RunOptions, address, cannot_start, join, join_failures, loader,
+};
 use crate::driver::{
     AutoReload, Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts,
 };
@@ -28,8 +29,7 @@ pub(super) struct Boot {
     pub(super) config: Config,
     /// The part of the config that has not been read yet.
     pub(super) rest: Option<DeferredTargets>,
-    /// The files of the config, if they are to be watched.
-    pub(super) inputs: Option<Inputs>,
+    pub(super) inputs: ConfigFiles,
     pub(super) options: RunOptions,
     pub(super) limits: Limits,
     pub(super) handle: Arc<NodeHandle>,
@@ -110,7 +110,9 @@ impl Boot {
             page = format!("{}/", self.handle.page()),
             "loading a large config; the web UI shows the progress"
         );
-        recorded(&mut self.inputs, || rest.read(&|| liveness.count())).map_err(RunError::Config)
+        self.inputs
+            .record(|| rest.read(&|| liveness.count()))
+            .map_err(RunError::Config)
     }
 
     fn driver(
@@ -157,7 +159,7 @@ impl Boot {
         let started = history.start(&data_dir, handle.clock, context, (seed, Box::new(post)));
         started.map_err(cannot_start("the history thread"))?;
         let watch = |inputs| AutoReload::start(inputs, queue.clone());
-        let auto_reload = self.inputs.take().map(watch).transpose();
+        let auto_reload = self.inputs.watched.take().map(watch).transpose();
         let parts = Parts {
             node,
             handle: Arc::clone(handle),
@@ -168,6 +170,7 @@ impl Boot {
             cluster: transport,
             dispatcher,
             local: LocalFile::of(&self.config),
+            secret_files: std::mem::take(&mut self.inputs.secrets),
             config_path: self.options.config.clone(),
             loader: loader(self.options.clone()),
             auto_reload: auto_reload.map_err(cannot_start("the auto-reload thread"))?,

@@ -19,6 +19,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use arc_swap::ArcSwapOption;
 use base::Duration;
 use health::{Batch, Write};
 use redb::{ReadableDatabase, ReadableTableMetadata};
@@ -70,6 +71,27 @@ pub struct DiskState {
     pub is_failing: AtomicBool,
     /// How many records the file holds.
     pub records: transport::traffic::Meter,
+    /// Why the last failed commit failed.
+    cause: ArcSwapOption<String>,
+}
+
+impl DiskState {
+    /// Describes the current failure, if there is one.
+    pub(crate) fn error(&self) -> Option<String> {
+        self.is_failing.load(Relaxed).then(|| {
+            let cause = self.cause.load();
+            let cause = cause
+                .as_deref()
+                .map_or("it is not writable", String::as_str);
+            format!("cannot write the store file: {cause}; {DEGRADED}")
+        })
+    }
+
+    /// Records a failure, and returns whether the disk worked until now.
+    fn fail(&self, cause: String) -> bool {
+        self.cause.store(Some(Arc::new(cause)));
+        !self.is_failing.swap(true, Relaxed)
+    }
 }
 
 impl Disk {
@@ -127,7 +149,7 @@ impl Disk {
 
     /// Marks the disk as failing after a write has timed out, until a commit succeeds.
     pub(crate) fn mark_hung(&self) {
-        if !self.state.is_failing.swap(true, Relaxed) {
+        if self.state.fail("the disk is not responding".to_owned()) {
             tracing::error!(
                 event = "store_write_failed",
                 "cannot write the store file: the disk is not responding; {DEGRADED}"
@@ -248,7 +270,7 @@ impl Writer {
                 self.count();
             }
             Err(error) => {
-                if !self.state.is_failing.swap(true, Relaxed) {
+                if self.state.fail(error.to_string()) {
                     tracing::error!(event = "store_write_failed", %error, "cannot write the store file; {DEGRADED}");
                 }
             }

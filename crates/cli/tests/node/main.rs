@@ -38,5 +38,6 @@ mod supervised;
 mod support;
 mod tls;
 mod verdicts;
+mod warnings;
 mod zone_config;
 mod zone_reads;

@@ -119,6 +119,7 @@ pub(crate) fn check_ca_file(path: &str) -> Result<(), String> {
 
 pub(crate) fn check_key_file(path: &str) -> Result<(), String> {
     let pem = read_bounded(path, CA_FILE_MAX).map_err(|error| error.to_string())?;
+    config_reader::secret::has_read(path);
     match PrivateKeyDer::from_pem_slice(&pem) {
         Ok(_) => Ok(()),
         Err(_) => Err(format!(

@@ -1,0 +1,156 @@
+//! Reports the faults of this process to the node, which turns lasting ones into warnings.
+//!
+//! The descriptions reach other nodes and sinks, so they must not contain secrets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use base::{Duration, Time};
+use config::shared::DISCOVER;
+use config_reader::error::ConfigError;
+use config_reader::secret::{ENVIRONMENT, SecretFiles};
+use health::Input;
+use health::alerting::Fault;
+
+use super::Driver;
+
+/// How often the secret files in use are tested.
+const TEST_SECRETS_EVERY: Duration = Duration::from_secs(3);
+/// The most errors that a description lists.
+const LISTED_MAX: usize = 5;
+
+/// What the driver keeps to detect faults.
+#[derive(Debug, Default)]
+pub(super) struct Faults {
+    /// What the node was last told.
+    reported: BTreeMap<Fault, Option<Arc<str>>>,
+    /// The secret files of the config file in effect.
+    pub(super) secret_files: SecretFiles,
+    /// The test of the secret files runs on a thread, because a file system may hang.
+    secret_test: Option<JoinHandle<Vec<String>>>,
+    secret_test_at: Time,
+    /// The history file's count of failures when it last had nothing left to write.
+    history_failures: u64,
+}
+
+impl Driver {
+    /// Runs once a second.
+    pub(super) fn report_faults(&mut self) {
+        let disk = self.disk.state().error().or_else(|| self.history_error());
+        self.report(Fault::Disk, disk.as_slice());
+        // Until the node is ready, the lists and files that it needs are unknown, and the absence
+        // of an error would end the warnings of the previous process.
+        if !self.handle.is_ready() {
+            return;
+        }
+        if let Some(errors) = self.discovery_errors() {
+            self.report(Fault::Discovery, &errors);
+        }
+        if let Some(errors) = self.secret_errors() {
+            self.report(Fault::Secret, &errors);
+        }
+    }
+
+    /// Reports the result of loading the config. An error message may quote a literal secret, so
+    /// only its position is passed on.
+    pub(super) fn report_load(&mut self, errors: &[ConfigError]) {
+        let describe = |first: &ConfigError| {
+            let ConfigError {
+                file, line, column, ..
+            } = first;
+            format!(
+                "the first error is at {file}:{line}:{column}; the previous config stays in \
+                 effect; see the node's log"
+            )
+        };
+        self.report(Fault::Reload, errors.first().map(describe).as_slice());
+    }
+
+    fn report(&mut self, fault: Fault, errors: &[String]) {
+        let text = describe(errors);
+        if self.faults.reported.get(&fault) != Some(&text) {
+            self.faults.reported.insert(fault, text.clone());
+            self.feed(Input::Fault(fault, text));
+        }
+    }
+
+    /// On a full disk the store file may still have room, while the history file cannot grow.
+    fn history_error(&mut self) -> Option<String> {
+        let tally = self.handle.history.tally();
+        if tally.unwritten == 0 {
+            self.faults.history_failures = tally.failures;
+        }
+        (tally.failures > self.faults.history_failures)
+            .then(|| "cannot write the history file; new history is kept in memory".to_owned())
+    }
+
+    /// The errors of the lists that this node is responsible for, or that no node can read. `None`
+    /// if there are none so far, but a list has not been tried yet.
+    fn discovery_errors(&self) -> Option<Vec<String>> {
+        let applied = &self.handle.applied;
+        let (items, lists) = (applied.items.load(), applied.lists.load());
+        let outcomes = applied.list_errors();
+        let unserved = items.iter().filter_map(|((section, name), item)| {
+            let is_unserved = **section == *DISCOVER && item.nodes.is_empty();
+            Some((name, item.error.as_ref().filter(|_| is_unserved)?))
+        });
+        let failing = outcomes.iter();
+        let failing = failing.filter_map(|(name, error)| Some((name, error.as_ref()?)));
+        let all: BTreeMap<_, _> = unserved.chain(failing).collect();
+        let is_known = lists
+            .usable
+            .iter()
+            .all(|it| outcomes.contains_key(&it.name));
+        let errors = all
+            .iter()
+            .map(|(name, error)| format!("list '{name}': {error}"));
+        (is_known || !all.is_empty()).then(|| errors.collect())
+    }
+
+    /// The result of a finished test of the secret files. Starts the next test when it is due.
+    fn secret_errors(&mut self) -> Option<Vec<String>> {
+        let (faults, now) = (&mut self.faults, self.handle.clock.now());
+        if let Some(test) = faults.secret_test.take_if(|test| test.is_finished()) {
+            return test.join().ok();
+        }
+        if faults.secret_test.is_some() || now < faults.secret_test_at {
+            return None;
+        }
+        faults.secret_test_at = now + TEST_SECRETS_EVERY;
+        let mut files = faults.secret_files.clone();
+        let of_targets = self
+            .defined
+            .values()
+            .filter_map(|it| it.secret_files.as_deref());
+        for more in self.sections.secret_files().chain(of_targets) {
+            files.add(more);
+        }
+        if files.is_empty() {
+            return Some(Vec::new());
+        }
+        // More errors would not be listed, and each may take a timeout.
+        let test = move || {
+            let errors = files.errors().take(LISTED_MAX + 1);
+            errors.map(|error| error.to_string()).collect()
+        };
+        let thread = std::thread::Builder::new().name("secret-files".into());
+        faults.secret_test = thread.spawn(test).ok();
+        None
+    }
+}
+
+/// Joins errors into one line without credentials; `None` if there are no errors.
+fn describe(errors: &[String]) -> Option<Arc<str>> {
+    let more = (errors.len() > LISTED_MAX).then_some("and more");
+    let listed = errors.iter().take(LISTED_MAX).map(String::as_str);
+    let text = Vec::from_iter(listed.chain(more)).join("; ");
+    let words = text
+        .split_whitespace()
+        .map(|word| match word.contains("://") {
+            true => health::redact::url(word),
+            false => word.into(),
+        });
+    let text = Vec::from_iter(words).join(" ");
+    (!errors.is_empty()).then(|| ENVIRONMENT.redact(&text).into())
+}
