@@ -14,8 +14,9 @@ use anyhow::{Context, Result, bail};
 use crate::process::{root, run_and_read};
 use crate::steps::Steps;
 
+/// Each process has its own file, because campaigns may run concurrently.
 fn skips() -> PathBuf {
-    root().join("target/test-skips")
+    root().join(format!("target/tmp/test-skips-{}", std::process::id()))
 }
 
 /// The test counts that the runner reported.
@@ -31,7 +32,7 @@ pub(crate) struct Tally {
 impl Tally {
     /// Starts counting, with an empty list of skipped tests.
     pub(crate) fn start() -> Result<Self> {
-        fs::create_dir_all(root().join("target")).context("target/")?;
+        fs::create_dir_all(root().join("target/tmp")).context("target/tmp")?;
         fs::write(skips(), "").with_context(|| skips().display().to_string())?;
         Ok(Self::default())
     }

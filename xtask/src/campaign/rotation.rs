@@ -4,7 +4,7 @@
 //! campaign, a new suite or `--only`.
 
 use std::collections::VecDeque;
-use std::fs;
+use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -114,6 +114,12 @@ impl Rotation {
             Outcome::Failed(replay) => format!("failed; replay: {replay}"),
             Outcome::NotRun(reason) => format!("not run: {reason}"),
         };
+        // Another campaign, with another `--only`, may have saved its results meanwhile.
+        let lock = File::create(self.file.with_extension("lock"))?;
+        lock.lock()?;
+        let saved = Self::load(self.file.clone())?;
+        self.history = saved.history;
+        self.skip_seeds_below(saved.next_seed);
         self.history.retain(|(known, _)| known != name);
         self.history.push((name.to_owned(), result));
         if let Some(seeds) = &turn.seeds {
@@ -212,6 +218,22 @@ mod tests {
         let last = load(&folder).last_result("a").map(str::to_owned);
         assert_eq!(last.as_deref(), Some("failed; replay: again"));
         assert_eq!(campaign(&folder, &names, true, 9), "b c a");
+    }
+
+    #[test]
+    fn concurrent_campaigns_keep_each_others_results() {
+        let folder = tempdir().unwrap();
+        let run = |_, _| {
+            assert_eq!(campaign(&folder, &["sim"], false, 1), "sim@0");
+            Turn {
+                outcome: Outcome::Passed,
+                seeds: None,
+                took: Duration::ZERO,
+            }
+        };
+        load(&folder).run(&["a"], false, || true, run).unwrap();
+        let names = ["a", "sim", "new"];
+        assert_eq!(campaign(&folder, &names, false, 9), "new sim@10 a");
     }
 
     #[test]

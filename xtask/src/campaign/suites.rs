@@ -217,9 +217,8 @@ fn development(verb: &str) -> Command {
 
 /// Runs a test command, and sets `seeds` to the largest range that its tests drew.
 fn run_seeded(mut command: Command, first: u64, seeds: &mut Option<Range<u64>>) -> Result<Outcome> {
-    let log = root().join("target/campaign-seeds");
-    fs::write(&log, "")?;
-    command.env("ROUNDSMAN_SEED_LOG", &log);
+    let log = tempfile::NamedTempFile::new()?;
+    command.env("ROUNDSMAN_SEED_LOG", log.path());
     let result = run_tests(command);
     let ends = fs::read_to_string(&log)?;
     let end = ends.lines().filter_map(|end| end.parse().ok()).max();
