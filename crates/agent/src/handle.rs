@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
-use base::{Duration, Time, Wall};
+use base::{Duration, Slot, Time, Wall};
 use config::public_paths::base_url;
 use config::status_page::StatusPage;
 use config::tls::ServerTls;
@@ -26,10 +26,10 @@ use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::alerting::{self, Board, Kind, Patterns, Silence, Subject, Warning};
 use health::announcement::Change;
-use health::history::Slice;
+use health::history::{LastRun, Slice};
 use health::{
-    Account, Answer, Cause, Definition, Diff, Heartbeat, Locations, Missing, Row, State, View,
-    split_zone,
+    Account, Answer, Cause, Counts, Definition, Diff, Heartbeat, Missing, Observer, Recency, Row,
+    State, Status, View, split_zone,
 };
 use ipnet::IpNet;
 use net::clock::Clock;
@@ -236,6 +236,10 @@ impl NodeContext for NodeHandle {
 
     fn is_checking(&self) -> bool {
         self.is_ready()
+    }
+
+    fn is_current(&self) -> bool {
+        Recency::new(&self.view(), self, self.clock.now()).is_current()
     }
 }
 
@@ -473,13 +477,7 @@ impl NodeHandle {
     /// Whether this node owns `row`. Only the owner's statistics describe the target.
     #[must_use]
     pub fn is_checked_here(&self, row: &Row) -> bool {
-        let view = self.view.load();
-        if view.fleet().is_some() {
-            return view.owners(row.slot).next() == Some(&self.identity.name);
-        }
-        let from = row.locations();
-        let zones = from.as_ref().and_then(Locations::named);
-        zones.is_none_or(|zones| zones.contains(&self.identity.zone))
+        Recency::new(&self.view.load(), self, Time::ZERO).is_checked_here(row)
     }
 
     /// Whether an active maintenance window covers `row`.
@@ -499,23 +497,48 @@ impl NodeHandle {
         open.any(|window| window.covers(&subject, Kind::Outage, now, patterns))
     }
 
-    /// Whether the next conclusive check of `row` is overdue.
+    /// Whether `row` has no recent result.
     #[must_use]
     pub fn is_stale(&self, row: &Row, now: Time) -> bool {
-        let view = self.view.load();
-        if !self.is_checked_here(row) {
-            return row.has_no_live_node()
-                || view.is_stale_remotely(row, now, || self.clock.wall());
-        }
-        if row.is_overall() {
-            let mut zones = view.zone_rows(row);
-            return row.state() != State::Paused && zones.all(|(_, row)| self.is_stale(row, now));
-        }
-        let checked = self.statistics.checked_at(row.slot);
-        // An inherited status has an unknown age, so it is trusted only until the first attempt.
-        let is_awaited =
-            |_: &Time| row.transition() == 0 || self.statistics.read(row.slot).last.is_none();
-        let since = checked.or_else(|| self.statistics.since(row.slot).filter(is_awaited));
-        view.is_stale(row, since.map(|since| now.since(since)))
+        Recency::new(&self.view.load(), self, now).is_stale(row)
+    }
+
+    /// The state to show and to count for `row`, which is `unknown` instead of a stale `up`.
+    #[must_use]
+    pub fn state(&self, row: &Row, now: Time) -> State {
+        Recency::new(&self.view.load(), self, now).state(row)
+    }
+
+    /// The status of `row` with the state of [`Self::state`].
+    #[must_use]
+    pub fn status(&self, row: &Row, now: Time) -> Status {
+        Recency::new(&self.view.load(), self, now).status(row)
+    }
+
+    /// Counts the targets of `view` by [`Self::state`]. O(n) in targets.
+    #[must_use]
+    pub fn counts(&self, view: &View, now: Time) -> Counts {
+        let (recency, mut counts) = (Recency::new(view, self, now), Counts::default());
+        view.rows(None)
+            .for_each(|row| counts.add(recency.state(row)));
+        counts
+    }
+}
+
+impl Observer for NodeHandle {
+    fn identity(&self) -> (&str, &str) {
+        (&self.identity.name, &self.identity.zone)
+    }
+
+    fn last_check(&self, slot: Slot) -> Option<Time> {
+        self.statistics.checked_at(slot)
+    }
+
+    fn wall(&self) -> Wall {
+        self.clock.wall()
+    }
+
+    fn last_run(&self) -> Option<LastRun> {
+        self.history.tally().last_run
     }
 }

@@ -49,10 +49,59 @@ pub struct Accusation {
     pub at: Time,
 }
 
+/// A time on this node's clock that may precede its start, in microseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Dated(i64);
+
+impl Dated {
+    pub(crate) const fn of(time: Time) -> Self {
+        Self(time.0.cast_signed())
+    }
+
+    /// The time `age` before `now`.
+    pub(crate) fn ago(now: Time, age: Duration) -> Self {
+        let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
+        Self(Self::of(now).0.saturating_sub(age))
+    }
+
+    pub(crate) fn plus(self, span: Duration) -> Self {
+        Self(self.0.saturating_add_unsigned(crate::clock::micros(span)))
+    }
+
+    pub(crate) fn age(self, now: Time) -> Duration {
+        Duration::from_micros(Self::of(now).0.saturating_sub(self.0).max(0).unsigned_abs())
+    }
+
+    /// `None` if it precedes the start.
+    pub(crate) fn time(self) -> Option<Time> {
+        u64::try_from(self.0).ok().map(Time)
+    }
+}
+
+/// An optional [`Dated`] in four bytes, rounded down to tenths of a second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Carried(i32);
+
+impl Carried {
+    const NONE: Self = Self(i32::MIN);
+
+    pub(crate) fn get(self) -> Option<Dated> {
+        (self != Self::NONE).then(|| Dated(i64::from(self.0) * TENTH.cast_signed()))
+    }
+
+    /// Keeps the later of the two times.
+    pub(crate) fn raise(&mut self, to: Dated) {
+        let tenths = i32::try_from(to.0.div_euclid(TENTH.cast_signed()));
+        self.0 = tenths.map_or(self.0, |tenths| tenths.max(self.0));
+    }
+}
+
 /// An accepted watermark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AcceptedWatermark {
-    pub(crate) at: Time,
+    pub(crate) at: Dated,
+    /// The owner's last watermark for this interval whose time precedes this node's start.
+    pub(crate) before_start: Option<Dated>,
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
 }
@@ -68,6 +117,9 @@ pub(crate) struct Owned {
     pub(crate) epoch: u32,
     /// When a status from before the owner's restart arrived, in tenths of a second, rounded up.
     pub(crate) since: u32,
+    /// The time of a check before the last change of owner or definition. It bridges the time until
+    /// a watermark covers the target again.
+    pub(crate) carried: Carried,
 }
 
 impl Owned {
@@ -89,6 +141,7 @@ impl Default for Owned {
             is_fallback: false,
             epoch: 0,
             since: 0,
+            carried: Carried::NONE,
         }
     }
 }
@@ -185,22 +238,32 @@ impl Fleet {
         (seen.count(), known.count())
     }
 
-    /// The owner's watermark, if it covers this target.
-    pub(crate) fn watermark(
+    pub(crate) fn watermark_of(
         &self,
-        owned: Owned,
-        name: &str,
+        owner: u16,
         interval: Duration,
     ) -> Option<&AcceptedWatermark> {
-        let place = (owned.three[0], interval);
-        let at = self.watermarks.binary_search_by_key(&place, |(of, _)| *of);
-        let (_, watermark) = &self.watermarks[at.ok()?];
-        let hash = hash64(name.as_bytes());
+        let at = self
+            .watermarks
+            .binary_search_by_key(&(owner, interval), |(of, _)| *of);
+        Some(&self.watermarks[at.ok()?].1)
+    }
+
+    /// The time of the owner's watermark, if it covers this target.
+    pub(crate) fn covered(&self, owned: Owned, name: &str, interval: Duration) -> Option<Dated> {
+        let watermark = self.watermark_of(owned.three[0], interval)?;
+        let holds = owned.epoch <= watermark.epoch
+            && !owned.is_fallback
+            && !watermark.except.contains(&hash64(name.as_bytes()));
+        holds.then_some(watermark.at)
+    }
+
+    /// Like [`Self::covered`], but only if the watermark certainly refers to the status that is shown.
+    pub(crate) fn checked(&self, owned: Owned, name: &str, interval: Duration) -> Option<Time> {
+        let at = self.covered(owned, name, interval)?.time()?;
         let is_mine = self.name(owned.three[0]) == Some(&self.me);
         let spread = if is_mine { Duration::ZERO } else { SPREAD };
-        let agrees = watermark.at >= Time(u64::from(owned.since) * TENTH) + spread;
-        let holds = owned.epoch <= watermark.epoch && agrees && !watermark.except.contains(&hash);
-        (holds && !owned.is_fallback).then_some(watermark)
+        (at >= Time(u64::from(owned.since) * TENTH) + spread).then_some(at)
     }
 }
 

@@ -13,6 +13,9 @@ use crate::definition::{Push, Schedule};
 pub(crate) use job::{Job, Now};
 pub(crate) use record::Record;
 
+/// Why a job that has never reported is `unknown`. Statuses store this text as their detail.
+pub const FIRST_HEARTBEAT: &str = "waiting for its first heartbeat";
+
 /// The most that a heartbeat may precede its scheduled run, because the job's clock may be ahead.
 const EARLY_MAX: Duration = Duration::from_mins(2);
 

@@ -2,12 +2,14 @@
 //!
 //! Drive it with [`History::new`], [`History::handle`], [`History::poll`] until `None`, and
 //! [`History::deadline`]. A target's owner records (`record.rs`) into a file (`shelf.rs`), its standbys
-//! keep copies (`replication.rs`), and a read joins all of them (`query.rs`). See `docs/internals/history.md`.
-//! Does not know files, sockets or how owners are chosen.
+//! keep copies (`replication.rs`), and a read joins all of them (`query.rs`). `gaps.rs` marks the time
+//! without results. See `docs/internals/history.md`. Does not know files, sockets or how owners are chosen.
 
 mod block;
 mod cell;
 mod clock;
+mod gaps;
+mod last_run;
 mod layout;
 mod migrate;
 mod outages;
@@ -30,6 +32,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 
 pub use cell::{Cell, RANKS, Sum};
+pub use last_run::LastRun;
 pub use layout::Layout;
 pub use migrate::Format;
 pub use outages::{mark_partial, reconcile};
@@ -44,6 +47,7 @@ pub use step::Step;
 pub use talk::{Message, Record, Slice};
 
 use clock::Clock;
+use gaps::Gaps;
 use query::Waiting;
 use replication::Replication;
 use running::Running;
@@ -66,6 +70,9 @@ pub enum Input {
     Ask(Question),
     /// The current members and replicas.
     Layout(Layout),
+    /// The node is running. It reports this every second, and whether all its targets that are up
+    /// have a recent result.
+    Running(bool),
     /// Check the next part of the file for damage.
     Verify,
     /// The deadline has come.
@@ -104,6 +111,8 @@ pub struct Tally {
     pub clock_offset_ms: i64,
     /// The copy after the start is complete or has timed out.
     pub is_ready: bool,
+    /// How the previous process ended, if the file shows that.
+    pub last_run: Option<LastRun>,
 }
 
 /// Rules that tests break to show that an invariant notices.
@@ -136,7 +145,7 @@ impl Defect {
     }
 }
 
-/// Each checkpoint rewrites a page of the disk: 6 MB a day on a small node.
+/// Each checkpoint rewrites a page of the disk for every 83 targets, and is sent to their standbys.
 const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
 /// Notes arrive up to a second late, so a periodic checkpoint stays this many milliseconds behind.
 const NOTES_LAG: i64 = 2_000;
@@ -150,6 +159,8 @@ const TIDY_EVERY: Duration = Duration::from_hours(6);
 pub struct History {
     shelf: Shelf,
     replication: Replication,
+    gaps: Gaps,
+    last_run: Option<LastRun>,
     clock: Clock,
     now: Time,
     local_wall: Wall,
@@ -188,8 +199,11 @@ impl History {
         seed: u64,
         defect: Option<Defect>,
     ) -> Self {
-        let shelf = Shelf::open(pages, wall, defect);
+        let mut shelf = Shelf::open(pages, wall, defect);
+        let last_run = LastRun::read(&mut shelf, wall);
         let mut history = Self {
+            gaps: Gaps::new(last_run::stopped_at(last_run, &shelf, wall), wall),
+            last_run,
             losses: shelf.pager.damaged,
             shelf,
             replication: Replication::default(),
@@ -231,12 +245,14 @@ impl History {
             // This also gets new clock readings to and from all peers.
             self.resync();
         }
+        let silence = now.since(self.now);
         (self.now, self.local_wall, self.wall) = (now, wall, self.clock.correct(wall));
         if let Some(expected) = expected.filter(|at| at.0.abs_diff(self.wall.0) > clock::TOLERANCE)
         {
             self.jump(expected);
         }
         self.shelf.pager.now = self.wall;
+        self.note_absence(silence);
         // Notes carry their own, earlier times.
         if !matches!(input, Input::Notes(_)) {
             self.turn(self.wall);
@@ -246,10 +262,15 @@ impl History {
             Input::Heard(peer, bytes) => self.receive(&peer, &bytes),
             Input::Ask(question) => self.ask(question),
             Input::Layout(layout) => self.set_layout(layout),
+            Input::Running(was_current) => {
+                let until = self.wall;
+                LastRun { until, was_current }.write(&mut self.shelf);
+            }
             Input::Verify => self.shelf.pager.verify(),
             Input::Tick => {}
             Input::Checkpoint => {
                 self.checkpoint(self.wall);
+                self.store_gaps(true);
                 // The roll-ups are a second copy of the last hour. A shutdown has time for a few.
                 self.shelf.roll_up_all(64);
                 self.flush_at = now;
@@ -286,7 +307,8 @@ impl History {
     pub fn tally(&self) -> Tally {
         let pager = &self.shelf.pager;
         Tally {
-            targets: self.shelf.places.len(),
+            targets: self.shelf.places.len()
+                - usize::from(self.shelf.find(last_run::NAME).is_some()),
             failures: pager.failures + pager.refused,
             damaged: pager.damaged,
             has_gap: pager.header.gap.is_some(),
@@ -295,6 +317,7 @@ impl History {
             incoming: self.replication.incoming.len(),
             clock_offset_ms: self.clock.offset,
             is_ready: self.replication.is_ready,
+            last_run: self.last_run,
         }
     }
 
@@ -316,8 +339,9 @@ impl History {
             let past = (self.wall.0 - NOTES_LAG).rem_euclid(CHECKPOINT_EVERY.as_millis() as i64);
             self.checkpoint_at =
                 now + (CHECKPOINT_EVERY - Duration::from_millis(past.unsigned_abs()));
-            self.checkpoint(Wall(self.wall.0 - NOTES_LAG));
+            self.checkpoint_unless_waiting(Wall(self.wall.0 - NOTES_LAG));
         }
+        self.store_gaps(false);
         if let Some(block) = self.shelf.next_roll_up() {
             self.shelf.roll_up(block);
         }

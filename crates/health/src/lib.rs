@@ -71,7 +71,7 @@ pub use definition::{
 };
 pub use file::{Cause, File, Targets};
 pub use fleet::{Accusation, Fleet, Freshness, Seat, Vote, Votes};
-pub use heartbeat::{Calendar, Heartbeat};
+pub use heartbeat::{Calendar, FIRST_HEARTBEAT, Heartbeat};
 pub use input::{
     Answer, Batch, Check, Diff, Event, Input, Inquiry, Key, Output, Probed, Record, Request, Write,
 };
@@ -83,4 +83,4 @@ pub use record::count_on_under;
 pub use recorder::Recorder;
 pub use row::{OpenRow, Row};
 pub use status::{State, Status, Transition};
-pub use view::{Counts, View};
+pub use view::{Counts, Observer, Recency, View};

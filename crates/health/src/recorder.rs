@@ -54,8 +54,8 @@ impl Recorder {
         self.notes.push(Note::Terms(slot, terms));
         if is_clustered {
             self.owned.entry(slot).or_default().1 = until_next;
-            self.moved.insert(slot);
         }
+        self.moved.insert(slot);
     }
 
     /// Handles [`crate::Output::Undefine`].
@@ -81,19 +81,25 @@ impl Recorder {
         node: &Node,
         slot: Slot,
         (at, finding, took): (Wall, Finding, Duration),
-        is_maintained: impl FnOnce(&Row) -> bool,
+        is_maintained: impl Fn(&Row) -> bool,
     ) {
         if !node.owns(slot) {
             return self.notes.push(Note::Left(slot));
         }
+        // The first result can arrive before the view shows the takeover.
+        if self.moved.remove(&slot) || self.owned.get(&slot).is_some_and(|(was, _)| !was) {
+            self.follow_owner(node, slot, at, &is_maintained);
+        }
         let Some(row) = node.view().row(slot) else {
             return;
         };
+        let is_maintained = is_maintained(row);
         let seen = Seen {
             at,
             state: counted(row.state(), row.is_outage()),
             passed: (finding == Finding::Passed).then_some(took),
-            counts: !matches!(finding, Finding::Inconclusive(_)) && !is_maintained(row),
+            counts: !matches!(finding, Finding::Inconclusive(_)) && !is_maintained,
+            is_excused: is_maintained || row.awaits_first_heartbeat(),
         };
         self.notes.push(Note::Seen(slot, seen));
     }
@@ -109,17 +115,37 @@ impl Recorder {
             self.moved.extend(moved.map(|(slot, _)| *slot));
         }
         for slot in std::mem::take(&mut self.moved) {
-            // A target that is not in the view yet is looked at again with the next members.
-            let (Some(row), Some((was, span))) = (view.row(slot), self.owned.get_mut(&slot)) else {
-                continue;
-            };
-            let is_owner = node.owns(slot);
-            if std::mem::replace(was, is_owner) != is_owner {
-                self.notes.push(match is_owner && !is_maintained(row) {
-                    true => Note::Trusted(slot, now, counted(row.state(), row.is_outage()), *span),
-                    false => Note::Left(slot),
-                });
+            self.follow_owner(node, slot, now, &is_maintained);
+        }
+    }
+
+    fn follow_owner(
+        &mut self,
+        node: &Node,
+        slot: Slot,
+        at: Wall,
+        is_maintained: &impl Fn(&Row) -> bool,
+    ) {
+        let Some(row) = node.latest_row(slot) else {
+            return;
+        };
+        let is_owner = node.owns(slot);
+        if let Some((was, span)) = self.owned.get_mut(&slot) {
+            if std::mem::replace(was, is_owner) == is_owner {
+                return;
             }
+            self.notes.push(match is_owner && !is_maintained(row) {
+                true => Note::Trusted(slot, at, counted(row.state(), row.is_outage()), *span),
+                false => Note::Left(slot),
+            });
+        }
+        if is_owner && row.transition() > 0 && row.state() != State::Paused && !row.is_paused() {
+            self.notes.push(Note::Resumed {
+                slot,
+                at,
+                since: row.since(),
+                is_excused: is_maintained(row) || row.awaits_first_heartbeat(),
+            });
         }
     }
 

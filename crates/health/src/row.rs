@@ -11,6 +11,7 @@ use base::{Duration, Slot, Wall, hash64};
 use crate::definition::Source;
 use crate::definition::{self, Definition, Locations};
 use crate::fleet::Votes;
+use crate::heartbeat::FIRST_HEARTBEAT;
 use crate::record;
 use crate::status::{State, Status};
 use crate::status_entry::StatusEntry;
@@ -307,6 +308,14 @@ impl Row {
     #[must_use]
     pub fn has_no_live_node(&self) -> bool {
         self.state == State::Unknown && self.status().reason == crate::Reason::NoLiveNode
+    }
+
+    /// Whether it is a `push` target whose job has never reported, and is not late yet.
+    #[must_use]
+    pub fn awaits_first_heartbeat(&self) -> bool {
+        self.state == State::Unknown
+            && self.probe_tag() == crate::Push::TAG
+            && (self.transition() == 0 || self.status().detail.as_deref() == Some(FIRST_HEARTBEAT))
     }
 
     /// Whether people are to take it for an outage: it is down, or unconfirmed.

@@ -5,6 +5,7 @@
 //! Figures (latency, last check) are not in it: they change with every outcome.
 
 mod index;
+mod recency;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,6 +19,8 @@ use crate::pause::Pauses;
 use crate::row::{OpenRow, Row};
 use crate::rows::{Rows, place};
 use crate::status::State;
+
+pub use recency::{Observer, Recency};
 
 /// How many targets are in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -217,8 +220,9 @@ impl View {
         // A target that has no status yet has not been checked, whatever its owner's watermark says.
         // A push target is the exception: it has none while its first heartbeat is not yet due.
         let is_known = row.transition() > 0 || row.probe_tag() == crate::Push::TAG;
-        let watermark = fleet.watermark(owned, row.name(), interval);
-        let mut checked = watermark.filter(|_| is_known).map(|watermark| watermark.at);
+        let mut checked = fleet
+            .checked(owned, row.name(), interval)
+            .filter(|_| is_known);
         if row.is_overall() {
             // An overall state is only as fresh as the newest data from any zone.
             let zones = self.zone_rows(row).map(|(_, row)| self.freshness(row, now));

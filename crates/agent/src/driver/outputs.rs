@@ -110,9 +110,11 @@ impl Driver {
             .expect("the node judges a check only after its result");
         let (at, outcome) = (finished.finished, &finished.outcome);
         let wall = self.handle.clock.wall_at(at);
+        // A result that arrives after a stall is as old as its check.
+        let checked = at.min(finished.started + finished.timeout);
         self.handle
             .statistics
-            .record(slot, at, wall, finding, outcome);
+            .record(slot, checked, wall, finding, outcome);
         let took = outcome.phases.total();
         self.record_check(slot, wall, finding, took);
     }

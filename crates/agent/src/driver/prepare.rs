@@ -49,7 +49,7 @@ impl Driver {
             .as_ref()
             .is_some_and(|known| is_same(&known.definition))
         {
-            self.handle.statistics.clear(slot, self.handle.clock.now());
+            self.handle.statistics.clear(slot);
         }
         self.workers.forget(slot);
         let mut defined = Defined {

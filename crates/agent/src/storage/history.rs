@@ -40,6 +40,8 @@ pub trait NodeContext: Send + Sync {
     fn name(&self) -> &Arc<str>;
     /// Whether the node has loaded its targets and checks them.
     fn is_checking(&self) -> bool;
+    /// Whether every target that is up has a recent result. O(n) in targets.
+    fn is_current(&self) -> bool;
 }
 
 /// Sends a history message to the peer with this name.

@@ -48,8 +48,6 @@ pub struct Reading {
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// When this node started checking the target.
-    since: Time,
     checked_at: AtomicU64,
     written: AtomicU32,
     http_status: AtomicU16,
@@ -62,8 +60,8 @@ struct Entry {
 }
 
 impl Statistics {
-    /// Initializes `slot` for a target that is checked from `now` on, discarding earlier results.
-    pub fn clear(&self, slot: Slot, now: Time) {
+    /// Initializes `slot` for a target that is checked from now on, discarding earlier results.
+    pub fn clear(&self, slot: Slot) {
         if slot.index() / PAGE >= self.pages.load().len() {
             let mut more = (*self.pages.load_full()).clone();
             more.resize_with(slot.index() / PAGE + 1, || {
@@ -72,11 +70,7 @@ impl Statistics {
             self.pages.store(Arc::new(more));
         }
         let pages = self.pages.load();
-        let entry = Entry {
-            since: now,
-            ..Entry::default()
-        };
-        pages[slot.index() / PAGE][slot.index() % PAGE].store(Some(Arc::new(entry)));
+        pages[slot.index() / PAGE][slot.index() % PAGE].store(Some(Arc::default()));
     }
 
     /// Discards the statistics of a slot that is no longer checked here.
@@ -124,12 +118,6 @@ impl Statistics {
         }
     }
 
-    /// When this node started checking `slot`.
-    #[must_use]
-    pub fn since(&self, slot: Slot) -> Option<Time> {
-        self.with(slot, |entry| entry.since)
-    }
-
     /// The time of the last conclusive result of `slot`.
     #[must_use]
     pub fn checked_at(&self, slot: Slot) -> Option<Time> {
@@ -162,12 +150,7 @@ impl From<&Findings> for Reading {
 
 impl Entry {
     fn record(&self, at: Time, wall: Wall, finding: Finding, outcome: &Outcome) {
-        // Waiting for a heartbeat counts as a conclusive check.
-        let is_seen = match finding {
-            Finding::Passed | Finding::Failed(_) => true,
-            Finding::Inconclusive(doubt) => doubt == Doubt::Waiting,
-        };
-        if is_seen {
+        if !matches!(finding, Finding::Inconclusive(_)) {
             self.checked_at.store(at.0, Relaxed);
         }
         for (place, micros) in self.phases.iter().zip(outcome.phases.0) {
@@ -280,7 +263,7 @@ mod tests {
     fn a_slot_that_was_never_checked_reads_empty() {
         let statistics = Statistics::default();
         assert_eq!(statistics.read(Slot(9)), Reading::default());
-        statistics.clear(Slot(9), Time::ZERO);
+        statistics.clear(Slot(9));
         assert_eq!(statistics.read(Slot(9)), Reading::default());
         assert_eq!(statistics.recent(Slot(9)), []);
     }
@@ -288,7 +271,7 @@ mod tests {
     #[test]
     fn a_forgotten_slot_has_no_statistics_and_records_none() {
         let statistics = Statistics::default();
-        statistics.clear(Slot(600), Time::ZERO);
+        statistics.clear(Slot(600));
         let passed = outcome(Finding::Passed, 7);
         let record = || statistics.record(Slot(600), Time(1), Wall(1), Finding::Passed, &passed);
         record();
@@ -297,14 +280,14 @@ mod tests {
         record();
         assert_eq!(statistics.read(Slot(600)), Reading::default());
         statistics.forget(Slot(70_000));
-        statistics.clear(Slot(600), Time::ZERO);
+        statistics.clear(Slot(600));
         assert_eq!(statistics.recent(Slot(600)), []);
     }
 
     #[test]
     fn the_last_outcomes_come_back_oldest_first() {
         let statistics = Statistics::default();
-        statistics.clear(Slot(300), Time::ZERO);
+        statistics.clear(Slot(300));
         for i in 1..=40_u64 {
             let finding = if i % 2 == 0 {
                 Finding::Passed
@@ -331,7 +314,7 @@ mod tests {
     #[test]
     fn an_inconclusive_outcome_is_shown_but_does_not_count_as_a_check() {
         let statistics = Statistics::default();
-        statistics.clear(Slot(0), Time::ZERO);
+        statistics.clear(Slot(0));
         statistics.record(
             Slot(0),
             Time(5),
@@ -349,7 +332,7 @@ mod tests {
     #[test]
     fn addresses_of_both_families_come_back() {
         let statistics = Statistics::default();
-        statistics.clear(Slot(0), Time::ZERO);
+        statistics.clear(Slot(0));
         for text in ["127.0.0.1", "2001:db8::7", "::1"] {
             let address: IpAddr = text.parse().unwrap();
             let mut outcome = outcome(Finding::Passed, 1);
@@ -362,11 +345,11 @@ mod tests {
     #[test]
     fn a_reused_slot_remembers_nothing() {
         let statistics = Statistics::default();
-        statistics.clear(Slot(0), Time::ZERO);
+        statistics.clear(Slot(0));
         let mut failed = outcome(Finding::Failed(Reason::Refused), 1);
         failed.detail = Some("127.0.0.1:9".into());
         statistics.record(Slot(0), Time(1), Wall(0), failed.finding, &failed);
-        statistics.clear(Slot(0), Time::ZERO);
+        statistics.clear(Slot(0));
         assert_eq!(statistics.read(Slot(0)), Reading::default());
     }
 }

@@ -69,9 +69,7 @@ pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     };
     handle.view.store(Arc::new(View::of(version, rows)));
     handle.events.restore(ORIGIN, 0, Vec::new());
-    slots
-        .iter()
-        .for_each(|slot| handle.statistics.clear(*slot, Time::ZERO));
+    slots.iter().for_each(|slot| handle.statistics.clear(*slot));
     // There is no event loop, so keep the node from looking stalled in a slow test.
     handle.liveness.turn(Time(u64::MAX / 2));
     handle
@@ -336,7 +334,7 @@ impl Driver {
         } else {
             Answer::Created(version)
         };
-        handle.statistics.clear(slot, Time::ZERO);
+        handle.statistics.clear(slot);
         let (definition, status) = (Arc::new(definition), Status::new(now()));
         let row = OpenRow::new(slot, definition, (Source::Api, false), status, None);
         replace(&handle, version.seq, row);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Slot;
-use health::{Definition, Doubt, Finding, OpenRow, Outcome, State};
+use health::{Definition, Finding, OpenRow, Outcome, State};
 use roundsman_agent::handle::NodeHandle;
 use roundsman_agent::web;
 
@@ -28,7 +28,15 @@ pub(crate) fn handle<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) ->
             None,
         )
     });
-    fake::handle(rows.collect())
+    let handle = fake::handle(rows.collect());
+    for row in handle.view.load().rows(None) {
+        let (finding, clock) = (Finding::Passed, handle.clock);
+        let outcome = Outcome::new(finding);
+        handle
+            .statistics
+            .record(row.slot, clock.now(), clock.wall(), finding, &outcome);
+    }
+    handle
 }
 
 /// The words of the page, without markup.
@@ -56,24 +64,42 @@ async fn no_spelling_of_false_is_published() {
 }
 
 #[tokio::test]
-async fn a_stale_target_is_not_up_on_the_page_or_its_badge() {
+async fn a_stale_target_is_not_shown_or_counted_as_up_anywhere() {
     let handle = handle([("Shop", State::Up), ("Shop", State::Up)]);
-    // The status is from before a restart, and the only check since then was inconclusive.
-    let (finding, clock) = (Finding::Inconclusive(Doubt::NothingAnswers), handle.clock);
-    handle.statistics.record(
-        Slot(1),
-        clock.now(),
-        clock.wall(),
-        finding,
-        &Outcome::new(finding),
-    );
+    // The status is from before a restart, and there has been no check since.
+    handle.statistics.clear(Slot(1));
     let page = text(&handle).await;
     assert!(
         page.contains("Shop no recent result") && !page.contains("No known outages"),
         "{page}"
     );
-    let badge = get(&web::router(handle), "/v1/targets/t1/badge.svg").await;
-    assert!(badge.text.contains("t1: stale"), "{}", badge.text);
+    let router = web::router(handle);
+    for (path, part) in [
+        ("/v1/targets/t1/badge.svg", "t1: unknown"),
+        ("/v1/targets/t1", r#""state":"unknown""#),
+        ("/v1/targets/t1", r#""reason":"unchecked""#),
+        ("/v1/targets/t1", r#""stale":true"#),
+        ("/v1/targets/t1/explain", "unknown: no recent result"),
+        ("/metrics", r#"roundsman_targets{state="up"} 1"#),
+        ("/metrics", r#"target="t1",group="web",state="unknown""#),
+        ("/", r#"data-key="t1" class="unknown""#),
+        ("/targets/t1", r#"class="why unknown""#),
+    ] {
+        let response = get(&router, path).await.text;
+        assert!(response.contains(part), "{path} lacks {part}: {response}");
+    }
+    for (state, name) in [("up", "t0"), ("unknown", "t1")] {
+        let list = get(&router, &format!("/v1/targets?state={state}"))
+            .await
+            .json();
+        assert!(
+            list["items"][0]["name"] == name && list["items"][1].is_null(),
+            "{list}"
+        );
+        let summary = get(&router, "/v1/summary").await.json();
+        assert_eq!(summary["counts"][state], 1);
+        assert_eq!(summary["groups"][0]["counts"][state], 1);
+    }
 }
 
 #[tokio::test]

@@ -46,6 +46,7 @@ pub(crate) fn remember(handle: &Arc<NodeHandle>, minutes: i64) {
                 state: if is_down { State::Down } else { State::Up },
                 passed: (!is_down).then(|| Duration::from_millis(millis)),
                 counts: true,
+                is_excused: false,
             };
             notes.push(Note::Seen(row.slot, seen));
         }

@@ -240,3 +240,28 @@ fn a_backup_of_one_node_has_the_history_of_targets_that_only_its_peers_hold() {
     restored.wait_ready();
     assert_kept(&restored, down);
 }
+
+#[test]
+fn a_restart_makes_the_uptime_partial_only_if_it_outlasts_a_result() {
+    let targets = Targets::start();
+    // A result is valid for 9 s.
+    let url = targets.url(0);
+    let mut node = Node::start(&format!(
+        "targets: [{{ name: t0, interval: 1500ms, timeout: 1s, http: '{url}' }}]"
+    ));
+    for (seconds, is_partial) in [(0, false), (10, true)] {
+        let before = millis(&uptime(&node, "t0"), "up_ms");
+        node.wait("it is recorded", || {
+            millis(&uptime(&node, "t0"), "up_ms") > before + 2_000
+        });
+        node.kill();
+        std::thread::sleep(Duration::from_secs(seconds));
+        node.spawn();
+        node.wait_ready();
+        let before = millis(&uptime(&node, "t0"), "up_ms");
+        node.wait("it is checked", || {
+            millis(&uptime(&node, "t0"), "up_ms") > before
+        });
+        assert_eq!(uptime(&node, "t0")["partial"], is_partial, "{seconds} s");
+    }
+}

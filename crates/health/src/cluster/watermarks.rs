@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use base::{Duration, NodeId, Origin, Time, Version};
 
 use super::packet::Watermark;
+use crate::fleet::Dated;
 
 /// Owners and intervals that are remembered at most; more are counted and dropped.
 const WATERMARKS_MAX: usize = 16_384;
@@ -16,8 +17,9 @@ const WATERMARKS_MAX: usize = 16_384;
 /// An accepted watermark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
-    /// On this node's clock.
-    pub(crate) at: Time,
+    pub(crate) at: Dated,
+    /// The last one whose time precedes this node's start.
+    pub(crate) before_start: Option<Dated>,
     /// It covers targets whose assignment has not changed after this epoch.
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
@@ -25,7 +27,7 @@ pub(crate) struct Held {
 
 #[derive(Clone, Debug)]
 struct Waiting {
-    at: Time,
+    at: Dated,
     /// The assignment checksum.
     sum: u64,
     version: Version,
@@ -122,23 +124,21 @@ impl Watermarks {
     /// Takes a watermark in; whether it was news.
     fn take(&mut self, now: Time, watermark: Watermark) -> bool {
         let place = (watermark.owner, watermark.interval);
-        // A time before this process started cannot be represented; wait for the next watermark.
-        let Some(at) = now.0.checked_sub(crate::clock::micros(watermark.age)) else {
-            return false;
-        };
-        let at = Time(at);
+        let at = Dated::ago(now, watermark.age);
         let known = self.newest.get(&place);
         let has_newer_version = |known: &Waiting| {
             let (old, new) = (known.version, watermark.version);
             old.origin == new.origin && old.seq < new.seq
         };
-        let is_news = |known: &Waiting| match known.sum == watermark.sum && at <= known.at + SLACK {
+        let is_news = |known: &Waiting| match known.sum == watermark.sum
+            && at <= known.at.plus(SLACK)
+        {
             // Same round: news only with fewer exceptions. A newly checked target must not wait for
             // the next round, which may take an hour.
-            true => at + SLACK >= known.at && holds_of_more(&watermark.except, &known.except),
+            true => at.plus(SLACK) >= known.at && holds_of_more(&watermark.except, &known.except),
             // The targets may change within a round, and jitter can make its second watermark look
             // older than its first. The version orders them.
-            false => at >= known.at || at + SLACK >= known.at && has_newer_version(known),
+            false => at >= known.at || at.plus(SLACK) >= known.at && has_newer_version(known),
         };
         if !known.is_none_or(is_news) {
             return false;
@@ -168,7 +168,7 @@ impl Watermarks {
     /// Evicts watermarks that are no longer renewed because the owner has no targets at that
     /// interval.
     fn sweep(&mut self, now: Time) {
-        let is_over = |at: Time, (_, interval): &Place| now.since(at) > *interval * 4 + FORSAKEN;
+        let is_over = |at: Dated, (_, interval): &Place| at.age(now) > *interval * 4 + FORSAKEN;
         self.newest
             .retain(|place, watermark| !is_over(watermark.at, place));
         self.held
@@ -205,8 +205,13 @@ impl Watermarks {
             self.unsettled.remove(place);
             self.fresh.insert(*place);
             any = true;
+            let before_start = match waiting.at.time() {
+                Some(_) => self.held.get(place).and_then(|held| held.before_start),
+                None => Some(waiting.at),
+            };
             let held = Held {
                 at: waiting.at,
+                before_start,
                 epoch,
                 except: waiting.except.clone(),
             };
@@ -256,7 +261,7 @@ impl Watermarks {
             news.push(Watermark {
                 owner: place.0,
                 interval: place.1,
-                age: now.since(waiting.at),
+                age: waiting.at.age(now),
                 sum: waiting.sum,
                 version: waiting.version,
                 except: waiting.except.clone(),
@@ -309,7 +314,7 @@ mod tests {
         watermarks
             .held()
             .next()
-            .map(|(_, held)| (held.at, held.epoch))
+            .map(|(_, held)| (held.at.time().unwrap_or_default(), held.epoch))
     }
 
     /// Sums below 10 are what this node believes, each since the epoch of its own number.
@@ -436,7 +441,11 @@ mod tests {
         let mut watermarks = Watermarks::default();
         watermarks.hear(Time(500_000), watermark(1_000, 1, 0));
         watermarks.settle(Look::All, |_, _| true, believed);
-        assert_eq!(held(&watermarks), None);
+        let age = watermarks
+            .held()
+            .next()
+            .map(|it| it.1.at.age(Time(500_000)));
+        assert_eq!(age, Some(SECOND));
     }
 
     #[test]

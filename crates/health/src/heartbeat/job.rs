@@ -7,7 +7,7 @@
 use base::{Duration, Time, Wall};
 
 use super::record::STAMPS_MAX;
-use super::{Calendar, Heartbeat, Record, between};
+use super::{Calendar, FIRST_HEARTBEAT, Heartbeat, Record, between};
 use crate::definition::Push;
 use crate::outcome::{Doubt, Finding, Reason};
 use crate::status::{State, Status};
@@ -216,11 +216,16 @@ impl Job {
         let stays_down = self.record.is_missed && status.state != State::Up
             || self.record.last.is_none() && status.is_outage();
         if !stays_down && self.overdue(push, now).is_zero() {
-            let last = self.record.last.as_ref();
-            let words = last.map_or("no heartbeat received yet", |last| &last.words);
-            return (Finding::Passed, words.to_owned());
+            return match &self.record.last {
+                Some(last) => (Finding::Passed, last.words.to_string()),
+                None => (
+                    Finding::Inconclusive(Doubt::Waiting),
+                    FIRST_HEARTBEAT.to_owned(),
+                ),
+            };
         }
         if !stays_down && let Some(why) = self.reason_to_wait(push, status, now) {
+            let why = self.record.last.as_ref().map_or(FIRST_HEARTBEAT, |_| why);
             return (Finding::Inconclusive(Doubt::Waiting), why.to_owned());
         }
         let age = span(self.age(now));

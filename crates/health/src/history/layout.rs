@@ -7,6 +7,8 @@ use std::sync::Arc;
 pub struct Layout {
     /// This node knows the cluster's targets and has taken its share of them.
     pub(super) is_joined: bool,
+    /// Some member does not respond, and may be checking targets on its own.
+    pub(super) lacks_members: bool,
     /// Sorted.
     pub(super) peers: Vec<Arc<str>>,
     /// Sorted by name, each with indexes into `peers`.
@@ -44,6 +46,7 @@ impl Layout {
         targets.sort_unstable();
         Self {
             is_joined,
+            lacks_members: false,
             peers,
             targets,
         }

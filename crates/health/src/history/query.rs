@@ -76,6 +76,24 @@ impl History {
         slices.iter().flat_map(of).collect()
     }
 
+    /// Like [`Self::look`], but a pending gap marks the last period of each slice.
+    fn read(&mut self, name: u64, slices: &[Slice]) -> Vec<Record> {
+        let records = self.look(name, slices);
+        if !self.has_pending_gap(name) {
+            return records;
+        }
+        let cells = records.iter().map(|it| ((it.ring, it.period), it.cell));
+        let mut past: Past = cells.collect();
+        mark_partial(&mut past, slices);
+        let record = |((ring, period), cell)| Record {
+            name,
+            ring,
+            period,
+            cell,
+        };
+        past.into_iter().map(record).collect()
+    }
+
     fn is_complete(&self, name: u64, slices: &[Slice]) -> bool {
         let is_lost = |(ring, first, _): &Slice| {
             self.shelf
@@ -91,7 +109,7 @@ impl History {
         let mut peers: BTreeMap<Arc<str>, Vec<u64>> = BTreeMap::new();
         let (mut pasts, mut complete) = (Vec::new(), Vec::new());
         for (name, replicas) in &question.targets {
-            let records = self.look(*name, &question.slices).into_iter();
+            let records = self.read(*name, &question.slices).into_iter();
             pasts.push(
                 records
                     .map(|record| ((record.ring, record.period), record.cell))
@@ -125,7 +143,7 @@ impl History {
     pub(super) fn serve(&mut self, peer: &Arc<str>, number: u64, slices: &[Slice], names: &[u64]) {
         let (mut records, mut extension) = (Vec::new(), self.extension(peer));
         for name in names.iter().take(NAMES_MAX) {
-            records.extend(self.look(*name, slices));
+            records.extend(self.read(*name, slices));
             if !self.is_complete(*name, slices) {
                 extension.incomplete.push(*name);
             }

@@ -19,6 +19,17 @@ pub enum Note {
     /// This node has become the owner. If the previous owner was still recording, this state holds
     /// until the first check here, at most for this long.
     Trusted(Slot, Wall, State, Duration),
+    /// This node has become the owner of a target that has been checked before.
+    Resumed {
+        /// The target.
+        slot: Slot,
+        /// The time of the takeover.
+        at: Wall,
+        /// The time of the target's last transition.
+        since: Wall,
+        /// See [`Seen::is_excused`].
+        is_excused: bool,
+    },
     /// The target with this name's hash changed its state.
     Turned(u64, Wall, State),
     /// This node no longer owns the target.
@@ -35,7 +46,30 @@ impl History {
             Note::Terms(slot, terms) => self.define(slot, terms),
             Note::Seen(slot, seen) => {
                 let at = self.date(seen.at);
+                if let Some(running) = self.at(slot).filter(|_| !seen.is_excused) {
+                    running.end_excuse();
+                }
                 self.update(slot, at, |running| running.seen(&Seen { at, ..seen }));
+                if let Some(name) = self
+                    .at(slot)
+                    .filter(|_| seen.counts)
+                    .map(|it| it.terms.name)
+                {
+                    self.gaps.checked(name);
+                }
+            }
+            Note::Resumed {
+                slot,
+                at,
+                since,
+                is_excused,
+            } => {
+                let at = self.date(at);
+                let checked = self.gaps.last_watched(at).max(since).min(at);
+                if let Some(running) = self.at(slot) {
+                    running.resume(checked, is_excused);
+                }
+                self.find_gap(slot, at);
             }
             Note::Trusted(slot, at, state, span) => {
                 let at = self.date(at);
@@ -101,8 +135,13 @@ impl History {
         self.running.get_mut(slot.index())?.as_deref_mut()
     }
 
+    pub(super) fn running_of(&mut self, name: u64) -> Option<&mut Running> {
+        self.at(*self.by_name.get(&name)?)
+    }
+
     fn update(&mut self, slot: Slot, at: Wall, change: impl FnOnce(&mut Running)) {
         self.turn(at);
+        self.find_gap(slot, at);
         let Some(running) = self.at(slot) else { return };
         change(running);
         if running.is_urgent() && !Defect::NoCheckpoint.is_in(self.defect) {
@@ -122,7 +161,11 @@ impl History {
             self.running.resize_with(slot.index() + 1, || None);
         }
         let fresh = || Box::new(Running::new(terms, wall));
-        self.running[slot.index()].get_or_insert_with(fresh).terms = terms;
+        self.find_gap(slot, wall);
+        let running = self.running[slot.index()].get_or_insert_with(fresh);
+        if std::mem::replace(&mut running.terms, terms).good_for != terms.good_for {
+            running.renew(wall);
+        }
         self.by_name.insert(terms.name, slot);
     }
 
@@ -167,10 +210,24 @@ impl History {
 
     /// Saves what all targets have counted until `at`.
     pub(super) fn checkpoint(&mut self, at: Wall) {
+        self.save_all(at, |_, _| true);
+    }
+
+    /// Like [`Self::checkpoint`], but skips the targets whose history peers are about to send. The
+    /// longer of two copies wins, so a save could hide that a peer covered the gap.
+    pub(super) fn checkpoint_unless_waiting(&mut self, at: Wall) {
+        self.save_all(at, |this, name| !this.awaits_cover(name));
+    }
+
+    fn save_all(&mut self, at: Wall, is_saved: impl Fn(&Self, u64) -> bool) {
         for slot in (0..).map(Slot).take(self.running.len()) {
             if let Some(running) = self.at(slot) {
                 running.account(at);
-                self.save(slot);
+                let name = running.terms.name;
+                self.find_gap(slot, at);
+                if is_saved(self, name) {
+                    self.save(slot);
+                }
             }
         }
     }
@@ -189,7 +246,7 @@ impl History {
         };
         let cell = running.added_to(self.shelf.get(place, Ring::Minutes, period));
         if !Defect::CheckpointsAddUp.is_in(self.defect) {
-            running.saved();
+            running.saved(self.wall, period, cell);
         }
         if self.shelf.put(place, Ring::Minutes, period, cell) {
             self.replicate(place, name, period);

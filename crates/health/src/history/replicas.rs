@@ -83,7 +83,10 @@ impl<'a> Replicas<'a> {
         let is_joined = is_checking && fleet.is_none_or(|fleet| fleet.is_ready);
         let rows = self.view.all_rows();
         let targets = rows.map(|row| (name_of(row.name()), self.of(row)));
-        Layout::new(me, peers, is_joined, targets)
+        let mut layout = Layout::new(me, peers, is_joined, targets);
+        let (seen, known) = fleet.map_or((0, 0), |fleet| fleet.seen_of_known());
+        layout.lacks_members = seen < known;
+        layout
     }
 
     /// Marks the data that is missing from what node `me` has read of a target, and checks it

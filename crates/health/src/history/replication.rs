@@ -152,6 +152,13 @@ impl History {
             return;
         }
         let old = std::mem::replace(&mut this.layout, layout);
+        if (&old.peers, old.lacks_members) != (&this.layout.peers, this.layout.lacks_members) {
+            self.gaps.unsettle(self.now);
+        }
+        if this.layout.peers.len() > old.peers.len() {
+            // A peer that returns needs the period in progress to judge its gaps.
+            self.checkpoint_at = self.now;
+        }
         this.links
             .retain(|peer, _| this.layout.peers.binary_search(peer).is_ok());
         self.clock.retain(|peer| this.links.contains_key(peer));
@@ -337,6 +344,7 @@ impl History {
             // The whole ring, because either node's clock may be wrong about which periods matter.
             records.extend(self.stored(name, (ring, 0, u32::MAX)));
         }
+        self.gaps.note_sent(&records);
         records
     }
 
@@ -439,6 +447,7 @@ impl History {
             };
             let mut is_changed = false;
             for record in records {
+                self.note_recorded_elsewhere(place, record);
                 is_changed |= self
                     .shelf
                     .put(place, record.ring, record.period, record.cell);

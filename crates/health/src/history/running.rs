@@ -33,6 +33,8 @@ pub struct Seen {
     pub passed: Option<Duration>,
     /// Whether it could tell, outside of maintenance.
     pub counts: bool,
+    /// No result is expected: the target is in maintenance, or waits for its first heartbeat.
+    pub is_excused: bool,
 }
 
 /// What was seen of a target since the period began.
@@ -42,6 +44,12 @@ pub(super) struct Running {
     is_owner: bool,
     /// The last check did not count, as during maintenance.
     is_excluded: bool,
+    /// The time of the last valid result; `None` while this node does not have to check the target.
+    checked: Option<Wall>,
+    /// No result was expected at the last check.
+    is_excused: bool,
+    /// A period and its stored time, as last saved while results were valid.
+    shared: Option<(u32, u64)>,
     /// Until when an inherited state holds, once it proves to be recent.
     inherited: Option<Wall>,
     /// Durations and flags of this period, and how much of them is in the stored cell.
@@ -68,6 +76,9 @@ impl Running {
             terms,
             is_owner: false,
             is_excluded: false,
+            checked: None,
+            is_excused: false,
+            shared: None,
             inherited: None,
             counted: Cell::default(),
             saved: Cell::default(),
@@ -106,6 +117,7 @@ impl Running {
     pub(super) fn move_to(&mut self, now: Wall) {
         let by = now.0 - self.at.0;
         let optional = self.inherited.iter_mut().chain(&mut self.saved_at);
+        let optional = optional.chain(&mut self.checked);
         for time in optional.chain([&mut self.at, &mut self.until, &mut self.since]) {
             time.0 = time.0.saturating_add(by);
         }
@@ -115,6 +127,9 @@ impl Running {
         self.account(seen.at);
         (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
         self.enter(seen.state);
+        if seen.counts || seen.is_excused || self.checked.is_none() {
+            self.expect(seen.at, seen.is_excused);
+        }
         if !seen.counts {
             self.until = seen.at;
             return;
@@ -139,7 +154,46 @@ impl Running {
         }
     }
 
+    /// Expects the next result within the validity of one from `checked`.
+    fn expect(&mut self, checked: Wall, is_excused: bool) {
+        self.checked = (self.state != State::Paused).then_some(checked);
+        self.is_excused = is_excused;
+    }
+
+    /// Continues the checks of a previous owner, which went on until `checked`.
+    pub(super) fn resume(&mut self, checked: Wall, is_excused: bool) {
+        if self.checked.is_none() {
+            (self.checked, self.is_excused) = (Some(checked), is_excused);
+        }
+    }
+
+    /// Lets the validity of the last result start again.
+    pub(super) fn renew(&mut self, now: Wall) {
+        self.checked = self.checked.map(|checked| checked.max(now));
+    }
+
+    /// Ends an excuse, so that the time since the last check counts as a gap if it is too long.
+    pub(super) const fn end_excuse(&mut self) {
+        self.is_excused = false;
+    }
+
+    /// The time of the last result, if that has expired by `now`.
+    pub(super) fn expired(&self, now: Wall) -> Option<Wall> {
+        let checked = self.checked.filter(|_| !self.is_excused)?;
+        let expiry = Wall(checked.0.saturating_add(millis(self.terms.good_for)));
+        (expiry < now).then_some(checked)
+    }
+
+    /// The time of a period that peers have from this node, if it has saved any.
+    pub(super) fn shared(&self, period: u32) -> Option<u64> {
+        let (last, seen_ms) = self.shared.filter(|(last, _)| *last <= period)?;
+        Some(if last == period { seen_ms } else { 0 })
+    }
+
     fn enter(&mut self, state: State) {
+        if state == State::Paused {
+            self.checked = None;
+        }
         if std::mem::replace(&mut self.state, state) != state {
             (self.since, self.saved_at) = (self.at, None);
         }
@@ -176,6 +230,7 @@ impl Running {
     pub(super) fn leave(&mut self, at: Wall) {
         self.account(at);
         (self.is_owner, self.until, self.inherited) = (false, self.at, None);
+        self.checked = None;
     }
 
     /// Stops counting until the next check, because results were dropped.
@@ -203,7 +258,11 @@ impl Running {
         })
     }
 
-    pub(super) fn saved(&mut self) {
+    /// Notes that `cell` was stored for `period` at `now`.
+    pub(super) fn saved(&mut self, now: Wall, period: u32, cell: Cell) {
+        if now <= self.until {
+            self.shared = Some((period, cell.seen_ms()));
+        }
         (self.saved, self.saved_at) = (self.durations(), Some(self.at));
     }
 
@@ -283,6 +342,7 @@ mod tests {
             state,
             passed: millis.map(Duration::from_millis),
             counts: true,
+            is_excused: false,
         }
     }
 

@@ -128,6 +128,7 @@ impl Node {
             state,
             passed: Some(Duration::from_millis(12)),
             counts: true,
+            is_excused: false,
         };
         self.give(Input::Notes(
             targets
@@ -135,6 +136,38 @@ impl Node {
                 .collect(),
         ));
         self.pass(seconds * 1_000);
+    }
+
+    /// Reports that the node runs, and checks target 0 (valid for 10 s), once a second.
+    fn watch(&mut self, seconds: u64, seen: Seen) {
+        for _ in 0..seconds {
+            let seen = Seen {
+                at: self.wall,
+                ..seen
+            };
+            self.give(Input::Notes(vec![Note::Seen(Slot(0), seen)]));
+            self.give(Input::Running(true));
+            self.pass(1_000);
+        }
+    }
+
+    /// Takes over target 0 as one of `nodes`, which is up since `BEGIN`.
+    fn take_over(mut self, me: &str, nodes: &[&str]) -> Self {
+        self.lay_out(me, nodes, 0..1);
+        let terms = Terms {
+            name: 0,
+            good_for: Duration::from_secs(10),
+            content: Duration::ZERO,
+        };
+        let (slot, at, since) = (Slot(0), self.wall, Wall(BEGIN));
+        let resumed = Note::Resumed {
+            slot,
+            at,
+            since,
+            is_excused: false,
+        };
+        self.give(Input::Notes(vec![Note::Terms(slot, terms), resumed]));
+        self
     }
 
     fn lay_out(&mut self, me: &str, nodes: &[&str], targets: std::ops::Range<u64>) {
@@ -179,6 +212,14 @@ impl Node {
         }
     }
 }
+
+const PASSED: Seen = Seen {
+    at: Wall(0),
+    state: State::Up,
+    passed: None,
+    counts: true,
+    is_excused: false,
+};
 
 fn terms(target: u32) -> Note {
     let terms = Terms {
@@ -578,4 +619,91 @@ fn all_rings_agree_to_the_millisecond_after_a_week_has_ended() {
         let sum = Sum::of(node.past(0, &[ring]).into_values());
         assert_eq!(sum.up_ms, 3_000_000, "{ring:?}");
     }
+}
+
+/// A lone node that has checked target 0 for 50 s, of which it has saved nothing.
+fn watching() -> Node {
+    let mut node = Node::new().take_over("a", &[]);
+    node.watch(50, PASSED);
+    node
+}
+
+#[test]
+fn a_crash_or_sleep_is_partial_only_if_it_outlasts_a_result() {
+    for (seconds, is_partial) in [(0, false), (8, false), (12, true), (400_000, true)] {
+        let mut asleep = watching();
+        asleep.pass(seconds * 1_000);
+        let restarted = watching().restarted(seconds.cast_signed() * 1_000);
+        for mut node in [asleep, restarted.take_over("a", &[])] {
+            node.watch(5, PASSED);
+            let mut node = node.restarted(0);
+            for ring in Ring::ALL {
+                assert_eq!(node.sum(0, ring).2, is_partial, "{seconds} s, {ring:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn inconclusive_checks_are_partial_but_pauses_and_maintenance_are_not() {
+    let inconclusive = Seen {
+        counts: false,
+        ..PASSED
+    };
+    let maintained = Seen {
+        is_excused: true,
+        ..inconclusive
+    };
+    let paused = Seen {
+        state: State::Paused,
+        ..PASSED
+    };
+    for (seen, is_partial) in [(inconclusive, true), (maintained, false), (paused, false)] {
+        let mut node = watching();
+        node.watch(20, seen);
+        assert_eq!(node.sum(0, Ring::Hours).2, is_partial, "{seen:?}");
+        node.pass(600_000);
+        node.watch(1, seen);
+        node.watch(4_500, PASSED);
+        assert_eq!(node.sum(0, Ring::Hours).2, is_partial, "{seen:?}");
+        let hour_ago = Ring::Minutes.period_at(node.wall) - 12;
+        let last_hour = node
+            .past(0, &[Ring::Minutes])
+            .split_off(&(Ring::Minutes, hour_ago));
+        assert!(!Sum::of(last_hour.into_values()).is_partial);
+    }
+}
+
+#[test]
+fn the_downtime_of_a_node_is_not_partial_if_a_peer_took_over() {
+    for is_covered in [true, false] {
+        let mut a = watching().restarted(100_000).take_over("a", &["a", "b"]);
+        let mut b = Node::new().restarted(50_000);
+        b.check(
+            0..1,
+            if is_covered {
+                State::Up
+            } else {
+                State::Unknown
+            },
+            100,
+        );
+        b.give(Input::Checkpoint);
+        assert!(a.sum(0, Ring::Hours).2);
+        exchange(&mut a, &mut b, 1);
+        a.watch(60, PASSED);
+        assert_eq!(a.restarted(0).sum(0, Ring::Hours).2, !is_covered);
+    }
+}
+
+#[test]
+fn an_upgrade_leaves_the_history_of_an_older_release_whole() {
+    let mut old = Node::new();
+    old.check(0..1, State::Up, 100);
+    old.check(0..1, State::Paused, 4_000);
+    old.check(0..1, State::Up, 170);
+    let mut node = old.restarted(3_000).take_over("a", &[]);
+    node.watch(5, PASSED);
+    assert!(!node.sum(0, Ring::Days).2);
+    assert_eq!(node.history.tally().targets, 1);
 }

@@ -181,8 +181,11 @@ impl Node {
                 return self.say_unable(probed.slot, Unable::CannotProbe);
             }
             Finding::Inconclusive(Doubt::Waiting) => {
-                // This still counts for the watermark, or peers would show the target as stale.
-                return self.rest(probed.slot);
+                // A wait counts for the watermark, but is no evidence that a job is up.
+                if self.row(probed.slot).state() != State::Up {
+                    self.rest(probed.slot);
+                }
+                return;
             }
             Finding::Inconclusive(doubt) => {
                 active.held += u8::from(doubt == Doubt::NothingAnswers && active.held < u8::MAX);

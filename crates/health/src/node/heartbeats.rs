@@ -13,10 +13,10 @@ use super::active_checks::Role;
 use super::{Defect, Node};
 use crate::alerts::Key;
 use crate::definition::{Definition, Push};
-use crate::heartbeat::{Heartbeat, Job, Now, Record};
+use crate::heartbeat::{FIRST_HEARTBEAT, Heartbeat, Job, Now, Record};
 use crate::input::{Answer, Check, Output, Request};
 use crate::outcome::{Doubt, Finding, Outcome, Phase, Reason};
-use crate::status::State;
+use crate::status::{State, Status};
 
 /// The least time between two stored successes of one job.
 const WRITTEN_EVERY: Duration = Duration::from_millis(500);
@@ -140,7 +140,41 @@ impl Node {
             job.record.is_extension_used = true;
             self.store_job(&name);
         }
+        if writes && finding == waiting.finding {
+            self.show_wait(slot, status, outcome.detail.clone());
+        }
         outcome
+    }
+
+    /// Makes a job `unknown` while it is awaited without a recent heartbeat. Older releases wrote
+    /// `up` for a job that had never reported.
+    fn show_wait(&mut self, slot: Slot, status: Status, detail: Option<Arc<str>>) {
+        let is_first = detail.as_deref() == Some(FIRST_HEARTBEAT);
+        // A heartbeat may still be in a socket or on a peer. The target becomes stale meanwhile.
+        let heartbeats = &self.heartbeats;
+        if !is_first && self.now <= heartbeats.draining_until.max(heartbeats.catching_up_until) {
+            return;
+        }
+        if status.state == State::Up {
+            // With a reason, every release would take it for an outage.
+            self.declare(slot, State::Unknown, Reason::None, detail);
+        } else if is_first
+            && status.state == State::Unknown
+            && status.transition > 0
+            && status.detail != detail
+        {
+            self.write_entry(slot, Status { detail, ..status }, None);
+        }
+    }
+
+    /// Checks a job at once, so that its first heartbeat ends the wait without a delay.
+    fn check_job_soon(&mut self, target: &str) {
+        let slot = self.known(target).map(|entry| entry.slot);
+        if let Some(slot) = slot.filter(|slot| self.owns(*slot))
+            && !std::mem::replace(&mut self.active[slot.index()].waits, true)
+        {
+            self.pace.catch_up(slot);
+        }
     }
 
     /// Lets successes count again once a failed run has been shown and notified.
@@ -238,7 +272,12 @@ impl Node {
                 since.is_none_or(|since| self.now.since(*since) < REJOIN)
             });
             let is_old = may_be_old && job.is_delayed(&record, now);
-            return job.update(record, now, is_live && !is_old);
+            let is_first = job.record.last.is_none() && record.last.is_some();
+            job.update(record, now, is_live && !is_old);
+            if is_first {
+                self.check_job_soon(target);
+            }
+            return;
         }
         let job = Job::new(record, now, is_live);
         self.heartbeats.jobs.insert(Arc::clone(target), job);

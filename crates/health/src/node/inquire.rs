@@ -125,6 +125,11 @@ impl Node {
         self.active[slot.index()].role == Role::Owner
     }
 
+    /// A target's row, including changes that the view does not show yet.
+    pub(crate) fn latest_row(&self, slot: Slot) -> Option<&crate::Row> {
+        self.rows.get(slot)
+    }
+
     fn ask_owner(
         &mut self,
         request: Request,

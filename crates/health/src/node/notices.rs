@@ -128,7 +128,7 @@ impl Node {
                 // The owner has no targets at this interval any more, so no watermark is expected.
                 continue;
             }
-            let age = now.since(held.at);
+            let age = held.at.age(now);
             // The interval is the longest possible timeout, so late means that all are stale.
             let is_late = is_stale(Some(age), (interval, interval), spacing);
             let was_late = late.remove(&place);

@@ -15,7 +15,7 @@ use super::{Defect, Node};
 use crate::clock::{NodeTime, micros};
 use crate::cluster::{OwnWatermark, Stamp};
 use crate::definition::Definition;
-use crate::fleet::{NOBODY, Owned};
+use crate::fleet::{Dated, NOBODY, Owned};
 use crate::input::Output;
 use crate::schedule::{Schedule, phase};
 use crate::status::State;
@@ -62,7 +62,10 @@ impl Node {
                 *place = self.cluster.assignments.place(name);
             }
         }
-        let before = self.staging.owned(slot);
+        let before = match self.staging.owned(slot) {
+            before if before.three[0] == three[0] => before,
+            _ => self.carry_freshness(slot),
+        };
         let is_owner = self.active[slot.index()].role == Role::Owner;
         let changes_rounds = is_owner && before.is_fallback != change.is_fallback;
         if changes_rounds {
@@ -87,6 +90,20 @@ impl Node {
             let lapse = self.lapse_of(change.before.first());
             self.update_role(slot, Some(lapse));
         }
+    }
+
+    /// A target's ownership, with what its watermark shows. Call it before a change of owner or
+    /// definition ends that watermark's coverage.
+    pub(super) fn carry_freshness(&self, slot: Slot) -> Owned {
+        let mut owned = self.staging.owned(slot);
+        if let (Some(fleet), Some(row)) = (self.view().cluster(), self.rows.get(slot))
+            && let Some(at) = fleet.covered(owned, row.name(), row.pace().0)
+        {
+            // A watermark is the start of a round, and lags the target's last check by an interval.
+            let checked = at.plus(row.pace().0);
+            owned.carried.raise(checked.min(Dated::of(self.now)));
+        }
+        owned
     }
 
     /// Whether this node checks the target, must retry it, or is among its first two owners. In a

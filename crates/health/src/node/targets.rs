@@ -268,6 +268,7 @@ impl Node {
     /// Another definition under the same name: the status stays, and the counters too unless
     /// the target is asked in another way.
     pub(super) fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
+        self.staging.own(slot, self.carry_freshness(slot));
         let role = self.active[slot.index()].role;
         if role != Role::None {
             self.leave_beat(slot, &self.row(slot).scheduled());

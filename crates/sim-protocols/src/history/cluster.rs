@@ -201,6 +201,7 @@ impl Cluster {
                     state,
                     passed,
                     counts: true,
+                    is_excused: false,
                 },
             )
         });

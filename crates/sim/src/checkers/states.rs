@@ -24,6 +24,15 @@ impl Truth<'_> {
         passed.map(|it| it.at)
     }
 
+    /// When the nodes have reason to show a healthy target as up. A job needs a heartbeat that
+    /// arrived: without one, they cannot tell whether it runs.
+    pub(super) fn has_reported(&self, target: usize, edition: &Target) -> Spans {
+        match edition.is_job() {
+            true => Spans::after(self.passes(target), edition.every + Target::GRACE),
+            false => Spans::since(Time::ZERO),
+        }
+    }
+
     /// The longest time for which a passed check lets a target be shown as up.
     fn validity(&self, target: usize) -> Duration {
         let of = |it: &Target| {
@@ -39,6 +48,22 @@ impl Truth<'_> {
         self.env.editions(target).map(of).max().unwrap_or_default()
             + self.env.poll_period()
             + self.distance()
+    }
+
+    /// The start of the last `wipe` that left no node with its data.
+    fn last_total_loss(&self) -> Time {
+        let wipes = |node| self.spans(Action::Wipe, node);
+        let is_total = |at: &Time| {
+            let is_lost =
+                |node: usize| !self.runs[node].meets(Time::ZERO, *at) || wipes(node).contains(*at);
+            (0..self.runs.len()).all(is_lost)
+        };
+        let all = self.during(|it| it == Action::Wipe);
+        all.iter()
+            .map(|it| it.0)
+            .filter(is_total)
+            .last()
+            .unwrap_or_default()
     }
 
     /// Each transition of any target, with the node that showed it first and therefore made it.
@@ -129,10 +154,10 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             );
             violations.add(Invariant::NoFalseDowntime, end, about, message);
         }
-        let probes = truth.record.probes[target].iter();
-        let Some(first) = probes
-            .clone()
-            .next()
+        // To nodes that have lost all their data, every target is new.
+        let Some(first) = truth.record.probes[target]
+            .iter()
+            .find(|it| it.at >= truth.last_total_loss())
             .filter(|_| !truth.env.original(target).is_job())
         else {
             continue;
@@ -157,11 +182,11 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             .map(stale_age)
             .max()
             .unwrap_or_default();
-        let unchecked = unchecked.min(
-            Spans::after(truth.passes(target), stale)
-                .complement()
-                .length(first.at, end),
-        );
+        let outages = truth.nodes().map(|(node, it)| {
+            it.shows(target, |it| it.state.is_outage() && !it.is_stale) & &truth.runs[node]
+        });
+        let checked = Spans::after(truth.passes(target), stale) | &outages.collect();
+        let unchecked = unchecked.min(checked.complement().length(first.at, end));
         if unchecked > stale + SECOND * 10
             && !uptime.is_partial
             && !is_edited
@@ -187,7 +212,8 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
         let wrong = nodes
             .filter(|it| truth.env.nodes[it.0].0.concurrency >= 100)
             .filter_map(|(node, record)| {
-                let passes = verdicts[node].when(|it| *it == Some(Verdict::Up));
+                let passes = verdicts[node].when(|it| *it == Some(Verdict::Up))
+                    & &truth.has_reported(target, edition);
                 let due = (passes & &truth.lists(node, target, edition) & &settled).held(limit);
                 Some((
                     (due & &record.shows(target, |it| it.is_stale)).first()?,
@@ -237,9 +263,11 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                         "fails for a quorum",
                         |it| it.state == State::Down,
                     ),
-                    (sees(Verdict::Up).held(up), "passes", |it| {
-                        it.state == State::Up
-                    }),
+                    (
+                        (sees(Verdict::Up) & &truth.has_reported(target, edition)).held(up),
+                        "passes",
+                        |it| it.state == State::Up,
+                    ),
                     (
                         sees(Verdict::Partial).held(up.max(down)),
                         "fails from too few zones",

@@ -23,7 +23,13 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
     let resets = resets | &truth.data_losses();
     for (node, event) in truth.transitions() {
         let resets = truth.spans(Action::Pause, event.target) | &resets;
-        if event.to == Some(State::New) && !resets.meets(Time::ZERO, event.at) {
+        // A job whose heartbeat is overdue must not stay up.
+        let reported = || truth.has_reported(event.target, truth.env.original(event.target));
+        if event.to == Some(State::New)
+            && !resets.meets(Time::ZERO, event.at)
+            && reported().contains(event.at + SECOND)
+            && reported().contains(event.at - SECOND)
+        {
             let message = format!(
                 "{} lost its state on {}",
                 truth.name(event.target),

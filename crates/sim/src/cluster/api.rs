@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use base::{Duration, Time, Wall};
+use base::{Duration, Slot, Time, Wall};
 use health::alerting::Board;
-use health::{Locations, Notice, Reach, Reason, Row, split_zone};
+use health::history::LastRun;
+use health::{Notice, Observer, Reach, Reason, Recency, Row, split_zone};
 
 use super::Cluster;
 use super::process::Process;
@@ -65,36 +66,32 @@ impl Api<'_> {
         };
         Status {
             state: state(row.state(), reason),
-            is_stale: self.is_stale(row),
+            is_stale: self.recency().is_stale(row),
             number: row.transition(),
             edition: edition(row),
         }
     }
 
-    /// The agent's `NodeHandle::is_stale`, which needs the statistics of the local checks.
-    fn is_stale(&self, row: &Row) -> bool {
-        let view = self.process.node.view();
-        let is_checked_here = match view.fleet() {
-            Some(_) => view.owners(row.slot).next() == Some(&self.process.name),
-            None => {
-                let from = row.locations();
-                let zones = from.as_ref().and_then(Locations::named);
-                zones.is_none_or(|zones| zones.iter().any(|zone| **zone == *self.zone))
-            }
-        };
-        if !is_checked_here {
-            return row.has_no_live_node() || view.is_stale_remotely(row, self.local, || self.wall);
-        }
-        if row.is_overall() {
-            let mut zones = view.zone_rows(row);
-            return row.state() != health::State::Paused
-                && zones.all(|(_, row)| self.is_stale(row));
-        }
-        let since = self.process.checks.get(&row.slot).and_then(|check| {
-            let is_new = (row.transition() == 0).then_some(check.defined);
-            check.checked.or(check.awaited_since).or(is_new)
-        });
-        view.is_stale(row, since.map(|since| self.local.since(since)))
+    fn recency(&self) -> Recency<'_> {
+        Recency::new(self.process.node.view(), self, self.local)
+    }
+}
+
+impl Observer for Api<'_> {
+    fn identity(&self) -> (&str, &str) {
+        (&self.process.name, self.zone)
+    }
+
+    fn last_check(&self, slot: Slot) -> Option<Time> {
+        self.process.checks.get(&slot)?.checked
+    }
+
+    fn wall(&self) -> Wall {
+        self.wall
+    }
+
+    fn last_run(&self) -> Option<LastRun> {
+        self.process.uptimes.as_ref()?.last_run()
     }
 }
 
@@ -107,6 +104,11 @@ impl Cluster {
             local: process.clock.local(self.now),
             wall: self.wall(node),
         })
+    }
+
+    /// Whether every target that a node has as up has a recent result.
+    pub(super) fn is_current(&self, node: usize) -> bool {
+        self.api(node).is_some_and(|api| api.recency().is_current())
     }
 
     pub(super) fn poll_api(&mut self, node: usize) {

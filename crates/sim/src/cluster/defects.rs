@@ -1,7 +1,7 @@
 //! Bugs that are planted to prove that a checker detects them.
 
 use base::{Duration, Slot};
-use health::{Doubt, Finding, Input, Key, Output, Reason, Write};
+use health::{Doubt, Finding, Input, Key, Output, Reason, Write, history};
 
 use super::Cluster;
 use super::process::Message;
@@ -69,6 +69,10 @@ pub enum EdgeDefect {
     NoRejection,
     /// Every fallback is logged twice.
     LogTwice,
+    /// An inconclusive check counts as a recent result.
+    DoubtIsResult,
+    /// The history does not learn that a node has taken over a target.
+    ForgetDowntime,
 }
 
 impl Cluster {
@@ -130,6 +134,9 @@ impl Cluster {
                 self.send_at(self.now + Duration::from_secs(2), node, confirmed);
                 return None;
             }
+            (EdgeDefect::DoubtIsResult, Output::Judged(_, finding @ Finding::Inconclusive(_))) => {
+                *finding = Finding::Passed;
+            }
             (EdgeDefect::SkipEvent, Output::Event(_)) if self.rng.chance(14) => return None,
             (EdgeDefect::SkipSlot, Output::Probe(check)) if check.slot == Slot(1) => {
                 let outcome = health::Outcome::new(Finding::Inconclusive(Doubt::Unable));
@@ -139,6 +146,15 @@ impl Cluster {
             _ => {}
         }
         Some(output)
+    }
+
+    pub(super) fn distort_history(&self, mut input: history::Input) -> history::Input {
+        if let (Some(EdgeDefect::ForgetDowntime), history::Input::Notes(notes)) =
+            (self.edge_defect(), &mut input)
+        {
+            notes.retain(|note| !matches!(note, history::Note::Resumed { .. }));
+        }
+        input
     }
 
     pub(super) fn distort_routing(&self, outputs: Vec<links::Output>) -> Vec<links::Output> {

@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::{Duration, Slot, Time, Wall};
 use health::history::{
-    Broken, History, Input, Output, Pages, Past, Question, Replicas, Ring, Slice, Sum, name_of,
+    Broken, History, Input, LastRun, Output, Pages, Past, Question, Replicas, Ring, Slice, Sum,
+    name_of,
 };
 use health::{Finding, Recorder, Row};
 
@@ -68,10 +69,15 @@ impl Uptimes {
     pub(super) fn deadline(&self) -> Option<Time> {
         self.history.deadline()
     }
+
+    pub(super) fn last_run(&self) -> Option<LastRun> {
+        self.history.tally().last_run
+    }
 }
 
 impl Cluster {
     fn feed_history(&mut self, node: usize, input: Input) {
+        let input = self.distort_history(input);
         let (now, wall, process) = (self.now, self.wall(node), self.process(node));
         let Some(uptimes) = &mut process.uptimes else {
             return;
@@ -139,6 +145,9 @@ impl Cluster {
             let layout = Replicas::new(process.node.view()).layout(&process.name, true);
             self.feed_history(node, Input::Notes(notes));
             self.feed_history(node, Input::Layout(layout));
+        }
+        if is_due && self.process(node).is_ready() {
+            self.feed_history(node, Input::Running(self.is_current(node)));
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
 use health::alerting::{self, Board};
-use health::{Cause, Definition, Doubt, File, Finding, Input, Node, Output, Probed, split_zone};
+use health::{Cause, Definition, File, Finding, Input, Node, Output, Probed, split_zone};
 use links::Router;
 
 use super::history::Uptimes;
@@ -62,11 +62,10 @@ pub(super) enum Message {
 pub(super) struct Check {
     pub(super) definition: Arc<Definition>,
     pub(super) target: usize,
-    /// When it was defined, unless it has had a result since; by the process's clock.
-    pub(super) awaited_since: Option<Time>,
+    /// When its last check timed out or would have, by the process's clock.
+    deadline: Time,
     /// Its last conclusive result, by the same clock.
     pub(super) checked: Option<Time>,
-    pub(super) defined: Time,
 }
 
 #[derive(Debug)]
@@ -235,6 +234,11 @@ impl Cluster {
         let (now, process) = (self.now, self.machines[node].process.as_mut());
         let process = process.expect("it is running");
         let local = process.clock.local(now);
+        if let Output::Probe(check) | Output::Heartbeat(check, _) = &output
+            && let Some(check) = process.checks.get_mut(&check.slot)
+        {
+            check.deadline = local + check.definition.timeout;
+        }
         match output {
             Output::Probe(check) => self.start_probe(node, check),
             Output::Heartbeat(check, outcome) => self.evaluate_job(node, check, *outcome),
@@ -242,19 +246,17 @@ impl Cluster {
                 let target = self.env.target(split_zone(&definition.name).0);
                 let check = Check {
                     target: target.expect("only the scenario defines targets"),
-                    awaited_since: Some(local),
+                    deadline: local + definition.timeout,
                     checked: process.checks.get(&slot).and_then(|it| it.checked),
-                    defined: local,
                     definition,
                 };
                 process.checks.insert(slot, check);
             }
             Output::Undefine(slot) => drop(process.checks.remove(&slot)),
             Output::Judged(slot, finding) => {
-                let is_open = matches!(finding, Finding::Inconclusive(it) if it != Doubt::Waiting);
-                if let Some(check) = process.checks.get_mut(&slot) {
-                    check.awaited_since = None;
-                    check.checked = if is_open { check.checked } else { Some(local) };
+                let is_open = matches!(finding, Finding::Inconclusive(_));
+                if let Some(check) = process.checks.get_mut(&slot).filter(|_| !is_open) {
+                    check.checked = Some(local.min(check.deadline));
                 }
             }
             Output::Persist { batch, writes } => self.commit(node, batch, writes),

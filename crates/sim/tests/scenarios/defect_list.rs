@@ -56,7 +56,7 @@ const NODE: [Node; 50] = [
     Node::ChoosesBeforeSync,
 ];
 
-const EDGE: [Edge; 21] = [
+const EDGE: [Edge; 23] = [
     Edge::DropLate,
     Edge::DropUplink,
     Edge::ConfirmEarly,
@@ -78,6 +78,8 @@ const EDGE: [Edge; 21] = [
     Edge::DoubleFrames,
     Edge::NoRejection,
     Edge::LogTwice,
+    Edge::DoubtIsResult,
+    Edge::ForgetDowntime,
 ];
 
 /// Every defect with its name.

@@ -69,7 +69,7 @@ fn a_recreated_job_inherits_nothing() {
         script.step("reload * targets=other");
         script.wait(3);
         script.step("reload * targets=job");
-        expect(&mut script, 24, State::Up);
+        expect(&mut script, 24, State::Unknown);
         expect(&mut script, 8, State::Down);
     }
 }
@@ -82,7 +82,7 @@ fn a_job_removed_while_its_node_was_stopped_leaves_nothing_behind() {
     script.step("kill n1");
     script.wait(40);
     script.step("reload n1 targets=job");
-    expect(&mut script, 10, State::Up);
+    expect(&mut script, 10, State::Unknown);
 }
 
 #[test]
@@ -132,7 +132,9 @@ fn heartbeats_lost_with_a_full_disk_raise_no_alert() {
         script.wait(1);
         script.during(77, "full-disk *");
         for run in 0..6 {
-            expect(&mut script, 18, State::Up);
+            // The restart has lost the heartbeats, so the job is awaited again.
+            let state = if run == 4 { State::Unknown } else { State::Up };
+            expect(&mut script, 18, state);
             script.step("succeed job");
             script.wait(1);
             if run == 3 {
@@ -148,7 +150,7 @@ fn refused_connections_postpone_the_deadline() {
     for mut script in scripts() {
         script.wait(1);
         script.during(90, "overload *");
-        expect(&mut script, 90, State::Up);
+        expect(&mut script, 90, State::Unknown);
         assert_eq!(alerts(&script, "job"), [""; 0]);
         expect(&mut script, 30, State::Down);
     }

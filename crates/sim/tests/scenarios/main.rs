@@ -11,4 +11,5 @@ mod links;
 mod listed;
 mod machines;
 mod model;
+mod recency;
 mod script;

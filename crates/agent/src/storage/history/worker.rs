@@ -21,6 +21,10 @@ const VERIFY_EVERY: Duration = Duration::from_secs(10);
 /// The least time between two layouts, and what each target adds to keep their cost below 1 % CPU.
 const LAYOUT_EVERY: Duration = Duration::from_millis(20);
 const LAYOUT_EACH: Duration = Duration::from_micros(20);
+/// The least time between two reports that the node is running.
+const RUNNING_EVERY: Duration = Duration::from_millis(900);
+/// What each target adds to the time between two searches for stale ones.
+const SEARCH_EACH: Duration = Duration::from_micros(200);
 
 pub(super) struct Worker {
     history: History,
@@ -35,6 +39,9 @@ pub(super) struct Worker {
     /// The view and the readiness from which the layout was last made.
     laid_out: (Weak<View>, bool),
     layout_at: Time,
+    running_at: Time,
+    /// Whether no target that is up was stale, and when to search again.
+    is_current: (bool, Time),
     verify_at: Time,
     sync_at: Time,
     syncing: Option<JoinHandle<()>>,
@@ -56,6 +63,8 @@ impl Worker {
             last_number: 0,
             laid_out: (Weak::new(), false),
             layout_at: Time::ZERO,
+            running_at: Time::ZERO,
+            is_current: (false, Time::ZERO),
             verify_at: Time::ZERO + VERIFY_EVERY,
             sync_at: Time::ZERO + SYNC_EVERY,
             syncing: None,
@@ -82,6 +91,7 @@ impl Worker {
                 None => self.feed(Input::Tick),
             }
             let is_current = self.lay_out(&*context);
+            self.report_running(&*context);
             self.maintain_file();
             let tally = self.history.tally();
             let before = progress.swap(Arc::new(Progress {
@@ -168,6 +178,21 @@ impl Worker {
         self.layout_at = self.now + LAYOUT_EVERY + LAYOUT_EACH * rows as u32;
         self.feed(Input::Layout(Replicas::new(&view).layout(me, is_checking)));
         true
+    }
+
+    /// The driver sends notes every second, so this needs no timer.
+    fn report_running(&mut self, context: &dyn NodeContext) {
+        if self.now < self.running_at || !context.is_checking() {
+            return;
+        }
+        self.running_at = self.now + RUNNING_EVERY;
+        let targets = context.view().len() as u32;
+        if self.now >= self.is_current.1 {
+            self.is_current = (context.is_current(), self.now + SEARCH_EACH * targets);
+        }
+        if targets > 0 {
+            self.feed(Input::Running(self.is_current.0));
+        }
     }
 
     fn maintain_file(&mut self) {

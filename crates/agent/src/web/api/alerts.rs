@@ -252,7 +252,7 @@ pub(crate) async fn acknowledge_outage(
     let row = row.ok_or_else(|| Problem::no_target(name))?;
     let subject = Subject::of_row(&row, now, probes::PROBE_KINDS);
     let Some(outage) = subject.trouble(Kind::Outage) else {
-        let state = row.status.state.name();
+        let state = handle.state(&row, handle.clock.now()).name();
         let detail = format!("'{name}' is {state}: there is no outage to acknowledge");
         return Err(Problem::conflict(detail));
     };

@@ -31,13 +31,9 @@ pub(super) async fn badge(
             ("in maintenance".to_owned(), GREY)
         }
         "state" if row.is_unconfirmed() => ("unconfirmed".to_owned(), RED),
-        "state"
-            if row.state() == health::State::Up && handle.is_stale(&row, handle.clock.now()) =>
-        {
-            ("stale".to_owned(), AMBER)
-        }
+        "state" if row.awaits_first_heartbeat() => (health::FIRST_HEARTBEAT.to_owned(), AMBER),
         "state" => {
-            let state = row.state();
+            let state = handle.state(&row, handle.clock.now());
             (state.name().to_owned(), colour_of(state))
         }
         "uptime" | "latency" => {

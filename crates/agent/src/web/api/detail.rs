@@ -184,6 +184,8 @@ pub(super) async fn explain(State(app): App, Name(name): Name, _: NoQuery) -> Js
 #[derive(Debug)]
 pub(crate) struct TargetDetails {
     pub(crate) row: OpenRow,
+    /// The status to show, which is `unknown` instead of a stale `up`.
+    pub(crate) shown: health::Status,
     pub(crate) reading: Reading,
     pub(crate) recent: Vec<Past>,
     /// `None` when the owner's part is missing.
@@ -211,6 +213,7 @@ impl TargetDetails {
         let findings = account.map(|account| &account.findings);
         Some(Self {
             row: row.clone(),
+            shown: handle.status(row, handle.clock.now()),
             reading: findings.map(Reading::from).unwrap_or_default(),
             recent: findings.map_or_else(Vec::new, |findings| findings.recent.clone()),
             counters: account.map(|account| account.explanation),
@@ -301,6 +304,12 @@ impl TargetDetails {
             Condition::Unknown if self.row.has_no_live_node() => {
                 let cause = self.cause();
                 return format!("unknown since {since}{cause}; other zones never check it");
+            }
+            Condition::Unknown if self.row.awaits_first_heartbeat() => {
+                return format!("unknown: {}", health::FIRST_HEARTBEAT);
+            }
+            Condition::Up if self.shown.state != Condition::Up => {
+                format!("unknown: no recent result; it was up from {since} until its last check")
             }
             Condition::Unknown if status.transition == 0 => {
                 "unknown: not enough checks yet".to_owned()

@@ -171,7 +171,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
         report.items(section, &running, config);
     }
     report.status_page(handle, &running, config);
-    report.targets(&running, &view, &new);
+    report.targets(handle, &running, &view, &new);
     let variables = config.outline.variables(&TARGET_SECTIONS);
     let variables = variables.filter_map(|name| Some((name.to_owned(), env(name)?)));
     report.variables = variables.collect();
@@ -302,7 +302,13 @@ impl Report {
         }
     }
 
-    fn targets(&mut self, running: &Running, view: &View, new: &PartialConfig) {
+    fn targets(
+        &mut self,
+        handle: &NodeHandle,
+        running: &Running,
+        view: &View,
+        new: &PartialConfig,
+    ) {
         let in_file = || view.rows(None).filter(|row| row.source == Source::File);
         let written = new.config.targets_written;
         // As in a reload, equal text is the same config even if its variables differ between nodes.
@@ -319,7 +325,7 @@ impl Report {
         self.unknown_variables = unknown.map(str::to_owned).collect();
         let before = self.changes.len();
         for target in &new.config.targets {
-            match target_change(view.get(&target.name), target) {
+            match target_change(handle, view.get(&target.name), target) {
                 Some(change) => self.changes.push(change),
                 None => self.unchanged += 1,
             }
@@ -327,7 +333,7 @@ impl Report {
         let names: HashSet<&str> = new.config.targets.iter().map(|it| &*it.name).collect();
         let removed = in_file().filter(|row| !names.contains(row.name()));
         self.changes.extend(removed.map(|row| Change {
-            state: Some(row.state().name()),
+            state: Some(handle.state(row, handle.clock.now()).name()),
             collision: row.shadowed().then_some("restores_api"),
             ..Change::new("targets", row.name(), "removed")
         }));
@@ -369,7 +375,7 @@ fn logo_change(current: Option<&Logo>, config: &Config) -> Option<KeyChange> {
 }
 
 /// The change that `new` makes to the target with its name, if there is any.
-fn target_change(row: Option<&Row>, new: &Definition) -> Option<Change> {
+fn target_change(handle: &NodeHandle, row: Option<&Row>, new: &Definition) -> Option<Change> {
     let added = || Change {
         affects_check: Some(true),
         ..Change::new("targets", &new.name, "added")
@@ -389,7 +395,7 @@ fn target_change(row: Option<&Row>, new: &Definition) -> Option<Change> {
     Some(Change {
         change: collision.map_or("changed", |_| "added"),
         keys: diff::target(&old, new),
-        state: Some(row.state().name()),
+        state: Some(handle.state(row, handle.clock.now()).name()),
         affects_check: Some(collision.is_some() || !is_same_check),
         collision,
         ..added()

@@ -1,6 +1,6 @@
 //! Formats a target's error for the API, events and the UI.
 
-use health::{Finding, Reason, Row, State};
+use health::{FIRST_HEARTBEAT, Finding, Reason, Row, State};
 
 use crate::telemetry::statistics::Reading;
 
@@ -33,6 +33,7 @@ pub(crate) fn code(reason: Reason) -> Option<String> {
 }
 
 /// The error of `row`: from its last check if that failed, otherwise from its current outage.
+/// A job that has never reported says so.
 pub(crate) fn error_of(row: &Row, reading: &Reading) -> Option<String> {
     if row.is_overall() || row.has_no_live_node() {
         // The detail names the zones, and those that fail with their reasons.
@@ -48,7 +49,8 @@ pub(crate) fn error_of(row: &Row, reading: &Reading) -> Option<String> {
         let status = row.status();
         failure(status.reason, status.detail.as_deref())
     } else {
-        None
+        row.awaits_first_heartbeat()
+            .then(|| FIRST_HEARTBEAT.to_owned())
     };
     with_sole_voter(error, sole_voter.map(|node| &**node))
 }

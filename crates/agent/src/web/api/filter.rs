@@ -47,7 +47,10 @@ impl Filter {
         view: &'a View,
         after: Option<&str>,
     ) -> impl Iterator<Item = &'a Row> + use<'a> {
-        let occurs = |state: &State| view.counts().of(*state) > 0;
+        // Any target that is up may be stale, and is then shown as unknown.
+        let counts = view.counts();
+        let occurs =
+            |state: &State| counts.of(*state) > 0 || *state == State::Unknown && counts.up > 0;
         let can_match = self.states.is_empty() || self.states.iter().any(occurs);
         let rows = view.candidates(after, self.group.as_deref(), &self.labels);
         rows.take(if can_match { usize::MAX } else { 0 })
@@ -55,7 +58,7 @@ impl Filter {
 
     /// Whether `row` meets all conditions.
     pub(crate) fn matches(&self, handle: &NodeHandle, row: &Row, now: Time) -> bool {
-        (self.states.is_empty() || self.states.contains(&row.state()))
+        self.has_state(handle, row, now)
             && self
                 .group
                 .as_deref()
@@ -68,6 +71,18 @@ impl Filter {
                 .text
                 .as_deref()
                 .is_none_or(|text| mentions(handle, row, text))
+    }
+
+    fn has_state(&self, handle: &NodeHandle, row: &Row, now: Time) -> bool {
+        let is_wanted = |state| self.states.contains(&state);
+        // Only a filter that separates up from unknown needs the age of a result.
+        let is_aged = is_wanted(State::Up) != is_wanted(State::Unknown);
+        self.states.is_empty()
+            || is_wanted(if is_aged {
+                handle.state(row, now)
+            } else {
+                row.state()
+            })
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn summary(State(app): App, _: NoQuery) -> JsonResult {
         .collect();
     Ok(Json(json!({
         "version": super::token::token(&app.handle, overview.view.version),
-        "counts": counts(overview.view.counts()),
+        "counts": counts(overview.counts),
         "stale": overview.stale,
         "unconfirmed": overview.unconfirmed,
         "groups": groups,

@@ -22,6 +22,8 @@ pub(crate) struct Overview {
     pub(crate) view: Arc<View>,
     /// When the pass ended. Counted from its start, a slow pass would expire at once.
     at: Time,
+    /// Targets by the state that is shown.
+    pub(crate) counts: Counts,
     /// Targets whose check is overdue.
     pub(crate) stale: usize,
     /// Failing targets without a quorum. Their state is `unknown`, but the UI shows them as
@@ -47,7 +49,7 @@ pub(crate) struct Group {
 pub(crate) enum Freshness {
     /// 250 ms, or longer above 5,000 targets, even if a target has changed its state since.
     Recent,
-    /// Computed from the current view. Only the stale counts may be up to 250 ms old.
+    /// Computed from the current view. Which targets are stale may be up to 250 ms old.
     ThisView,
 }
 
@@ -92,10 +94,13 @@ impl Overview {
     fn of(handle: &NodeHandle, view: Arc<View>, now: Time) -> Self {
         let (mut stale, mut unowned, mut unconfirmed) = (0, 0, 0);
         let mut groups: BTreeMap<Option<&str>, Group> = BTreeMap::new();
+        let mut counts = Counts::default();
         for row in view.rows(None) {
+            let state = handle.state(row, now);
+            counts.add(state);
             let is_stale = usize::from(handle.is_stale(row, now));
             let group = groups.entry(row.group()).or_default();
-            group.counts.add(row.state());
+            group.counts.add(state);
             group.stale += is_stale;
             stale += is_stale;
             let is_unconfirmed = usize::from(row.is_unconfirmed());
@@ -115,6 +120,7 @@ impl Overview {
         Self {
             view,
             at: handle.clock.now(),
+            counts,
             stale,
             unconfirmed,
             unowned,
@@ -162,6 +168,7 @@ mod tests {
             let mut overview = Overview {
                 view: Arc::new(view.clone()),
                 at: Time::ZERO,
+                counts: Counts::default(),
                 stale: 0,
                 unconfirmed: 0,
                 unowned: 0,

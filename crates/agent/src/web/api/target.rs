@@ -102,7 +102,7 @@ impl<'a> Target<'a> {
         reading: &Reading,
         now: Time,
     ) -> Self {
-        let (definition, status) = (&*row.definition, &row.status);
+        let (definition, status) = (&*row.definition, handle.status(row, now));
         let latency = reading.last.map(|last| last.latency);
         let latency = latency.or_else(|| crate::handle::latency::last_known(handle, row));
         let is_here = handle.is_checked_here(row);

@@ -36,7 +36,7 @@ impl Zone {
     pub(super) fn all(handle: &NodeHandle, row: &Row, now: Time) -> Option<Vec<Self>> {
         let view = row.is_overall().then(|| handle.view.load())?;
         let zones = view.zone_rows(row).map(|(zone, row)| {
-            let status = row.status();
+            let status = handle.status(row, now);
             Self {
                 zone: zone.to_owned(),
                 state: status.state.name(),

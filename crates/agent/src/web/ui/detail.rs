@@ -107,7 +107,7 @@ fn head(handle: &NodeHandle, details: &TargetDetails) -> Markup {
     html! {
         header.who {
             h1 {
-                (parts::status(&row.status)) " " span.name { (row.name()) } " "
+                (parts::status(&details.shown)) " " span.name { (row.name()) } " "
                 small { "for " (parts::ago(row.status.since, details.wall)) }
             }
             @if is_stale { span.badge.stale { (parts::shape("stale")) "stale" } }
@@ -140,7 +140,7 @@ fn head(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                     }
                 }
             }
-            p class={ "why " (parts::look(&row.status)) } { (details.why()) "." }
+            p class={ "why " (parts::look(&details.shown)) } { (details.why()) "." }
             @if let Some(from) = &definition.from { p.quiet { "Locations: " (locations_text(from)) } }
             @if let Some(votes) = &row.votes { p.quiet { "Votes: " (ballots(&votes.votes)) } }
             @let accused = accused(details);

@@ -97,10 +97,11 @@ fn line(handle: &NodeHandle, row: &OpenRow, past: &Past, (now, wall): (Time, Wal
         Some(Finding::Inconclusive(doubt)) => Some(doubt.words()),
         _ => None,
     };
+    let status = handle.status(row, now);
     html! {
-        tr data-key=(name) class=(parts::look(&row.status)) {
+        tr data-key=(name) class=(parts::look(&status)) {
             td.state-cell {
-                (parts::status(&row.status))
+                (parts::status(&status))
                 @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
                 @if let Some(quiet) = suppression(handle, row) {
                     " " span.badge title=(quiet["text"].as_str().unwrap_or_default()) { (suppression_label(&quiet)) }

@@ -65,14 +65,14 @@ pub(super) fn rank(handle: &NodeHandle, row: &Row, now: Time) -> usize {
         health::State::Down => 0,
         health::State::Unknown if row.is_unconfirmed() => 0,
         health::State::Unknown => 1,
-        health::State::Up if handle.is_stale(row, now) => 2,
-        health::State::Up => 3,
+        health::State::Up if handle.state(row, now) == health::State::Up => 3,
+        health::State::Up => 2,
         health::State::Paused => 4,
     }
 }
 
 fn tiles(overview: &Overview, options: &ListOptions) -> Markup {
-    let counts = overview.view.counts();
+    let counts = overview.counts;
     html! {
         nav.tiles data-live="tiles" aria-label="Targets by state" {
             @for state in health::State::ALL {

@@ -63,7 +63,8 @@ pub(super) fn show(
 fn square(row: &Row, letter: &str) -> Markup {
     let name = row.name();
     let label = match letter {
-        "s" => "up, stale",
+        "s" => "unknown, stale",
+        "q" if row.awaits_first_heartbeat() => health::FIRST_HEARTBEAT,
         "d" if row.state() != health::State::Down => "failing, unconfirmed",
         _ => row.state().name(),
     };

@@ -24,7 +24,7 @@ pub(super) struct Family {
 pub(super) const PER_TARGET: &[Family] = &[
     Family {
         name: "probe_success",
-        help: "Whether the last conclusive check passed.",
+        help: "Whether the last conclusive check passed. Absent if it passed but is no longer recent.",
         write: success,
     },
     Family {
@@ -60,7 +60,10 @@ fn state(row: &Row, handle: &NodeHandle, out: &mut Writer) {
     let mut labels = vec![
         ("target".to_owned(), row.name()),
         ("group".to_owned(), row.group().unwrap_or("")),
-        ("state".to_owned(), row.state().name()),
+        (
+            "state".to_owned(),
+            handle.state(row, handle.clock.now()).name(),
+        ),
     ];
     for wanted in &settings.metrics.labels {
         let own = definition.iter().flat_map(|definition| &definition.labels);
@@ -80,18 +83,19 @@ fn state(row: &Row, handle: &NodeHandle, out: &mut Writer) {
 fn success(row: &Row, handle: &NodeHandle, out: &mut Writer) {
     let statistics = &handle.statistics;
     let mut last = handle.reading(row).last.map(|last| last.finding);
-    if row.is_overall() && (row.state() == State::Up || row.is_outage()) {
-        let value = u8::from(row.state() == State::Up);
-        return out.sample("probe_success", &[("target", row.name())], value);
-    }
     if matches!(last, Some(Finding::Inconclusive(_))) {
         let recent = statistics.recent(row.slot);
         let mut findings = recent.iter().map(|past| past.finding);
         last = findings.rfind(|finding| !matches!(finding, Finding::Inconclusive(_)));
     }
-    if let Some(finding) = last {
-        let value = u8::from(finding == Finding::Passed);
-        out.sample("probe_success", &[("target", row.name())], value);
+    let passed = match row.is_overall() {
+        true => (row.state() == State::Up || row.is_outage()).then(|| !row.is_outage()),
+        false => last.map(|finding| finding == Finding::Passed),
+    };
+    if let Some(passed) =
+        passed.filter(|passed| !passed || !handle.is_stale(row, handle.clock.now()))
+    {
+        out.sample("probe_success", &[("target", row.name())], u8::from(passed));
     }
 }
 
@@ -215,8 +219,9 @@ fn checks(meters: &Meters, out: &mut Writer) {
 fn targets(handle: &NodeHandle, view: &View, now: Time, out: &mut Writer) {
     let name = "roundsman_targets";
     out.family(name, "gauge", "Targets by state.");
+    let counts = handle.counts(view, now);
     for state in State::ALL {
-        out.sample(name, &[("state", state.name())], view.counts().of(state));
+        out.sample(name, &[("state", state.name())], counts.of(state));
     }
     let name = "roundsman_targets_unconfirmed";
     let help = "Failing targets whose state is unknown because too few members respond to \

@@ -79,7 +79,7 @@ impl ZoneFamily {
             let labels = [
                 ("target", target),
                 ("zone", zone.unwrap_or_default()),
-                ("state", row.state().name()),
+                ("state", handle.state(row, handle.clock.now()).name()),
             ];
             out.sample(self.name, &labels[..2 + usize::from(self.has_state)], value);
         }

@@ -43,7 +43,7 @@ pub(super) fn card(
                     @let uptime = Uptime::of(past, window, wall);
                     tr data-key={ "z" (zone) } {
                         td {
-                            (parts::status(&row.status()))
+                            (parts::status(&handle.status(row, now)))
                             @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
                         }
                         th scope="row" {

@@ -83,7 +83,9 @@ impl Page<'_> {
     }
 
     fn headline(&self, down: &[&str], open: usize) -> Markup {
-        let unknown = self.named(&[Condition::Stale, Condition::Unknown]).len();
+        let unknown = self
+            .named(&[Condition::Stale, Condition::Unknown, Condition::Waiting])
+            .len();
         html! {
             @if !down.is_empty() {
                 p.why.down {
@@ -149,6 +151,7 @@ fn state(service: &Service<'_>, now: Wall) -> Markup {
         Condition::Paused => ("paused", "not checked"),
         Condition::Up => ("up", "up"),
         Condition::Maintenance => ("paused", "in maintenance"),
+        Condition::Waiting => ("unknown", health::FIRST_HEARTBEAT),
         Condition::Unknown => ("unknown", "unknown"),
         Condition::Stale => ("stale", "no recent result"),
         Condition::Down => ("down", "down"),

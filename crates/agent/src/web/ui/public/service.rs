@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::Wall;
 use config::status_page::StatusPage;
-use health::{Row, State, View};
+use health::{Reason, Row, State, View};
 
 use crate::handle::NodeHandle;
 use crate::web::api::published::{public_group, public_name};
@@ -16,6 +16,7 @@ pub(super) enum Condition {
     Paused,
     Up,
     Maintenance,
+    Waiting,
     Unknown,
     Stale,
     Down,
@@ -43,12 +44,13 @@ pub(super) fn services<'a>(handle: &NodeHandle, view: &'a View, wall: Wall) -> S
         let Some(name) = public_name(row) else {
             continue;
         };
-        let condition = match row.state() {
+        let condition = match handle.state(row, now) {
             State::Paused => Condition::Paused,
             _ if handle.is_maintained(row, wall) => Condition::Maintenance,
             _ if row.is_outage() => Condition::Down,
-            State::Up if handle.is_stale(row, now) => Condition::Stale,
             State::Up => Condition::Up,
+            _ if row.awaits_first_heartbeat() => Condition::Waiting,
+            _ if handle.status(row, now).reason == Reason::Unchecked => Condition::Stale,
             State::Unknown | State::Down => Condition::Unknown,
         };
         let service = services.entry(name).or_default();

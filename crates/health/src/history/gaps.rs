@@ -1,0 +1,237 @@
+//! Marks the periods in which a target had no valid result.
+//!
+//! A *gap* begins when an owner's last result expires. A window always ends now, so it is enough to
+//! mark a period that the gap ends in. An owner that was stopped, asleep or disconnected does not know
+//! yet whether another node checked the target meanwhile. Its gap is therefore *pending*: reads report
+//! it, but it is stored only after the other replicas have had time to send what they recorded.
+
+use std::collections::BTreeMap;
+
+use base::{Duration, Slot, Time, Wall};
+
+use super::shelf::Place;
+use super::{Cell, History, Record, Ring, Terms};
+
+/// The time that peers have to send their history, and this node to take over its targets.
+const SETTLE: Duration = Duration::from_secs(30);
+/// A node gets an input every second, so it was not running during a longer silence.
+const ASLEEP: Duration = Duration::from_secs(5);
+/// How many milliseconds of a takeover neither owner records.
+const TAKEOVER: i64 = 5_000;
+
+#[derive(Debug)]
+struct Gap {
+    /// The time of the last result, and how long it was valid.
+    checked: Wall,
+    good_for: Duration,
+    until: Wall,
+    /// The observed times of the last cells that this node sent. Peers may send them back.
+    sent: Vec<u64>,
+}
+
+/// What peers have recorded of one period, in milliseconds.
+#[derive(Clone, Copy, Debug)]
+struct Growth {
+    period: u32,
+    /// The part that they had from this node, or this node from them.
+    shared: u64,
+    total: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Gaps {
+    pending: BTreeMap<u64, Gap>,
+    /// By target, for the current period and the one before.
+    elsewhere: BTreeMap<u64, [Option<Growth>; 2]>,
+    /// When this node was last stopped or asleep. It is kept until `settled_at`.
+    absence: Option<(Wall, Wall)>,
+    settled_at: Time,
+}
+
+impl Gaps {
+    /// The state of a node that starts at `now`, and last ran at `stopped`.
+    pub(super) fn new(stopped: Wall, now: Wall) -> Self {
+        Self {
+            pending: BTreeMap::new(),
+            elsewhere: BTreeMap::new(),
+            absence: Some((stopped, now)),
+            settled_at: Time::ZERO + SETTLE,
+        }
+    }
+
+    /// Waits again for peers, because they have changed.
+    pub(super) fn unsettle(&mut self, now: Time) {
+        self.settled_at = now + SETTLE;
+    }
+
+    /// The latest time at which the previous owner of a target can have checked it, as far as this
+    /// node can tell. `at` is the time of the takeover.
+    pub(super) fn last_watched(&self, at: Wall) -> Wall {
+        let absent_ms = self.absence.map_or(0, |(from, until)| until.0 - from.0);
+        Wall(at.0 - absent_ms.max(0))
+    }
+
+    /// Removes a target's gap if peers have recorded that time, and returns whether it did. Only
+    /// the periods from `first` on are compared: a peer that was recording then has marked its own
+    /// earlier gaps.
+    fn close_if_covered(&mut self, name: u64, first: u32) -> bool {
+        let (Some(gap), Some(periods)) = (self.pending.get(&name), self.elsewhere.get(&name))
+        else {
+            return false;
+        };
+        let periods = periods.iter().flatten().filter(|it| it.period >= first);
+        let recorded: u64 = periods.map(|it| it.total.saturating_sub(it.shared)).sum();
+        let from = gap.checked.max(Ring::Minutes.start(first));
+        let needed = (gap.until.0 - from.0 - gap.good_for.as_millis() as i64 - TAKEOVER).max(1_000);
+        let is_covered = recorded >= needed.unsigned_abs();
+        if is_covered {
+            self.pending.remove(&name);
+            self.elsewhere.remove(&name);
+        }
+        is_covered
+    }
+
+    /// Notes the cells that go to a peer.
+    pub(super) fn note_sent(&mut self, records: &[Record]) {
+        for record in records.iter().filter(|it| it.ring == Ring::Minutes) {
+            if let Some(gap) = self.pending.get_mut(&record.name)
+                && record.period.saturating_add(1) >= Ring::Minutes.period_at(gap.until)
+                && !gap.sent.contains(&record.cell.seen_ms())
+            {
+                gap.sent.push(record.cell.seen_ms());
+            }
+        }
+    }
+
+    /// Notes a valid result. Only what peers record from now on can cover a later gap.
+    pub(super) fn checked(&mut self, name: u64) {
+        if !self.elsewhere.is_empty() && !self.pending.contains_key(&name) {
+            self.elsewhere.remove(&name);
+        }
+    }
+}
+
+impl History {
+    /// Tracks when this node was not running. `silence` is the time since the previous input.
+    pub(super) fn note_absence(&mut self, silence: Duration) {
+        let (gaps, wall) = (&mut self.gaps, self.wall);
+        if !self.replication.layout.is_joined
+            && let Some((_, until)) = &mut gaps.absence
+        {
+            *until = wall;
+            gaps.unsettle(self.now);
+        } else if silence > ASLEEP {
+            let earlier = gaps.absence.map_or(0, |(from, until)| until.0 - from.0);
+            let from = Wall(wall.0 - silence.as_millis() as i64 - earlier.max(0));
+            gaps.absence = Some((from, wall));
+            gaps.elsewhere.clear();
+            gaps.unsettle(self.now);
+        } else if self.now >= gaps.settled_at {
+            gaps.absence = None;
+        }
+    }
+
+    /// Opens or extends a target's gap if its last result has expired by `at`.
+    pub(super) fn find_gap(&mut self, slot: Slot, at: Wall) {
+        let Some(running) = self.at(slot) else { return };
+        let (Terms { name, good_for, .. }, Some(checked)) = (running.terms, running.expired(at))
+        else {
+            return;
+        };
+        let gap = self.gaps.pending.entry(name);
+        let gap = gap.or_insert(Gap {
+            checked,
+            good_for,
+            until: at,
+            sent: Vec::new(),
+        });
+        gap.until = gap.until.max(at);
+        self.close_gap_if_covered(name);
+    }
+
+    fn close_gap_if_covered(&mut self, name: u64) {
+        let wall = self.wall;
+        if self
+            .gaps
+            .close_if_covered(name, self.period.saturating_sub(1))
+            && let Some(running) = self.running_of(name)
+        {
+            running.renew(wall);
+        }
+    }
+
+    /// Whether a read must report a gap that is not stored yet.
+    pub(super) fn has_pending_gap(&mut self, name: u64) -> bool {
+        if let Some(slot) = self.by_name.get(&name) {
+            self.find_gap(*slot, Wall(self.wall.0 - super::NOTES_LAG));
+        }
+        self.gaps.pending.contains_key(&name)
+    }
+
+    /// Counts the time that a peer has recorded. Call it before the record is stored.
+    pub(super) fn note_recorded_elsewhere(&mut self, place: Place, record: &Record) {
+        let (name, period) = (record.name, record.period);
+        let is_recent = (self.period.saturating_sub(1)..=self.period).contains(&period);
+        if record.ring != Ring::Minutes || !is_recent || self.is_settled() {
+            return;
+        }
+        let gap = self.gaps.pending.get(&name);
+        if gap.is_some_and(|gap| gap.sent.contains(&record.cell.seen_ms())) {
+            return;
+        }
+        // A disconnected owner goes on saving, so the stored cell may have more than peers received.
+        let shared = self.running_of(name).and_then(|it| it.shared(period));
+        let shared = shared.unwrap_or_else(|| self.shelf.get(place, record.ring, period).seen_ms());
+        let growth = &mut self.gaps.elsewhere.entry(name).or_default()[period as usize % 2];
+        let known = growth.filter(|it| it.period == period);
+        *growth = Some(Growth {
+            period,
+            shared: known.map_or(shared, |it| it.shared),
+            total: record.cell.seen_ms().max(known.map_or(0, |it| it.total)),
+        });
+        self.close_gap_if_covered(name);
+    }
+
+    /// Whether a target has a gap that peers may still turn out to have covered.
+    pub(super) fn awaits_cover(&self, name: u64) -> bool {
+        self.now < self.gaps.settled_at
+            && !self.replication.layout.peers.is_empty()
+            && self.gaps.pending.contains_key(&name)
+    }
+
+    /// Whether all members are reachable, and have had time to send their history.
+    fn is_settled(&self) -> bool {
+        self.now >= self.gaps.settled_at && !self.replication.layout.lacks_members
+    }
+
+    /// Stores the gaps that no peer can cover any more; before a shutdown (`is_final`), all of them.
+    pub(super) fn store_gaps(&mut self, is_final: bool) {
+        let (layout, is_settled) = (&self.replication.layout, self.is_settled());
+        if is_settled {
+            self.gaps.elsewhere.clear();
+        }
+        let is_alone = layout.peers.is_empty() && !layout.lacks_members;
+        let has_waited = self.now >= self.gaps.settled_at;
+        if !(is_final || layout.is_joined && (is_alone || has_waited)) {
+            return;
+        }
+        let long_ago = Wall(self.wall.0 - SETTLE.as_millis() as i64);
+        let is_due =
+            |_: &u64, gap: &mut Gap| is_final || is_alone || is_settled || gap.until < long_ago;
+        let due = self.gaps.pending.extract_if(.., is_due);
+        // An isolated node takes over every target, but only replicas learn what the others recorded.
+        let due = due.filter(|(name, _)| is_alone || layout.is_mine(*name));
+        for (name, gap) in due.collect::<Vec<_>>() {
+            let period = Ring::Minutes.period_at(gap.until).min(self.period);
+            let mark = Cell {
+                is_partial: true,
+                ..Cell::default()
+            };
+            if let Some(place) = self.shelf.place(name)
+                && self.shelf.put(place, Ring::Minutes, period, mark)
+            {
+                self.replicate(place, name, period);
+            }
+        }
+    }
+}

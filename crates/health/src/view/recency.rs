@@ -1,0 +1,161 @@
+//! Decides whether a target's result is recent, and which state readers show.
+//!
+//! A status has no age of its own, so it is recent only if there is evidence of a recent check. The
+//! agent and the simulator share this rule. See `docs/internals/freshness.md`.
+
+use base::{Duration, Slot, Time, Wall};
+
+use super::View;
+use crate::fleet::Dated;
+use crate::history::LastRun;
+use crate::{Locations, Reason, Row, State, Status};
+
+/// What a node knows outside its view.
+pub trait Observer {
+    /// The node's name and zone.
+    fn identity(&self) -> (&str, &str);
+    /// The time of this node's last conclusive check of a target.
+    fn last_check(&self, slot: Slot) -> Option<Time>;
+    /// The wall clock.
+    fn wall(&self) -> Wall;
+    /// How the node's previous process ended.
+    fn last_run(&self) -> Option<LastRun>;
+}
+
+/// One view as one node shows it at one time.
+#[derive(Clone, Copy)]
+pub struct Recency<'a> {
+    view: &'a View,
+    observer: &'a dyn Observer,
+    now: Time,
+    trusts_last_run: bool,
+}
+
+impl std::fmt::Debug for Recency<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Recency")
+            .field("now", &self.now)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<'a> Recency<'a> {
+    /// Judges the rows of `view` at `now`.
+    #[must_use]
+    pub const fn new(view: &'a View, observer: &'a dyn Observer, now: Time) -> Self {
+        Self {
+            view,
+            observer,
+            now,
+            trusts_last_run: true,
+        }
+    }
+
+    /// Whether the observer owns `row`.
+    #[must_use]
+    pub fn is_checked_here(&self, row: &Row) -> bool {
+        let (name, zone) = self.observer.identity();
+        if self.view.fleet().is_some() {
+            return self
+                .view
+                .owners(row.slot)
+                .next()
+                .is_some_and(|it| **it == *name);
+        }
+        let from = row.locations();
+        let zones = from.as_ref().and_then(Locations::named);
+        zones.is_none_or(|zones| zones.iter().any(|it| **it == *zone))
+    }
+
+    /// Whether `row` has no recent result.
+    #[must_use]
+    pub fn is_stale(&self, row: &Row) -> bool {
+        if row.state() == State::Paused {
+            return false;
+        }
+        if row.state() == State::Unknown
+            && matches!(row.status().reason, Reason::NoLiveNode | Reason::Unchecked)
+        {
+            return true;
+        }
+        if !row.is_overall() {
+            return !self.has_recent_check(row) && !row.awaits_first_heartbeat();
+        }
+        // The owner evaluates the zones whenever one changes, so its own state is never behind them.
+        let is_evaluated = self.is_checked_here(row) || self.has_recent_check(row);
+        !is_evaluated || self.view.zone_rows(row).all(|(_, row)| self.is_stale(row))
+    }
+
+    /// The state to show and to count: a target is up only while its result is recent.
+    #[must_use]
+    pub fn state(&self, row: &Row) -> State {
+        match row.state() {
+            State::Up if self.is_stale(row) => State::Unknown,
+            state => state,
+        }
+    }
+
+    /// The status of `row` with the state of [`Self::state`].
+    #[must_use]
+    pub fn status(&self, row: &Row) -> Status {
+        let mut status = row.status();
+        if self.state(row) != status.state {
+            (status.state, status.reason) = (State::Unknown, Reason::Unchecked);
+        }
+        status
+    }
+
+    /// Whether the next process may trust this one's states. Evidence from the previous process
+    /// does not count, or a node in a crash loop would show them for ever. O(n) in targets.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        let own = Self {
+            trusts_last_run: false,
+            ..*self
+        };
+        // A target that is masked as unknown may have a stored status of up.
+        self.view
+            .all_rows()
+            .all(|row| row.is_outage() || !own.is_stale(row))
+    }
+
+    /// Tries the evidence in the order of its cost.
+    fn has_recent_check(&self, row: &Row) -> bool {
+        let (view, observer) = (self.view, self.observer);
+        let is_recent = |age: Option<Duration>| !view.is_stale(row, age);
+        // The clock that wrote a time may be ahead, but a time far in the future is no evidence.
+        let age = |at: Wall| Duration::from_millis(observer.wall().0.abs_diff(at.0));
+        let last_run = || {
+            observer
+                .last_run()
+                .filter(|it| it.was_current && self.trusts_last_run)
+        };
+        let last_check = observer.last_check(row.slot);
+        is_recent(last_check.map(|at| self.now.since(at))) && self.is_checked_here(row)
+            || is_recent(view.vouched(row).map(|at| at.age(self.now)))
+            || is_recent(self.handed_over(row).map(|at| at.age(self.now)))
+            // A status is written right after a check, or dates from the target's definition.
+            || is_recent(Some(age(row.since())))
+            || is_recent(last_run().map(|it| age(it.until)))
+    }
+
+    /// When the standby checked a target that this node took from it right after starting.
+    fn handed_over(&self, row: &Row) -> Option<Dated> {
+        let (fleet, (interval, _)) = (self.view.fleet()?, row.pace());
+        let standby = self.view.owned(row.slot).three[1];
+        let before_start = fleet.watermark_of(standby, interval)?.before_start?;
+        let is_new_owner = self.is_checked_here(row);
+        is_new_owner.then(|| before_start.plus(interval).min(Dated::of(Time::ZERO)))
+    }
+}
+
+impl View {
+    /// The latest time for which the watermark of a target's owner, or of a previous one, vouches.
+    fn vouched(&self, row: &Row) -> Option<Dated> {
+        let owned = self.owned(row.slot);
+        let watermark = self
+            .cluster()
+            .and_then(|it| it.covered(owned, row.name(), row.pace().0));
+        watermark.max(owned.carried.get())
+    }
+}

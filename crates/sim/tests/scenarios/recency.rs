@@ -1,0 +1,77 @@
+//! Ordinary restarts and takeovers make no target stale and no uptime partial.
+
+use base::{Duration, Time};
+use sim::{Run, State};
+
+use crate::script::holds;
+
+/// The targets that a running node did not show as up at some time after `from` seconds.
+fn not_up(run: &Run, from: u64) -> Vec<(usize, usize, u64)> {
+    let mut found = Vec::new();
+    for (node, record) in run.record.nodes.iter().enumerate() {
+        for target in 0..run.env.targets.len() {
+            let is_wrong = |second: &u64| {
+                let status = record.status(target, Time::ZERO + Duration::from_secs(*second));
+                status.is_some_and(|it| it.state != State::Up || it.is_stale)
+            };
+            let first = (from..run.env.scenario.end.as_secs()).find(is_wrong);
+            found.extend(first.map(|second| (node, target, second)));
+        }
+    }
+    found
+}
+
+fn is_any_partial(run: &Run) -> bool {
+    let mut uptimes = run
+        .record
+        .nodes
+        .iter()
+        .flat_map(|it| it.uptime.values())
+        .peekable();
+    assert!(uptimes.peek().is_some());
+    uptimes.any(|it| it.is_partial)
+}
+
+const TARGETS: &str = "target web count=9 interval=10s\ntarget slow count=6 interval=60s";
+
+#[test]
+fn a_quick_restart_or_a_takeover_changes_nothing_that_readers_see() {
+    for (nodes, step) in [
+        (1, "140s..142s kill n1"),
+        (3, "140s..142s kill n1"),
+        (3, "140s..142s kill *"),
+        (3, "140s..150s stop n2"),
+        (3, "140s.. kill n2"),
+    ] {
+        let run = holds(&format!(
+            "end 280s\nnode n count={nodes}\n{TARGETS}\n{step}"
+        ));
+        assert_eq!(not_up(&run, 20), [], "{nodes} nodes, {step}");
+        assert!(!is_any_partial(&run), "{nodes} nodes, {step}");
+    }
+}
+
+#[test]
+fn the_long_absence_of_one_node_leaves_no_gap() {
+    for step in ["kill n1", "stall n1", "partition n1"] {
+        let run = holds(&format!(
+            "end 300s\nnode n count=3\n{TARGETS}\n140s..200s {step}"
+        ));
+        // The node that was away may have to wait for a watermark.
+        let is_excused = |(node, _, second): &(usize, usize, u64)| *node == 0 && *second == 205;
+        assert!(not_up(&run, 205).iter().all(is_excused), "{step}");
+        assert_eq!(not_up(&run, 265), [], "{step}");
+        assert!(!is_any_partial(&run), "{step}");
+    }
+}
+
+#[test]
+fn a_zone_without_nodes_leaves_a_gap_even_if_its_disk_is_replaced() {
+    for step in ["kill n1", "stall n1", "wipe n1"] {
+        let nodes = "node n1 zone=a\nnode n2 zone=b\nnode n3 zone=b";
+        let run = holds(&format!(
+            "end 180s\n{nodes}\ntarget db from=a\n70s..100s {step}"
+        ));
+        assert!(is_any_partial(&run), "{step}");
+    }
+}
