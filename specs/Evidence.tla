@@ -1,0 +1,113 @@
+------------------------------ MODULE Evidence ------------------------------
+(***************************************************************************)
+(* One target, one sink, and nodes that lose their uplinks and restart.    *)
+(*                                                                         *)
+(* Connected nodes share the status and the sink's delivery record at once *)
+(* (DeltaStore.tla covers replication). A disconnected node keeps its own  *)
+(* status, and the higher transition number wins when it returns. Votes    *)
+(* and the counters for fall and rise are left out: they only delay.       *)
+(*                                                                         *)
+(* Each of the four constants is one rule of docs/internals/evidence.md.   *)
+(***************************************************************************)
+EXTENDS Naturals
+
+CONSTANTS
+    Nodes,
+    Faults,     \* how many faults may begin
+    Witness,    \* a timeout counts only if the uplink is proven to work
+    Gaps,       \* a target without results is an incident
+    Evidence,   \* only a result ends an incident
+    Settle      \* a node that reconnects checks again before it notifies
+
+VARIABLES
+    target,     \* "passes", "fails", or "unknowable" if no node can probe it
+    online,     \* the nodes with an uplink
+    status,     \* by node: whether the target is down, and the transition number
+    known,      \* by node: "result", "gap", or "nothing" after a restart
+    settled,    \* the nodes that have checked since they, or the other side, returned
+    open,       \* the sink has an open alert
+    faults,     \* how many faults have begun
+    cause,      \* history: the target has failed or been unknowable
+    passed      \* history: a check has passed since the sink's alert was opened
+
+vars == <<target, online, status, known, settled, open, faults, cause, passed>>
+
+Init ==
+    /\ target = "passes" /\ online = Nodes /\ settled = Nodes
+    /\ status = [n \in Nodes |-> [down |-> FALSE, number |-> 0]]
+    /\ known = [n \in Nodes |-> "result"]
+    /\ open = FALSE /\ faults = 0 /\ cause = FALSE /\ passed = FALSE
+
+Side(n) == IF n \in online THEN online ELSE {n}
+Share(values, nodes, value) == [m \in Nodes |-> IF m \in nodes THEN value ELSE values[m]]
+Fault == faults < Faults /\ faults' = faults + 1
+
+Break ==
+    /\ Fault /\ target' \in {"fails", "unknowable"} \ {target} /\ cause' = TRUE
+    /\ UNCHANGED <<online, status, known, settled, open, passed>>
+
+Repair ==
+    /\ target # "passes" /\ target' = "passes"
+    /\ UNCHANGED <<online, status, known, settled, open, faults, cause, passed>>
+
+Disconnect(n) ==
+    /\ Fault /\ n \in online
+    /\ online' = online \ {n} /\ settled' = settled \ {n}
+    /\ UNCHANGED <<target, status, known, open, cause, passed>>
+
+\* A status that a node learns from the other side may be old, so the node checks again first.
+Reconnect(n) ==
+    /\ n \notin online /\ online' = online \cup {n}
+    /\ \E best \in online' :
+        /\ \A m \in online' : status[m].number <= status[best].number
+        /\ status' = Share(status, online', status[best])
+    /\ settled' = {m \in settled : status'[m] = status[m]}
+    /\ UNCHANGED <<target, known, open, faults, cause, passed>>
+
+\* The status and the delivery record are on disk. What the node knew of gaps is not.
+Restart(n) ==
+    /\ Fault /\ known' = [known EXCEPT ![n] = "nothing"]
+    /\ UNCHANGED <<target, online, status, settled, open, cause, passed>>
+
+Check(n) ==
+    LET isInconclusive == target = "unknowable" \/ (Witness /\ n \notin online)
+        fails == target = "fails" \/ n \notin online
+        next == [down |-> fails, number |-> status[n].number + 1]
+    IN  /\ known' = Share(known, Side(n), IF isInconclusive THEN "gap" ELSE "result")
+        /\ status' = IF isInconclusive \/ fails = status[n].down THEN status
+                     ELSE Share(status, Side(n), next)
+        /\ settled' = IF n \in online THEN online ELSE settled
+        /\ passed' = (passed \/ (~isInconclusive /\ ~fails))
+        /\ UNCHANGED <<target, online, open, faults, cause>>
+
+HasIncident(n) == status[n].down \/ (Gaps /\ known[n] = "gap")
+MaySend(n) == n \in online /\ (Settle => n \in settled)
+
+Notify(n) ==
+    /\ MaySend(n) /\ HasIncident(n) /\ ~open
+    /\ open' = TRUE /\ passed' = FALSE
+    /\ UNCHANGED <<target, online, status, known, settled, faults, cause>>
+
+Resolve(n) ==
+    /\ MaySend(n) /\ ~HasIncident(n) /\ open
+    /\ Evidence => known[n] = "result"
+    /\ open' = FALSE
+    /\ UNCHANGED <<target, online, status, known, settled, faults, cause, passed>>
+
+Work(n) == Check(n) \/ Notify(n) \/ Resolve(n)
+Next == Break \/ Repair \/ \E n \in Nodes : Disconnect(n) \/ Reconnect(n) \/ Restart(n) \/ Work(n)
+
+\* Nothing forces a repair or a reconnection.
+Spec == Init /\ [][Next]_vars
+    /\ \A n \in Nodes : WF_vars(Check(n)) /\ WF_vars(Notify(n)) /\ WF_vars(Resolve(n))
+
+-----------------------------------------------------------------------------
+\* A lost uplink alone causes neither downtime nor an alert.
+NoFalseDowntime == (\E n \in Nodes : status[n].down) => cause
+NoFalsePage == open => cause
+
+EndsOnEvidence == [][open /\ ~open' => passed]_vars
+
+NoSilence == <>[](target # "passes" /\ online # {}) => <>[]open
+Recovers == <>[](target = "passes" /\ online # {}) => <>[]~open
+=============================================================================
